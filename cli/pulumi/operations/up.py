@@ -12,6 +12,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -92,7 +93,8 @@ def up(
         try:
             _pulumi_up(replace(run, stack=stack), progress, excluded, options)
         except CommandError:
-            pin(known_hosts(stack.deployment()))  # somebody will look at the nodes now
+            with suppress(CommandError, OSError):  # what went wrong first is what has to be told
+                pin(known_hosts(stack.deployment()))  # somebody will look at the nodes now
             raise
         if not progress.changed:
             say(line("up", "no change", time.monotonic() - progress.started))

@@ -214,6 +214,19 @@ def test_after_a_failure_the_keys_of_the_nodes_that_are_there_are_pinned_too(
     assert (tmp_path / ".ssh" / "known_hosts").read_text() == "192.168.4.30 ssh-ed25519 NEW\n"
 
 
+def test_a_backend_that_is_gone_hides_no_reason(pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch) -> None:
+    def gone(*_: object) -> None:
+        raise CommandError("the backend does not answer")
+
+    def fail(*_: object) -> None:
+        monkeypatch.setattr(Stack, "deployment", gone)
+        raise CommandError("pulumi up failed at docker-app-1")
+
+    monkeypatch.setattr(module, "_pulumi_up", fail)
+    with pytest.raises(CommandError, match="pulumi up failed at docker-app-1"):
+        module.up(pulumi.stack, print)
+
+
 def test_the_owner_of_a_data_disk_that_a_backup_has_started_is_not_found_running(
     pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
