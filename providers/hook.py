@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
@@ -78,36 +78,10 @@ def _run(props: Props, which: str) -> None:
         )
 
 
-def _with_secrets(
-    props: Props, secrets: Mapping[str, str], opts: pulumi.ResourceOptions | None
-) -> tuple[Props, pulumi.ResourceOptions | None]:
-    if not secrets:
-        return props, opts
-    hidden = pulumi.ResourceOptions(additional_secret_outputs=["secrets"])
-    return {**props, "secrets": pulumi.Output.secret(dict(secrets))}, pulumi.ResourceOptions.merge(opts, hidden)
+class _Hook(Resource):
+    """``run`` and ``undo`` of a node, told by the ``moments`` that each kind has."""
 
-
-class BeforeJoin(Resource, module="swarm", name="BeforeJoin"):
-    """Of a node that is ready and not in the swarm yet."""
-
-    def __init__(
-        self,
-        name: str,
-        *,
-        at: Address,
-        machine: pulumi.Input[str],
-        run: str,
-        timeout: int,
-        secrets: Mapping[str, str],
-        opts: pulumi.ResourceOptions | None = None,
-    ) -> None:
-        moments = {"run": "hooks.beforeJoin"}
-        props = {**at, "machine": machine, "run": run, "undo": None, "moments": moments, "timeout": timeout}
-        super().__init__(HookProvider(), name, *_with_secrets(props, secrets, opts))
-
-
-class InSwarm(Resource, module="swarm", name="InSwarm"):
-    """Of a node that is in the swarm: ``run`` after its join, ``undo`` before it leaves."""
+    moments: ClassVar[Mapping[str, str]]
 
     def __init__(
         self,
@@ -116,31 +90,34 @@ class InSwarm(Resource, module="swarm", name="InSwarm"):
         at: Address,
         machine: pulumi.Input[str],
         run: str | None,
-        undo: str | None,
+        undo: str | None = None,
+        there: pulumi.Input[str] | None = None,
         timeout: int,
         secrets: Mapping[str, str],
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
-        moments = {"run": "hooks.afterJoin", "undo": "hooks.beforeLeave"}
-        props = {**at, "machine": machine, "run": run, "undo": undo, "moments": moments, "timeout": timeout}
-        super().__init__(HookProvider(), name, *_with_secrets(props, secrets, opts))
+        """``there``: a text for the state of something, with which ``run`` goes again. ``secrets``: values by variable."""
+        props = {**at, "machine": machine, "run": run, "undo": undo, "there": there}
+        props |= {"moments": dict(self.moments), "timeout": timeout}
+        if secrets:
+            props["secrets"] = pulumi.Output.secret(dict(secrets))
+            opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=["secrets"]))
+        super().__init__(HookProvider(), name, props, opts)
 
 
-class AfterUp(Resource, module="swarm", name="AfterUp"):
-    """Of a swarm whose nodes and services are up: ``there`` is another text for each state of them."""
+class BeforeJoin(_Hook, module="swarm", name="BeforeJoin"):
+    """Of a node that is ready and not in the swarm yet."""
 
-    def __init__(
-        self,
-        name: str,
-        *,
-        at: Address,
-        machine: pulumi.Input[str],
-        run: str,
-        there: pulumi.Input[str],
-        timeout: int,
-        secrets: Mapping[str, str],
-        opts: pulumi.ResourceOptions | None = None,
-    ) -> None:
-        moments = {"run": "hooks.afterUp"}
-        props = {**at, "machine": machine, "run": run, "there": there, "moments": moments, "timeout": timeout}
-        super().__init__(HookProvider(), name, *_with_secrets(props, secrets, opts))
+    moments: ClassVar = {"run": "hooks.beforeJoin"}
+
+
+class InSwarm(_Hook, module="swarm", name="InSwarm"):
+    """Of a node that is in the swarm: ``run`` after its join, ``undo`` before it leaves."""
+
+    moments: ClassVar = {"run": "hooks.afterJoin", "undo": "hooks.beforeLeave"}
+
+
+class AfterUp(_Hook, module="swarm", name="AfterUp"):
+    """Of a swarm whose nodes and services are up, as ``there`` says."""
+
+    moments: ClassVar = {"run": "hooks.afterUp"}
