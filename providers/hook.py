@@ -2,39 +2,34 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, ClassVar
 
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import CommandFailed, OperationError
+from proxmox_swarm.host.errors import CommandFailed, CommandTimeout, OperationError
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target
 from proxmox_swarm.providers.support.lazy import Lazy
-from proxmox_swarm.providers.support.on_node import CONNECT_TIMEOUT
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host.ssh import connection
+    from proxmox_swarm.host import hook as shell
 else:
-    connection = Lazy("proxmox_swarm.host.ssh.connection")
+    shell = Lazy("proxmox_swarm.host.hook")
 
-#: By a file: its commands would read the rest of it from standard input, and everybody could read it on a command line.
-SHELL = (
-    "sh",
-    "-c",
-    'umask 077; file=$(mktemp); trap \'rm -f "$file"\' EXIT; cat > "$file"; '
-    'DEBIAN_FRONTEND=noninteractive sh -e "$file" < /dev/null',
-)
-#: Lines of what a hook wrote that its error shows.
+#: So many of the last lines that a hook wrote are shown.
 SHOWN = 10
+#: What is said under this name is shown by `proxmox-swarm up`.
+HOOK = "hook"
+#: A change of one of these runs the hook again.
+TRIGGERS = ("run", "local", "env", "secrets", "there")
 
 
 class HookProvider(Provider):
-    """``run`` and ``undo`` are shell scripts, run as root. ``run`` again where it changed, or the machine did."""
+    """``run`` and ``undo`` are shell scripts. ``run`` again where it changed, or the machine did."""
 
-    watched = ("run", "undo", "secrets", "there", "machine")
+    watched = (*TRIGGERS, "undo", "machine")
     replacing = ("machine",)
 
     def create(self, props: dict[str, Any]) -> CreateResult:
@@ -43,8 +38,8 @@ class HookProvider(Provider):
         return CreateResult(props["node"], props)
 
     def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
-        """Run it again where it is another one, or finds another secret or something else there."""
-        if any(self._differs(key, _olds, _news) for key in ("run", "secrets", "there")):
+        """Run it again where it is another one, or finds other variables or something else there."""
+        if any(self._differs(key, _olds, _news) for key in TRIGGERS):
             _run(_news, "run")
         return UpdateResult(_news)
 
@@ -53,29 +48,40 @@ class HookProvider(Provider):
         try:
             _run(_props, "undo")
         except OperationError as error:
-            say(_props["node"], str(error))
+            say(HOOK, str(error))
 
 
 def _run(props: Props, which: str) -> None:
     if not (script := props.get(which)):
         return
-    moment = props["moments"][which]
+    node, moment, timeout = target(props), props["moments"][which], float(props["timeout"])
     secrets: dict[str, str] = plain(props.get("secrets")) or {}
-    exported = "".join(f"export {name}={shlex.quote(value)}\n" for name, value in secrets.items())
-    say(props["node"], f"runs {moment}")
-    with connection.connect(target(props), CONNECT_TIMEOUT) as ssh:
-        done = ssh.run(SHELL, input=f"{exported}{script}".encode(), sudo=True, timeout=float(props["timeout"]))
-    if done.code != 0:
-        told = (done.stdout + done.stderr).decode(errors="replace")
-        for name, value in secrets.items():
-            told = told.replace(value, f"({name})")
-        said = told.strip().splitlines()[-SHOWN:]
-        raise CommandFailed(
-            f"running {moment}",
-            target=str(target(props)),
-            cause="\n".join([f"exit code {done.code}{f': {said[-1]}' if said else ''}", *said]),
-            hint="Correct it, then run `up` again.",
-        )
+    variables = {"NODE_NAME": node.node, "NODE_ADDRESS": node.address, **(props.get("env") or {}), **secrets}
+    action, where = f"running {moment}", f"this machine, for {node.node}" if props.get("local") else str(node)
+    say(HOOK, f"{node.node} runs {moment}")
+    try:
+        if props.get("local"):
+            code, output = shell.run_here(script, variables, timeout)
+        else:
+            code, output = shell.run_on(node, script, variables, timeout)
+    except CommandTimeout:
+        hint = "Correct it or raise hooks.timeout, then run `up` again."
+        raise CommandTimeout(action, target=where, cause=f"not done after {timeout:g} s", hint=hint) from None
+    said = _lines(output.decode(errors="replace"), secrets)[-SHOWN:]
+    if code != 0:
+        commands = [f"$ {line}" for line in _lines(script, secrets)[:SHOWN]]
+        cause = "\n".join([f"exit code {code}{f': {said[-1]}' if said else ''}", *commands, *said])
+        raise CommandFailed(action, target=where, cause=cause, hint="Correct it, then run `up` again.")
+    for line in said:
+        say(HOOK, f"{node.node}: {line}")
+
+
+def _lines(text: str, secrets: Mapping[str, str]) -> list[str]:
+    """Without secrets, and without what a terminal would obey. A shell reflows a secret of several lines: each is one."""
+    parts = {line.strip(): name for name, value in secrets.items() for line in value.splitlines() if line.strip()}
+    for part in sorted(parts, key=len, reverse=True):
+        text = text.replace(part, f"({parts[part]})")
+    return ["".join(sign if sign.isprintable() else " " for sign in line) for line in text.strip().splitlines()]
 
 
 class _Hook(Resource):
@@ -93,12 +99,14 @@ class _Hook(Resource):
         undo: str | None = None,
         there: pulumi.Input[str] | None = None,
         timeout: int,
+        local: bool,
+        env: Mapping[str, str],
         secrets: Mapping[str, str],
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         """``there``: a text for the state of something, with which ``run`` goes again. ``secrets``: values by variable."""
-        props = {**at, "machine": machine, "run": run, "undo": undo, "there": there}
-        props |= {"moments": dict(self.moments), "timeout": timeout}
+        props: dict[str, Any] = {**at, "machine": machine, "run": run, "undo": undo, "there": there}
+        props |= {"moments": dict(self.moments), "timeout": timeout, "local": local or None, "env": dict(env) or None}
         if secrets:
             props["secrets"] = pulumi.Output.secret(dict(secrets))
             opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=["secrets"]))

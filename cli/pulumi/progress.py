@@ -19,8 +19,8 @@ SERVICE = "Service"
 QUIET = {"same", "read", "refresh"}
 #: Steps that finish nothing. A replacement is told as delete-replaced, replace, and create-replacement when it is there.
 UNFINISHED = {"delete", "delete-replaced", "discard", "replace"}
-#: How providers' lines begin that are about the swarm as a whole and not about one node.
-OF_ALL = "swarm: "
+#: Whose lines are shown, of all that providers say: those about the swarm as a whole, and what hooks write.
+SHOWN = ("swarm", "hook")
 ALL_NEW = {"machines": "booted", "workers": "joined, labelled, active"}
 _MEMBER = {"create": "joined", "update": "changed", "create-replacement": "joined anew"}
 WORDS = {
@@ -112,8 +112,9 @@ class Progress:
     def _diagnostic(self, diagnostic: Mapping[str, Any]) -> None:
         severity = diagnostic.get("severity")
         text = reason(_uncoloured(diagnostic["message"]))
-        if severity in {"info", "info#err"} and text.startswith(OF_ALL):
-            self.say(line("swarm", text.removeprefix(OF_ALL), time.monotonic() - self.started))
+        subject, _, words = text.partition(": ")
+        if severity in {"info", "info#err"} and subject in SHOWN:
+            self.say(line(subject, words, time.monotonic() - self.started))
         if severity not in {"error", "warning"} or text in self.errors or tells_nothing(text):
             return
         if severity == "error":

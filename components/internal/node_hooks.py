@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import pulumi
@@ -12,38 +12,31 @@ import pulumi
 from proxmox_swarm.providers.hook import AfterUp, BeforeJoin, InSwarm
 from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.settings.schema import Hooks
 
 
 def before_join(
     settings: Settings, node: Node, at: Address, machine: pulumi.Input[str], opts: pulumi.ResourceOptions
 ) -> list[pulumi.Resource]:
     """What the node's join waits for."""
-    if node.hooks is None or not node.hooks.before_join:
-        return []
-    run, timeout = node.hooks.before_join, node.hooks.timeout
-    secrets = _secrets(settings, node)
-    return [BeforeJoin(node.name, at=at, machine=machine, run=run, timeout=timeout, secrets=secrets, opts=opts)]
+    made: list[pulumi.Resource] = []
+    for name, hooks in _declared(settings, node):
+        if hooks.before_join:
+            shared = _shared(settings, hooks, opts, made)
+            made.append(BeforeJoin(name, at=at, machine=machine, run=hooks.before_join, **shared))
+    return made
 
 
 def in_swarm(
     settings: Settings, node: Node, at: Address, machine: pulumi.Input[str], opts: pulumi.ResourceOptions
 ) -> list[pulumi.Resource]:
     """What comes after its join, and goes before it leaves."""
-    hooks = node.hooks
-    if hooks is None or not (hooks.after_join or hooks.before_leave):
-        return []
-    return [
-        InSwarm(
-            node.name,
-            at=at,
-            machine=machine,
-            run=hooks.after_join,
-            undo=hooks.before_leave,
-            timeout=hooks.timeout,
-            secrets=_secrets(settings, node),
-            opts=opts,
-        )
-    ]
+    made: list[pulumi.Resource] = []
+    for name, hooks in _declared(settings, node):
+        if hooks.after_join or hooks.before_leave:
+            shared = _shared(settings, hooks, opts, made)
+            made.append(InSwarm(name, at=at, machine=machine, run=hooks.after_join, undo=hooks.before_leave, **shared))
+    return made
 
 
 def after_up(
@@ -54,24 +47,33 @@ def after_up(
     there: Sequence[pulumi.Input[Any]],
     opts: pulumi.ResourceOptions,
 ) -> None:
-    """What runs last, and again when something of what is ``there`` has changed."""
-    if node.hooks is None or not node.hooks.after_up:
-        return
-    AfterUp(
-        node.name,
-        at=at,
-        machine=machine,
-        run=node.hooks.after_up,
-        there=pulumi.Output.all(*there).apply(_digest),
-        timeout=node.hooks.timeout,
-        secrets=_secrets(settings, node),
-        opts=opts,
-    )
+    """What runs last, and again when something of what is ``there`` has changed. The cluster's is the first manager's."""
+    made: list[pulumi.Resource] = []
+    for name, hooks in _declared(settings, node):
+        if hooks.after_up and (hooks is node.hooks or node is settings.managers[0]):
+            digest, shared = pulumi.Output.all(*there).apply(_digest), _shared(settings, hooks, opts, made)
+            made.append(AfterUp(name, at=at, machine=machine, run=hooks.after_up, there=digest, **shared))
 
 
-def _secrets(settings: Settings, node: Node) -> dict[str, str]:
-    declared = node.hooks.secrets if node.hooks else {}
-    return {name: settings.typed_secret(secret) or "" for name, secret in declared.items()}
+def _declared(settings: Settings, node: Node) -> Iterator[tuple[str, Hooks]]:
+    """The cluster's hooks, then the node's own, each with the name of its resources."""
+    if settings.cluster.hooks:
+        yield f"{node.name}:cluster", settings.cluster.hooks
+    if node.hooks:
+        yield node.name, node.hooks
+
+
+def _shared(
+    settings: Settings, hooks: Hooks, opts: pulumi.ResourceOptions, after: Sequence[pulumi.Resource]
+) -> dict[str, Any]:
+    """The arguments that are the same at every moment."""
+    return {
+        "timeout": hooks.timeout,
+        "local": hooks.local,
+        "env": hooks.env,
+        "secrets": {name: settings.typed_secret(secret) or "" for name, secret in hooks.secrets.items()},
+        "opts": pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=list(after))),
+    }
 
 
 def _digest(values: list[Any]) -> str:

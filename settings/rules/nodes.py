@@ -173,13 +173,12 @@ def _adopted(draft: Draft) -> Iterator[Problem]:
 
 
 def _hooks(draft: Draft) -> Iterator[Problem]:
-    told: set[Path] = set()
-    for node in draft.nodes.values():
-        for variable, name in node.spec.hooks.secrets.items() if node.spec.hooks else ():
-            path = (*node.path("hooks"), "secrets", variable)
-            if path not in told:  # a pool's counts for all of its nodes
-                yield from secrets.typed(draft, path, name, what="value", owner="the command")
-            told.add(path)
+    # By path: a pool's count for all of its nodes, and are told of once.
+    declared = {node.path("hooks"): node.spec.hooks for node in draft.nodes.values()}
+    declared["cluster", "hooks"] = draft.cluster.hooks if draft.cluster else None
+    for path, hooks in declared.items():
+        for variable, name in hooks.secrets.items() if hooks else ():
+            yield from secrets.typed(draft, (*path, "secrets", variable), name, what="value", owner="the command")
 
 
 def _ids(draft: Draft) -> Iterator[Problem]:

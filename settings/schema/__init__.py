@@ -6,7 +6,6 @@ docs/settings.md is made from. The rest of the program reads these models, see :
 
 from proxmox_swarm.settings.schema.machines import (
     Ha,
-    Hooks,
     Image,
     Network,
     Node,
@@ -15,6 +14,7 @@ from proxmox_swarm.settings.schema.machines import (
     Proxmox,
     ProxmoxHost,
 )
+from proxmox_swarm.settings.schema.own_hooks import Hooks
 from proxmox_swarm.settings.schema.people import Access, Ldap
 from proxmox_swarm.settings.schema.policy import Exempt, Policy
 from proxmox_swarm.settings.schema.swarm import (

@@ -7,14 +7,13 @@ from typing import Literal
 from pydantic import field_validator
 
 from proxmox_swarm.settings.derive import HOLDER_OFFSET, image_ending, natural
+from proxmox_swarm.settings.schema.own_hooks import Hooks
 from proxmox_swarm.settings.schema.types import (
     DATASTORE,
-    DURATION,
     LABELS,
     Address4,
     CpuType,
     Datastore,
-    Deadline,
     Disk,
     Endpoint,
     Gib,
@@ -34,7 +33,6 @@ from proxmox_swarm.settings.schema.types import (
     Sha512,
     SshAddress,
     Url,
-    Variable,
     key,
 )
 
@@ -206,53 +204,6 @@ class Network(Keys):
     )
 
 
-class Hooks(Keys):
-    """`hooks` of a pool or node: your own shell commands, run as root on the node."""
-
-    before_join: Maybe[str] = key(
-        "Before the node joins the swarm. A command that fails stops the join.",
-        "shell commands",
-        default=None,
-        example="apt-get install -y nfs-common",
-        otherwise="none",
-        min_length=1,
-    )
-    after_join: Maybe[str] = key(
-        "Once the node is in the swarm.",
-        "shell commands",
-        default=None,
-        example="tailscale up",
-        otherwise="none",
-        min_length=1,
-    )
-    after_up: Maybe[str] = key(
-        "Last in each `up` that joins a node or changes a service.",
-        "shell commands",
-        default=None,
-        example="curl -fsS https://example.org/deployed",
-        otherwise="none",
-        min_length=1,
-    )
-    timeout: Deadline = key(
-        "How long each may take.", f"1s to 1d: {DURATION}", default=600, example="10m", otherwise="10m"
-    )
-    before_leave: Maybe[str] = key(
-        "Before the node is removed or rebuilt, if it answers.",
-        "shell commands",
-        default=None,
-        example="tailscale logout",
-        otherwise="none",
-        min_length=1,
-    )
-    secrets: dict[Variable, Name] = key(
-        "Secrets that the commands find in environment variables.",
-        "a mapping of variable to a key of `secrets`",
-        default=dict,
-        example="{TS_AUTHKEY: tailscale_key}",
-        otherwise="none",
-    )
-
-
 class Ha(Keys):
     """`ha` of a pool or node: with `{}`, Proxmox VE starts the machine on another host when its own dies, and moves it home
     when that is back. All hosts must see its disks (a replicated boot disk will do) and its first-boot file (`snippets`). On
@@ -339,7 +290,7 @@ class Pool(Keys):
         example='{storage: ssd, portainer.data: "true"}',
     )
     hooks: Maybe[Hooks] = key(
-        "Commands of your own. They run again when you change them.",
+        "Commands of your own.",
         "a mapping with beforeJoin, afterJoin and beforeLeave",
         default=None,
         example="{beforeJoin: apt-get install -y nfs-common}",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from proxmox_swarm.settings.daemon import merged
+from proxmox_swarm.settings.schema.own_hooks import Hooks
 from proxmox_swarm.settings.schema.swarm_firewall import Firewall
 from proxmox_swarm.settings.schema.swarm_mounts import NetworkMount
 from proxmox_swarm.settings.schema.types import (
@@ -274,6 +275,13 @@ class Cluster(Keys):
         "true or false",
         default=False,
         example="true",
+    )
+    hooks: Maybe[Hooks] = key(
+        "Hooks of every node, beside its own. `afterUp` runs once, for the first manager.",
+        "a mapping with beforeJoin, afterJoin, beforeLeave and afterUp",
+        default=None,
+        example="{local: true, afterUp: ./smoke-test.sh}",
+        otherwise="none",
     )
     virtual_ip: Maybe[VirtualIp] = key(
         "One address that always answers.",

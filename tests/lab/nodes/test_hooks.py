@@ -26,6 +26,20 @@ python3 -c "import socket; socket.create_connection(('{ADDRESS[MANAGER]}', 7777)
 """
 
 LAST = {"hooks": {"afterUp": "docker node ls --format '{{.Hostname}}' | wc -l >> /root/up"}}
+#: The cluster's own, in the project's folder.
+HERE = {
+    "hooks": {
+        "local": True,
+        "env": {"ZONE": "example.org"},
+        "afterJoin": "echo $NODE_ADDRESS > $NODE_NAME.$ZONE",
+        "beforeLeave": "rm $NODE_NAME.$ZONE",
+        "afterUp": "echo smoke test passed",
+    }
+}
+
+
+def records(swarm: Project) -> dict[str, str]:
+    return {file.name.partition(".")[0]: file.read_text().strip() for file in swarm.project.glob("*.example.org")}
 
 
 def ups(swarm: Project) -> int:
@@ -43,7 +57,7 @@ def test_a_join_waits_for_what_comes_before_it(hooked: Project) -> None:
     def declare(before: str) -> None:
         hooks = {"beforeJoin": before, "afterJoin": f"{STATE} > /root/after", "beforeLeave": TELL}
         nodes = {WORKER: {"hooks": {**hooks, "secrets": {"VPN": "vpn_key"}}}, MANAGER: LAST}
-        hooked.declare(nodes=nodes, secrets={"vpn_key": KEY})
+        hooked.declare(nodes=nodes, cluster=HERE, secrets={"vpn_key": KEY})
 
     declare("echo out of paper, $VPN >&2; exit 3")
     failed = hooked.make("up", check=False)
@@ -54,15 +68,16 @@ def test_a_join_waits_for_what_comes_before_it(hooked: Project) -> None:
     assert [*hooked.members()] == [MANAGER] and ups(hooked) == 0
 
     declare(f"{STATE} > /root/before; echo $VPN >> /root/before")
-    hooked.make("up")
+    assert hooked.make("up").stdout.count("smoke test passed") == 1
+    assert records(hooked) == {name: ADDRESS[name] for name in NODES}
     assert hooked.ssh(ADDRESS[WORKER], "cat /root/before /root/after").split() == ["inactive", KEY, "active"]
     kept = [r for r in hooked.state()["resources"] if r["type"].endswith(("BeforeJoin", "InSwarm"))]
-    assert len(kept) == 2 and KEY not in json.dumps(kept)
+    assert len(kept) == 4 and KEY not in json.dumps(kept)
     assert ups(hooked) == 1, "when both were there"
     assert hooked.steps() == {}
 
     hooked.ssh(ADDRESS[MANAGER], LISTEN)
-    hooked.declare(nodes={WORKER: None, MANAGER: LAST})
+    hooked.declare(nodes={WORKER: None, MANAGER: LAST}, cluster=HERE)
     hooked.make("up")
-    assert ups(hooked) == 2
+    assert ups(hooked) == 2 and [*records(hooked)] == [MANAGER]
     assert hooked.ssh(ADDRESS[MANAGER], "cat /root/told") == "active", "still in the swarm when it told"

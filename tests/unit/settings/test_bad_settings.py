@@ -98,6 +98,7 @@ def hooks(**secrets: str) -> dict[str, Any]:
 
 
 HOOKS = [
+    row("the cluster's", {"cluster/hooks": {"secrets": {"KEY": "vpn"}}}, "cluster.hooks.secrets.KEY", "no such secret"),
     row("a hook's secret that is none", hooks(KEY="hidden-value"), "pools.default.hooks.secrets.KEY", "no such secret"),
     row(
         "a secret in the place of its name",

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import subprocess
+import time
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.errors import CommandFailed, Unreachable
+from proxmox_swarm.host import hook as shell
+from proxmox_swarm.host.errors import CommandFailed, CommandTimeout, Unreachable
 from proxmox_swarm.host.ssh.connection import Result
 from proxmox_swarm.providers import hook
 
@@ -35,8 +37,8 @@ class Node:
         return None
 
     def run(self, argv: tuple[str, ...], *, input: bytes, sudo: bool, timeout: float) -> Result:
-        assert (argv, sudo, timeout) == (hook.SHELL, True, 600.0)
-        self.ran.append(input.decode())
+        assert (argv, sudo, timeout) == (shell.SHELL, True, 600.0)
+        self.ran.append(input.decode().removeprefix("export NODE_NAME=app-1\nexport NODE_ADDRESS=10.0.4.30\n"))
         return self.result
 
     def connect(self, *_: object) -> Node:
@@ -48,7 +50,7 @@ class Node:
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node()
-    monkeypatch.setattr(hook, "connection", there)
+    monkeypatch.setattr(shell, "connect", there.connect)
     return there
 
 
@@ -70,7 +72,7 @@ def test_one_that_fails_says_where_and_its_last_words(node: Node) -> None:
         HOOK.create(PROPS)
     first = str(failed.value).splitlines()[0]
     assert first.startswith("running hooks.afterJoin on app-1 (10.0.4.30): exit code 3: out of paper. Correct it")
-    assert "trying" in str(failed.value)
+    assert "trying" in str(failed.value) and "$ tailscale up" in str(failed.value)
 
 
 def test_secrets_are_in_its_environment_and_in_no_error(node: Node) -> None:
@@ -98,11 +100,11 @@ def test_a_node_that_leaves_is_not_kept_by_a_hook(node: Node, there: bool, capsy
 
 
 def test_commands_that_read_do_not_eat_those_after_them(tmp_path: Path) -> None:
-    def shell(script: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(hook.SHELL, input=script, env={"TMPDIR": str(tmp_path)}, capture_output=True, text=True)
+    def run(script: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(shell.SHELL, input=script, env={"TMPDIR": str(tmp_path)}, capture_output=True, text=True)
 
-    assert shell("cat\necho after").stdout == "after\n"
-    failed = shell("false\necho after")
+    assert run("cat\necho after").stdout == "after\n"
+    failed = run("false\necho after")
     assert (failed.returncode, failed.stdout) == (1, "") and not [*tmp_path.iterdir()]
 
 
@@ -110,3 +112,31 @@ def test_without_a_script_nothing_is_asked(node: Node) -> None:
     node.there = False
     HOOK.create({**PROPS, "run": None})
     HOOK.delete("app-1", {**PROPS, "undo": None})
+
+
+def test_a_local_hook_knows_its_node_and_none_of_our_credentials(node, monkeypatch, capsys) -> None:
+    monkeypatch.setenv("PROXMOX_VE_API_TOKEN", "a@b!c=d")
+    props = {**PROPS, "local": True, "env": {"ZONE": "$(a) 'b'"}}
+    HOOK.create({**props, "run": "echo $NODE_NAME $NODE_ADDRESS $ZONE ${PROXMOX_VE_API_TOKEN:-none}"})
+    assert "hook: app-1: app-1 10.0.4.30 $(a) 'b' none\n" in capsys.readouterr().err
+    assert node.ran == []
+
+
+def test_another_value_of_a_variable_runs_it_again(node) -> None:
+    assert not HOOK.diff("app-1", PROPS, {**PROPS, "env": None, "local": None}).changes
+    HOOK.update("app-1", {**PROPS, "env": {"ROUND": "1"}}, {**PROPS, "env": {"ROUND": "2"}})
+    assert node.ran == ["export ROUND=2\ntailscale up"]
+
+
+def test_output_shows_no_secret_however_it_is_wrapped(capsys) -> None:
+    secrets = {"A": "first", "KEY": "first-line\nsecond-line\n", "EMPTY": ""}
+    HOOK.create({**PROPS, "local": True, "secrets": secrets, "run": "echo $KEY; printf 'a\\033b'"})
+    assert capsys.readouterr().err.splitlines()[1:] == ["hook: app-1: (KEY) (KEY)", "hook: app-1: a b"]
+
+
+def test_a_local_hook_ends_at_its_deadline_with_all_that_it_started(tmp_path) -> None:
+    script = f"(sleep 1; touch {tmp_path}/late) & sleep 60"
+    with pytest.raises(CommandTimeout, match=r"hooks.afterJoin on this machine, for app-1: not done after 0.1 s"):
+        HOOK.create({**PROPS, "local": True, "timeout": 0.1, "run": script})
+    time.sleep(1.2)
+    assert not (tmp_path / "late").exists()
