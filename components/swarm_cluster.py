@@ -293,6 +293,7 @@ class SwarmCluster(pulumi.ComponentResource):
                 "apt_cache": apt_cache.url if apt_cache else None,
                 "prune": settings.docker.prune,
                 "sysctl": settings.os.sysctl or None,
+                "modules": settings.os.modules or None,
             },
             disk=inputs.disk(node.data, machine.data_disk) if node.data else None,
             docker=settings.docker.version,

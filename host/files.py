@@ -11,6 +11,7 @@ RESOLV = "/etc/resolv.conf"
 APT = "/etc/apt/apt.conf.d/50-proxmox-swarm-proxy"
 WRAPPER = "/usr/local/bin/docker"
 SYSCTL = "/etc/sysctl.d/90-proxmox-swarm.conf"
+MODULES = "/etc/modules-load.d/proxmox-swarm.conf"
 PRUNE = "proxmox-swarm-prune"
 PRUNE_TIMER = f"/etc/systemd/system/{PRUNE}.timer"
 PRUNE_SERVICE = f"/etc/systemd/system/{PRUNE}.service"
@@ -80,6 +81,11 @@ def apt_text(proxy: str | None) -> str | None:
 def sysctl_text(parameters: Mapping[str, str]) -> str | None:
     """Kernel parameters as systemd sets them at each start."""
     return HEAD + "".join(f"{name} = {parameters[name]}\n" for name in sorted(parameters)) if parameters else None
+
+
+def modules_text(names: Sequence[str]) -> str | None:
+    """Kernel modules as systemd loads them at each start, before it sets parameters."""
+    return HEAD + "".join(f"{name}\n" for name in names) if names else None
 
 
 def timer_text(schedule: str | None) -> str | None:

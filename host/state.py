@@ -62,6 +62,7 @@ class HostSpec:
     apt_cache: str | None
     prune: str | None = None
     sysctl: Mapping[str, str] = field(default_factory=dict)
+    modules: tuple[str, ...] = ()
     keep: bool = False
 
 
@@ -74,6 +75,7 @@ def wanted(spec: HostSpec) -> dict[str, Any]:
         "apt_cache": spec.apt_cache,
         "prune": spec.prune,
         "sysctl": dict(spec.sysctl) or None,
+        "modules": list(spec.modules) or None,
     }
 
 
@@ -147,12 +149,14 @@ def _change(
         "paths": _PATHS,
         "files": {
             files.APT: (files.apt_text(spec.apt_cache), 0o644),
+            files.MODULES: (files.modules_text(spec.modules), 0o644),
             files.WRAPPER: (files.WRAPPER_TEXT, 0o755),
             files.PRUNE_SERVICE: (files.PRUNE_TEXT if spec.prune else None, 0o644),
             files.PRUNE_TIMER: (files.timer_text(spec.prune), 0o644),
         },
         "timer": files.PRUNE_TIMER,
         "sysctl": [files.sysctl_text(spec.sysctl), spec.sysctl],
+        "modules": spec.modules,
         "resolved": files.resolved_text(spec.dns_servers, spec.dns_search),
         "resolv": files.resolv_text(spec.dns_servers, spec.dns_search),
         "daemon": files.daemon_text(spec.daemon),
@@ -168,13 +172,14 @@ def _change(
     found: dict[str, Any] = run_script(
         conn, "host_state", args, what="applying the host's settings", timeout=2 * RESTART_TIMEOUT + 60
     )
-    if refused := found.get("parameters_refused"):
-        raise HostError(
-            "setting kernel parameters",
-            target=str(conn.target),
-            cause=refused,
-            hint="No setting of this node was changed. Correct swarm:os.sysctl, then run `up` again.",
-        )
+    for key, action in {"modules": "loading kernel modules", "sysctl": "setting kernel parameters"}.items():
+        if refused := found.get(f"{key}_refused"):
+            raise HostError(
+                action,
+                target=str(conn.target),
+                cause=refused,
+                hint=f"No setting of this node was changed. Correct swarm:os.{key}, then run `up` again.",
+            )
     if refused := found.get("refused"):
         raise EngineConfigRefused(
             "loading the new daemon.json",
@@ -223,5 +228,6 @@ def _values(found: Mapping[str, Any], spec: HostSpec) -> dict[str, Any]:
         "apt_cache": apt,
         "prune": prune,
         "sysctl": {name: found["parameters"].get(name) for name in kept} or None,
+        "modules": found["modules"] or None,
     }
     return {**values, "extra": extra} if extra else values

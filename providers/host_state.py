@@ -189,6 +189,7 @@ def _spec(props: Props) -> host_state.HostSpec:
         apt_cache=values.get("apt_cache"),
         prune=values.get("prune"),
         sysctl=values.get("sysctl") or {},
+        modules=tuple(values.get("modules") or ()),
         keep=bool(props.get("adopted")),
     )
 

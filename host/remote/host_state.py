@@ -12,8 +12,10 @@ are left as they are). ``renewing``: dockerd is about to be replaced, as if ther
 Result: ``files`` {path: text or null}, ``parameters`` (the kernel's own values of those in our file), ``resolved``
 (systemd-resolved runs), ``pending`` (dockerd has yet to load its file), and of a change ``restart_needed`` (nothing done
 about daemon.json yet), ``absent`` (there is no Docker, or not all of it: daemon.json waits for it), ``refused`` (why dockerd
-did not take it; the old file is in place and dockerd runs with it) or, alone, ``parameters_refused`` (why the kernel does not
-take one: nothing was changed).
+did not take it; the old file is in place and dockerd runs with it) or, alone, ``sysctl_refused`` or ``modules_refused``
+(why the kernel does not take one: no file was changed).
+
+``modules`` are the kernel's: in ``args`` those to load, in the result those of our file that are loaded.
 """
 
 from __future__ import annotations
@@ -37,6 +39,8 @@ RESOLV = Path("/etc/resolv.conf")
 RESOLV_BEFORE = Path("/etc/resolv.conf.before-proxmox-swarm")
 PARAMETERS = Path("/proc/sys")
 SYSCTL = Path("/etc/sysctl.d/90-proxmox-swarm.conf")
+MODULES = Path("/etc/modules-load.d/proxmox-swarm.conf")
+LOADED = Path("/sys/module")
 #: dockerd reads its file some moments after the signal.
 RELOAD_TIMEOUT = 10.0
 
@@ -102,6 +106,24 @@ def set_timer(timer: Path, text: str | None) -> None:
     if text is not None:
         run("systemctl", "enable", timer.name)
         run("systemctl", "restart", timer.name)
+
+
+def is_loaded(module: str) -> bool:
+    """Whether the kernel has a module. Of aliases, and of some that are built in, only modprobe knows."""
+    if (LOADED / module.replace("-", "_")).exists():
+        return True
+    steps = run("modprobe", "--dry-run", "--verbose", "--", module)
+    return steps.returncode == 0 and not steps.stdout.strip()
+
+
+def load(modules: list[str]) -> str | None:
+    """Have the kernel load these now; why it does not."""
+    for module in modules:
+        if not is_loaded(module):
+            said = run("modprobe", "--", module).stderr.strip()
+            if not is_loaded(module):
+                return said or f"modprobe does not load {module}: see /etc/modprobe.d"
+    return None
 
 
 def parameter(name: str) -> str | None:
@@ -277,8 +299,10 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
     running = resolved_runs()
     outcome: dict[str, Any] = {}
     if "files" in args:
+        if problem := load(args["modules"]):  # first: they bring parameters
+            return {"modules_refused": problem}
         if problem := set_parameters(*args["sysctl"]):
-            return {"parameters_refused": problem}
+            return {"sysctl_refused": problem}
         for path, (text, mode) in args["files"].items():
             if path == args["timer"]:
                 set_timer(Path(path), text)
@@ -289,6 +313,8 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
     files = {path: read(Path(path)) for path in args["paths"]}
     names = [line.partition("=")[0].strip() for line in (read(SYSCTL) or "").splitlines() if "=" in line]
     parameters = {name: parameter(name) for name in names}
+    listed = [line.strip() for line in (read(MODULES) or "").splitlines() if line.strip()[:1].isalnum()]
+    outcome["modules"] = [module for module in listed if is_loaded(module)]
     return {
         **outcome, "files": files, "parameters": parameters, "resolved": running, "pending": PENDING.exists()
     }  # fmt: skip

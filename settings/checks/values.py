@@ -21,6 +21,7 @@ _WORDS = {
     "name of a Proxmox VE resource pool": r"[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+){0,2}",
     "name of a network interface": r"[A-Za-z][A-Za-z0-9_.-]{0,14}",
     "kernel parameter": r"[a-z][A-Za-z0-9_-]*(\.[A-Za-z0-9_-]+)+",
+    "kernel module": r"[A-Za-z0-9][A-Za-z0-9_-]*",
     "CPU type of Proxmox VE": r"[A-Za-z0-9][A-Za-z0-9._-]*",
     "name of a disk in Proxmox VE": r"(scsi|virtio|sata|ide)[0-9]{1,2}|unused[0-9]{1,3}",
     "name of a stack": r"[a-z0-9][a-z0-9_-]{0,39}",

@@ -18,6 +18,7 @@ from proxmox_swarm.settings.schema.types import (
     Domain,
     EngineVersion,
     Heartbeat,
+    KernelModule,
     KernelParameters,
     Keys,
     Labels,
@@ -26,6 +27,7 @@ from proxmox_swarm.settings.schema.types import (
     Schedule,
     Subnets,
     Undeclared,
+    UpdateWindow,
     Url,
     key,
 )
@@ -76,6 +78,19 @@ class Os(Keys):
         "a mapping of parameter to a whole number or text, such as {vm.max_map_count: 262144}",
         default=dict,
         example="{vm.max_map_count: 262144}",
+    )
+    modules: list[KernelModule] = key(
+        "Kernel modules to load. One that you remove stays until the next start.",
+        "a list of names of kernel modules",
+        default=list,
+        example="[wireguard]",
+    )
+    update_window: Maybe[UpdateWindow] = key(
+        "When `update` may start on a node: `Sat,Sun 02:00-05:00 Europe/Berlin`.",
+        "days, times and a time zone, of which the times alone will do: Mon-Fri 22:00-02:00 Europe/Berlin",
+        default=None,
+        example="Sat,Sun 02:00-05:00",
+        otherwise="any time",
     )
     firewall: Maybe[Firewall] = key(
         "A firewall on every node.",

@@ -12,6 +12,7 @@ from pydantic_core import PydanticUndefined
 
 from proxmox_swarm.settings.checks import network, values
 from proxmox_swarm.settings.checks.ssh_key import host_key, ssh_public_key
+from proxmox_swarm.settings.checks.window import Window, window
 
 if TYPE_CHECKING:
     Type = TypeVar("Type")
@@ -93,6 +94,8 @@ SshKey = Annotated[str, AfterValidator(ssh_public_key)]
 HostKey = Annotated[str, AfterValidator(host_key)]
 Variable = Annotated[str, _word("environment variable")]
 KernelParameters = dict[Annotated[str, _word("kernel parameter")], Annotated[str, BeforeValidator(values.kernel_value)]]
+KernelModule = Annotated[str, _word("kernel module")]
+UpdateWindow = Annotated[Window, PlainValidator(window)]
 CpuType = Annotated[str, _word("CPU type of Proxmox VE")]
 Disk = Annotated[str, _word("name of a disk in Proxmox VE")]
 

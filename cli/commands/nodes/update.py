@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
 
@@ -11,6 +12,7 @@ import typer
 from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
+from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.cli.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.host import glusterfs, system_update
@@ -25,14 +27,30 @@ NAMED = 5
 
 
 def update(
-    stack: str, project: Path, names: Sequence[str], say: Callable[[str], None], *, security: bool, dry_run: bool
+    stack: str,
+    project: Path,
+    names: Sequence[str],
+    say: Callable[[str], None],
+    *,
+    security: bool,
+    dry_run: bool,
+    now: bool = False,
 ) -> None:
     """Update the named nodes, or all. One that fails, or does not come back from its reboot, ends it there.
 
-    Raises CommandError, OperationError.
+    Outside the update window no node is begun with, unless it is to be ``now``. Raises CommandError, OperationError.
     """
     nodes = stack_nodes(stack, project)
-    for target in _in_turn(nodes, names):
+    window = None if now or dry_run else nodes.settings.os.update_window
+    turns = _in_turn(nodes, names)
+    for turn, target in enumerate(turns):
+        if window and not window.is_open(datetime.now(UTC)):
+            closed = f"the update window ({window.written}) is closed"
+            if turn == 0:  # no failure: a timer may ask every hour
+                say(f"{closed}: nothing was done. To update all the same, add --now")
+                return
+            rest = hints.command(stack, "update", *(left.node for left in turns[turn:]), *["--security"] * security)
+            raise CommandError(f"{closed} by now. The other nodes wait for the next one, or for `{rest} --now`")
         if not dry_run:
             _await_copies(nodes, target, say)  # newer packages restart its server
         with connect(target, system_update.CONNECT_TIMEOUT) as conn:
@@ -80,8 +98,9 @@ def update_command(
     node: Annotated[list[str] | None, typer.Argument(help="Only these nodes; all without a name.")] = None,
     security: Annotated[bool, typer.Option("--security", help="Only security updates.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Say what would be done, change nothing.")] = False,
+    now: Annotated[bool, typer.Option("--now", help="Also outside of os.updateWindow.")] = False,
     stack: StackOption = hints.LAB,
 ) -> None:
     """Update the packages of the nodes' systems; a node that needs a reboot is drained for it, one at a time."""
     reach(stack)
-    update(stack, Path.cwd(), node or [], say_line, security=security, dry_run=dry_run)
+    update(stack, Path.cwd(), node or [], say_line, security=security, dry_run=dry_run, now=now)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime, timedelta
+
 from tests.lab.project import ADDRESS, Project
 
 MANAGER, WORKER = NODES = ("docker-app-1", "swarmpit-mgmt")
@@ -38,11 +40,14 @@ def test_packages_are_updated_and_the_node_is_rebooted(swarm: Project) -> None:
 
     said = swarm.exec("proxmox-swarm", "update", WORKER, "--dry-run").stdout
     assert said == f"{WORKER}: would update tiny 2.0\n"
+    swarm.declare(os={"updateWindow": f"{datetime.now(UTC) + timedelta(days=3):%a} 02:00-05:00 UTC"})
+    assert "is closed" in swarm.exec("proxmox-swarm", "update").stdout
     assert swarm.ssh(address, versions).split() == [engine, tiny]
 
-    said = swarm.exec("proxmox-swarm", "update", WORKER).stdout
+    said = swarm.exec("proxmox-swarm", "update", WORKER, "--now").stdout
     assert said == f"{WORKER}: updated tiny 2.0; waits for a reboot\n{WORKER}: rebooted, ready\n"
     assert swarm.ssh(address, versions).split() == [engine, "2.0"]
     assert swarm.ssh(address, started) != before
     assert [row[1:3] for row in swarm.summary()] == [("Ready", "Active")] * 2
+    swarm.declare(os={"updateWindow": "00:00-00:00"})
     assert swarm.exec("proxmox-swarm", "update", WORKER).stdout == f"{WORKER}: up to date\n"

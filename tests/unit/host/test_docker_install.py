@@ -378,7 +378,7 @@ class Programs:
         texts |= {files.DAEMON: args["daemon"], files.RESOLVED: args["resolved"], files.RESOLV: "nameserver x\n"}
         texts[files.SYSCTL] = args["sysctl"][0]
         outcome, self.outcome = self.outcome, {}
-        return {"files": texts, "parameters": {}, "resolved": True, "pending": False, **outcome}
+        return {"files": texts, "parameters": {}, "modules": [], "resolved": True, "pending": False, **outcome}
 
 
 def applied(programs: Programs, monkeypatch: pytest.MonkeyPatch, **options: Any) -> dict[str, Any]:

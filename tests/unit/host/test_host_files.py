@@ -21,6 +21,7 @@ SPEC = HostSpec(
     "http://cache.example:3142",
     "weekly",
     {"vm.swappiness": "10"},
+    ("wireguard",),
 )
 
 
@@ -41,7 +42,13 @@ def found(spec: HostSpec, *, resolved: bool = True, **changes: str | None) -> di
     }
     texts |= {by_name[name]: text for name, text in changes.items()}
     parameters = files.read_sysctl(texts[files.SYSCTL])
-    return {"files": texts, "parameters": parameters, "resolved": resolved, "pending": False}
+    return {
+        "files": texts,
+        "parameters": parameters,
+        "modules": [*spec.modules],
+        "resolved": resolved,
+        "pending": False,
+    }
 
 
 @given(words, words)

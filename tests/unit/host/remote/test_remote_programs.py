@@ -232,6 +232,7 @@ def test_a_docker_command_of_somebody_elses_stays_in_its_place(
         "spare": [path],
         "timer": "",
         "sysctl": [None, {}],
+        "modules": [],
         "resolved": None,
         "resolv": None,
     }

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from proxmox_swarm.cli.commands.nodes import update
+from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.host.errors import Unreachable
 from proxmox_swarm.host.system_update import Updated
 from proxmox_swarm.host.target import Target
@@ -24,6 +25,7 @@ def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     nodes = SimpleNamespace(
         settings=SimpleNamespace(
             nodes=TARGETS,
+            os=SimpleNamespace(update_window=None),
             managers=[SimpleNamespace(name=name) for name in MANAGERS],
             file_servers={"infra-1": "10.0.12.33"},
             deadlines=SimpleNamespace(drain=300),
@@ -74,3 +76,10 @@ def test_one_that_does_not_come_back_is_the_last(did: list[str]) -> None:
 def test_a_dry_run_only_looks(did: list[str]) -> None:
     update.update("prod", Path(), ["infra-2"], print, security=False, dry_run=True)
     assert did == ["look at infra-2"]
+
+
+def test_a_window_that_closes_lets_the_node_finish_and_names_the_rest(did: list[str]) -> None:
+    update.stack_nodes().settings.os.update_window = SimpleNamespace(written="02:00-03:00", is_open=lambda _: not did)
+    with pytest.raises(CommandError, match=r"02:00-03:00.*update app-3 app-1 --security .*--now"):
+        update.update("prod", Path(), MANAGERS, print, security=True, dry_run=False)
+    assert did == ["update app-2", "reboot app-2"]
