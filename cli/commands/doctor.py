@@ -17,13 +17,17 @@ from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.pulumi.backend import require_backend
+from proxmox_swarm.cli.pulumi.environment import open_stack
+from proxmox_swarm.cli.pulumi.state import booted
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.proxmox import guest_checks
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.proxmox.api.contact import look
 from proxmox_swarm.proxmox.doctor import Finding, examine
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.swarm.status import checkup
 
 app = typer.Typer()
 SSH_TIMEOUT = 5.0
@@ -31,7 +35,7 @@ SSH_TIMEOUT = 5.0
 
 @app.command()
 def doctor(stack: StackOption = hints.LAB) -> None:
-    """Check Proxmox VE, its rights, storages and bridges, SSH and the backend against the settings. Changes nothing."""
+    """Check Proxmox VE (rights, storages, bridges, image) and the nodes (SSH, DNS, clock, ports). Changes nothing."""
     reach(stack)
     wrong = 0
     for finding in findings(stack, Path.cwd()):
@@ -41,7 +45,7 @@ def doctor(stack: StackOption = hints.LAB) -> None:
         )
         if finding.problem and finding.fix:
             typer.echo(f"{'':<6} → {finding.fix}")
-    typer.echo(f"{wrong} of these keep `up` from its work" if wrong else f"all is there for `{hints.up(stack)}`")
+    typer.echo(f"{wrong} of these need attention" if wrong else f"all is there for `{hints.up(stack)}`")
     sys.exit(bool(wrong))
 
 
@@ -49,7 +53,26 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
     """All that was looked at, as it is found."""
     settings = read_settings(project, stack)
     yield Finding(f"settings of stack {stack}")
-    yield _backend(stack, project)
+    yield (backend := _backend(stack, project))
+    yield from _proxmox(stack, settings)
+    if not backend.problem:
+        yield from _nodes(stack, project, settings)
+
+
+def _nodes(stack: str, project: Path, settings: Settings) -> Iterator[Finding]:
+    """Those that have booted, by the state: a first `up` that failed leaves no outputs."""
+    try:
+        opened = open_stack(stack, project)
+        known = booted(opened.deployment()) if opened.exists() else []
+    except CommandError as error:
+        yield Finding("Pulumi's state", str(error))
+        return
+    places = {(target.node, target.address): target for target in known}
+    targets = [places[place] for node in settings.nodes.values() if (place := (node.name, node.address)) in places]
+    yield from checkup.examine(settings, targets, f"`{hints.command(stack, 'status')}`")
+
+
+def _proxmox(stack: str, settings: Settings) -> Iterator[Finding]:
     endpoints = _endpoints(settings)
     try:
         client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
@@ -69,6 +92,7 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
     yield from _ssh(settings, off)
     try:
         yield from examine(settings, client.version, client.read, user())
+        yield from guest_checks.examine(settings, client.read)
     except ProxmoxError as error:
         yield Finding("Proxmox VE's API", str(error), "docs/install.md")
 

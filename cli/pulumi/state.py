@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from proxmox_swarm.host.target import Target
+
 VM = "proxmoxve:index/vmLegacy:VmLegacy"
 OURS = "pulumi-python:dynamic/swarm:"
 FIRST_BOOT = f"{OURS}FirstBoot"
@@ -33,10 +35,15 @@ def machines(state: Json) -> dict[str, str]:
     return {name_of(r): str(host_of(r)) for r in found if name_of(r) == node_of(r)}
 
 
-def known_hosts(state: Json) -> list[str]:
-    """The SSH host keys of the nodes that have booted, as lines of a known-hosts file."""
+def booted(state: Json) -> list[Target]:
+    """The way to each node that has booted."""
     found = (r.get("inputs") or {} for r in resources_of(state) if r["type"] == HOST_STATE)
-    return [f"{node['address']} {node['host_key']}" for node in found if node.get("host_key")]
+    return [Target(at["node"], at["address"], at["user"], at["host_key"]) for at in found if at.get("host_key")]
+
+
+def known_hosts(state: Json) -> list[str]:
+    """Their SSH host keys, as lines of a known-hosts file."""
+    return [f"{target.address} {target.host_key}" for target in booted(state)]
 
 
 def host_of(resource: Json) -> str | None:

@@ -13,7 +13,8 @@ import pytest
 
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.settings import Settings, load, read_stack_file
-from tests.lab.project import Project
+from tests.lab.probe import DISKS, Probe
+from tests.lab.project import ADDRESS, Project
 from tests.lab.support import ROOT, SEVEN, Site, assert_whole, stack_file, taken
 from tests.lab.watch import QuorumWatch
 
@@ -59,7 +60,37 @@ def test_up_ends_with_a_table_of_seven_nodes(site: Site, shown: str) -> None:
 
 def test_the_doctor_finds_nothing_wrong(cluster: Site) -> None:
     said = cluster.run("proxmox-swarm", "doctor").stdout
-    assert "WRONG" not in said and {"rights on /vms", "SSH to pve03"} <= {line[7:] for line in said.splitlines()}, said
+    assert "WRONG" not in said and {"rights on /vms", "SSH to pve03", "image on pve01", "ports of docker-app-1"} <= {
+        line[7:] for line in said.splitlines()
+    }, said
+
+
+def test_the_doctor_names_what_is_broken_on_nodes(cluster: Site, tmp_path: Path) -> None:
+    worker, other = "192.168.4.50", "192.168.4.40"
+    rules = [
+        f"INPUT -s {other} -p udp --dport 4789 -j DROP",
+        f"INPUT -s {other} -p esp -j DROP",
+        f"OUTPUT -d {other} -p tcp --dport 7946 -j DROP",
+        "OUTPUT -d 192.168.4.6 -p udp --dport 53 -j DROP",
+    ]
+    swarm = Project(cluster.folder, tmp_path / "project")
+    swarm.declare(
+        overlays={"secret": {"encrypted": True}},
+        proxmox={"image": {"url": "https://gone.example/a.raw", "sha512": "0" * 128}},
+    )
+    with swarm.rules({worker: rules}):
+        swarm.ssh(worker, "systemctl stop qemu-guest-agent")
+        done = swarm.run("proxmox-swarm", "doctor", check=False)
+        swarm.ssh(worker, "systemctl start qemu-guest-agent")
+    wrong = dict(line[7:].split(": ", 1) for line in done.stdout.splitlines() if line.startswith("WRONG"))
+    assert done.returncode == 1 and "not running" in wrong.pop("guest agent of swarmpit-mgmt"), done.stdout
+    assert all("gone.example" in wrong.pop(f"image on pve0{number}") for number in "123")
+    way = "docker-infra-1 → swarmpit-mgmt"
+    assert wrong == {
+        "DNS of swarmpit-mgmt": "no answer from 192.168.4.6",
+        "ports of swarmpit-mgmt": f"closed: 4789/udp {way}, IP protocol 50 {way}",
+        "ports of docker-infra-1": "closed: 7946/tcp swarmpit-mgmt → docker-infra-1",
+    }
 
 
 def test_never_more_tasks_on_a_host_than_declared_and_a_lock_timeout_is_survived(cluster: Site) -> None:
@@ -299,16 +330,26 @@ def test_a_file_on_a_data_disk_survives_the_rebuild_of_its_node(cluster: Site, t
 
 def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine(cluster: Site, tmp_path: Path) -> None:
     machines = {n["Description"]["Hostname"]: n["ID"] for n in cluster.nodes().values()}
-    changed = stack_file(
-        {"docker": {"daemon": {"default-shm-size": "128M"}}}, tmp_path / "changed.yaml", workloads=True
-    )
+    daemon = {"default-shm-size": "128M", "log-opts": {"max-size": "7m"}}
+    system = {"dns": {"servers": ["192.168.4.6"]}, "sysctl": {"net.core.somaxconn": 8192}}
+    changed = stack_file({"docker": {"daemon": daemon}, "os": system}, tmp_path / "changed.yaml", workloads=True)
     addresses = [node["address"] for node in cluster.outputs()["nodes"]]
     running = {address: _engine_moments(cluster, address)[1] for address in addresses}
-    with QuorumWatch(Project(cluster.folder, tmp_path / "project")) as watch:
+    swarm = Project(cluster.folder, tmp_path / "project")
+    with QuorumWatch(swarm) as watch, Probe(swarm) as probe:
         begun = time.time()
         steps = up(cluster, "--config-file", str(changed))
         assert len(watch.fewest(begun).reachable) >= 2, watch.told(begun)
+    assert probe.lost() == [] and probe.gaps() < 5, probe.told()
+    for earlier, later in itertools.pairwise(sorted(_replica_away(swarm, name) for name in DISKS)):
+        assert earlier[1] < later[0], "two replicas were away at once"
     assert steps == {f"HostState {name}": "update" for name in SEVEN}
+    for address in addresses:
+        in_force = cluster.ssh(address, "cat /proc/sys/net/core/somaxconn; resolvectl dns | head -n 1")
+        assert in_force.split() == ["8192", "Global:", "192.168.4.6"]
+    assert "max-size:7m" in swarm.ssh(
+        ADDRESS[DISKS[0]], "docker inspect -f '{{.HostConfig.LogConfig}}' $(docker ps -q)"
+    )
     assert all("128M" in cluster.ssh(address, "cat /etc/docker/daemon.json") for address in addresses)
     out = {address: _engine_moments(cluster, address) for address in addresses}
     assert all(running[address] < stopped < started for address, (stopped, started) in out.items()), out
@@ -317,6 +358,13 @@ def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine
     assert {n["Description"]["Hostname"]: n["ID"] for n in cluster.nodes().values()} == machines
     assert_whole(cluster)
     assert cluster.steps("--config-file", str(changed)) == {}
+
+
+def _replica_away(swarm: Project, node: str) -> tuple[str, str]:
+    """When the probe's container on a node ended, and when the next one started, as its engine tells."""
+    ask = "docker inspect -f '{{.State.StartedAt}} {{.State.FinishedAt}}' $(docker ps -aqf name=probe)"
+    first, *_, last = sorted(line.split() for line in swarm.ssh(ADDRESS[node], ask).splitlines())
+    return first[1], last[0]
 
 
 def _engine_moments(cluster: Site, address: str) -> tuple[int, int]:

@@ -99,6 +99,8 @@ def test_that_a_host_is_off_is_said_once(monkeypatch: pytest.MonkeyPatch) -> Non
     )
     monkeypatch.setattr(module.socket, "create_connection", lambda *_: (_ for _ in ()).throw(OSError("closed")))
     monkeypatch.setattr(module, "Client", Half)
+    monkeypatch.setattr(module, "_nodes", lambda *_: [])
+    monkeypatch.setattr(module.guest_checks, "examine", lambda *_: [])
     monkeypatch.setattr(module, "examine", lambda *_: [Finding("host pve03", "offline")])
     found = [finding.what for finding in module.findings("prod", ROOT)]
     others = [endpoint for endpoint in endpoints if "pve03" not in endpoint]

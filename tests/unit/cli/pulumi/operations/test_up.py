@@ -205,7 +205,7 @@ def test_state_is_refreshed_first_and_keys_are_pinned_and_nodes_printed_last(
 def test_after_a_failure_the_keys_of_the_nodes_that_are_there_are_pinned_too(
     pulumi: FakePulumi, tmp_path: Path
 ) -> None:
-    inputs = {"node": "docker-app-1", "address": "192.168.4.30", "host_key": "ssh-ed25519 NEW"}
+    inputs = {"node": "docker-app-1", "address": "192.168.4.30", "user": "ops", "host_key": "ssh-ed25519 NEW"}
     booted = {"type": "pulumi-python:dynamic/swarm:HostState", "urn": "urn:x::docker-app-1", "inputs": inputs}
     pulumi.state = {"resources": [booted]}
     pulumi.codes = {"up": 255}
