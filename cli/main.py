@@ -6,7 +6,7 @@ import importlib
 import os
 import sys
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Annotated, Any
 
 import typer
 from typer.core import TyperGroup
@@ -75,8 +75,16 @@ class _Group(TyperGroup):
 app = typer.Typer(cls=_Group, no_args_is_help=True, add_completion=False, pretty_exceptions_enable=False, help=__doc__)
 
 
+def _version(asked: bool) -> None:
+    if asked:
+        from importlib import metadata
+
+        typer.echo(f"proxmox-swarm {metadata.version('proxmox-swarm')}")
+        raise typer.Exit
+
+
 @app.callback()
-def _group() -> None:
+def _group(_: Annotated[bool, typer.Option("--version", callback=_version, help="Show the version.")] = False) -> None:
     """A Docker Swarm on Proxmox VE, from the virtual machine to the running stack."""
 
 
