@@ -23,7 +23,9 @@ from proxmox_swarm.cli.plan import render
 from proxmox_swarm.cli.plan.base import plan_of, without_known
 from proxmox_swarm.cli.plan.model import Plan
 from proxmox_swarm.cli.plan.read import read
+from proxmox_swarm.cli.plan.since import dated
 from proxmox_swarm.cli.pulumi.backend import has_backend
+from proxmox_swarm.cli.pulumi.run import run_folder
 from proxmox_swarm.cli.pulumi.stack import Stack
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.settings.run_options import with_lenient_rules
@@ -103,6 +105,7 @@ def drift(
     except Exception as error:
         receivers.tell(told, notice.of_failure(stack, error), say_aside)
         raise
+    found = dated(found, run_folder(Stack(stack, Path.cwd(), os.environ)), whole=not exclude)
     typer.echo(RENDERED[form](found))
     receivers.tell(told, notice.of_plan(found), say_aside)
     sys.exit(1 if found.refused else DRIFTED if found.changes else 0)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from proxmox_swarm.cli.plan.fields import changed
-from proxmox_swarm.cli.plan.model import Change, Impact
+from proxmox_swarm.cli.plan.model import Change, Field, Impact
 from proxmox_swarm.cli.plan.nodes import Step
 from proxmox_swarm.cli.pulumi.state import OURS, Json, name_of, resources_of
 
@@ -38,11 +38,10 @@ def of_services(steps: Sequence[Step], state: Json) -> Iterator[Change]:
                 yield Change(Impact.DOWN, kind, (step.name,), words, fields)
             else:
                 yield Change(Impact.CHANGE, kind, (step.name,), "new value", fields)
-                for user in _users(step.name, step.kind, state):
+                for user, declared in _users(step.name, step.kind, state).items():
                     if user not in touched:
                         touched.add(user)
-                        words = f"restarted task by task, with the new {kind}"
-                        yield Change(Impact.RESTART, "service", (user,), words)
+                        yield _restart(user, declared, f", with the new {kind}")
 
 
 def pinned(state: Json) -> Callable[[str], list[str]]:
@@ -67,27 +66,33 @@ def _service(step: Step) -> Change | None:
     if step.operation != "update":
         return Change(Impact.DOWN, *told, "recreated: all tasks stop, then start", fields)
     if not fields and step.old == step.new:  # as far as Pulumi shows it
-        return Change(Impact.RESTART, *told, f"{_rolling(step.new)}, with another secret value")
+        return _restart(step.name, step.new, ", with another secret value")
     if not fields:
         return None
     if {field.path.partition(".")[0] for field in fields} <= QUIET:
         return Change(Impact.CHANGE, *told, "changes; no task restarts", fields)
-    return Change(Impact.RESTART, *told, _rolling(step.new), fields)
+    return _restart(step.name, step.new, "", fields)
 
 
-def _rolling(service: Mapping[str, Any]) -> str:
+def _restart(name: str, service: Mapping[str, Any], why: str, fields: tuple[Field, ...] = ()) -> Change:
     """How an update goes over the tasks, by the service's own settings."""
     update = service.get("update_config") or {}
-    at_once = int(update.get("parallelism", 1))
-    how = "all tasks at once" if at_once == 0 else "task by task" if at_once == 1 else f"{at_once} tasks at a time"
-    first = "the new one starts before the old one stops" if update.get("order") == "start-first" else ""
-    return f"restarted {how}{f'; {first}' if first else ''}"
+    at_once, replicas = int(update.get("parallelism", 1)), service.get("replicas")
+    all_at_once = at_once == 0 or (isinstance(replicas, int | float) and 0 < replicas <= at_once)
+    how = " all tasks at once" if all_at_once else " task by task" if at_once == 1 else f" {at_once} tasks at a time"
+    words = f"restarted{'' if replicas == 1 else how}{why}"
+    if update.get("order") == "start-first":
+        words += "; the new task starts before the old one stops"
+    elif all_at_once:
+        words += "; down for as long as it takes to stop and start"
+    return Change(Impact.RESTART, "service", (name,), words, fields)
 
 
-def _users(name: str, kind: str, state: Json) -> list[str]:
-    """The services that depend on a resource."""
+def _users(name: str, kind: str, state: Json) -> dict[str, Json]:
+    """The services that depend on a resource, as they are declared."""
     urns = {r["urn"] for r in resources_of(state) if r["type"] == kind and name_of(r) == name}
-    return [name_of(r) for r in resources_of(state) if r["type"] == SERVICE and urns & {*(r.get("dependencies") or [])}]
+    services = (r for r in resources_of(state) if r["type"] == SERVICE)
+    return {name_of(r): r["inputs"] for r in services if urns & {*(r.get("dependencies") or [])}}
 
 
 def _texts(value: Any) -> list[str]:

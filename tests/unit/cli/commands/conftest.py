@@ -21,6 +21,7 @@ def answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
         return int(str(told[1]))
 
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     (tmp_path / "Pulumi.yaml").write_text("name: swarm\n")
     monkeypatch.setenv("PULUMI_BACKEND_URL", tmp_path.as_uri())
     for name in ("lab", "prod"):

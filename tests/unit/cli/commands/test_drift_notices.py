@@ -61,7 +61,8 @@ def test_a_webhook_hears_of_drift_as_text_and_of_nothing_else(drift):
     message = told[0][1]
     assert message["title"] == "Stack prod has drifted: 1 is new"
     # For Slack its three signs are escaped; in the block of code neither they nor a mention mean anything.
-    title, opened, line, closed, action = message["text"].split("\n")
+    title, opened, line, since, closed, action = message["text"].split("\n")
+    assert "no drift yet at" in since
     assert (title, opened, closed) == (message["title"], "```", "```")
     assert "&lt;!channel&gt;" in line and "&amp;y" in line and "<" not in line and "```" not in line
     assert HOSTILE in message["message"]
