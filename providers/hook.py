@@ -85,9 +85,9 @@ def _lines(text: str, secrets: Mapping[str, str]) -> list[str]:
 
 
 class _Hook(Resource):
-    """``run`` and ``undo`` of a node, told by the ``moments`` that each kind has."""
+    """``run`` and ``undo`` of a node, told by the ``MOMENTS`` that each kind has."""
 
-    moments: ClassVar[Mapping[str, str]]
+    MOMENTS: ClassVar[Mapping[str, str]]
 
     def __init__(
         self,
@@ -106,7 +106,7 @@ class _Hook(Resource):
     ) -> None:
         """``there``: a text for the state of something, with which ``run`` goes again. ``secrets``: values by variable."""
         props: dict[str, Any] = {**at, "machine": machine, "run": run, "undo": undo, "there": there}
-        props |= {"moments": dict(self.moments), "timeout": timeout, "local": local or None, "env": dict(env) or None}
+        props |= {"moments": dict(self.MOMENTS), "timeout": timeout, "local": local or None, "env": dict(env) or None}
         if secrets:
             props["secrets"] = pulumi.Output.secret(dict(secrets))
             opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=["secrets"]))
@@ -116,16 +116,16 @@ class _Hook(Resource):
 class BeforeJoin(_Hook, module="swarm", name="BeforeJoin"):
     """Of a node that is ready and not in the swarm yet."""
 
-    moments: ClassVar = {"run": "hooks.beforeJoin"}
+    MOMENTS: ClassVar = {"run": "hooks.beforeJoin"}
 
 
 class InSwarm(_Hook, module="swarm", name="InSwarm"):
     """Of a node that is in the swarm: ``run`` after its join, ``undo`` before it leaves."""
 
-    moments: ClassVar = {"run": "hooks.afterJoin", "undo": "hooks.beforeLeave"}
+    MOMENTS: ClassVar = {"run": "hooks.afterJoin", "undo": "hooks.beforeLeave"}
 
 
 class AfterUp(_Hook, module="swarm", name="AfterUp"):
     """Of a swarm whose nodes and services are up, as ``there`` says."""
 
-    moments: ClassVar = {"run": "hooks.afterUp"}
+    MOMENTS: ClassVar = {"run": "hooks.afterUp"}

@@ -56,7 +56,7 @@ def resources() -> dict[str, type[Resource]]:
         name: value
         for module in modules
         for name, value in vars(importlib.import_module(module.name)).items()
-        if isinstance(value, type) and issubclass(value, Resource) and value is not Resource
+        if isinstance(value, type) and issubclass(value, Resource) and not value.__subclasses__()
     }
 
 
