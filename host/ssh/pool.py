@@ -314,7 +314,7 @@ def lost(target: Target, error: BaseException) -> Unreachable:
     """The error for a connection that broke, or never came to be."""
     # asyncio words connection errors by the socket call that failed; the system's own text is the plainer one.
     number = error.errno if isinstance(error, OSError) else None
-    reason = os.strerror(number) if number else str(error) or type(error).__name__
+    reason = f"{os.strerror(number)} (port {target.port})" if number else str(error) or type(error).__name__
     return Unreachable(
         "connecting by SSH",
         target=str(target),

@@ -104,7 +104,7 @@ def test_no_answer_is_unreachable_within_the_timeout(server: Server) -> None:
     target = server.target()
     server.stop()
     start = time.monotonic()
-    with pytest.raises(Unreachable, match="Connection refused"):
+    with pytest.raises(Unreachable, match=r"Connection refused \(port \d+\)"):
         connect(target, 5)
     assert time.monotonic() - start < 2
     server.start()
