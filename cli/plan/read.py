@@ -13,7 +13,6 @@ from proxmox_swarm.cli.plan.others import of_others
 from proxmox_swarm.cli.plan.services import of_services, pinned
 from proxmox_swarm.cli.pulumi.diagnostics import tells_nothing
 from proxmox_swarm.cli.pulumi.state import MEMBER, Json, name_of, node_of, resources_of
-from proxmox_swarm.settings.rules.nodes import quorum
 
 #: Steps that change nothing that is there.
 IDLE = {"same", "read", "refresh"}
@@ -40,35 +39,22 @@ def read(stack: str, preview: Json, state: Json) -> Plan:
     said, refused, warnings = _said(preview)
     only_on = pinned(state)
     changes = [of_node(node, steps, said.pop(node, ()), only_on(node)) for node, steps in by_node.items()]
-    members = [step for steps in by_node.values() for step in steps if step.kind == MEMBER]
-    before, after = _managers(state, members)
-    out = {name for change in changes if change and change.impact <= Impact.RESTART for name in change.names}
-    if out & before & after:
-        warnings = (_meanwhile(len(before)), *warnings)
     changes += [Change(Impact.CHANGE, SWARM, (), words) for words in said.pop(SWARM, ())]
-    if before and len(before) != len(after):
-        words = f"managers {len(after)} instead of {len(before)}, can lose {(len(after) - 1) // 2}"
-        changes.append(Change(Impact.CHANGE, SWARM, (), words))
+    changes += _managers(state, [step for steps in by_node.values() for step in steps if step.kind == MEMBER])
     changes += [*of_others(others), *of_services(others, state)]
     changes += [Change(Impact.CHANGE, "note", (name,), words) for name, lines in said.items() for words in lines]
     return Plan(stack, tuple(_together(change for change in changes if change is not None)), refused, warnings)
 
 
-def _managers(state: Json, members: Iterable[Step]) -> tuple[set[str], set[str]]:
-    """Who the managers are, and who they will be."""
+def _managers(state: Json, members: Iterable[Step]) -> Iterable[Change]:
+    """What another number of managers means for the swarm."""
     before = {name_of(r) for r in resources_of(state) if r["type"] == MEMBER and r["inputs"].get("role") == MANAGER}
     after = set(before)
     for step in members:
         (after.add if step.new.get("role") == MANAGER else after.discard)(step.name)
-    return before, after
-
-
-def _meanwhile(managers: int) -> str:
-    """What is left of the quorum while a manager is out."""
-    left, needed = managers - 1, quorum(managers)
-    if left < needed:
-        return "While a manager is out, the swarm has no quorum: tasks on other nodes run on, and none is rescheduled."
-    return f"Managers go one at a time: at best {left} of {managers} are up meanwhile, and the quorum needs {needed}."
+    if before and len(before) != len(after):
+        words = f"managers {len(after)} instead of {len(before)}, can lose {(len(after) - 1) // 2}"
+        yield Change(Impact.CHANGE, SWARM, (), words)
 
 
 def _said(preview: Json) -> tuple[dict[str, list[str]], tuple[str, ...], tuple[str, ...]]:

@@ -9,6 +9,7 @@ from proxmox_swarm.cli.plan.fields import changed
 from proxmox_swarm.cli.plan.model import Change, Field, Impact
 from proxmox_swarm.cli.plan.nodes import Step
 from proxmox_swarm.cli.pulumi.state import OURS, Json, name_of, resources_of
+from proxmox_swarm.swarm.services.labels import has_external_replicas
 
 SERVICE, NETWORK = f"{OURS}Service", f"{OURS}Network"
 USED = {f"{OURS}Secret": "secret", f"{OURS}Config": "config", NETWORK: "network"}
@@ -77,7 +78,9 @@ def _service(step: Step) -> Change | None:
 def _restart(name: str, service: Mapping[str, Any], why: str, fields: tuple[Field, ...] = ()) -> Change:
     """How an update goes over the tasks, by the service's own settings."""
     update = service.get("update_config") or {}
-    at_once, replicas = int(update.get("parallelism", 1)), service.get("replicas")
+    at_once = int(update.get("parallelism", 1))
+    counted = service.get("mode") == "replicated" and not has_external_replicas(service)
+    replicas = service.get("replicas", 1) if counted else None
     all_at_once = at_once == 0 or (isinstance(replicas, int | float) and 0 < replicas <= at_once)
     how = " all tasks at once" if all_at_once else " task by task" if at_once == 1 else f" {at_once} tasks at a time"
     words = f"restarted{'' if replicas == 1 else how}{why}"

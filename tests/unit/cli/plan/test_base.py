@@ -20,7 +20,7 @@ def test_what_the_other_commit_changes_as_well_is_left_out_and_counted() -> None
     both = base.replace(plan, changes=(*plan.changes, *other.changes))
     left = base.without_known(both, json.loads(as_json(other)), "main")
     assert left.changes == plan.changes
-    [told] = set(left.warnings) - set(plan.warnings)
+    [told] = left.warnings
     assert told.startswith(f"{sum(len(change.names) for change in other.changes)} of the changes are left out")
     assert base.without_known(plan, json.loads(as_json(other)), "main") == plan
 
