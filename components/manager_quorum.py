@@ -13,7 +13,7 @@ from proxmox_swarm.providers.cluster_settings import INIT_ONLY, ClusterSettings
 from proxmox_swarm.providers.token_rotation import TokenRotation
 from proxmox_swarm.settings.model import Settings
 
-NOT_OF_THE_ENGINE = ("undeclared", "autolock", "rotate", "keep_old_versions", "virtual_ip")
+NOT_OF_THE_ENGINE = ("undeclared", "autolock", "rotate", "keep_old_versions", "virtual_ip", "hooks")
 
 
 class ManagerQuorum(pulumi.ComponentResource):
