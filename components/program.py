@@ -13,7 +13,7 @@ from proxmox_swarm.components.outputs import outputs
 from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.components.workloads import Workloads
-from proxmox_swarm.providers.workarounds import debug_log
+from proxmox_swarm.providers.workarounds import debug_log, stack_traces
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.settings.run_options import RunOptions
 
@@ -21,6 +21,7 @@ from proxmox_swarm.settings.run_options import RunOptions
 async def main() -> None:
     """One stack: its settings, its cluster, what runs in it, its outputs."""
     debug_log.silence()
+    stack_traces.omit()
     settings = read_settings()
     planned = plan(settings)
     run = RunOptions.of(os.environ)

@@ -13,6 +13,7 @@ BENCHES = {
     "up": bring_up.main,
     "calls": calls.main,
     "previews": previews.main,
+    "unchanged": previews.unchanged,
     "joins": joins.main,
     "rolling": rolling.main,
     "deploy": deploy.main,

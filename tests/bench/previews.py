@@ -1,4 +1,4 @@
-"""What a preview costs with many nodes."""
+"""What a preview costs: beside an empty program, and with many nodes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import time
 from tests.bench import stack, times
 from tests.lab.project import Project
 
-ALLOWED = 3.0
+ALLOWED, OVER_EMPTY = 1.2, 1.5
 SIZES = {7: None, 30: stack.thirty()}
 
 
@@ -33,6 +33,28 @@ def main(given: argparse.Namespace) -> None:
     for size, values in found.items():
         print(f"   {size:2} nodes: {times.told(values)}")
     print(times.ratio("30/7", found[30], found[7], ALLOWED))
+
+
+def unchanged(given: argparse.Namespace) -> None:
+    """Preview without changes, of seven nodes that run, against that of a Pulumi program which declares nothing."""
+    with times.project() as project:
+        project.make("up")
+        empty = project.folder / "empty"
+        empty.mkdir()
+        (empty / "Pulumi.yaml").write_text("name: empty\nruntime: {name: python, options: {virtualenv: .venv}}\n")
+        (empty / "__main__.py").write_text("import pulumi\n")
+        (empty / ".venv").symlink_to(project.project / ".venv")
+        project.pulumi("stack", "init", "lab", "--cwd", str(empty))
+        project.up("--cwd", str(empty))
+        found: dict[str, list[float]] = {"empty": [], "ours": []}
+        for _ in range(given.rounds):
+            for name, folder in (("empty", empty), ("ours", project.project)):
+                begun = time.monotonic()
+                assert project.steps("--cwd", str(folder)) == {}
+                found[name].append(time.monotonic() - begun)
+    for name, values in found.items():
+        print(f"   {name:5}: {times.told(values)}")
+    print(times.ratio("ours/empty", found["ours"], found["empty"], OVER_EMPTY))
 
 
 def _timed(project: Project, size: int) -> float:
