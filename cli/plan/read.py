@@ -6,6 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from proxmox_swarm.cli.plan.model import Change, Impact, Plan
 from proxmox_swarm.cli.plan.nodes import Step, of_node
@@ -13,6 +14,7 @@ from proxmox_swarm.cli.plan.others import of_others
 from proxmox_swarm.cli.plan.services import of_services, pinned
 from proxmox_swarm.cli.pulumi.diagnostics import tells_nothing
 from proxmox_swarm.cli.pulumi.state import MEMBER, Json, name_of, node_of, resources_of
+from proxmox_swarm.settings.derive import natural
 
 #: Steps that change nothing that is there.
 IDLE = {"same", "read", "refresh"}
@@ -62,7 +64,7 @@ def _said(preview: Json) -> tuple[dict[str, list[str]], tuple[str, ...], tuple[s
     said: dict[str, list[str]] = defaultdict(list)
     refused, warnings = [], []
     for entry in preview.get("diagnostics") or []:
-        text = str(entry["message"]).strip()
+        text = str(entry["message"]).strip().replace(f", {Path.cwd()}/", ", ")  # files as the repository has them
         if entry["severity"] == "error":
             if not tells_nothing(text):
                 text = text.removeprefix("error: ")
@@ -88,4 +90,8 @@ def _together(changes: Iterable[Change]) -> Sequence[Change]:
     found: dict[Change, list[str]] = {}
     for change in sorted(changes, key=lambda one: one.impact):
         found.setdefault(replace(change, names=()), []).extend(change.names)
+    for change, names in found.items():
+        # Nodes that are taken out go in turn. Of all else Pulumi's order is another one each time.
+        if change.kind != "node" or change.impact not in (Impact.DOWN, Impact.RESTART):
+            names.sort(key=natural)
     return [replace(change, names=tuple(names)) for change, names in found.items()]

@@ -54,7 +54,7 @@ def pinned(state: Json) -> Callable[[str], list[str]]:
                 wanted = constraint.replace(" ", "")
                 if wanted.startswith(HOSTNAME):
                     found.setdefault(wanted.removeprefix(HOSTNAME), []).append(name_of(resource))
-    return lambda node: found.get(node, [])
+    return lambda node: sorted(found.get(node, []))
 
 
 def _service(step: Step) -> Change | None:

@@ -1,0 +1,133 @@
+"""What the comment on a pull request names is what `up` then touches, as the engines tell it, and nothing else.
+
+One swarm of numbered pools; each change starts where the one before ended. The comments are in comments/: to write one
+anew, delete it, run this, and read it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.lab import Lab, image
+from proxmox_swarm.lab.image import links
+from tests.lab.project import Project
+from tests.lab.support import Site, assert_whole
+from tests.lab.up.test_preview_equals_up import add
+
+MANAGER = "192.168.4.30"
+COMMENTS = Path(__file__).parent / "comments"
+SERVICE = {
+    "image": "busybox:1.37.0",
+    "command": "sleep 100000",
+    "stop_signal": "KILL",
+    "deploy": {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.hostname == app-1"]}},
+}
+SHOP = {
+    "services": {"web": {**SERVICE, "environment": {"COLOUR": "${COLOUR}"}}, "db": {**SERVICE, "secrets": ["token"]}},
+    "secrets": {"token": {"external": True}},
+}
+CHANGES: dict[str, dict[str, Any]] = {
+    "nothing": {},
+    "Compose line": {"stacks": {"shop": {"env": {"COLOUR": "red"}}}},
+    "secret changed": {"secrets": {"token": {"generate": 2}}},
+    "rotation": {"cluster": {"rotate": {"worker": 2}}},
+    "nodes added": {"pools": {"infra": {"count": 3}}},
+    "pool shrunk": {"pools": {"infra": {"count": 2, "without": [1]}}},
+    "roles swapped": {"nodes": {"app-3": {"role": "worker"}, "infra-2": {"role": "manager"}}},
+    "manager removed": {"pools": {"infra": {"count": 0, "without": []}}, "nodes": {"app-3": None, "infra-2": None}},
+}
+
+
+@pytest.fixture(scope="module")
+def declared() -> dict[str, Any]:
+    return {
+        "pools": {
+            "app": {"count": 3, "id": 4100, "ip": 30, "hosts": ["pve01", "pve02", "pve03"]},
+            "infra": {"count": 0, "id": 4200, "ip": 40, "hosts": ["pve03"]},
+        },
+        "secrets": {"token": {"generate": 1}},
+        "stacks": {"shop": {"file": "shop.json", "env": {"COLOUR": "blue"}}},
+    }
+
+
+@pytest.fixture(scope="module")
+def swarm(site: Site, declared: dict[str, Any], tmp_path_factory: pytest.TempPathFactory) -> Project:
+    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", ())
+    (project.project / "shop.json").write_text(json.dumps(SHOP))
+    project.declare(**declared)
+    project.make("up")
+    return project
+
+
+def there(swarm: Project) -> dict[str, Any]:
+    """By the names that a comment has for things, all that would tell of a change or a restart."""
+    found: dict[str, Any] = {
+        "swarm": swarm.ssh(MANAGER, "(docker swarm join-token -q worker; docker swarm ca) | sha256sum"),
+        "token": swarm.ssh(MANAGER, "docker secret ls -q"),
+        **{name: swarm.tasks(name, MANAGER) for name in ("shop_web", "shop_db")},
+    }
+    nodes = swarm.nodes()
+    assert set(nodes) == set(swarm.machines())
+    for declared in swarm.outputs()["nodes"]:
+        node = nodes[declared["name"]]
+        engine = swarm.ssh(declared["address"], "systemctl show -P InvocationID docker")
+        found[declared["name"]] = (node["ID"], node["Spec"], engine)
+    return found
+
+
+def assert_as_told(swarm: Project, name: str, command: str = "plan", status: int = 0) -> None:
+    before = there(swarm)
+    told = swarm.run("proxmox-swarm", command, "--format", "markdown", check=False)
+    assert told.returncode == status, told.stdout + told.stderr
+    assert (swarm.make("up", check=False).returncode != 0) == (status == 1)
+    assert_whole(swarm, names=swarm.machines())
+    after = there(swarm)
+    rows = [line.replace("\\", "").split("|") for line in told.stdout.splitlines() if line.startswith("|")]
+    subjects = " ".join(f"{row[2]} {row[3].partition('nowhere else:')[2]}" for row in rows)
+    things = {*before, *after}
+    assert {thing for thing in things if before.get(thing) != after.get(thing)} == things & set(
+        re.findall(r"[\w-]+", subjects)
+    ), told.stdout
+    kept = COMMENTS / f"{name}.md"
+    if not kept.exists():
+        kept.write_text(told.stdout)
+        pytest.fail(f"{kept} is new: read it")
+    assert told.stdout == kept.read_text()
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_a_change_of_the_settings(swarm: Project, declared: dict[str, Any], name: str) -> None:
+    add(declared, CHANGES[name])
+    swarm.declare(**declared)
+    assert_as_told(swarm, name)
+
+
+def test_drift(swarm: Project) -> None:
+    swarm.ssh(MANAGER, "docker node update --label-add by=hand app-2")
+    assert_as_told(swarm, "drift", "drift", status=2)
+
+
+def test_a_forbidden_change(swarm: Project, declared: dict[str, Any]) -> None:
+    swarm.declare(**{**declared, "policy": {"limits": "refuse"}, "secrets": {"token": {"generate": 3}}})
+    assert_as_told(swarm, "forbidden", status=1)
+
+
+def test_another_image(swarm: Project, declared: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    own, other = image.ensure(print), swarm.folder / "other.raw"
+    swarm.run("cp", "--sparse=always", str(own.path), str(other))
+    swarm.run("e2label", str(other), "other")
+    with other.open("rb") as file:
+        digest = hashlib.file_digest(file, "sha512").hexdigest()
+    monkeypatch.setattr(links, "chosen", lambda *_: image.Image(other, digest, own.size_gib))
+    lab = Lab(swarm.folder)
+    lab.up()
+    offered = json.loads(lab.paths.settings.read_text().partition("\n")[2])["proxmox"]
+    assert offered["image"]["sha512"] == digest
+    swarm.declare(**declared, proxmox=offered)
+    assert_as_told(swarm, "image replaced")
