@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from proxmox_swarm.lab.vm import image as kernel_image
 from tests.lab import ceph, debian
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.support import taken, until
@@ -185,6 +187,26 @@ def test_an_encrypted_overlay_is_encrypted_on_the_wire(stack: Project) -> None:
     encrypted, readable = stack.ssh(ADDRESS[WORKER], "cat /root/seen").split()
     assert int(encrypted) > 5 and readable == "0"
     assert "proto esp" in stack.ssh(ADDRESS[WORKER], "ip xfrm state")
+
+
+def test_kernel_modules_are_loaded_now_and_at_each_start(stack: Project, tmp_path: Path) -> None:
+    """The lab's nodes have no files of modules: they get one, out of the image that their kernel is from."""
+    folder = f"usr/lib/modules/{stack.ssh(ADDRESS[WORKER], 'uname -r').strip()}/kernel/drivers/net"
+    (tmp_path / folder).mkdir(parents=True)
+    dump = f"dump /{folder}/dummy.ko.xz {tmp_path / folder}/dummy.ko.xz"
+    stack.run("debugfs", "-R", dump, str(kernel_image.ensure(print).root))
+    stack.run("tar", "-C", str(tmp_path), "-czf", str(tmp_path / "module.tar.gz"), "usr")
+    debian.spread(stack, tmp_path / "module.tar.gz")
+    stack.everywhere(lambda address: stack.ssh(address, "depmod"))
+    stack.declare(os={"modules": ["dumy"]})
+    assert "Module dumy not found" in stack.refused()
+    stack.declare(os={"modules": ["dummy"]})
+    stack.make("up")
+    stack.ssh(ADDRESS[WORKER], "rmmod dummy")
+    drifted = stack.run("proxmox-swarm", "drift", check=False)
+    assert drifted.returncode == 2 and "modules" in drifted.stdout, drifted.stdout
+    assert "dummy " in stack.ssh(ADDRESS[WORKER], "/usr/lib/systemd/systemd-modules-load; lsmod")
+    assert stack.steps("--refresh") == {}
 
 
 @pytest.fixture(scope="module")

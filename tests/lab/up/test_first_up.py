@@ -340,6 +340,7 @@ def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine
         begun = time.time()
         steps = up(cluster, "--config-file", str(changed))
         assert len(watch.fewest(begun).reachable) >= 2, watch.told(begun)
+        probe.await_all()
     assert probe.lost() == [] and probe.gaps() < 5, probe.told()
     for earlier, later in itertools.pairwise(sorted(_replica_away(swarm, name) for name in DISKS)):
         assert earlier[1] < later[0], "two replicas were away at once"
@@ -361,10 +362,10 @@ def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine
 
 
 def _replica_away(swarm: Project, node: str) -> tuple[str, str]:
-    """When the probe's container on a node ended, and when the next one started, as its engine tells."""
-    ask = "docker inspect -f '{{.State.StartedAt}} {{.State.FinishedAt}}' $(docker ps -aqf name=probe)"
-    first, *_, last = sorted(line.split() for line in swarm.ssh(ADDRESS[node], ask).splitlines())
-    return first[1], last[0]
+    """When the swarm gave up the probe's task on a node and made the next one, and when that one started there."""
+    form = '{{index .Config.Labels "com.docker.swarm.task.id"}} {{.State.StartedAt}}'
+    task, started = swarm.ssh(ADDRESS[node], f"docker inspect -f '{form}' $(docker ps -qf name=probe)").split()
+    return json.loads(swarm.ssh(ADDRESS[SEVEN[0]], f"docker inspect {task}"))[0]["CreatedAt"], started
 
 
 def _engine_moments(cluster: Site, address: str) -> tuple[int, int]:

@@ -6,6 +6,7 @@ import datetime
 import ipaddress
 import re
 import shutil
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,10 +15,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from tests.lab.project import ADDRESS, MANAGERS, Project
+from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.support import SEVEN, Site, until
 
 ACME = ADDRESS["docker-infra-1"]
+VIRTUAL = "192.168.4.20"
 SITE = "site.swarm.example"
 
 
@@ -54,6 +56,8 @@ def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proj
     authority = write_certificate(acme).strip().replace("\n", "\\n")
     project.declare(
         nodes=dict.fromkeys(set(SEVEN) - {*MANAGERS, "docker-infra-1"}),
+        cluster={"virtualIp": {"address": VIRTUAL, "port": 443}},
+        os={"firewall": {"allow": [{"ports": [80, 443]}, {"ports": [8056, 14000, 15000], "from": ["192.168.4.0/24"]}]}},
         overlays={"traefik": {}},
         secrets={"dns_credentials": f"HTTPREQ_ENDPOINT=http://{ACME}:8056\nACME_CA={authority}\n"},
         stacks={
@@ -74,12 +78,12 @@ def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proj
     yield project
 
 
-def served(swarm: Project, node: str) -> tuple[str, str]:
-    """The site through one node's Traefik, trusting the ACME server's root alone: the certificate's serial, the answer."""
+def served(swarm: Project, address: str) -> tuple[str, str]:
+    """The site through one Traefik, trusting the ACME server's root alone: the certificate's serial, the answer."""
     root = f"https://{ACME}:15000/roots/0"
     script = (
         f"curl -fsSk {root} -o /tmp/root.pem && "
-        f"curl -sS --max-time 10 --cacert /tmp/root.pem --resolve {SITE}:443:{ADDRESS[node]} -w '%{{certs}}' https://{SITE}/"
+        f"curl -sS --max-time 10 --cacert /tmp/root.pem --resolve {SITE}:443:{address} -w '%{{certs}}' https://{SITE}/"
     )
     answer = swarm.exec("sh", "-c", script, check=False).stdout
     serial = re.search(r"Serial Number:\s*(\S+)", answer)
@@ -88,7 +92,7 @@ def served(swarm: Project, node: str) -> tuple[str, str]:
 
 def one_serial(swarm: Project, *but: str) -> str:
     """The serial of the certificate with which all Traefiks serve the site; empty while they do not, or differ."""
-    found = {served(swarm, node) for node in MANAGERS if node not in but}
+    found = {served(swarm, ADDRESS[node]) for node in MANAGERS if node not in but}
     serials = {serial for serial, answer in found if "nginx" in answer}
     return serials.pop() if len(found) == 1 and len(serials) == 1 else ""
 
@@ -117,3 +121,12 @@ def test_a_lost_issuer_is_replaced_elsewhere_and_all_follow_it(swarm: Project) -
         until(lambda: one_serial(swarm, home) not in ("", before), 120, "another certificate on the others")
     finally:
         swarm.ssh(manager, f"docker node update --availability active {home}")
+
+
+def test_the_one_way_in_outlives_the_manager_that_holds_it(swarm: Project) -> None:
+    until(lambda: one_serial(swarm) and "nginx" in served(swarm, VIRTUAL)[1], 120, "the site at the virtual IP")
+    [holder] = [name for name in MANAGERS if f" {VIRTUAL}/" in swarm.ssh(ADDRESS[name], "ip -4 -o address show")]
+    swarm.faults.crash(VM_ID[holder])
+    begun = time.monotonic()
+    until(lambda: "nginx" in served(swarm, VIRTUAL)[1], 60, "the site again")
+    print(f"{time.monotonic() - begun:.1f} s without an answer")
