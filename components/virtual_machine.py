@@ -29,7 +29,7 @@ BY_HAND = (
     "hostpcis",
     "protection",
     "rngs",
-    "startup",
+    "startup",  # unless it is declared
     "tags",  # ours is there from the start, and the claim sees that it stays
     "usbs",
     "vga",
@@ -137,6 +137,7 @@ class VirtualMachine(pulumi.ComponentResource):
             tags=[settings.marker],
             pool_id=settings.proxmox.resource_pool,
             on_boot=True,
+            startup=_startup(node),
             started=True,
             stop_on_destroy=True,
             reboot_after_update=False,  # the provider would power-cycle all at once; the member does it in rolling order
@@ -170,7 +171,7 @@ class VirtualMachine(pulumi.ComponentResource):
                 # rebuild drains the node first.
                 replace_on_changes=["disks[0].datastoreId", *([] if node.data else ["disks[1]"])],
                 ignore_changes=[
-                    *BY_HAND,
+                    *(option for option in BY_HAND if option != "startup" or node.startup is None),
                     *(OWN_DISKS if args.same_datastore else ()),  # a machine that is made anew is made as declared
                     *(f"disks[{index}].speed" for index in range(len(disks))),  # pulumi-proxmoxve issue 664
                     *(
@@ -244,6 +245,12 @@ def _description(settings: Settings, node: Node) -> dict[str, Any]:
             for nic in node.nics
         ],
     }
+
+
+def _startup(node: Node) -> dict[str, Any] | None:
+    if node.startup is None:
+        return None
+    return {"order": node.startup.order, "up_delay": node.startup.up, "down_delay": node.startup.down}
 
 
 def _boot_disk(node: Node, image_id: pulumi.Input[str]) -> dict[str, Any]:

@@ -32,7 +32,7 @@ def examine(settings: Settings, version: str, ask: Ask, user: str = "USER") -> I
         )
     listed = ask("cluster/resources", type="vm")
     guests = {int(entry["vmid"]): str(entry.get("name", "")) for entry in listed}
-    yield from _rights(settings, version, ask, user)
+    yield from rights(wanted(settings, version), version, ask, user)
     yield from obstacles(settings, version, ask)
     yield _ids(settings, guests)
     yield _addresses(settings, guests, configured_addresses(listed, ask))
@@ -50,10 +50,10 @@ def examine(settings: Settings, version: str, ask: Ask, user: str = "USER") -> I
             yield from _bridges(host, nodes, ask)
 
 
-def _rights(settings: Settings, version: str, ask: Ask, user: str) -> Iterator[Finding]:
-    """The privileges of our credentials, on every path where they are used, and the commands that grant them."""
-    changes = {role: change.command for role, change in role_changes(wanted(settings, version), version, ask)}
-    for path, roles in wanted(settings, version).items():
+def rights(needed: Mapping[str, Sequence[str]], version: str, ask: Ask, user: str) -> Iterator[Finding]:
+    """The privileges of our credentials, for the roles ``needed`` on each path, and the commands that grant them."""
+    changes = {role: change.command for role, change in role_changes(needed, version, ask)}
+    for path, roles in needed.items():
         granted = (ask("access/permissions", path=path) or {}).get(path) or {}
         for role in roles:
             # Told with each is whether it holds below the path, too.

@@ -50,7 +50,9 @@ def require_removable(vm_id: int, endpoints: Sequence[str], *, insecure: bool, a
     if marker and re.sub(f"{re.escape(str(marker))}.*", "", notes).strip():
         found["description"] = notes.strip()
     given = [f"--{key} {_quoted(str(value))}" for key, value in sorted(found.items())]
-    return f"qm set {vm_id} {' '.join(given)}" if given else ""
+    # A delete is not told what is declared now.
+    unless = "  # without --startup where the settings have it" if "startup" in found else ""
+    return f"qm set {vm_id} {' '.join(given)}{unless}" if given else ""
 
 
 def _quoted(value: str) -> str:

@@ -20,8 +20,9 @@ ROLES: Mapping[str, tuple[str, ...]] = {
     "SwarmPool": ("Pool.Allocate", "Pool.Audit"),
     "SwarmModels": ("Mapping.Use",),
     "SwarmHA": ("Sys.Audit", "Sys.Console"),
+    "SwarmStartup": ("Sys.Modify",),
 }
-#: Where a role is for the path itself: below `/` those of HA would open the hosts' consoles.
+#: Where a role is for the path itself: below `/` they would open the hosts' consoles and network settings.
 ITSELF = frozenset({"/"})
 #: Since which version it is asked for, and what was before.
 _NEW = {"VM.GuestAgent.Audit": ((9, 0), "VM.Monitor"), "Mapping.Use": ((9, 2), "Sys.Audit")}
@@ -48,6 +49,8 @@ def wanted(settings: Settings, version: str) -> Mapping[str, list[str]]:
 
     if any(node.ha for node in settings.nodes.values()):
         add("/", "SwarmHA")
+    if orders_start(settings):
+        add("/", "SwarmStartup")
     if settings.proxmox.resource_pool:
         add(f"/pool/{settings.proxmox.resource_pool}", "SwarmPool")
     for host in settings.proxmox.hosts.values():
@@ -62,6 +65,11 @@ def wanted(settings: Settings, version: str) -> Mapping[str, list[str]]:
         for nic in node.nics:
             add(f"/sdn/zones/localnetwork/{nic.bridge}", "SwarmNetwork")
     return found
+
+
+def orders_start(settings: Settings) -> bool:
+    """Whether we give any machine a start order."""
+    return any(node.startup and not node.adopted for node in settings.nodes.values())
 
 
 def _datastores(settings: Settings, node: str) -> Iterator[str]:

@@ -244,6 +244,30 @@ class Ha(Keys):
     )
 
 
+class Startup(Keys):
+    """`startup` of a pool or node: its turn when its host boots or shuts down. HA ignores it; an imported machine keeps its own."""
+
+    order: int = key("Lower numbers start first and stop last.", "a whole number, 0 to 9999", example="2", ge=0, le=9999)
+    up: Maybe[int] = key(
+        "Seconds until the next guest starts.",
+        "a whole number, 0 to 86400",
+        default=None,
+        example="30",
+        otherwise="0",
+        ge=0,
+        le=86400,
+    )
+    down: Maybe[int] = key(
+        "Seconds its shutdown may take.",
+        "a whole number, 0 to 86400",
+        default=None,
+        example="120",
+        otherwise="Proxmox VE's",
+        ge=0,
+        le=86400,
+    )
+
+
 class Pool(Keys):
     """`pools.default`: what every pool starts from, and every node without one."""
 
@@ -302,6 +326,13 @@ class Pool(Keys):
         default=None,
         example="{}",
         otherwise="no HA",
+    )
+    startup: Maybe[Startup] = key(
+        "Start order on its host.",
+        "a mapping with order, up and down",
+        default=None,
+        example="{order: 2, up: 30}",
+        otherwise="left as it is",
     )
     datastore: Datastore = key(
         "Where the machine's disks are kept. A change rebuilds it.",

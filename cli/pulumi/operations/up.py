@@ -33,8 +33,9 @@ from proxmox_swarm.cli.pulumi.state import CLUSTER, MEMBER, known_hosts, resourc
 from proxmox_swarm.cli.stack_settings import read_settings
 from proxmox_swarm.proxmox.api.client import Client
 from proxmox_swarm.proxmox.api.connection import user
-from proxmox_swarm.proxmox.doctor import examine
+from proxmox_swarm.proxmox.doctor import examine, rights
 from proxmox_swarm.proxmox.failover import obstacles
+from proxmox_swarm.proxmox.rights import orders_start
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 
@@ -74,6 +75,7 @@ def up(
         exclusions.require_possible(settings, state, excluded)
         say_excluded(excluded, say)
         _require_failover(settings)
+        _require_right_to_order(settings)
         if not state.get("resources") and not hints.in_lab() and has_proxmox_credentials(os.environ):
             _say_what_lacks(settings, say)
         if state.get("resources"):
@@ -113,6 +115,19 @@ def _require_failover(settings: Settings) -> None:
     if found:
         first, *others = (f"{finding.what}: {finding.problem} → {finding.fix}" for finding in found)
         raise CommandError(f"{first}. Nothing was changed", "\n".join(others))
+
+
+def _require_right_to_order(settings: Settings) -> None:
+    """Refuse a start order that we may not set: a rebuild would destroy the machine, and then fail to make the next."""
+    if not orders_start(settings):
+        return
+    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
+    [found] = rights({"/": ["SwarmStartup"]}, client.version, client.read, user())
+    if found.problem:
+        raise CommandError(
+            f"`startup` cannot be set: {user()} {found.problem} on / at {client.endpoint}. Nothing was changed. "
+            f"As root on a host: `{found.fix}`"
+        )
 
 
 def _say_what_lacks(settings: Settings, say: Say) -> None:

@@ -208,6 +208,21 @@ def test_a_host_with_another_name_is_followed(swarm: Project) -> None:
     until(lambda: _memory(swarm) == 768, 20, "off and on, as lists tell some seconds later")
 
 
+def test_a_start_order_is_set_on_a_running_machine_and_stays_without_the_key(swarm: Project) -> None:
+    def given(**keys: Any) -> str:
+        swarm.declare(proxmox=SHARED, pools=HA, nodes={WORKER: {"memory": 0.75, "generation": 4, **keys}})
+        swarm.make("up")
+        return str(swarm.configuration(VM_ID[WORKER])["startup"])
+
+    assert given(startup={"order": 2, "up": 30, "down": 90}) == "order=2,up=30,down=90"
+    before = _boot(swarm)
+    assert given(startup={"order": 0}) == "order=0"
+    assert "no change" in swarm.make("up").stdout
+    assert given() == "order=0"
+    assert _boot(swarm) == before
+    assert "startup" not in swarm.configuration(VM_ID[MANAGER])
+
+
 def test_a_disk_that_somebody_adds_stays_and_keeps_the_machine(swarm: Project) -> None:
     _set(swarm, "scsi1=tank:5")
     before = _boot(swarm)

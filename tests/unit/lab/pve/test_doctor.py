@@ -268,3 +268,15 @@ def test_the_right_to_ha_is_for_the_top_alone(cluster: Cluster) -> None:
         'pveum role add SwarmHA --privs "Sys.Audit Sys.Console" && '
         "pveum acl modify / --users swarm@pve --roles SwarmHA --propagate 0",
     )
+
+
+def test_the_right_to_a_start_order_is_asked_for_where_there_is_one(cluster: Cluster) -> None:
+    def wrong(path: str, answer: Any) -> Any:
+        return {} if path == "access/permissions" and "/" in answer else answer
+
+    assert problems(look(cluster, wrong)) == {}
+    assert problems(look(cluster, wrong, settings=changed(startup={"order": 2})))["rights on /"] == (
+        "lacks Sys.Modify",
+        'pveum role add SwarmStartup --privs "Sys.Modify" && '
+        "pveum acl modify / --users swarm@pve --roles SwarmStartup --propagate 0",
+    )
