@@ -175,6 +175,12 @@ def fault_host_lost(host: str) -> None:
     _run(lambda: _faults().add("host-lost", host=host))
 
 
+@fault_app.command("maintenance")
+def fault_maintenance(host: str) -> None:
+    """A host is in maintenance: HA migrates its machines away, until host-up or cleared."""
+    _run(lambda: _faults().add("maintenance", host=host))
+
+
 @fault_app.command("host-up")
 def fault_host_up(host: str) -> None:
     """A host has power again; one that was lost comes back empty."""

@@ -176,17 +176,23 @@ class Daemon:
         self._pve.faults.add(fault)
         if act := {"host-down": self._hosts.down, "host-lost": self._hosts.lose}.get(fault.kind):
             await act(fault.host)
+        if fault.kind == "maintenance":
+            self._pve.ha.maintenance_changed()
         return self._pve.faults.rules()
 
     async def _host_up(self, request: Mapping[str, Any]) -> str:
         host = str(request["host"])
+        stayed_up = self._pve.faults.in_maintenance(host) and not self._pve.faults.is_off(host)
         self._pve.faults.mend_host(host)
-        await self._hosts.up(host)
+        self._pve.ha.maintenance_changed()
+        if not stayed_up:
+            await self._hosts.up(host)
         return "up"
 
     async def _clear(self, _: Mapping[str, Any]) -> str:
         off = [host for host in HOSTS if self._pve.faults.is_off(host)]
         self._pve.faults.clear()
+        self._pve.ha.maintenance_changed()
         for host in off:
             await self._hosts.up(host)
         for vm in self._pve.state.vms.values():

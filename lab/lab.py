@@ -34,7 +34,8 @@ class Faults:
     def add(self, kind: Kind, task: str = "*", host: str = "*", count: int = 1, **more: Any) -> None:
         """Put a rule in force: ``lock-timeout``, ``fail`` (``message``), ``slow`` (``seconds``) or ``api-down``.
 
-        Or what a ``host`` meets: ``host-down`` (no power), ``host-lost`` (nor a member of the Proxmox VE cluster any more).
+        Or what a ``host`` meets: ``host-down`` (no power), ``host-lost`` (nor a member of the Proxmox VE cluster any more),
+        ``maintenance`` (HA moves its machines away until :meth:`host_up`).
 
         ``task`` is a task type of Proxmox VE (``qmcreate``, ``qmstart``, ``resize``, …); see ``lab.pve.faults``.
         """

@@ -1,4 +1,4 @@
-"""Whether machines under HA could start on another host: it tries in any case, and gives up on those that cannot."""
+"""Machines under HA: whether they could start on another host, which it tries in any case, and how they come back."""
 
 from __future__ import annotations
 
@@ -34,6 +34,29 @@ def obstacles(settings: Settings, version: str, ask: Ask) -> Iterator[Finding]:
             f"keep it on a shared storage ({', '.join(sorted(shared)) or 'there is none'}): `datastore`, `dataDatastore`, "
             f"proxmox.hosts.{node.host}.snippets; or take `ha` away",
         )
+
+
+def way_back(node: Node, host: str, ask: Ask) -> str:
+    """What brings a node's machine home from the ``host`` that it is on. Raises ProxmoxError."""
+    # Asked, not read from the settings: people put machines under HA by hand, too.
+    states = {int(entry["vmid"]): entry.get("hastate") for entry in ask("cluster/resources", type="vm")}
+    if states.get(node.vm_id) in (None, "ignored"):
+        return f"Migrate it back to {node.host}; declaring `host: {host}` rebuilds it there"
+    if _in_maintenance(node.host, ask):
+        end = f"ha-manager crm-command node-maintenance disable {node.host}"
+        return f"{node.host} is in maintenance: HA moves it back after `{end}`. Its changes wait for an `up` after that"
+    return (
+        f"HA places it. If it does not return although `ha-manager status` shows {node.host} out of maintenance: "
+        f"`ha-manager migrate vm:{node.vm_id} {node.host}`"
+    )
+
+
+def _in_maintenance(host: str, ask: Ask) -> bool:
+    try:
+        status = ask("cluster/ha/status/manager_status")["manager_status"]
+    except ProxmoxError:  # it takes Sys.Audit, which we have with `ha` alone
+        return False
+    return bool(status.get("node_status", {}).get(host) == "maintenance")
 
 
 def _groups(ask: Ask) -> set[str] | None:

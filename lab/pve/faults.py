@@ -9,7 +9,7 @@ from typing import Any, Literal, get_args
 
 from proxmox_swarm.lab.pve.state import HOSTS
 
-Kind = Literal["lock-timeout", "fail", "slow", "api-down", "host-down", "host-lost"]
+Kind = Literal["lock-timeout", "fail", "slow", "api-down", "host-down", "host-lost", "maintenance"]
 LOCK_TIMEOUT = "can't lock file '/var/lock/qemu-server/lock-{vmid}.conf' - got timeout"
 
 #: Where Proxmox VE takes the VM's lock before it forks a worker, a lock timeout is the answer to the request itself.
@@ -22,7 +22,8 @@ class Fault:
 
     ``lock-timeout`` and ``fail``: the next ``count`` matching tasks fail, the latter with ``message``; ``slow``: they take
     ``seconds`` longer; ``api-down``: the host's API answers nothing until the faults are cleared; ``host-down``: the host has
-    no power; ``host-lost``: it was taken out of the Proxmox VE cluster after that.
+    no power; ``host-lost``: it was taken out of the Proxmox VE cluster after that; ``maintenance``: it is online, and HA
+    keeps its machines elsewhere.
     """
 
     kind: Kind
@@ -76,13 +77,17 @@ class Faults:
         """Whether the host is no member of the Proxmox VE cluster any more."""
         return any(rule.matches(("host-lost",), host, "*") for rule in self._rules)
 
+    def in_maintenance(self, host: str) -> bool:
+        """Whether HA is to run nothing on the host."""
+        return any(rule.matches(("maintenance",), host, "*") for rule in self._rules)
+
     def mend_host(self, host: str) -> None:
-        """Drop the rules that keep a host from answering."""
+        """Drop the rules that keep a host from answering, or in maintenance."""
         self._rules = [rule for rule in self._rules if not (rule.host == host and self._of_hosts(rule))]
 
     @staticmethod
     def _of_hosts(rule: Fault) -> bool:
-        return rule.kind in ("api-down", "host-down", "host-lost")
+        return rule.kind in ("api-down", "host-down", "host-lost", "maintenance")
 
     def at_request(self, host: str, task: str, vmid: str) -> str | None:
         """The text to refuse the request with, if any."""

@@ -34,7 +34,7 @@ from proxmox_swarm.cli.stack_settings import read_settings
 from proxmox_swarm.proxmox.api.client import Client
 from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.proxmox.doctor import examine, rights
-from proxmox_swarm.proxmox.failover import obstacles
+from proxmox_swarm.proxmox.failover import obstacles, way_back
 from proxmox_swarm.proxmox.rights import orders_start
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
@@ -236,9 +236,10 @@ def _failure(stack: Stack, code: int, progress: Progress, excluded: Exclusions) 
 
 
 def _say_what_is_left(stack: Stack, settings: Settings, excluded: Exclusions, say: Say) -> None:
-    for node, host in excluded.moved.items():
-        home = settings.nodes[node].host
-        say(f"excluded: {node} is on {host} now. Migrate it back to {home}; declaring `host: {host}` rebuilds it there")
+    if excluded.moved:
+        client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
+        for node, host in excluded.moved.items():
+            say(f"excluded: {node} is on {host} now. {way_back(settings.nodes[node], host, client.read)}")
     if len(excluded.moved) == len(excluded.all_nodes):
         return
     back = ", ".join([*sorted(set(excluded.nodes.values())), *excluded.requested])

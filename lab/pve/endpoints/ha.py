@@ -33,6 +33,17 @@ def _require_no_group(call: Call) -> None:
         raise PveError("invalid parameter 'group': ha groups have been migrated to rules")
 
 
+@route("GET", f"{_HA}/status/manager_status")
+async def manager_status(pve: Pve, call: Call) -> dict[str, Any]:
+    """What HA makes of each host; the lab tells no more than that."""
+    faults = pve.faults
+    hosts = {
+        host: "maintenance" if faults.in_maintenance(host) else "unknown" if faults.is_off(host) else "online"
+        for host in faults.members()
+    }
+    return {"manager_status": {"node_status": hosts}}
+
+
 @route("GET", f"{_HA}/resources")
 async def ha_resources(pve: Pve, call: Call) -> list[dict[str, Any]]:
     """All resources under HA."""

@@ -2,7 +2,8 @@
 
 As pve-ha-manager's: a stop is a command that waits for the next round, a start is a wish written down at once. A start that
 comes before that round is therefore undone by the stop. Machines of a host that has lost its power are started on another
-one once it is fenced, as far as the rules leave one, and go home when it is back.
+one once it is fenced, as far as the rules leave one, and go home when it is back. Those that run on a host in
+maintenance are migrated, and return afterwards; those that are off stay.
 """
 
 from __future__ import annotations
@@ -34,6 +35,8 @@ class HaManager:
         self._power = power
         self._faults = faults
         self._rounds: set[asyncio.Task[None]] = set()
+        #: by VM id, the host in maintenance that it has left
+        self._left: dict[int, str] = {}
 
     def has(self, vm: Vm) -> bool:
         """Whether a machine is HA's own to start and stop."""
@@ -56,6 +59,10 @@ class HaManager:
     def hosts_came(self, hosts: Collection[str]) -> None:
         """Hosts have power again: what waited for them starts, and what prefers them moves there."""
         self._later(self._settle(hosts))
+
+    def maintenance_changed(self) -> None:
+        """A host's maintenance has begun or ended."""
+        self._later(self._make_way())
 
     def _later(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)
@@ -92,6 +99,18 @@ class HaManager:
                 vm.node = to[0]  # a machine that runs does not notice
                 self._state.save()
 
+    async def _make_way(self) -> None:
+        await asyncio.sleep(ROUND)
+        for vm in self._own():
+            if not (self._power.running(vm.vmid) and self._is_shared(vm)):
+                continue
+            to = self._preferred(vm)
+            if self._left.get(vm.vmid) in to:
+                vm.node = self._left.pop(vm.vmid)
+            elif self._faults.in_maintenance(vm.node) and to:
+                self._left[vm.vmid], vm.node = vm.node, to[0]
+        self._state.save()
+
     async def _relocate(self, vm: Vm) -> None:
         for host in self._preferred(vm)[: 1 + self._resource(vm).get("max_relocate", 1)]:
             if await self._start_on(vm, host):
@@ -120,7 +139,8 @@ class HaManager:
     def _preferred(self, vm: Vm) -> list[str]:
         placed = {_sid(other): other.node for other in self._own() if not self._faults.is_off(other.node)}
         online = [host for host in self._faults.members() if not self._faults.is_off(host)]
-        return ha_rules.preferred(self._state.ha_rules, _sid(vm), placed, online)
+        usable = [host for host in online if not self._faults.in_maintenance(host)]
+        return ha_rules.preferred(self._state.ha_rules, _sid(vm), placed, usable)
 
     def _is_shared(self, vm: Vm) -> bool:
         """Whether all hosts see its disks."""

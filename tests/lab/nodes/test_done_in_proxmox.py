@@ -176,6 +176,22 @@ def test_under_ha_machines_start_on_another_host_when_theirs_dies(swarm: Project
     assert _boot(swarm) == before
 
 
+def test_machines_that_left_a_host_in_maintenance_are_left_to_ha(swarm: Project) -> None:
+    before = _boot(swarm)
+    swarm.faults.add("maintenance", host="pve01")
+    try:
+        until(lambda: _at(swarm, "pve02", "pve03"), 20, "machines elsewhere")
+        said = swarm.make("up").stdout
+        assert _at(swarm, "pve02", "pve03") and len(swarm.resources()) == len(NODES)
+    finally:
+        swarm.faults.host_up("pve01")
+    assert "no change" in said and "Migrate it back" not in said, said
+    assert re.search(rf"{WORKER} is on pve0[23] now. pve01 is in maintenance: HA moves it back after", said), said
+    until(lambda: _at(swarm, "pve01"), 20, "machines at home")
+    assert "no change" in swarm.make("up").stdout
+    assert _boot(swarm) == before
+
+
 def test_a_machine_that_is_made_anew_is_under_ha_again(swarm: Project) -> None:
     before = _boot(swarm)
     swarm.declare(proxmox=SHARED, pools=HA, nodes={WORKER: {"memory": 1, "generation": 4}})

@@ -13,7 +13,7 @@ import pytest
 from proxmox_swarm.lab.pve.hosts.reports import report
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.proxmox.doctor import Finding, examine
-from proxmox_swarm.proxmox.failover import obstacles
+from proxmox_swarm.proxmox.failover import obstacles, way_back
 from proxmox_swarm.proxmox.rights import ROLES
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests.unit.lab.pve.support import Api, Cluster
@@ -280,3 +280,24 @@ def test_the_right_to_a_start_order_is_asked_for_where_there_is_one(cluster: Clu
         'pveum role add SwarmStartup --privs "Sys.Modify" && '
         "pveum acl modify / --users swarm@pve --roles SwarmStartup --propagate 0",
     )
+
+
+@pytest.mark.parametrize(
+    ("machine", "host", "advice"),
+    [
+        (None, "maintenance", "Migrate it back to pve01"),
+        ("ignored", "online", "Migrate it back to pve01"),
+        ("started", "maintenance", "node-maintenance disable pve01`"),
+        ("started", "online", "`ha-manager migrate vm:4200 pve01`"),
+        ("started", None, "`ha-manager status`"),
+    ],
+)
+def test_the_way_back_of_a_machine_that_has_moved(machine: str | None, host: str | None, advice: str) -> None:
+    def ask(path: str, /, **_: str) -> Any:
+        if path == "cluster/resources":
+            return [{"vmid": 4200, "hastate": machine}]
+        if host is None:
+            raise ProxmoxError("403 Permission check failed (/, Sys.Audit)")
+        return {"manager_status": {"node_status": {"pve01": host}}}
+
+    assert advice in way_back(SETTINGS.nodes[NODE], "pve02", ask)

@@ -153,3 +153,20 @@ def test_machines_that_are_apart_have_one_preferred_host_each() -> None:
     assert ha_rules.objections(rules, ["pve01", "pve02"]) == {}
     rules["home-1"]["nodes"] = "pve01:2,pve02:1"
     assert set(ha_rules.objections(rules, ["pve01", "pve02"])) == set(rules)
+
+
+def test_a_machine_leaves_a_host_in_maintenance_and_returns_without_a_rule(cluster: Cluster) -> None:
+    async def scenario(api: Api) -> None:
+        await api.call("POST", "storage", storage="nas", type="nfs", server="192.168.2.3", export="/srv")
+        await _made_on(api, "pve02", 4100, "nas")
+        api.pve.faults.add(Fault("maintenance", host="pve02"))
+        api.pve.ha.maintenance_changed()
+        assert await _runs_on(api, 4100) == "pve01"
+        assert {host["status"] for host in await api.get("nodes")} == {"online"}
+        told = await api.get("cluster/ha/status/manager_status")
+        assert told["manager_status"]["node_status"]["pve02"] == "maintenance"
+        api.pve.faults.mend_host("pve02")
+        api.pve.ha.maintenance_changed()
+        assert await _runs_on(api, 4100) == "pve02"
+
+    cluster.run(scenario)
