@@ -26,6 +26,8 @@ from proxmox_swarm.lab.pve.schema.operations import Operation, Schema
 PORT = 8006
 _PREFIX = "/api2/json"
 _MAX_BODY = 64 << 20
+#: Answered by whichever host is asked, from the files that all share.
+_NOT_PROXIED = tuple(f"/nodes/{{node}}/qemu/{{vmid}}/firewall/{part}" for part in ("rules", "ipset"))
 log = logging.getLogger(__name__)
 
 
@@ -108,7 +110,8 @@ class Server:
             self._pve.record.counts["unserved"] += 1
             log.warning("not served: %s %s", request.method, path)
             raise PveError(f"the lab does not serve {request.method} {path}", 501)
-        self._check_node(clean)
+        if not path.startswith(_NOT_PROXIED):
+            self._check_node(clean)
         permissions.check(self._pve.access, user, operation.permissions, clean)
         quorum.require_for_file(self._pve.faults, request.method, path)
         data = await handler(self._pve, Call(clean, user, host))

@@ -106,6 +106,8 @@ class State:
     contents: dict[str, list[str]] = field(default_factory=dict)
     #: storages that were added
     storages: list[dict[str, Any]] = field(default_factory=list)
+    #: options, rules and IP sets, by VM id or ``cluster``
+    firewalls: dict[str, dict[str, Any]] = field(default_factory=dict)
 
     @classmethod
     def load(cls, path: Path) -> State:
@@ -120,6 +122,7 @@ class State:
             setattr(state, name, raw[name])
         state.access, state.contents = raw.get("access", {}), raw.get("contents", {})
         state.storages = raw.get("storages", [])
+        state.firewalls = raw.get("firewalls", {})
         return state
 
     def save(self) -> None:
@@ -136,6 +139,7 @@ class State:
             "access": self.access,
             "contents": self.contents,
             "storages": self.storages,
+            "firewalls": self.firewalls,
         }
         temporary = self.path.with_suffix(".new")
         descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)

@@ -3,6 +3,7 @@
 from proxmox_swarm.lab.pve.endpoints import (
     access,
     cluster,
+    firewall,
     ha,
     migrate,
     move_disk,
@@ -17,6 +18,7 @@ from proxmox_swarm.lab.pve.endpoints import (
 __all__ = [
     "access",
     "cluster",
+    "firewall",
     "ha",
     "migrate",
     "move_disk",

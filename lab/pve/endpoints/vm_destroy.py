@@ -43,6 +43,7 @@ async def destroy(pve: Pve, call: Call) -> str:
             for pool in pve.state.pools.values():
                 pool["vms"] = [v for v in pool["vms"] if v != vm.vmid]
             pve.state.vms.pop(vm.vmid, None)
+            pve.state.firewalls.pop(str(vm.vmid), None)
             pve.state.save()
         pve.power.changed()
 
