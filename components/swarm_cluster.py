@@ -65,6 +65,10 @@ class SwarmCluster(pulumi.ComponentResource):
         folders: Mapping[str, list[str]] | None = None,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
+        if settings.os.firewall is not None and settings.os.firewall.proxmox:
+            from proxmox_swarm.components.internal import proxmox_firewall
+
+            proxmox_firewall.require_own_cards(settings)
         super().__init__("swarm:index:SwarmCluster", name, None, opts)
         self.settings = settings
         self._engines = engines
@@ -333,6 +337,12 @@ class SwarmCluster(pulumi.ComponentResource):
                 on_machine,
             )
             after = [*after, firewall]
+            if settings.os.firewall.proxmox:
+                from proxmox_swarm.components.internal import proxmox_firewall
+
+                # After the node's own, which refuses rules that would lock us out.
+                tried = pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=[firewall]))
+                after = [*after, proxmox_firewall.make(settings, settings.os.firewall, node, machine, tried)]
         if node.name in settings.file_servers:
             server = shared_files.serve(
                 settings,

@@ -121,6 +121,13 @@ class VirtualMachine(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(parent=self, provider=args.provider, depends_on=[claim]),
         )
         before = [claim, *args.after]
+        filtered = settings.os.firewall is not None and settings.os.firewall.proxmox
+        if filtered:
+            from proxmox_swarm.components.internal import proxmox_firewall
+
+            before.append(
+                proxmox_firewall.peer(settings, node, pulumi.ResourceOptions(parent=self, depends_on=[claim]))
+            )
         disks = [_boot_disk(node, image.id)]
         if node.data:
             holder = self._holder(name, args, node.data, claim.marker, before)
@@ -152,7 +159,14 @@ class VirtualMachine(pulumi.ComponentResource):
             cdrom=NO_CDROM,
             disks=disks,
             network_devices=[
-                {"bridge": nic.bridge, "vlan_id": nic.vlan, "mac_address": nic.mac, "mtu": nic.mtu} for nic in node.nics
+                {
+                    "bridge": nic.bridge,
+                    "vlan_id": nic.vlan,
+                    "mac_address": nic.mac,
+                    "mtu": nic.mtu,
+                    "firewall": filtered or None,
+                }
+                for nic in node.nics
             ],
             initialization={
                 "datastore_id": node.datastore,

@@ -34,6 +34,7 @@ def examine(settings: Settings, version: str, ask: Ask, user: str = "USER") -> I
     guests = {int(entry["vmid"]): str(entry.get("name", "")) for entry in listed}
     yield from rights(wanted(settings, version), version, ask, user)
     yield from obstacles(settings, version, ask)
+    yield from _firewall(settings, ask)
     yield _ids(settings, guests)
     yield _addresses(settings, guests, configured_addresses(listed, ask))
     for host in settings.proxmox.hosts:
@@ -62,6 +63,22 @@ def rights(needed: Mapping[str, Sequence[str]], version: str, ask: Ask, user: st
             fix = grant(path, user, role)
             fix = f"{changes[role]} && {fix}" if role in changes else fix
             yield Finding(f"rights on {path}", f"lacks {', '.join(missing)}" if missing else "", fix)
+
+
+def _firewall(settings: Settings, ask: Ask) -> Iterator[Finding]:
+    """The switch above all VMs' firewalls. It is not ours to turn on: it closes the hosts' own ports, too."""
+    if settings.os.firewall is None or not settings.os.firewall.proxmox:
+        return
+    what = "the datacentre's firewall"
+    try:
+        enabled = int(ask("cluster/firewall/options").get("enable", 0))
+    except ProxmoxError:
+        yield Finding(f"{what} not looked at (it takes Sys.Audit on /): `pve-firewall status` must say enabled")
+        return
+    fix = (
+        "allow access to the hosts first (Datacenter, Firewall), then `pvesh set /cluster/firewall/options --enable 1`"
+    )
+    yield Finding(what, "" if enabled else "off, so the rules of os.firewall.proxmox filter nothing", fix)
 
 
 def _ids(settings: Settings, guests: Mapping[int, str]) -> Finding:

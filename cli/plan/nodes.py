@@ -14,6 +14,9 @@ from proxmox_swarm.host.state import RELOADABLE
 HOST_STATE = f"{OURS}HostState"
 VIRTUAL_IP = f"{OURS}VirtualIp"
 FIREWALL = f"{OURS}Firewall"
+VM_FIREWALL = f"{OURS}VmFirewall"
+#: Nothing is said of it: it comes and goes with its node, or with that one's firewall.
+FIREWALL_PEER = f"{OURS}FirewallPeer"
 LDAP = f"{OURS}Ldap"
 FILE_SERVER = f"{OURS}GlusterServer"
 HA = "proxmoxve:index/haresource:Haresource"
@@ -22,6 +25,9 @@ MEANING = {
     (VIRTUAL_IP, "create"): "may hold the virtual IP",
     (VIRTUAL_IP, "delete"): "holds the virtual IP no more",
     (FIREWALL, "delete"): "no firewall any more: all is open",
+    (VM_FIREWALL, "create"): "its VM gets the firewall's rules in Proxmox VE, too",
+    (VM_FIREWALL, "update"): "its VM's firewall in Proxmox VE is updated",
+    (VM_FIREWALL, "delete"): "its VM has no firewall in Proxmox VE any more",
     (FILE_SERVER, "create"): "keeps a copy of GlusterFS's volumes",
     (FILE_SERVER, "delete"): "serves GlusterFS's volumes no more; its copies stay",
     (HA, "create"): "starts on another host from now on if its own dies",
@@ -103,6 +109,8 @@ def _fields(steps: Iterable[Step]) -> Iterable[Field]:
             continue
         if step.kind == MEMBER:
             yield from (f for f in changed(step.old, step.new) if f.path.partition(".")[0] in DECLARED)
+        elif step.kind == VM and step.new.get("startup"):
+            yield from changed(_startup(step.old), _startup(step.new))
         elif step.kind == VIRTUAL_IP:
             yield from (f for f in changed(step.old, step.new) if f.path in ("virtual", "port"))
         elif step.kind == MOUNT:
@@ -112,6 +120,12 @@ def _fields(steps: Iterable[Step]) -> Iterable[Field]:
             yield from (f for f in changed(step.old, step.new) if f.path.startswith(("directory.", "differing")))
         elif step.kind == HOST_STATE:
             yield from changed(step.old.get("wanted") or {}, step.new.get("wanted") or {})
+
+
+def _startup(machine: Mapping[str, Any]) -> dict[str, Any]:
+    """As settings call it. The provider has -1 for what is not set."""
+    found, names = machine.get("startup") or {}, {"order": "order", "upDelay": "up", "downDelay": "down"}
+    return {"startup": {ours: found[theirs] for theirs, ours in names.items() if found.get(theirs, -1) != -1}}
 
 
 def _daemon(fields: Iterable[Field]) -> Iterable[str]:

@@ -245,9 +245,11 @@ class Ha(Keys):
 
 
 class Startup(Keys):
-    """`startup` of a pool or node: its turn when its host boots or shuts down. HA ignores it; an imported machine keeps its own."""
+    """`startup` of a pool or node: its turn when its host boots or shuts down. No effect on HA or imported machines."""
 
-    order: int = key("Lower numbers start first and stop last.", "a whole number, 0 to 9999", example="2", ge=0, le=9999)
+    order: int = key(
+        "Lower numbers start first and stop last.", "a whole number, 0 to 9999", example="2", ge=0, le=9999
+    )
     up: Maybe[int] = key(
         "Seconds until the next guest starts.",
         "a whole number, 0 to 86400",

@@ -45,6 +45,12 @@ class Firewall(Keys):
         otherwise="anyone",
         min_length=1,
     )
+    proxmox: bool = key(
+        "The same rules in each VM's firewall in Proxmox VE, too. Not with imported machines.",
+        "true or false",
+        default=False,
+        example="true",
+    )
 
     @property
     def open(self) -> dict[str, list[str]]:

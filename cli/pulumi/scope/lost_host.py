@@ -26,6 +26,7 @@ OF_THE_MACHINE = (
             "Claim",
             "HostState",
             "Firewall",
+            "VmFirewall",
             "Mount",
             "Ldap",
             "VirtualIp",

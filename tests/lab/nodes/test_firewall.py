@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from proxmox_swarm.lab.paths import Paths
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.support import taken, until
 
@@ -139,3 +140,74 @@ def test_nothing_is_left_without_the_key(swarm: Project) -> None:
         assert "PROXMOX-SWARM" not in swarm.ssh(ADDRESS[name], rules)
         assert swarm.ssh(ADDRESS[name], files) == ""
     assert swarm.steps() == {}
+
+
+# -- in Proxmox VE, too: the lab keeps these rules, and enforces none ----------------------------------------------------
+
+BOTH = {**FIREWALL, "proxmox": True}
+REBUILT = {WORKER: {"generation": 2}}
+
+
+def stored(swarm: Project, name: str, part: str) -> Any:
+    return json.loads(swarm._api("GET", f"nodes/pve01/qemu/{VM_ID[name]}/firewall/{part}"))["data"]
+
+
+def admitted(swarm: Project, name: str) -> set[str]:
+    """The nodes that a VM's firewall lets in."""
+    found = {entry["cidr"] for entry in stored(swarm, name, "ipset/proxmox-swarm")}
+    return {node for node, address in ADDRESS.items() if address in found}
+
+
+def filtered(swarm: Project, name: str) -> set[bool]:
+    """Of each card, whether it is behind the firewall."""
+    return {"firewall=1" in value for key, value in swarm.configuration(VM_ID[name]).items() if key.startswith("net")}
+
+
+def guarded(swarm: Project, name: str) -> bool:
+    rules = {(rule.get("source"), rule.get("dport")) for rule in stored(swarm, name, "rules") if rule["enable"]}
+    return (
+        rules >= {(f"{GATEWAY}/32", str(ONE)), ("+guest/proxmox-swarm", "2377")}
+        and stored(swarm, name, "options")["enable"] == 1
+        and filtered(swarm, name) == {True}
+        and admitted(swarm, name) == set(swarm.names)
+    )
+
+
+def test_in_proxmox_running_machines_get_the_same_rules(swarm: Project) -> None:
+    running = swarm.ssh(ADDRESS[WORKER], "systemctl show --property=MainPID docker")
+    swarm.declare(**declared(BOTH))
+    told = swarm.run("proxmox-swarm", "plan", check=False)
+    assert "rules in Proxmox VE, too" in " ".join(told.stdout.split()), told.stdout + told.stderr
+    swarm.make("up")
+    assert all(guarded(swarm, name) for name in NODES)
+    assert swarm.ssh(ADDRESS[WORKER], "systemctl show --property=MainPID docker") == running
+    assert "no change" in swarm.make("up").stdout
+
+
+def test_in_proxmox_rules_follow_a_join_a_rebuild_and_a_leave(swarm: Project) -> None:
+    swarm.names.append(NEW)
+    swarm.declare(**declared(BOTH))
+    swarm.make("up", f"EXCLUDE={WORKER}")
+    assert all(guarded(swarm, name) for name in swarm.names), "also the node that was left out lets the new one in"
+    made = swarm.configuration(VM_ID[WORKER])["meta"]
+    swarm._api("PUT", f"nodes/pve01/qemu/{VM_ID[MANAGER]}/firewall/options?enable=0")
+    swarm.names.remove(NEW)
+    swarm.declare(**declared(BOTH, nodes=REBUILT))
+    swarm.make("up")
+    assert swarm.configuration(VM_ID[WORKER])["meta"] != made
+    assert all(guarded(swarm, name) for name in NODES) and stored(swarm, NEW, "rules") == []
+    requests = [json.loads(line) for line in Paths(swarm.folder).record.read_text().splitlines()]
+    deleted = [r["path"].rstrip("/").rpartition("/")[2] for r in requests if r.get("method") == "DELETE"]
+    assert str(VM_ID[NEW]) not in deleted[deleted.index(ADDRESS[NEW]) :], "let in until its VM was gone"
+    assert "no change" in swarm.make("up").stdout
+
+
+def test_in_proxmox_nothing_is_left_without_the_key(swarm: Project) -> None:
+    made = swarm.configuration(VM_ID[WORKER])["meta"]
+    swarm.declare(**declared(FIREWALL, nodes=REBUILT))
+    swarm.make("up")
+    for name in NODES:
+        assert stored(swarm, name, "rules") == stored(swarm, name, "ipset") == []
+        assert set(stored(swarm, name, "options")) == {"digest"} and filtered(swarm, name) == {False}
+    assert swarm.configuration(VM_ID[WORKER])["meta"] == made
+    assert "no change" in swarm.make("up").stdout

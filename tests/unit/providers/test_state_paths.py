@@ -31,6 +31,8 @@ PINNED = {
     "Config": "proxmox_swarm.providers.config.ConfigProvider",
     "External": "proxmox_swarm.providers.external.ExternalProvider",
     "Firewall": "proxmox_swarm.providers.firewall.FirewallProvider",
+    "FirewallPeer": "proxmox_swarm.providers.vm_firewall.FirewallPeerProvider",
+    "VmFirewall": "proxmox_swarm.providers.vm_firewall.VmFirewallProvider",
     "FirstBoot": "proxmox_swarm.providers.first_boot.FirstBootProvider",
     "Generated": "proxmox_swarm.providers.generated.GeneratedProvider",
     "GlusterServer": "proxmox_swarm.providers.gluster_server.GlusterServerProvider",

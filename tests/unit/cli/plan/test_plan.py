@@ -13,12 +13,25 @@ from pulumi.runtime import rpc
 
 from proxmox_swarm.cli.plan.fields import UNKNOWN
 from proxmox_swarm.cli.plan.model import Change, Field, Impact, Plan
-from proxmox_swarm.cli.plan.nodes import FILE_SERVER, FIREWALL, HA, HOOKS, HOST_STATE, LDAP, MOUNT, VIRTUAL_IP
+from proxmox_swarm.cli.plan.nodes import (
+    FILE_SERVER,
+    FIREWALL,
+    FIREWALL_PEER,
+    HA,
+    HOOKS,
+    HOST_STATE,
+    LDAP,
+    MOUNT,
+    VIRTUAL_IP,
+    VM_FIREWALL,
+    Step,
+    of_node,
+)
 from proxmox_swarm.cli.plan.others import SILENT, SWARM, VOLUME
 from proxmox_swarm.cli.plan.read import read
 from proxmox_swarm.cli.plan.render import LIMIT, as_json, as_markdown, as_text
 from proxmox_swarm.cli.plan.services import SERVICE, USED
-from proxmox_swarm.cli.pulumi.state import CLUSTER, MEMBER, OURS
+from proxmox_swarm.cli.pulumi.state import CLUSTER, MEMBER, OURS, VM
 from tests.unit.cli.plan.record import GOLDEN, PREVIEWS, ROOT, SCENARIOS, state
 
 RECORDED: dict[str, Any] = json.loads(gzip.decompress(PREVIEWS.read_bytes()))
@@ -166,6 +179,12 @@ def test_what_the_program_refuses_is_told_one_by_one() -> None:
     assert read("lab", {"diagnostics": [said]}, {}).refused == ("shop_web: no limit\n  more", "shop_db: no limit")
 
 
+def test_a_start_order_is_told_as_it_is_declared() -> None:
+    step = Step("update", VM, "app-1", {}, {"startup": {"order": 2, "upDelay": 30, "downDelay": -1}})
+    change = of_node("app-1", [step], (), ())
+    assert change is not None and [field.path for field in change.fields] == ["startup.order", "startup.up"]
+
+
 def test_nothing_that_changes_is_left_out() -> None:
     """Each provider's resources are told as part of a node, as a service or what it uses, or by themselves."""
     kinds = {
@@ -180,6 +199,8 @@ def test_nothing_that_changes_is_left_out() -> None:
             HOST_STATE,
             VIRTUAL_IP,
             FIREWALL,
+            FIREWALL_PEER,
+            VM_FIREWALL,
             LDAP,
             MOUNT,
             FILE_SERVER,

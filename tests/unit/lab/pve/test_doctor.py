@@ -16,6 +16,7 @@ from proxmox_swarm.proxmox.doctor import Finding, examine
 from proxmox_swarm.proxmox.failover import obstacles, way_back
 from proxmox_swarm.proxmox.rights import ROLES
 from proxmox_swarm.settings import Settings, load, read_stack_file
+from tests.unit.components.graph import prod
 from tests.unit.lab.pve.support import Api, Cluster
 
 ROOT = Path(__file__).parents[4]
@@ -301,3 +302,17 @@ def test_the_way_back_of_a_machine_that_has_moved(machine: str | None, host: str
         return {"manager_status": {"node_status": {"pve01": host}}}
 
     assert advice in way_back(SETTINGS.nodes[NODE], "pve02", ask)
+
+
+def test_the_firewall_of_the_datacentre_has_to_be_on(cluster: Cluster) -> None:
+    def unseen(path: str, answer: Any) -> Any:
+        if path == "cluster/firewall/options":
+            raise ProxmoxError("403 Permission check failed (/, Sys.Audit)")
+        return answer
+
+    settings = prod(os=lambda _: {"firewall": {"proxmox": True}})
+    assert "filter nothing" in problems(look(cluster, settings=settings))["the datacentre's firewall"][0]
+    found = look(cluster, unseen, settings=settings)
+    assert problems(found) == {} and any("not looked at" in finding.what for finding in found)
+    cluster.run(lambda api: api.call("PUT", "cluster/firewall/options", enable=1))
+    assert problems(look(cluster, settings=settings)) == {}

@@ -67,7 +67,9 @@ def test_nothing_refers_to_what_is_gone(state: Json) -> None:
     assert find(state, VM, "app-3")["urn"] in find(state, f"{OURS}Member", "app-3")["dependencies"]
 
 
-@pytest.mark.parametrize("kind", ["Firewall", "GlusterServer", "Mount", "Ldap", "VirtualIp", "BeforeJoin", "InSwarm"])
+@pytest.mark.parametrize(
+    "kind", ["Firewall", "VmFirewall", "GlusterServer", "Mount", "Ldap", "VirtualIp", "BeforeJoin", "InSwarm"]
+)
 def test_what_is_on_a_machine_goes_with_it(state: Json, kind: str) -> None:
     """It names the machine that it is deleted with, and Pulumi reads no state in which that is missing."""
     for name in ("app-1", "app-2"):

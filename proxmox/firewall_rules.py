@@ -1,0 +1,49 @@
+"""The rules of :mod:`proxmox_swarm.host.network.firewall_rules`, as a VM's firewall in Proxmox VE takes them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from ipaddress import ip_network
+
+from proxmox_swarm.host.glusterfs import PORTS
+
+#: The comment of our rules, and the name of each VM's IP set with the nodes' addresses.
+OURS = "proxmox-swarm"
+#: Nothing that leaves is filtered, as on the node: the virtual IP and macvlan networks have addresses of their own.
+OPTIONS: Mapping[str, str] = {
+    "enable": "1",
+    "policy_in": "DROP",
+    "ipfilter": "0",
+    "macfilter": "0",
+    "dhcp": "1",
+    "ndp": "1",
+}
+
+Rule = dict[str, str]
+
+
+def rules(opened: Mapping[str, Sequence[str]], *, data_path_port: int, shared_address: bool, files: bool) -> list[Rule]:
+    """What is let in. All of them accept, so their order makes no difference."""
+    protocols = ["icmp", "esp", *(["vrrp"] if shared_address else [])]
+    among_nodes = [
+        *({"proto": protocol} for protocol in protocols),
+        {"proto": "tcp", "dport": "2377"},
+        {"proto": "tcp", "dport": "7946"},
+        {"proto": "udp", "dport": "7946"},
+        {"proto": "udp", "dport": str(data_path_port)},
+        *({"proto": "tcp", "dport": ports} for ports in PORTS if files),
+    ]
+    matches = [
+        *({**match, "source": f"+guest/{OURS}"} for match in among_nodes),
+        {"proto": "ipv6-icmp"},
+        *(_open(port, subnet) for port, subnets in sorted(opened.items()) for subnet in dict.fromkeys(subnets)),
+    ]
+    return [{"type": "in", "action": "ACCEPT", "enable": "1", "comment": OURS, **match} for match in matches]
+
+
+def _open(port: str, subnet: str) -> Rule:
+    if port == "ping":
+        protocol = "icmp" if ip_network(subnet).version == 4 else "ipv6-icmp"
+        return {"proto": protocol, "icmp-type": "echo-request", "source": subnet}
+    number, _, protocol = port.partition("/")
+    return {"proto": protocol, "dport": number, "source": subnet}

@@ -1,0 +1,38 @@
+"""Where the VMs' firewalls are in the graph: their order is what keeps nodes from being cut off."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from dataclasses import replace
+from itertools import pairwise
+
+import pulumi
+import pytest
+
+from tests.unit.components.graph import build, prod
+
+SETTINGS = prod(os=lambda keys: {**(keys or {}), "firewall": {"proxmox": True}})
+NODE = "docker-infra-1"
+
+
+@pytest.mark.parametrize("established", [False, True])
+def test_a_node_is_let_in_before_its_vm_and_filtered_before_it_joins(established: bool) -> None:
+    graph = build(SETTINGS, established=established)
+    order = ("Claim", "FirewallPeer", "VmLegacy", "Firewall", "VmFirewall", "Member")
+    for earlier, later in pairwise(order):
+        assert f"{earlier} {NODE}" in graph.direct(f"{later} {NODE}")
+    assert [card["firewall"] for card in graph[f"VmLegacy {NODE}"].inputs["networkDevices"]] == [True, True]
+
+
+def test_adopted_machines_are_refused() -> None:
+    adopted = SETTINGS.nodes[NODE].model_copy(update={"host_key": "ssh-ed25519 AAAA"})
+    with pytest.raises(pulumi.RunError, match=rf"\({NODE}\). Rebuild them"):
+        build(replace(SETTINGS, nodes={**SETTINGS.nodes, NODE: adopted}), established=True)
+
+
+def test_the_program_does_not_import_it_unasked() -> None:
+    code = (
+        "import sys, proxmox_swarm.components.program; sys.exit('proxmox_swarm.providers.vm_firewall' in sys.modules)"
+    )
+    subprocess.run([sys.executable, "-c", code], check=True, timeout=120)
