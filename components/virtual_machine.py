@@ -264,7 +264,9 @@ def _description(settings: Settings, node: Node) -> dict[str, Any]:
 def _startup(node: Node) -> dict[str, Any] | None:
     if node.startup is None:
         return None
-    return {"order": node.startup.order, "up_delay": node.startup.up, "down_delay": node.startup.down}
+    given = {"order": node.startup.order, "up_delay": node.startup.up, "down_delay": node.startup.down}
+    # -1 is the provider's "not set": a delay that is merely left out keeps its last value (measured).
+    return {key: -1 if value is None else value for key, value in given.items()}
 
 
 def _boot_disk(node: Node, image_id: pulumi.Input[str]) -> dict[str, Any]:
