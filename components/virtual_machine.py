@@ -29,7 +29,7 @@ BY_HAND = (
     "hostpcis",
     "protection",
     "rngs",
-    "startup",
+    "startup",  # unless it is declared
     "tags",  # ours is there from the start, and the claim sees that it stays
     "usbs",
     "vga",
@@ -121,6 +121,13 @@ class VirtualMachine(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(parent=self, provider=args.provider, depends_on=[claim]),
         )
         before = [claim, *args.after]
+        filtered = settings.os.firewall is not None and settings.os.firewall.proxmox
+        if filtered:
+            from proxmox_swarm.components.internal import proxmox_firewall
+
+            before.append(
+                proxmox_firewall.peer(settings, node, pulumi.ResourceOptions(parent=self, depends_on=[claim]))
+            )
         disks = [_boot_disk(node, image.id)]
         if node.data:
             holder = self._holder(name, args, node.data, claim.marker, before)
@@ -137,6 +144,7 @@ class VirtualMachine(pulumi.ComponentResource):
             tags=[settings.marker],
             pool_id=settings.proxmox.resource_pool,
             on_boot=True,
+            startup=_startup(node),
             started=True,
             stop_on_destroy=True,
             reboot_after_update=False,  # the provider would power-cycle all at once; the member does it in rolling order
@@ -151,7 +159,14 @@ class VirtualMachine(pulumi.ComponentResource):
             cdrom=NO_CDROM,
             disks=disks,
             network_devices=[
-                {"bridge": nic.bridge, "vlan_id": nic.vlan, "mac_address": nic.mac, "mtu": nic.mtu} for nic in node.nics
+                {
+                    "bridge": nic.bridge,
+                    "vlan_id": nic.vlan,
+                    "mac_address": nic.mac,
+                    "mtu": nic.mtu,
+                    "firewall": filtered or None,
+                }
+                for nic in node.nics
             ],
             initialization={
                 "datastore_id": node.datastore,
@@ -170,7 +185,7 @@ class VirtualMachine(pulumi.ComponentResource):
                 # rebuild drains the node first.
                 replace_on_changes=["disks[0].datastoreId", *([] if node.data else ["disks[1]"])],
                 ignore_changes=[
-                    *BY_HAND,
+                    *(option for option in BY_HAND if option != "startup" or node.startup is None),
                     *(OWN_DISKS if args.same_datastore else ()),  # a machine that is made anew is made as declared
                     *(f"disks[{index}].speed" for index in range(len(disks))),  # pulumi-proxmoxve issue 664
                     *(
@@ -244,6 +259,14 @@ def _description(settings: Settings, node: Node) -> dict[str, Any]:
             for nic in node.nics
         ],
     }
+
+
+def _startup(node: Node) -> dict[str, Any] | None:
+    if node.startup is None:
+        return None
+    given = {"order": node.startup.order, "up_delay": node.startup.up, "down_delay": node.startup.down}
+    # -1 is the provider's "not set": a delay that is merely left out keeps its last value (measured).
+    return {key: -1 if value is None else value for key, value in given.items()}
 
 
 def _boot_disk(node: Node, image_id: pulumi.Input[str]) -> dict[str, Any]:

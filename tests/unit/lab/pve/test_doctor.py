@@ -13,9 +13,10 @@ import pytest
 from proxmox_swarm.lab.pve.hosts.reports import report
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.proxmox.doctor import Finding, examine
-from proxmox_swarm.proxmox.failover import obstacles
+from proxmox_swarm.proxmox.failover import obstacles, way_back
 from proxmox_swarm.proxmox.rights import ROLES
 from proxmox_swarm.settings import Settings, load, read_stack_file
+from tests.unit.components.graph import prod
 from tests.unit.lab.pve.support import Api, Cluster
 
 ROOT = Path(__file__).parents[4]
@@ -268,3 +269,50 @@ def test_the_right_to_ha_is_for_the_top_alone(cluster: Cluster) -> None:
         'pveum role add SwarmHA --privs "Sys.Audit Sys.Console" && '
         "pveum acl modify / --users swarm@pve --roles SwarmHA --propagate 0",
     )
+
+
+def test_the_right_to_a_start_order_is_asked_for_where_there_is_one(cluster: Cluster) -> None:
+    def wrong(path: str, answer: Any) -> Any:
+        return {} if path == "access/permissions" and "/" in answer else answer
+
+    assert problems(look(cluster, wrong)) == {}
+    assert problems(look(cluster, wrong, settings=changed(startup={"order": 2})))["rights on /"] == (
+        "lacks Sys.Modify",
+        'pveum role add SwarmStartup --privs "Sys.Modify" && '
+        "pveum acl modify / --users swarm@pve --roles SwarmStartup --propagate 0",
+    )
+
+
+@pytest.mark.parametrize(
+    ("machine", "host", "advice"),
+    [
+        (None, "maintenance", "Migrate it back to pve01"),
+        ("ignored", "online", "Migrate it back to pve01"),
+        ("started", "maintenance", "node-maintenance disable pve01`"),
+        ("started", "online", "`ha-manager migrate vm:4200 pve01`"),
+        ("started", None, "`ha-manager status`"),
+    ],
+)
+def test_the_way_back_of_a_machine_that_has_moved(machine: str | None, host: str | None, advice: str) -> None:
+    def ask(path: str, /, **_: str) -> Any:
+        if path == "cluster/resources":
+            return [{"vmid": 4200, "hastate": machine}]
+        if host is None:
+            raise ProxmoxError("403 Permission check failed (/, Sys.Audit)")
+        return {"manager_status": {"node_status": {"pve01": host}}}
+
+    assert advice in way_back(SETTINGS.nodes[NODE], "pve02", ask)
+
+
+def test_the_firewall_of_the_datacentre_has_to_be_on(cluster: Cluster) -> None:
+    def unseen(path: str, answer: Any) -> Any:
+        if path == "cluster/firewall/options":
+            raise ProxmoxError("403 Permission check failed (/, Sys.Audit)")
+        return answer
+
+    settings = prod(os=lambda _: {"firewall": {"proxmox": True}})
+    assert "filter nothing" in problems(look(cluster, settings=settings))["the datacentre's firewall"][0]
+    found = look(cluster, unseen, settings=settings)
+    assert problems(found) == {} and any("not looked at" in finding.what for finding in found)
+    cluster.run(lambda api: api.call("PUT", "cluster/firewall/options", enable=1))
+    assert problems(look(cluster, settings=settings)) == {}
