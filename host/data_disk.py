@@ -35,7 +35,9 @@ def ensure(
 
     def place(*, may_stop: bool) -> bool:
         args = {"disk": disk, "former": former, "timeout": timeout, "may_stop": may_stop}
-        result = run_script(conn, "data_disk", args, what=what, timeout=timeout + (COPYING if may_stop else 330))
+        result = run_script(
+            conn, "filesystems/data_disk", args, what=what, timeout=timeout + (COPYING if may_stop else 330)
+        )
         if absent := result.get("absent"):
             raise DiskAbsent(
                 what,

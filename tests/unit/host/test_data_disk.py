@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.remote import data_disk
+from proxmox_swarm.host.remote.filesystems import data_disk
 
 SERIAL = "data-1"
 OLD = "f" * 64

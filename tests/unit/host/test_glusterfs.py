@@ -13,7 +13,7 @@ import pytest
 from proxmox_swarm.host import glusterfs
 from proxmox_swarm.host.deadline import Clock, Deadline
 from proxmox_swarm.host.errors import HostError, Unreachable
-from proxmox_swarm.host.remote import gluster_server, gluster_volume
+from proxmox_swarm.host.remote.filesystems import gluster_server, gluster_volume
 from proxmox_swarm.host.target import Target
 
 SERVERS = {"infra-1": "10.0.12.40", "infra-2": "10.0.12.41", "infra-3": "10.0.12.42"}

@@ -12,7 +12,7 @@ import pytest
 
 from proxmox_swarm.host import mount as host_mount
 from proxmox_swarm.host.mount import Mount, units
-from proxmox_swarm.host.remote import mount as remote
+from proxmox_swarm.host.remote.filesystems import mount as remote
 
 MEDIA = "nas:/export/media"
 #: A connection that only `Node.run_script` would look at.
@@ -69,7 +69,7 @@ class Node:
 
     def run_script(self, _conn: Any, name: str, args: dict[str, Any], **_: Any) -> dict[str, Any]:
         """As it arrives there: JSON."""
-        assert name == "mount"
+        assert name == "filesystems/mount"
         return remote.main(json.loads(json.dumps(args)))
 
     def systemctl(self, verb: str, *names: str) -> tuple[int, str]:

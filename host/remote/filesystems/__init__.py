@@ -1,0 +1,1 @@
+"""Programs for what a node mounts: its data disk, network file systems, GlusterFS."""
