@@ -18,7 +18,7 @@ def tcp(address: str, port: int, end: float) -> str | None:
     while True:
         try:
             socket.create_connection((address, port), max(0.1, end - time.monotonic())).close()
-        except TimeoutError:
+        except (socket.timeout, TimeoutError):
             return "no answer"
         except OSError as error:
             # The listener's interpreter may still be starting.

@@ -56,7 +56,7 @@ class Way:
             self.socket.settimeout(left)
             try:
                 packet = self.socket.recv(65536)
-            except TimeoutError:
+            except socket.timeout:
                 break
             answer = packet[(packet[0] & 15) * 4 :] if self.family == socket.AF_INET else packet
             if answer[0] == reply and struct.unpack("!HH", answer[4:8]) == (self.number, sequence):
