@@ -9,8 +9,8 @@ from proxmox_swarm.host.errors import CommandFailed
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection
 
-#: Docker's signing key for its apt repositories (docs.docker.com, "Install Docker Engine on Debian").
-FINGERPRINT = "9DC858229FC7DD38854AE2D88D81803C0EBFCD88"
+#: Docker's signing keys, by package format (docs.docker.com, "Install Docker Engine on Debian" and "… on RHEL").
+FINGERPRINTS = {"deb": "9DC858229FC7DD38854AE2D88D81803C0EBFCD88", "rpm": "060A61C51B558A7F742B77AAC52FEB6B621E9F35"}
 KEY_URL = "https://download.docker.com/linux/{distribution}/gpg"
 REPOSITORY = "https://download.docker.com/linux/{distribution}"
 #: The package that Docker's repository has its engine in.
@@ -37,7 +37,7 @@ class Engine:
 
 
 def look(conn: Connection, version: str, *, timeout: float) -> Engine:
-    """What engine a host has, which is to have ``version``. Changes nothing but apt's lists. Raises HostError."""
+    """What engine a host has, which is to have ``version``. Changes nothing but the package lists. Raises HostError."""
     found = _run(conn, {"step": "look", "version": version}, "looking at the engine", timeout)
     return Engine(found["version"] or "", " ".join(found["package"]), found["whole"], tuple(found["offered"]))
 
@@ -68,7 +68,7 @@ def install(conn: Connection, version: str | None, *, timeout: float, fetched: b
 
 
 def _run(conn: Connection, args: dict[str, Any], what: str, timeout: float, hint: str = "") -> Any:
-    source = {"key_url": KEY_URL, "repository": REPOSITORY, "fingerprint": FINGERPRINT}
+    source = {"key_url": KEY_URL, "repository": REPOSITORY, "fingerprints": FINGERPRINTS}
     asked = {**args, **source, "timeout": timeout}
     try:
         return run_script(conn, "docker_install", asked, what=what, timeout=timeout + 10)

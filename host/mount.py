@@ -23,12 +23,13 @@ TIMEOUT = 120.0
 CEPH_OPTIONS = ("recover_session=clean", "mount_timeout=20")
 
 
-#: What mounts each type: the program, and Debian's package that has it.
+#: What mounts each type: the program, and its package by format. Red Hat's relatives have no current client of GlusterFS
+#: or CephFS in their own repositories.
 PROGRAMS = {
-    "nfs": ("mount.nfs", "nfs-common"),
-    "nfs4": ("mount.nfs", "nfs-common"),
-    "glusterfs": ("mount.glusterfs", "glusterfs-client"),
-    "ceph": ("mount.ceph", "ceph-common"),
+    "nfs": ("mount.nfs", {"deb": "nfs-common", "rpm": "nfs-utils"}),
+    "nfs4": ("mount.nfs", {"deb": "nfs-common", "rpm": "nfs-utils"}),
+    "glusterfs": ("mount.glusterfs", {"deb": "glusterfs-client"}),
+    "ceph": ("mount.ceph", {"deb": "ceph-common"}),
 }
 #: Where GlusterFS's servers and Ceph's monitors answer.
 PORTS = {"glusterfs": 24007, "ceph": 6789}

@@ -25,13 +25,43 @@ ARGV = (
     "-c",
     "import sys,json;d=json.loads(sys.stdin.buffer.readline());exec(d.pop('program'),d)",
 )
+REMOTE = "proxmox_swarm.host.remote"
+SHARED = f"{REMOTE}.shared"
+#: Lets a program import ``sources`` {module: text} as if they were installed.
+IMPORTER = """
+import sys
+from importlib.machinery import ModuleSpec
+
+class Importer:
+    def find_spec(self, name, path, target=None):
+        above = any(module.startswith(name + ".") for module in sources)
+        return ModuleSpec(name, self, is_package=above) if above or name in sources else None
+
+    def create_module(self, spec):
+        return None
+
+    def exec_module(self, module):
+        exec(compile(sources.get(module.__name__, ""), module.__name__, "exec"), vars(module))
+
+sys.meta_path.insert(0, Importer())
+"""
 
 
 @cache
+def definitions(name: str) -> str:
+    """A remote program as one text, with the shared modules where it imports any."""
+    source = resources.files(REMOTE).joinpath(f"{name}.py").read_text()
+    if SHARED not in source:
+        return source
+    files = [file for file in resources.files(SHARED).iterdir() if file.name.endswith(".py")]
+    sources = {f"{SHARED}.{file.name.removesuffix('.py')}": file.read_text() for file in files}
+    # Compiled by itself, since `from __future__` has to come first.
+    return f"exec({IMPORTER!r}, {{'sources': {sources!r}}})\nexec(compile({source!r}, {name!r}, 'exec'))"
+
+
 def program(name: str) -> str:
     """The source of a remote program, with the lines that call its ``main``."""
-    source = resources.files("proxmox_swarm.host.remote").joinpath(f"{name}.py").read_text()
-    return f"{source}\nimport json as _json\nprint(_json.dumps(main(args)), flush=True)\n"
+    return f"{definitions(name)}\nimport json as _json\nprint(_json.dumps(main(args)), flush=True)\n"
 
 
 def payload(name: str, args: dict[str, Any]) -> bytes:

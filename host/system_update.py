@@ -11,8 +11,8 @@ from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection, connect
 from proxmox_swarm.host.target import Target
 
-#: Seconds that mirrors and dpkg get for all packages of a node.
-TIMEOUT = 1800.0
+#: Seconds that mirrors and the package manager get for all packages of a node.
+TIMEOUT = 3600.0
 CONNECT_TIMEOUT = 15.0
 #: A second later, so that the command itself still ends in order.
 _REBOOT = ("systemd-run", "--on-active=1", "--timer-property=AccuracySec=100ms", "systemctl", "reboot")
@@ -30,7 +30,7 @@ class Updated:
 def update(conn: Connection, *, install: bool, security: bool) -> Updated:
     """Look for newer packages, with ``install`` have them; those of the engine are left alone. Raises HostError."""
     args = {"install": install, "security": security, "timeout": TIMEOUT}
-    found = run_script(conn, "system_update", args, what="updating the system", timeout=3 * TIMEOUT)
+    found = run_script(conn, "system_update", args, what="updating the system", timeout=TIMEOUT + 60)
     return Updated({name: (old, new) for name, (old, new) in found["packages"].items()}, found["reboot"])
 
 

@@ -1,7 +1,7 @@
-"""Install Docker from its own repository on a Debian or Ubuntu host, and keep it at its version; or another version there.
+"""Install Docker from its own repository, and keep it at its version; or another version there.
 
-``args``: ``version`` of the engine such as 29.8.2 (None: the newest), ``key_url``, ``repository``, ``fingerprint``,
-``timeout``, and ``step``, which is one of:
+``args``: ``version`` of the engine such as 29.8.2 (None: the newest), ``key_url``, ``repository``, ``fingerprints``
+by package format, ``timeout``, and ``step``, which is one of:
 
 - ``look``: what is there. Result: ``version`` of dockerd (None: there is none), the ``package`` it is from, ``whole`` (no
   installation was cut short), and of Docker's own where it is another version than is wanted, the versions ``offered``.
@@ -15,7 +15,6 @@ from __future__ import annotations
 import base64
 import binascii
 import hashlib
-import os
 import re
 import shutil
 import socket
@@ -25,51 +24,28 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared.dnf import Dnf
+from proxmox_swarm.host.remote.shared.manager import PackageManager
+
 PACKAGES = ("docker-ce", "docker-ce-cli", "containerd.io")
-#: What is there may be held; an earlier try may have left another version than is wanted now.
-REPLACING = (
-    "--no-install-recommends",
-    "--allow-change-held-packages",
-    "--allow-downgrades",
-    "-oDpkg::Options::=--force-confold",
-)
+#: Of what dockerd and a swarm's networks load. Release 10 of Red Hat's relatives has the first two in a package of their own.
+MODULES = ("br_netfilter", "xt_addrtype", "ip_vs", "vxlan")
 #: There from before the first package to after the last check: an installation that a kill cut short is gone through again.
 UNFINISHED = Path("/var/lib/proxmox-swarm/docker-install-unfinished")
+BEGIN = "-----BEGIN PGP PUBLIC KEY BLOCK-----"
 CLOUD_INIT = Path("/usr/bin/cloud-init")
-KEYRING = Path("/etc/apt/keyrings/docker.asc")
-SOURCE = Path("/etc/apt/sources.list.d/docker.list")
-
-
-def attempt(argv: tuple[str, ...], timeout: float) -> subprocess.CompletedProcess[str]:
-    """Run a program for as long as it may take."""
-    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
-    try:
-        return subprocess.run(
-            argv,
-            check=False,
-            capture_output=True,
-            text=True,
-            timeout=max(timeout, 1),
-            stdin=subprocess.DEVNULL,
-            env=environment,
-        )
-    except subprocess.TimeoutExpired:
-        raise SystemExit(
-            f"{' '.join(argv[:3])} is still running: raise the boot deadline, or check what it is waiting for"
-        ) from None
 
 
 def said(*argv: str, timeout: float) -> str:
     """What a program says, however it ends."""
-    return attempt(argv, timeout).stdout
-
-
-def run(*argv: str, timeout: float) -> str:
-    """What a program says that has to succeed."""
-    result = attempt(argv, timeout)
-    if result.returncode != 0:
-        raise SystemExit(f"{' '.join(argv[:3])}: {(result.stderr or result.stdout).strip()[-1500:]}")
-    return result.stdout
+    try:
+        return run(*argv, timeout=timeout).stdout
+    except subprocess.TimeoutExpired:
+        raise SystemExit(
+            f"{' '.join(argv[:3])} is still running: raise the boot deadline, or check what it is waiting for"
+        ) from None
 
 
 def dockerd() -> str | None:
@@ -79,7 +55,7 @@ def dockerd() -> str | None:
 
 def primary_fingerprints(armored: str) -> list[str]:
     """Fingerprints of the primary keys in an armored OpenPGP block (RFC 4880, 4.2 and 12.2, version 4 keys)."""
-    body = armored.split("-----BEGIN PGP PUBLIC KEY BLOCK-----", 1)[-1].split("-----END", 1)[0]
+    body = armored.split(BEGIN, 1)[-1].split("-----END", 1)[0]
     lines = body.strip().splitlines()
     if "" in [line.strip() for line in lines]:
         lines = lines[[line.strip() for line in lines].index("") + 1 :]
@@ -110,57 +86,36 @@ def primary_fingerprints(armored: str) -> list[str]:
     return found
 
 
-def release() -> dict[str, str]:
-    """/etc/os-release."""
-    pairs = (line.partition("=") for line in Path("/etc/os-release").read_text().splitlines())
-    return {key: value.strip('"') for key, _, value in pairs}
-
-
-def add_repository(args: dict[str, Any]) -> None:
+def add_repository(manager: PackageManager, args: dict[str, Any]) -> None:
     """Put Docker's own repository in place, its key checked against the pinned fingerprint."""
-    system = release()
-    key_url = args["key_url"].format(distribution=system["ID"])
+    # Named as by Docker's own instructions, so that a host which followed them does not get it twice.
+    name, distribution = ("docker-ce", "rhel") if isinstance(manager, Dnf) else ("docker", manager.system["ID"])
+    key_url, pinned = args["key_url"].format(distribution=distribution), args["fingerprints"][manager.format]
     try:
         with urllib.request.urlopen(key_url, timeout=30) as answer:  # noqa: S310
             armored = answer.read().decode("ascii", errors="replace")
     except OSError as error:
         raise SystemExit(f"the key of Docker's repository cannot be read from {key_url}: {error}") from None
-    found = primary_fingerprints(armored)
-    if found != [args["fingerprint"]]:
-        raise SystemExit(
-            f"the key at {key_url} is {found or 'unreadable'}, not {args['fingerprint']}. It was not installed"
-        )
-    KEYRING.parent.mkdir(parents=True, exist_ok=True)
-    KEYRING.write_text(armored)
-    KEYRING.chmod(0o644)
-    url = args["repository"].format(distribution=system["ID"])
-    SOURCE.write_text(f"deb [signed-by={KEYRING}] {url} {system['VERSION_CODENAME']} stable\n")
+    # The package manager would trust every block of the file.
+    found = [key for block in armored.split(BEGIN)[1:] for key in primary_fingerprints(block) or ["unreadable"]]
+    if found != [pinned]:
+        raise SystemExit(f"the key at {key_url} is {found or 'unreadable'}, not {pinned}. It was not installed")
+    manager.add_repository(name, args["repository"].format(distribution=distribution), "stable", armored)
 
 
-def offered() -> dict[str, str]:
-    """The engines that apt can have from Docker's repository, newest first: package's version by engine's."""
-    rows = [line.split("|") for line in run("apt-cache", "madison", PACKAGES[0], timeout=30).splitlines()]
-    found: dict[str, str] = {}
-    for package in [row[1].strip() for row in rows if len(row) > 1]:
-        # A package's version has an epoch before the engine's, and its own revision and the system behind it.
-        found.setdefault(package.split(":", 1)[-1].split("-", 1)[0], package)
-    return found
-
-
-def chosen(version: str | None) -> list[str]:
-    """What apt is asked for: engine and client of one version; containerd as the engine's package wants it."""
+def chosen(manager: PackageManager, version: str | None) -> list[str]:
+    """What is asked for: engine and client of one version; containerd as the engine's package wants it."""
     if not version:
         return list(PACKAGES)
-    engines = offered()
+    engines = manager.offered(PACKAGES[0])
     match = engines.get(version)
     if match is None:
-        system = release()
         known = ", ".join(list(engines)[:8]) or "none"
         raise SystemExit(
-            f"there is no {PACKAGES[0]} {version} for {system['ID']} {system['VERSION_CODENAME']} in Docker's repository; "
+            f"there is no {PACKAGES[0]} {version} for {packages.system_name()} in Docker's repository; "
             f"available: {known}"
         )
-    return [f"{PACKAGES[0]}={match}", f"{PACKAGES[1]}={match}", *PACKAGES[2:]]
+    return [f"{PACKAGES[0]}{match}", f"{PACKAGES[1]}{match}", *PACKAGES[2:]]
 
 
 def answers() -> bool:
@@ -193,79 +148,62 @@ def wait_for_dockerd(end: float) -> None:
         time.sleep(0.1)
 
 
-def apt(args: dict[str, Any], *words: str, end: float) -> None:
-    """Run apt-get, waiting for whoever else is installing, or reading lists: for those it has no waiting of its own."""
-    options = ["-q", "-y", "-o", f"DPkg::Lock::Timeout={int(args['timeout'])}", "-o", "Acquire::Retries=3"]
-    while True:
-        try:
-            run("apt-get", *options, *words, timeout=end - time.monotonic())
-            return
-        except SystemExit as error:
-            if "/apt/lists/lock" not in str(error) or time.monotonic() > end:
-                raise
-        time.sleep(1)
-
-
-def update_lists(args: dict[str, Any], end: float) -> None:
+def update_lists(manager: PackageManager, args: dict[str, Any]) -> None:
     """Hear what there is now. An engine that came with the image may have come without a repository."""
-    apt(args, "update", end=end)
-    if not offered():
-        add_repository(args)
-        apt(args, "update", end=end)
+    manager.refresh()
+    if not manager.offered(PACKAGES[0]):
+        add_repository(manager, args)
+        manager.refresh()
 
 
 def version_of(program: str) -> str:
     """The version that dockerd tells, without what a distribution adds to it."""
-    return re.split("[^0-9.]", run(program, "--version", timeout=30).split()[2])[0]
+    done = run(program, "--version", timeout=30)
+    if done.returncode != 0:
+        raise SystemExit(f"{program} --version: {(done.stderr or done.stdout).strip()}")
+    return re.split("[^0-9.]", done.stdout.split()[2])[0]
 
 
-def package_of(program: str) -> list[str]:
-    """Name and version of the package that a file is from; nothing where dpkg knows of none, or is not at work here."""
-    try:
-        name = said("dpkg-query", "--search", program, timeout=30).partition(":")[0]
-    except FileNotFoundError:
-        return []
-    return said("dpkg-query", "--show", "--showformat=${Package} ${Version}", name, timeout=30).split() if name else []
-
-
-def look(args: dict[str, Any], end: float) -> dict[str, Any]:
+def look(manager: PackageManager | None, args: dict[str, Any]) -> dict[str, Any]:
     """What engine there is, and what else there could be."""
     program = dockerd()
     found: dict[str, Any] = {"version": None, "package": [], "whole": not UNFINISHED.exists(), "offered": []}
     if program is None:
         return found
-    found |= {"version": version_of(program), "package": package_of(program)}
-    if found["package"][:1] == [PACKAGES[0]] and found["version"] != args["version"]:
-        update_lists(args, end)
-        found["offered"] = list(offered())
+    found |= {"version": version_of(program), "package": manager.owner(program) if manager else []}
+    if manager and found["package"][:1] == [PACKAGES[0]] and found["version"] != args["version"]:
+        update_lists(manager, args)
+        found["offered"] = list(manager.offered(PACKAGES[0]))
     return found
 
 
-def fetch(args: dict[str, Any], end: float) -> dict[str, Any]:
+def fetch(manager: PackageManager, args: dict[str, Any]) -> dict[str, Any]:
     """Have the packages on the disk: what can fail for want of a network fails while the engine is at work."""
     program = dockerd()
-    if program and (package := package_of(program))[:1] != [PACKAGES[0]]:
+    if program and (package := manager.owner(program))[:1] != [PACKAGES[0]]:
         raise SystemExit(f"its engine is from {' '.join(package) or 'no package'}, not from Docker's repository")
-    update_lists(args, end)
-    apt(args, "install", "--download-only", *REPLACING, *chosen(args["version"]), end=end)
+    update_lists(manager, args)
+    manager.install(chosen(manager, args["version"]), replace=True, download_only=True)
     return {}
 
 
 def main(args: dict[str, Any]) -> dict[str, Any]:
     """Do the step that is asked for."""
-    end = time.monotonic() + args["timeout"]
+    manager = packages.find(args["timeout"])
     step = args.get("step", "install")
-    if step == "fetch":
-        return fetch(args, end)
-    return look(args, end) if step == "look" else install(args, end)
-
-
-def install(args: dict[str, Any], end: float) -> dict[str, Any]:
-    """Install, waiting for whoever else is installing, and wait until dockerd answers."""
-    if release().get("ID") not in ("debian", "ubuntu"):
+    if step == "look":
+        return look(manager, args)
+    # Docker has no repository for what is derived from Debian or Ubuntu.
+    if manager is None or (manager.format == "deb" and manager.system["ID"] not in ("debian", "ubuntu")):
         raise SystemExit(
-            f"Docker is installed on Debian or Ubuntu, not {release().get('ID')}: use an image that includes Docker"
+            f"Docker is installed on {packages.SUPPORTED}, not on {packages.system_name()}: use an image that includes Docker"
         )
+    return fetch(manager, args) if step == "fetch" else install(manager, args)
+
+
+def install(manager: PackageManager, args: dict[str, Any]) -> dict[str, Any]:
+    """Install, waiting for whoever else is installing, and wait until dockerd answers."""
+    end = time.monotonic() + args["timeout"]
     again, present = UNFINISHED.exists(), dockerd() is not None
     UNFINISHED.parent.mkdir(parents=True, exist_ok=True)
     UNFINISHED.touch()
@@ -273,14 +211,18 @@ def install(args: dict[str, Any], end: float) -> dict[str, Any]:
         # First boot installs packages too; its own failure is not ours to judge.
         said("cloud-init", "status", "--wait", timeout=args["timeout"])
     if not args.get("fetched"):
-        add_repository(args)
+        add_repository(manager, args)
     if again:
-        run("dpkg", "--configure", "-a", timeout=end - time.monotonic())
+        manager.repair()
     if not args.get("fetched"):
-        apt(args, "update", end=end)
-    apt(args, "install", *REPLACING, *chosen(args["version"]), end=end)
+        manager.refresh()
+        if isinstance(manager, Dnf):
+            manager.need_modules(MODULES)
+    manager.install(chosen(manager, args["version"]), replace=True)
     # An unattended upgrade would restart every engine of the cluster on the same night.
-    run("apt-mark", "hold", *PACKAGES, timeout=30)
+    manager.hold(PACKAGES)
+    if isinstance(manager, Dnf):
+        service("enable")  # an rpm package leaves that to whoever installs it
     if present or service("is-active") != "active":
         # One that runs from an earlier try may have begun with another daemon.json.
         service("reset-failed")

@@ -10,11 +10,14 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared.apt import Apt
+from proxmox_swarm.host.remote.shared.commands import run
 
 PACKAGES = ("sssd-ldap", "libnss-sss", "libpam-sss")
 #: The packages that came with these, which go with them.
@@ -32,17 +35,8 @@ STATE = Path("/var/lib/sss")
 MARK = "Managed by proxmox-swarm"
 #: For SSSD to find the groups after its start.
 PATIENCE = 20.0
-APT = ("-q", "-y", "-o", "DPkg::Lock::Timeout=300", "-o", "Acquire::Retries=3")
 
-Files = dict[str, tuple[str | None, int]]
-
-
-def run(*argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-    """Run a program, keep what it says. A restart of services by needrestart would take dockerd, perhaps."""
-    quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C"}
-    return subprocess.run(
-        argv, check=False, capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL, env=quiet
-    )
+Files = dict[str, tuple["str | None", int]]
 
 
 def read(path: Path) -> str | None:
@@ -110,35 +104,29 @@ def differing(files: Files) -> list[str]:
     return found + [what for what, holds in checks.items() if not holds()]
 
 
-def apt(*words: str, timeout: float) -> str:
-    """What apt-get says where it succeeds. By itself it does not wait for somebody else's `update`."""
-    end = time.monotonic() + timeout
-    while (done := run("apt-get", *APT, *words, timeout=timeout)).returncode != 0:
-        if "Could not get lock" not in done.stderr or time.monotonic() > end:
-            break
-        time.sleep(1)
-    if done.returncode != 0:
+def package_manager(timeout: float) -> Apt:
+    """Only Debian's way to set up PAM is known here, so other systems are refused."""
+    found = packages.find(timeout)
+    if not isinstance(found, Apt):
         raise SystemExit(
-            f"{done.stderr.strip()}\napt-get {' '.join(words)} failed: see below. Correct the reason, then run `up` again"
+            f"logins by LDAP are set up on Debian and Ubuntu only, not on {packages.system_name()}. Take access.ldap out of "
+            "the settings. Nothing was changed"
         )
-    return done.stdout
+    return found
 
 
 def install(timeout: float) -> None:
     """Have the packages, and remember which ones are new here."""
     if MARK not in (read(CONFIG) or MARK):
         raise SystemExit(f"{CONFIG} is somebody else's. Take it away, or access.ldap out of the settings")
-    if shutil.which("apt-get") is None:
-        raise SystemExit("SSSD is installed on Debian and Ubuntu only. Take access.ldap out of the settings")
-    states = run("dpkg-query", "-W", "-f", "${db:Status-Status} ${Package}\n", *PACKAGES).stdout.splitlines()
-    absent = [name for name in PACKAGES if f"installed {name}" not in states]
+    apt = package_manager(timeout)
+    absent = apt.absent(PACKAGES)
     if not absent:
         return
-    words = ("install", "--no-install-recommends", *absent)
-    apt("update", timeout=timeout)
-    new = re.findall(r"^Inst (\S+) \(", apt("-s", *words, timeout=timeout), re.MULTILINE)
+    apt.refresh()
+    new = apt.would_add(absent)
     write(INSTALLED, "\n".join(sorted({*new, *(read(INSTALLED) or "").split()})) + "\n", 0o644)
-    apt(*words, timeout=timeout)
+    apt.install(absent)
 
 
 def reload_sshd() -> None:
@@ -225,10 +213,7 @@ def dismiss(files: Files, timeout: float) -> None:
     put(files)
     if not (names := (read(INSTALLED) or "").split()):
         return
-    end = time.monotonic() + timeout
-    # dpkg, other than apt, leaves alone what something else has come to need.
-    while "lock was locked by" in run("dpkg", "--purge", *names, timeout=timeout).stderr and time.monotonic() < end:
-        time.sleep(1)
+    package_manager(timeout).purge(names)
     if not shutil.which("sssd", path="/usr/sbin"):
         shutil.rmtree(STATE, ignore_errors=True)  # names of people, for every program to look at
     INSTALLED.unlink()

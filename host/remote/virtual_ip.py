@@ -8,21 +8,21 @@ installation. ``@INTERFACE@`` in a text is the interface that has the address. R
 from __future__ import annotations
 
 import json
-import shutil
-import subprocess
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared.dnf import Dnf
+
 CONFIG = Path("/etc/keepalived/keepalived.conf")
 CHECK = Path("/usr/local/lib/proxmox-swarm/answers")
+#: On Red Hat's relatives: SELinux lets only keepalived's scripts in this folder ask systemd and connect to any port.
+UNCONFINED_CHECK = Path("/usr/libexec/keepalived/proxmox-swarm-answers")
+PACKAGE = {"deb": "keepalived", "rpm": "keepalived"}
 MARK = "Managed by proxmox-swarm"
 INTERFACE = "@INTERFACE@"
 UNIT = "keepalived.service"
-
-
-def run(*argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-    """Run a program, keep what it says."""
-    return subprocess.run(argv, check=False, capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL)
 
 
 def read(path: Path) -> str | None:
@@ -39,29 +39,24 @@ def interface(address: str) -> str:
     raise SystemExit(f"no interface has the address {address}")
 
 
-def install(timeout: float) -> None:
-    """Have keepalived, from the distribution."""
-    if shutil.which("keepalived", path="/usr/sbin:/usr/bin:/sbin"):
-        return
-    quiet = ("env", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1")  # which else restarts dockerd, perhaps
-    apt = [*quiet, "apt-get", "-q", "-y", "-o", f"DPkg::Lock::Timeout={int(timeout)}", "-o", "Acquire::Retries=3"]
-    for words in (["update"], ["install", "--no-install-recommends", "keepalived"]):
-        done = run(*apt, *words, timeout=timeout)
-        if done.returncode != 0:
-            raise SystemExit(f"{done.stderr.strip()}\ninstalling keepalived: apt-get {words[0]} failed")
+def is_sample() -> bool:
+    """Whether the configuration is the example that the rpm package puts in its place."""
+    manager = packages.find()
+    return isinstance(manager, Dnf) and manager.is_as_shipped(CONFIG)
 
 
-def hold(args: dict[str, Any]) -> None:
+def hold(args: dict[str, Any], script: Path) -> None:
     """Bring keepalived to run with these texts; it is restarted where one of them changed."""
     there = read(CONFIG)
-    if there and MARK not in there:
+    if there and MARK not in there and not is_sample():
         raise SystemExit(f"{CONFIG} is somebody else's. Take it away, or cluster.virtualIp out of the settings")
-    install(args["timeout"])
+    packages.need("keepalived", PACKAGE, args["timeout"])
     config, check = args["config"].replace(INTERFACE, interface(args["address"])), args["check"]
-    if (there, read(CHECK)) != (config, check):
-        CHECK.parent.mkdir(parents=True, exist_ok=True)
-        CHECK.write_text(check)
-        CHECK.chmod(0o755)
+    config = config.replace(str(CHECK), str(script))
+    if (there, read(script)) != (config, check):
+        script.parent.mkdir(parents=True, exist_ok=True)
+        script.write_text(check)
+        script.chmod(0o755)
         CONFIG.parent.mkdir(parents=True, exist_ok=True)
         CONFIG.write_text(config)
         run("systemctl", "stop", UNIT)
@@ -72,23 +67,25 @@ def hold(args: dict[str, Any]) -> None:
         raise SystemExit(f"{said}\nkeepalived does not run: see journalctl -u keepalived")
 
 
-def release() -> None:
+def release(script: Path) -> None:
     """Stop it and leave nothing."""
     if MARK in (read(CONFIG) or ""):
         run("systemctl", "disable", "--now", UNIT)
         CONFIG.unlink()
-    CHECK.unlink(missing_ok=True)
+    script.unlink(missing_ok=True)
 
 
 def main(args: dict[str, Any]) -> dict[str, Any]:
     """Change what ``args`` asks for, if anything, and report how things are."""
+    script = UNCONFINED_CHECK if isinstance(packages.find(), Dnf) else CHECK
     if args["change"]:
         if args["config"] is None:
-            release()
+            release(script)
         else:
-            hold(args)
+            hold(args, script)
     config = read(CONFIG)
     if config and "config" not in args:
         config = config.replace(f"interface {interface(args['address'])}\n", f"interface {INTERFACE}\n")
+        config = config.replace(str(script), str(CHECK))
     running = run("systemctl", "is-active", UNIT).stdout.strip() == "active"
-    return {"config": config, "check": read(CHECK), "running": running}
+    return {"config": config, "check": read(script), "running": running}

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import socket
 import subprocess
 import time
@@ -21,7 +20,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared.commands import run
+
 UNIT = "glusterd.service"
+#: Red Hat's relatives have none in their own repositories.
+PACKAGE = {"deb": "glusterfs-server"}
 MARK = "Managed by proxmox-swarm"
 #: Where the distribution's set-up has what it knows.
 OTHERS = Path("/var/lib/glusterd")
@@ -33,29 +37,12 @@ PATIENCE = 60.0
 PORT = 24007
 
 
-def run(*argv: str, timeout: float = 120) -> subprocess.CompletedProcess[str]:
-    """Run a program, keep what it says. needrestart is told to restart nothing, dockerd least of all."""
-    quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C"}
-    return subprocess.run(
-        argv, check=False, capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL, env=quiet
-    )
-
-
 def must(*argv: str, timeout: float = 120) -> str:
     """Run a program that has to succeed."""
     done = run(*argv, timeout=timeout)
     if done.returncode != 0:
         raise SystemExit(f"{done.stderr.strip() or done.stdout.strip()}\n{' '.join(argv)} failed")
     return done.stdout.strip()
-
-
-def install(timeout: float) -> None:
-    """Have glusterd, from the distribution."""
-    if shutil.which("glusterd", path="/usr/sbin:/sbin"):
-        return
-    apt = ("apt-get", "-q", "-y", "-o", f"DPkg::Lock::Timeout={int(timeout)}", "-o", "Acquire::Retries=3")
-    for words in (("update",), ("install", "--no-install-recommends", "glusterfs-server")):
-        must(*apt, *words, timeout=timeout)
 
 
 def own_files(args: dict[str, Any]) -> dict[Path, str]:
@@ -177,7 +164,7 @@ def put(args: dict[str, Any]) -> list[str]:
         raise SystemExit(
             f"this node serves GlusterFS for somebody else ({known[0]}). Take that away, or name other nodes"
         )
-    install(args["timeout"])
+    packages.need("glusterd", PACKAGE, args["timeout"])
     bricks = bricks_of(args)
     Path(args["folder"]).mkdir(mode=0o700, parents=True, exist_ok=True)
     for brick in bricks.values():

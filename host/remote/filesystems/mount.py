@@ -13,33 +13,26 @@ import fcntl
 import json
 import os
 import re
-import shutil
 import socket
-import subprocess
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared.commands import run
+
 UNITS = Path("/etc/systemd/system")
 MARK = "Managed by proxmox-swarm"
 PROCESSES = Path("/proc")
-#: apt and systemd are asked for one mount at a time.
+#: The package manager and systemd are asked for one mount at a time.
 LOCK = Path("/run/proxmox-swarm-mount.lock")
 #: For what uses a mount to end by itself, as containers of a service that was just changed.
 PATIENCE = 30.0
 
-Texts = dict[str, str | None]
+Texts = dict[str, "str | None"]
 Servers = Sequence[tuple[str, int]]
-
-
-def run(*argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-    """Run a program, keep what it says. Some of them stop somebody's dockerd where needrestart is not told to wait."""
-    quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C"}
-    return subprocess.run(
-        argv, check=False, capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL, env=quiet
-    )
 
 
 def must(*argv: str, timeout: float = 60) -> str:
@@ -48,15 +41,6 @@ def must(*argv: str, timeout: float = 60) -> str:
     if done.returncode != 0:
         raise SystemExit(f"{done.stderr.strip()}\n{' '.join(argv)} failed")
     return done.stdout.strip()
-
-
-def install(program: str, package: str, timeout: float) -> None:
-    """Have what mounts it, from the distribution."""
-    if shutil.which(program, path="/sbin:/usr/sbin"):
-        return
-    apt = ("apt-get", "-q", "-y", "-o", f"DPkg::Lock::Timeout={int(timeout)}", "-o", "Acquire::Retries=3")
-    for words in (("update",), ("install", "--no-install-recommends", package)):
-        must(*apt, *words, timeout=timeout)
 
 
 def unit(path: str, kind: str) -> Path:
@@ -222,6 +206,6 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
             return {}
         if args["action"] == "look":
             return {"in_force": in_force(path, args["texts"], args["source"])}
-        install(args["program"], args["package"], args["timeout"])
+        packages.need(args["program"], args["package"], args["timeout"])
         servers = [(name, port) for name, port in args["servers"]]
         return {"away": put(path, args["texts"], args["source"], servers, later=args["later"])}

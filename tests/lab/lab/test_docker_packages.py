@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm.host.remote import docker_install
+from proxmox_swarm.host.script import definitions
 from proxmox_swarm.lab import image
 
 VERSIONS = ("29.8.20", "29.8.2", "28.5.2")
@@ -38,10 +39,11 @@ import sys
 sys.path.insert(0, "/offered")
 import docker_install as program
 from pathlib import Path
+source = Path("/etc/apt/sources.list.d/docker.list")
 program.CLOUD_INIT = Path("/none")
 program.answers = lambda: True
 program.service = lambda verb: ""
-program.add_repository = lambda _: program.SOURCE.write_text("deb [trusted=yes] file:/offered ./\\n")
+program.add_repository = lambda *_: source.write_text("deb [trusted=yes] file:/offered ./\\n")
 program.main({"version": sys.argv[1] or None, "timeout": 60})
 ' "$1"
 }
@@ -85,7 +87,7 @@ def offered() -> Iterator[Path]:
             place, "docker-ce-cli", full
         )
     (place / "Packages").write_text(index)
-    shutil.copy(docker_install.__file__, place)
+    (place / "docker_install.py").write_text(definitions("docker_install"))
     yield place
     shutil.rmtree(folder)
 

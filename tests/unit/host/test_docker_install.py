@@ -14,6 +14,7 @@ from proxmox_swarm.host import docker_install as caller
 from proxmox_swarm.host import files, state
 from proxmox_swarm.host.errors import CommandFailed
 from proxmox_swarm.host.remote import docker_install, host_state
+from proxmox_swarm.host.remote.shared import packages
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.host.target import Target
@@ -93,8 +94,8 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     made = Host(tmp_path)
     monkeypatch.setattr(docker_install, "UNFINISHED", made.mark)
     monkeypatch.setattr(docker_install, "CLOUD_INIT", tmp_path / "none")
-    monkeypatch.setattr(docker_install, "release", lambda: made.release)
-    monkeypatch.setattr(docker_install, "add_repository", lambda args: made.commands.append(["repository"]))
+    monkeypatch.setattr(packages, "release", lambda: made.release)
+    monkeypatch.setattr(docker_install, "add_repository", lambda *_: made.commands.append(["repository"]))
     monkeypatch.setattr(docker_install, "dockerd", lambda: "/usr/bin/dockerd" if made.installed else None)
     monkeypatch.setattr(docker_install, "answers", lambda: made.state == "active")
     monkeypatch.setattr(subprocess, "run", made.run)
@@ -147,7 +148,7 @@ def test_nothing_is_upgraded_behind_the_clusters_back(host: Host) -> None:
 
 def test_another_system_is_refused_before_anything_is_changed(host: Host) -> None:
     host.release = {"ID": "alpine"}
-    with pytest.raises(SystemExit, match="Debian or Ubuntu, not alpine"):
+    with pytest.raises(SystemExit, match="Rocky Linux 9 and 10, not on alpine"):
         host.install()
     assert not host.commands and not host.mark.exists()
 
@@ -186,7 +187,7 @@ def test_packages_left_half_installed_are_finished_first(host: Host) -> None:
     host.mark.touch()
     host.install()
     order = [" ".join(words) for words in host.commands]
-    finishing = order.index("dpkg --configure -a")
+    finishing = order.index("dpkg --configure -a --force-confold")
     assert finishing < next(i for i, line in enumerate(order) if "install" in line.split())
     host.commands = []
     host.install()
@@ -200,10 +201,10 @@ def test_what_apt_says_is_told(host: Host) -> None:
 
 
 def test_a_repository_that_is_not_reached_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    args = {"key_url": (tmp_path / "none").as_uri(), "repository": "x", "fingerprint": "x"}
-    monkeypatch.setattr(docker_install, "release", lambda: DEBIAN)
+    args = {"key_url": (tmp_path / "none").as_uri(), "repository": "x", "fingerprints": caller.FINGERPRINTS}
+    monkeypatch.setattr(packages, "release", lambda: DEBIAN)
     with pytest.raises(SystemExit, match=r"Docker's repository.*file:///.*/none"):
-        docker_install.add_repository(args)
+        docker_install.add_repository(packages.find(), args)
 
 
 # -- another version than is there ---------------------------------------------------------------------------------------

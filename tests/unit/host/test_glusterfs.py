@@ -63,13 +63,13 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node(tmp_path)
     for name, value in {
         "run": there.run,
-        "install": lambda _: None,
         "OTHERS": tmp_path / "var",
         "is_made": lambda *_: there.made,
         "is_brick": there.bricks.__contains__,
         "PATIENCE": 0,
     }.items():
         monkeypatch.setattr(gluster_server, name, value)
+    monkeypatch.setattr(gluster_server.packages, "need", lambda *_: None)
     monkeypatch.setattr(gluster_server.time, "sleep", lambda _: None)
     return there
 

@@ -10,6 +10,7 @@ import pytest
 
 from proxmox_swarm.host import ldap
 from proxmox_swarm.host.remote import ldap as remote
+from proxmox_swarm.host.remote.shared import manager, packages
 
 DIRECTORY = ldap.Directory(
     uris=["ldaps://ldap-1.example.org", "ldaps://ldap-2.example.org:1636"],
@@ -135,6 +136,8 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         "asked_by_pam": lambda: True,
     }.items():
         monkeypatch.setattr(remote, name, value)
+    monkeypatch.setattr(manager, "run", there.run)
+    monkeypatch.setattr(packages, "release", lambda: {"ID": "debian"})
     return there
 
 

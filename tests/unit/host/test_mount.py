@@ -118,8 +118,9 @@ class Node:
 def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node(tmp_path)
     mine = {"UNITS": there.units, "PROCESSES": there.processes, "PATIENCE": 0.0, "LOCK": tmp_path / "lock"}
-    for name, value in {**mine, "run": there.run, "install": lambda *asked: there.installed.append(asked)}.items():
+    for name, value in {**mine, "run": there.run}.items():
         monkeypatch.setattr(remote, name, value)
+    monkeypatch.setattr(remote.packages, "need", lambda *asked: there.installed.append(asked))
     monkeypatch.setattr(host_mount, "run_script", there.run_script)
     monkeypatch.setattr(host_mount, "KEYS", str(there.keys))
     return there
@@ -209,7 +210,7 @@ def test_a_program_that_fails_alike_has_the_servers_asked(node: Node, monkeypatc
     with pytest.raises(SystemExit):
         node.put("10.0.0.1,[fd00::2]:3300,10.0.0.2:/", "ceph", client="swarm", key="one")
     assert asked == [("10.0.0.1", 6789), ("fd00::2", 3300), ("10.0.0.2", 6789)]
-    assert node.in_force(**volume) and node.installed[0] == ("mount.glusterfs", "glusterfs-client", 5)
+    assert node.in_force(**volume) and node.installed[0] == ("mount.glusterfs", {"deb": "glusterfs-client"}, 5)
 
 
 def test_the_reason_is_what_mounting_failed_on_and_not_what_else_was_missed(node: Node) -> None:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 
 from proxmox_swarm.host.remote import system_update
+from proxmox_swarm.host.remote.shared import apt, manager, packages
 
 #: A simulation on Debian 13: packages with and without a version that is there, of three origins.
 SIMULATED = """\
@@ -21,11 +23,32 @@ Inst containerd [1.7.24~ds1-6] (1.7.24~ds1-6+b4 Debian:13.1/stable [amd64])
 Inst runc [1.1.15+ds1-2] (1.1.15+ds1-2+b4 Debian-Security:13/stable-security [amd64])
 Conf libssl3t64 (3.5.1-1+deb13u1 Debian-Security:13/stable-security [amd64])
 """
+#: In the form of Ubuntu 24.04, which has a security update in two pockets.
+NOBLE = """\
+Inst libc6 [2.39-0ubuntu8.3] (2.39-0ubuntu8.4 Ubuntu:24.04/noble-updates, Ubuntu:24.04/noble-security [amd64]) []
+Inst cloud-init [24.3.1-0ubuntu0~24.04.2] (24.4-0ubuntu1~24.04.2 Ubuntu:24.04/noble-updates [all])
+Inst containerd.io [1.7.24-1] (1.7.25-1 Docker CE:noble [amd64])
+"""
+
+
+def newer(
+    monkeypatch: pytest.MonkeyPatch, system: str, simulated: str, *, security: bool
+) -> dict[str, tuple[str, str]]:
+    monkeypatch.setattr(packages, "release", lambda: {"ID": system})
+    monkeypatch.setattr(manager, "run", lambda *argv, **_: CompletedProcess(argv, 0, simulated, ""))
+    return system_update.main({"install": False, "security": security, "timeout": 5})["packages"]
+
+
+def test_ubuntu_names_its_security_updates_by_pocket(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert [*newer(monkeypatch, "ubuntu", NOBLE, security=True)] == ["libc6"]
+    assert [*newer(monkeypatch, "ubuntu", NOBLE, security=False)] == ["libc6", "cloud-init"]
 
 
 @pytest.mark.parametrize(("security", "besides"), [(False, ["tzdata"]), (True, [])])
-def test_the_engine_stays_and_security_alone_is_less(security: bool, besides: list[str]) -> None:
-    found = system_update.newer(SIMULATED, security=security)
+def test_the_engine_stays_and_security_alone_is_less(
+    security: bool, besides: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    found = newer(monkeypatch, "debian", SIMULATED, security=security)
     assert [*found] == ["libssl3t64", "openssl", "linux-image-amd64", *besides]
     assert found["openssl"] == (
         "3.5.1-1",
@@ -46,11 +69,11 @@ def test_the_engine_stays_and_security_alone_is_less(security: bool, besides: li
 def test_a_newer_kernel_waits_for_a_reboot(
     kernels: list[str], waits: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(system_update, "BOOT", tmp_path)
-    monkeypatch.setattr(system_update, "REBOOT", tmp_path / "reboot-required")
-    monkeypatch.setattr(system_update.platform, "release", lambda: "6.12.9+deb13-amd64")
+    monkeypatch.setattr(apt, "BOOT", tmp_path)
+    monkeypatch.setattr(apt, "REBOOT", tmp_path / "reboot-required")
+    monkeypatch.setattr(apt.platform, "release", lambda: "6.12.9+deb13-amd64")
     for kernel in kernels:
         (tmp_path / f"vmlinuz-{kernel}").touch()
-    assert system_update.waits_for_reboot() == waits
+    assert apt.Apt({}, 5).waits_for_reboot() == waits
     (tmp_path / "reboot-required").touch()
-    assert system_update.waits_for_reboot()
+    assert apt.Apt({}, 5).waits_for_reboot()

@@ -43,9 +43,9 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         "CONFIG": tmp_path / "keepalived.conf",
         "CHECK": tmp_path / "answers",
         "run": there.run,
-        "install": lambda _: None,
     }.items():
         monkeypatch.setattr(remote, name, value)
+    monkeypatch.setattr(remote.packages, "need", lambda *_: None)
     return there
 
 
@@ -92,3 +92,17 @@ def test_nothing_is_left_when_it_is_released(node: Node) -> None:
     remote.main(WANTED)
     released: dict[str, Any] = remote.main({**WANTED, "config": None, "check": None})
     assert released == {"config": None, "check": None, "running": False}
+
+
+def test_under_selinux_the_check_is_where_keepalived_may_run_it(
+    node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    script = tmp_path / "libexec/answers"
+    monkeypatch.setattr(remote.packages, "release", lambda: {"ID": "rocky", "VERSION_ID": "9.6"})
+    monkeypatch.setattr(remote, "UNCONFINED_CHECK", script)
+    config = TEXTS[0].replace(virtual_ip.CHECK, str(remote.CHECK))
+    remote.main({**WANTED, "config": config})
+    assert f'script "{script}"' in remote.CONFIG.read_text() and not remote.CHECK.exists()
+    assert remote.main({"change": False, "address": OWN}) == {"config": config, "check": TEXTS[1], "running": True}
+    remote.main({**WANTED, "config": None, "check": None})
+    assert not script.exists()

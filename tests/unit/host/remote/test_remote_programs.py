@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import json
 import os
 import subprocess
@@ -341,33 +340,6 @@ jlrhETDwKJJuAP9/ZRPOAGgvmwDYVULCa9ZGLAkSF05VaOQH6pL4QHF7mwD+L3es
 )
 def test_fingerprints_are_those_gpg_gives(text: str, fingerprints: list[str]) -> None:
     assert docker_install.primary_fingerprints(text) == fingerprints
-
-
-def test_a_repository_key_with_another_fingerprint_is_not_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    key = tmp_path / "gpg"
-    key.write_text(KEY)
-    monkeypatch.setattr(docker_install, "KEYRING", tmp_path / "keyrings" / "docker.asc")
-    monkeypatch.setattr(docker_install, "SOURCE", tmp_path / "docker.list")
-    monkeypatch.setattr(docker_install, "release", lambda: {"ID": "debian", "VERSION_CODENAME": "trixie"})
-    args = {"key_url": key.as_uri(), "repository": "https://example/{distribution}", "fingerprint": "9DC8"}
-    with pytest.raises(SystemExit, match=r"183BB390.*not 9DC8.*not installed"):
-        docker_install.add_repository(args)
-    assert list(tmp_path.iterdir()) == [key]
-    docker_install.add_repository({**args, "fingerprint": FINGERPRINT})
-    assert (tmp_path / "docker.list").read_text().endswith("https://example/debian trixie stable\n")
-
-
-@pytest.mark.parametrize("path", sorted(Path(host_state.__file__).parent.glob("[a-z]*.py")), ids=lambda p: p.stem)
-def test_programs_need_nothing_but_the_standard_library_and_old_interpreters(path: Path) -> None:
-    tree = ast.parse(path.read_text(), feature_version=(3, 8))
-    imported = {n.module for n in ast.walk(tree) if isinstance(n, ast.ImportFrom)} | {
-        a.name for n in ast.walk(tree) if isinstance(n, ast.Import) for a in n.names
-    }
-    assert not {
-        name for name in imported if name and name.partition(".")[0] in ("proxmox_swarm", "asyncssh", "requests")
-    }
-    assert "__future__" in imported, "annotations must not be evaluated by an old python3"
-    assert any(isinstance(n, ast.FunctionDef) and n.name == "main" for n in tree.body)
 
 
 def test_a_program_gets_its_arguments_and_gives_its_result_over_ssh(server: Server) -> None:

@@ -1,0 +1,135 @@
+"""Which system gets which packages from where, and what is refused. The real apt and dnf are in tests/lab/lab."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.host.docker_install import FINGERPRINTS, REPOSITORY
+from proxmox_swarm.host.mount import PROGRAMS
+from proxmox_swarm.host.remote import docker_install, ldap, system_update
+from proxmox_swarm.host.remote.filesystems import gluster_server
+from proxmox_swarm.host.remote.shared import apt, dnf, manager, packages
+from tests.unit.host.remote.test_remote_programs import FINGERPRINT, KEY
+
+BOOKWORM = 'ID=debian\nVERSION_ID="12"\nVERSION_CODENAME=bookworm\n'
+NOBLE = 'ID=ubuntu\nID_LIKE=debian\nVERSION_ID="24.04"\nVERSION_CODENAME=noble\n'
+ROCKY = 'ID="rocky"\nID_LIKE="rhel centos fedora"\nVERSION_ID="9.6"\n'
+ALMA = 'ID="almalinux"\nID_LIKE="rhel centos fedora"\nVERSION_ID="10.0"\n'
+DOCKER = "https://download.docker.com/linux"
+
+
+class Node:
+    """Commands succeed, once ``errors`` are used up."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.commands: list[str] = []
+        self.errors: list[str] = []
+
+    def runs(self, release: str) -> None:
+        (self.root / "os-release").write_text(release)
+
+    def run(self, argv: tuple[str, ...], *, env: dict[str, str], **_: Any) -> subprocess.CompletedProcess[str]:
+        assert env["NEEDRESTART_SUSPEND"] and env["DEBIAN_FRONTEND"] == "noninteractive"
+        self.commands.append(" ".join(word for word in argv if not word.startswith("-")))
+        error = self.errors.pop(0) if self.errors else ""
+        return subprocess.CompletedProcess(argv, 1 if error else 0, "", error)
+
+    def add_repository(self, key: str, fingerprints: dict[str, str]) -> None:
+        (self.root / "gpg").write_text(key)
+        args = {"key_url": (self.root / "gpg").as_uri(), "repository": REPOSITORY, "fingerprints": fingerprints}
+        docker_install.add_repository(packages.find(), args)
+
+
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
+    there = Node(tmp_path)
+    monkeypatch.setattr(packages, "RELEASE", tmp_path / "os-release")
+    monkeypatch.setattr(packages, "PATH", str(tmp_path))
+    for module, name in (
+        (apt, "ETC"),
+        (dnf, "REPOSITORIES"),
+        (dnf, "KEYS"),
+        (ldap, "CONFIG"),
+        (gluster_server, "OTHERS"),
+    ):
+        monkeypatch.setattr(module, name, tmp_path / "etc")
+    monkeypatch.setattr(subprocess, "run", there.run)
+    monkeypatch.setattr(manager.time, "sleep", lambda _: None)
+    return there
+
+
+@pytest.mark.parametrize(
+    ("release", "kind", "file", "text"),
+    [
+        (BOOKWORM, "deb", "sources.list.d/docker.list", f"/docker.asc] {DOCKER}/debian bookworm stable\n"),
+        (NOBLE, "deb", "sources.list.d/docker.list", f"/docker.asc] {DOCKER}/ubuntu noble stable\n"),
+        (ROCKY, "rpm", "docker-ce.repo", f"baseurl={DOCKER}/rhel/9/$basearch/stable\n"),
+        (ALMA, "rpm", "docker-ce.repo", f"baseurl={DOCKER}/rhel/10/$basearch/stable\n"),
+    ],
+)
+def test_each_system_gets_its_repository_with_the_pinned_key_alone(
+    node: Node, release: str, kind: str, file: str, text: str
+) -> None:
+    node.runs(release)
+    with pytest.raises(SystemExit, match=rf"{FINGERPRINT}.*not {FINGERPRINTS[kind]}.*not installed"):
+        node.add_repository(KEY, FINGERPRINTS)
+    with pytest.raises(SystemExit, match="not installed"):
+        node.add_repository(KEY + KEY.replace("kyMg", "kyMh"), {kind: FINGERPRINT})
+    assert not (node.root / "etc").exists()
+    node.add_repository(KEY, {kind: FINGERPRINT})
+    assert text in (node.root / "etc" / file).read_text()
+
+
+@pytest.mark.parametrize("lock", ["lib/apt/lists/lock", "lib/dpkg/lock-frontend", "cache/apt/archives/lock"])
+def test_each_of_apts_locks_is_waited_for(node: Node, lock: str) -> None:
+    node.runs(NOBLE)
+    node.errors = [f"E: Could not get lock /var/{lock}. It is held by process 7 (apt-get)"]
+    packages.need(*PROGRAMS["nfs"], 5)
+    assert node.commands == ["apt-get update", "apt-get update", "apt-get install nfs-common"]
+
+
+def test_a_failure_has_command_and_reason_in_its_last_line(node: Node) -> None:
+    node.runs(ALMA)
+    node.errors = ["", "noise\nError: \n Problem: conflicting requests\n  - nothing provides rpcbind\n"]
+    with pytest.raises(SystemExit, match=r"\ndnf install nfs-utils failed: Error: Problem.*provides rpcbind.*again$"):
+        packages.need(*PROGRAMS["nfs4"], 5)
+
+
+def test_what_red_hats_relatives_lack_is_refused_before_any_command(node: Node) -> None:
+    node.runs(ROCKY)
+    for ask in (
+        lambda: packages.need(*PROGRAMS["ceph"], 5),
+        lambda: packages.need(*PROGRAMS["glusterfs"], 5),
+        lambda: gluster_server.main({"action": "put", "timeout": 5}),
+        lambda: ldap.main({"do": "install", "timeout": 5}),
+    ):
+        with pytest.raises(SystemExit, match=r"Debian and Ubuntu only, not on rocky 9\.6"):
+            ask()
+    (node.root / "mount.ceph").touch(mode=0o755)
+    packages.need(*PROGRAMS["ceph"], 5)  # an image may bring it
+    assert node.commands == []
+
+
+def test_another_release_is_not_updated(node: Node) -> None:
+    node.runs(ROCKY.replace("9.6", "8.10"))
+    with pytest.raises(SystemExit, match=r"rocky 8\.10 is none of .* its own tools"):
+        system_update.main({"timeout": 5})
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("", "[main]\nexcludepkgs=a b\n"),
+        ("[main]\n# exclude=a\nbest=1", "[main]\n# exclude=a\nbest=1\nexcludepkgs=a b"),
+        ("[main]\nexclude = k*,a\nbest=1\n", "[main]\nexclude = k*,a b\nbest=1\n"),
+        ("[main]\nexcludepkgs=k*\n  b\n", "[main]\nexcludepkgs=k*\n  b a\n"),
+        ("[main]\n\n[own]\nexclude=a\n", "[main]\nexcludepkgs=a b\n\n[own]\nexclude=a\n"),
+    ],
+)
+def test_a_hold_keeps_the_rest_of_dnf_conf(before: str, after: str) -> None:
+    assert dnf.excluding(before, ["a", "b"]) == after == dnf.excluding(after, ["a", "b"])
