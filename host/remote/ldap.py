@@ -28,7 +28,7 @@ PAM = Path("/etc/pam.d")
 PROFILES = Path("/usr/share/pam-configs")
 HOMES = "proxmox-swarm-home"
 #: By these Debian starts parts of SSSD on demand. They fail where its configuration starts them itself, as ours does.
-SOCKETS = ("sssd-nss.socket", "sssd-pam.socket", "sssd-ssh.socket")
+SOCKETS = ("sssd-nss.socket", "sssd-pam.socket", "sssd-pam-priv.socket", "sssd-ssh.socket")
 #: What of nsswitch.conf is about people.
 KINDS = ("passwd", "group", "shadow")
 STATE = Path("/var/lib/sss")
@@ -162,7 +162,8 @@ def put(files: Files) -> None:
     if other:
         forget()
     if config is not None:
-        run("systemctl", "disable", "--now", *SOCKETS)
+        for unit in SOCKETS:  # one that is absent would fail all: Debian 12 has sssd-pam-priv, 13 does not
+            run("systemctl", "disable", "--now", unit)
         run("systemctl", "reset-failed", *SOCKETS)
         run("systemctl", "enable", "--now", "sssd.service")
 
