@@ -35,7 +35,8 @@ for program in iptables ip6tables; do
     fi
 done
 """
-#: After those that start with an empty rule set, before there is a network.
+#: After those that start with an empty rule set, before there is a network. By the shell, since to SELinux the loader is
+#: a library, not a program for systemd to start.
 UNIT = f"""\
 {HEAD}[Unit]
 Description=Firewall of a swarm's node
@@ -47,7 +48,7 @@ Before=network-pre.target docker.service
 [Service]
 Type=oneshot
 RemainAfterExit=yes
-ExecStart=/usr/local/lib/proxmox-swarm/firewall /etc/proxmox-swarm-firewall
+ExecStart=/bin/sh /usr/local/lib/proxmox-swarm/firewall /etc/proxmox-swarm-firewall
 
 [Install]
 WantedBy=multi-user.target

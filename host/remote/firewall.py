@@ -74,7 +74,7 @@ def try_out(args: dict[str, Any]) -> None:
     write(TRIAL, args["rules"])
     run("systemctl", "stop", f"{UNDO}.timer")
     timer = ("--collect", f"--on-active={args['patience']}", "--timer-property=AccuracySec=1s", f"--unit={UNDO}")
-    done = run("systemd-run", *timer, str(LOADER), str(RULES))
+    done = run("systemd-run", *timer, "/bin/sh", str(LOADER), str(RULES))  # by the shell, for SELinux
     if done.returncode != 0:
         raise SystemExit(f"{done.stderr.strip()}\nno timer to take the rules back, so they are not tried")
     try:
