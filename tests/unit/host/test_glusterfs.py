@@ -13,7 +13,7 @@ import pytest
 from proxmox_swarm.host import glusterfs
 from proxmox_swarm.host.deadline import Clock, Deadline
 from proxmox_swarm.host.errors import HostError, Unreachable
-from proxmox_swarm.host.remote import gluster_server, gluster_volume
+from proxmox_swarm.host.remote.filesystems import gluster_server, gluster_volume
 from proxmox_swarm.host.target import Target
 
 SERVERS = {"infra-1": "10.0.12.40", "infra-2": "10.0.12.41", "infra-3": "10.0.12.42"}
@@ -63,13 +63,13 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node(tmp_path)
     for name, value in {
         "run": there.run,
-        "install": lambda _: None,
         "OTHERS": tmp_path / "var",
         "is_made": lambda *_: there.made,
         "is_brick": there.bricks.__contains__,
         "PATIENCE": 0,
     }.items():
         monkeypatch.setattr(gluster_server, name, value)
+    monkeypatch.setattr(gluster_server.packages, "need", lambda *_: None)
     monkeypatch.setattr(gluster_server.time, "sleep", lambda _: None)
     return there
 
