@@ -29,6 +29,9 @@ import time
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared.dnf import Dnf
+
 DAEMON = Path("/etc/docker/daemon.json")
 PENDING = Path("/run/proxmox-swarm-dockerd-restart-pending")
 #: Docker is being installed, or its installation was cut short; see docker_install.
@@ -37,12 +40,14 @@ MARK = "Managed by proxmox-swarm"
 RESOLVED = Path("/etc/systemd/resolved.conf.d/50-proxmox-swarm.conf")
 RESOLV = Path("/etc/resolv.conf")
 RESOLV_BEFORE = Path("/etc/resolv.conf.before-proxmox-swarm")
+NETWORK_MANAGER = Path("/etc/NetworkManager/conf.d/90-proxmox-swarm.conf")
 PARAMETERS = Path("/proc/sys")
 SYSCTL = Path("/etc/sysctl.d/90-proxmox-swarm.conf")
 MODULES = Path("/etc/modules-load.d/proxmox-swarm.conf")
 LOADED = Path("/sys/module")
 #: dockerd reads its file some moments after the signal.
 RELOAD_TIMEOUT = 10.0
+INSTALL_TIMEOUT = 180.0
 
 
 def run(*argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
@@ -89,6 +94,9 @@ def set_names(resolved: str | None, resolv: str | None, running: bool) -> None:
         if write(RESOLVED, resolved):
             run("systemctl", "restart", "systemd-resolved")
         return
+    # It would write resolv.conf anew at each start.
+    if NETWORK_MANAGER.parent.exists() and write(NETWORK_MANAGER, resolv and f"# {MARK}\n[main]\ndns=none\n"):
+        run("systemctl", "reload", "NetworkManager.service")
     if resolv is None:
         if RESOLV_BEFORE.exists():
             RESOLV_BEFORE.replace(RESOLV)
@@ -118,11 +126,13 @@ def is_loaded(module: str) -> bool:
 
 def load(modules: list[str]) -> str | None:
     """Have the kernel load these now; why it does not."""
-    for module in modules:
+    missing = [module for module in modules if not is_loaded(module)]
+    if missing and isinstance(manager := packages.find(INSTALL_TIMEOUT), Dnf):
+        manager.need_modules(missing)
+    for module in missing:
+        said = run("modprobe", "--", module).stderr.strip()
         if not is_loaded(module):
-            said = run("modprobe", "--", module).stderr.strip()
-            if not is_loaded(module):
-                return said or f"modprobe does not load {module}: see /etc/modprobe.d"
+            return said or f"modprobe does not load {module}: see /etc/modprobe.d"
     return None
 
 

@@ -299,15 +299,22 @@ def test_writing_is_whole_and_says_whether_it_changed_anything(tmp_path: Path) -
     assert list(path.parent.iterdir()) == []
 
 
-def test_a_plain_resolv_conf_is_kept_aside_and_given_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_plain_resolv_conf_is_kept_aside_and_given_back(
+    host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     resolv, before = tmp_path / "resolv.conf", tmp_path / "before"
     monkeypatch.setattr(host_state, "RESOLV", resolv)
     monkeypatch.setattr(host_state, "RESOLV_BEFORE", before)
+    monkeypatch.setattr(host_state, "NETWORK_MANAGER", hands_off := tmp_path / "nm.conf")
+    host.pending.touch()  # no reload of dockerd is meant
+    host.reloads = False
     resolv.write_text("nameserver 10.0.0.1\n")
     for text in ("one\n", "two\n"):
         host_state.set_names(None, text, running=False)
         assert (resolv.read_text(), before.read_text()) == (text, "nameserver 10.0.0.1\n")
+    assert "dns=none" in hands_off.read_text() and host.log == ["systemctl reload"]
     host_state.set_names(None, None, running=False)
+    assert not hands_off.exists()
     assert resolv.read_text() == "nameserver 10.0.0.1\n" and not before.exists()
     host_state.set_names(None, None, running=False)
     assert resolv.exists()
