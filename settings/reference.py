@@ -22,17 +22,9 @@ from proxmox_swarm.settings import schema
 
 INTRODUCTION = """# Settings
 
-<!-- Made by `python -m proxmox_swarm.settings.reference > docs/settings.md` from settings/schema/. -->
+<!-- Generated: see contributing.md. -->
 
-```yaml
-# Pulumi.prod.yaml
-config:
-  swarm:pools:
-    default: {cpu: 4, memory: 8, networks: [main, storage]}
-    app: {role: manager}
-  swarm:nodes:
-    docker-app-1: {pool: app, host: pve01, id: 4100, ip: 30}
-```
+Each is written `swarm:KEY`, under `config:` in `Pulumi.<stack>.yaml`.
 
 - **Defaults**: what a node does not say comes from its pool, and what the pool does not say from `pools.default`.
 - **Managers**: one, three, five or seven, and no Proxmox VE host may hold a majority of them. `guards` allows exceptions.
@@ -84,13 +76,22 @@ def _section(path: str, model: type[BaseModel], found: Mapping[str, type[BaseMod
     keys, parent = own_keys(model, found)
     also = f" Also every key of `{parent}`." if parent else ""
     # No spaces around the cells: the page is read rendered.
-    rows = [f"|`{name}`|{kind(says)}|{_default(says)}|{_cell(says)}|" for name, says in keys.items()]
+    rows = [
+        f"|`{name}`|{kind(says)}|{_default(says)}|{_cell(says, _link(path, name, found))}|"
+        for name, says in keys.items()
+    ]
     table = "\n".join(["|key|type|default|what it does|", "|---|---|---|---|", *rows])
     return f"\n### `{path}`\n\n{about[0].upper()}{about[1:]}{also}\n\n{table}\n"
 
 
-def _cell(says: Mapping[str, Any]) -> str:
-    return str(says.get("description", "")).replace("|", "\\|")
+def _link(path: str, name: str, found: Mapping[str, type[BaseModel]]) -> str:
+    """To the section of a key that has one, which begins with what it does."""
+    own = f"{path}.{name}"
+    return f"[below](#{re.sub('[^a-z]', '', own.lower())})" if own in found else ""
+
+
+def _cell(says: Mapping[str, Any], link: str) -> str:
+    return link or str(says.get("description", "")).replace("|", "\\|")
 
 
 def kind(says: Mapping[str, Any]) -> str:

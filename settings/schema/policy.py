@@ -14,7 +14,7 @@ def rule(doc: str) -> str:
 
 
 class Exempt(Keys):
-    """`policy.exceptions`: as the refusal proposes them."""
+    """`policy.exceptions`: what may break a rule."""
 
     rule: str = key("The rule.", "a key of `policy`", example="hostNetwork", min_length=1)
     service: Maybe[str] = key(
