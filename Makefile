@@ -55,7 +55,7 @@ test-quick: lint ## Lint, unit and contract tests: no lab
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
 	@$(SUDO) $(BIN)/pytest --numprocesses auto tests/unit tests/contract
 
-test-long: $(READY) ## Lab tests that take many minutes, whole; `make test` runs the first of each: recovery, rebuilds, every preview
+test-long: $(READY) ## Lab tests that take many minutes, whole; `make test` has the first of most: recovery, rebuilds, previews, routing mesh
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
 	@$(SUDO) $(LAB_TESTS) -m sliced tests/lab
 

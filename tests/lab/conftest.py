@@ -26,7 +26,7 @@ SLICES = {
     "test_done_in_proxmox": 6,
     "test_engine_upgrade": 3,
     "test_firewall": 7,
-    "test_full_kernel": 4,
+    "test_full_kernel": 0,  # without KVM its start alone takes minutes of both processors
     "test_glusterfs": 2,
     "test_import_running_swarm": 1,
     "test_killed_up": 3,
