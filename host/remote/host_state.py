@@ -44,7 +44,7 @@ NETWORK_MANAGER = Path("/etc/NetworkManager/conf.d/90-proxmox-swarm.conf")
 PARAMETERS = Path("/proc/sys")
 SYSCTL = Path("/etc/sysctl.d/90-proxmox-swarm.conf")
 MODULES = Path("/etc/modules-load.d/proxmox-swarm.conf")
-LOADED = Path("/sys/module")
+LOADED = Path("/proc/modules")
 #: dockerd reads its file some moments after the signal.
 RELOAD_TIMEOUT = 10.0
 INSTALL_TIMEOUT = 180.0
@@ -117,8 +117,8 @@ def set_timer(timer: Path, text: str | None) -> None:
 
 
 def is_loaded(module: str) -> bool:
-    """Whether the kernel has a module. Of aliases, and of some that are built in, only modprobe knows."""
-    if (LOADED / module.replace("-", "_")).exists():
+    """Whether the kernel has a module. Of aliases, and of those that are built in, only modprobe knows."""
+    if module.replace("-", "_") in [line.split()[0] for line in (read(LOADED) or "").splitlines()]:
         return True
     steps = run("modprobe", "--dry-run", "--verbose", "--", module)
     return steps.returncode == 0 and not steps.stdout.strip()

@@ -71,11 +71,12 @@ SECRET = {
 NEWER = "systemctl stop docker.socket docker; sed -i 's/29\\.8\\.1/29.8.2/g' /usr/sbin/dockerd; systemctl start docker"
 #: What comes in and goes out between the nodes: packets of ESP, and those in which the words can be read.
 LISTEN = f"""
-import socket, time
+import os, socket
 wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(3))
 wire.settimeout(1)
-seen, end = [], time.monotonic() + 20
-while time.monotonic() < end:
+seen = []
+os.mkdir("/root/listening")
+while os.path.exists("/root/listening"):
     try:
         seen.append(wire.recv(2000))
     except TimeoutError:
@@ -178,11 +179,13 @@ def test_an_encrypted_overlay_is_encrypted_on_the_wire(stack: Project) -> None:
     container = "$(docker ps --quiet --filter label=com.docker.swarm.service.name=secret_page | head -n 1)"
     listen = f"cat > /root/listen.py <<'END'\n{LISTEN}\nEND\nsystemd-run --quiet python3 /root/listen.py"
     stack.ssh(ADDRESS[WORKER], listen)
+    until(lambda: "listening" in stack.ssh(ADDRESS[WORKER], "ls /root"), 60, "somebody on the wire")
     ask = f"""
     for address in $(docker exec {container} nslookup page. | awk '/^Address/ && !/:53/ {{print $NF}}')
     do docker exec {container} wget -q -O - http://$address/; done
     """
     assert stack.ssh(ADDRESS[MANAGER], ask).count(CANARY) == 2, "its own page, and that of the other node"
+    stack.ssh(ADDRESS[WORKER], "rmdir /root/listening")
     until(lambda: stack.ssh(ADDRESS[WORKER], "cat /root/seen", check=False), 60, "what was on the wire")
     encrypted, readable = stack.ssh(ADDRESS[WORKER], "cat /root/seen").split()
     assert int(encrypted) > 5 and readable == "0"
@@ -202,10 +205,10 @@ def test_kernel_modules_are_loaded_now_and_at_each_start(stack: Project, tmp_pat
     assert "Module dumy not found" in stack.refused()
     stack.declare(os={"modules": ["dummy"]})
     stack.make("up")
-    stack.ssh(ADDRESS[WORKER], "rmmod dummy")
+    stack.ssh(ADDRESS[WORKER], "rmmod --force dummy")  # a container has no /sys/module, where it would look first
     drifted = stack.run("proxmox-swarm", "drift", check=False)
     assert drifted.returncode == 2 and "modules" in drifted.stdout, drifted.stdout
-    assert "dummy " in stack.ssh(ADDRESS[WORKER], "/usr/lib/systemd/systemd-modules-load; lsmod")
+    assert "dummy " in stack.ssh(ADDRESS[WORKER], "/usr/lib/systemd/systemd-modules-load; cat /proc/modules")
     assert stack.steps("--refresh") == {}
 
 
