@@ -22,7 +22,7 @@ from proxmox_swarm.swarm.membership.join import await_ready, join
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.membership.removal import drop_node, remove
 from proxmox_swarm.swarm.membership.verdict import observe
-from proxmox_swarm.swarm.quorum.roles import demote, half_demoted, promote
+from proxmox_swarm.swarm.quorum.roles import demote, half_demoted, is_worker, promote
 
 __all__ = ["observe", "reconcile", "remove"]
 
@@ -214,7 +214,7 @@ def _reconcile_role(
         drop_node(access, known, ghost, cluster_id, timeout, surely_dead=True)
     if spec.role == "manager" and nodes.role_of(node) != "manager":
         promote(access, manager, spec.target, local.node_id, cluster_id, timeout)
-    elif spec.role == "worker" and (nodes.role_of(node) == "manager" or nodes.in_raft(node) or local.control):
+    elif spec.role == "worker" and not is_worker(access, spec.target, node, local):
         demote(
             access,
             known,

@@ -201,6 +201,12 @@ def _await_worker(
         )
 
 
+def is_worker(access: Access, target: Target, node: Json, local: LocalSwarm) -> bool:
+    """Whether nothing of a manager is left of a node: in the swarm, in raft, in its engine, on its disk."""
+    manages = nodes.role_of(node) == "manager" or nodes.in_raft(node) or local.control
+    return not manages and _certified(access, target, local)
+
+
 def _certified(access: Access, target: Target, local: LocalSwarm) -> bool:
     """Whether a node that left raft has its certificate as a worker, which comes seconds later.
 

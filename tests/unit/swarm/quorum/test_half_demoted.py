@@ -73,3 +73,14 @@ def test_one_that_is_under_way_is_left_alone(world: World, swarm: Swarm) -> None
     node = world.node_of(world["e"])
     world.engine(world.target("a")).node_update(node.id, node.version, {**node.spec, "Role": "worker"})
     assert declare(world, swarm).node_id == node.id
+
+
+def test_a_node_that_left_raft_in_an_earlier_run_is_waited_for_until_it_has_its_certificate(
+    world: World, swarm: Swarm
+) -> None:
+    node = world.node_of(world["e"])
+    world.engine(world.target("a")).node_update(node.id, node.version, {**node.spec, "Role": "worker"})
+    while node.in_raft:
+        world.pass_time(0.05)
+    assert declare(world, swarm).node_id == node.id
+    assert world["e"].certificate[2] == "worker"
