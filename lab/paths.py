@@ -151,10 +151,16 @@ class Paths:
 
 
 def write(path: Path, text: str | bytes, mode: int = 0o600) -> None:
-    """Write a file in one step with these permissions from its first moment."""
+    """Write a file in one step with these permissions from its first moment.
+
+    One that is so already stays: a command inside the lab may have it mounted.
+    """
+    content = text.encode() if isinstance(text, str) else text
+    if path.is_file() and path.stat().st_mode & 0o777 == mode and path.read_bytes() == content:
+        return
     temporary = path.with_name(f".{path.name}.new")
     temporary.unlink(missing_ok=True)
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     with os.fdopen(descriptor, "wb") as stream:
-        stream.write(text.encode() if isinstance(text, str) else text)
+        stream.write(content)
     temporary.replace(path)

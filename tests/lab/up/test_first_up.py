@@ -233,7 +233,7 @@ def test_a_host_key_that_changed_is_refused(cluster: Site, tmp_path: Path) -> No
 def test_a_second_run_changes_nothing(cluster: Site) -> None:
     cluster.pulumi("refresh", "--yes", "--stack", "lab", "--expect-no-changes")
     cluster.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", "--expect-no-changes")
-    shown = cluster.make("up").stdout
+    shown = cluster.exec("proxmox-swarm", "up").stdout  # in a shell of the lab, which has its files mounted
     assert "no change" in shown
     assert "machines " not in shown
     assert_whole(cluster)
@@ -258,7 +258,7 @@ def test_a_node_edited_by_hand_is_reported_and_put_back(cluster: Site) -> None:
 
 def test_a_node_drained_by_hand_stays_so_until_undrained(cluster: Site) -> None:
     cluster.exec("proxmox-swarm", "drain", "docker-infra-3", "--reason", "new fan")
-    cluster.pulumi("refresh", "--yes", "--stack", "lab")
+    cluster.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab")
     assert cluster.steps() == {}
     shown = cluster.make("up").stdout
     assert "ready drain by hand: new fan" in shown
@@ -288,7 +288,7 @@ def test_host_settings_are_on_every_node(cluster: Site) -> None:
 def test_host_settings_edited_by_hand_are_reported_and_put_back(cluster: Site) -> None:
     before = cluster.ssh("192.168.4.41", "cat /etc/docker/daemon.json")
     cluster.ssh("192.168.4.41", 'echo \'{"log-driver": "local"}\' > /etc/docker/daemon.json')
-    cluster.pulumi("refresh", "--yes", "--stack", "lab")
+    cluster.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab")
     assert up(cluster) == {"HostState docker-infra-2": "update"}
     assert cluster.ssh("192.168.4.41", "cat /etc/docker/daemon.json") == before
     assert_whole(cluster)

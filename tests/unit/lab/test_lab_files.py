@@ -155,3 +155,14 @@ def test_without_a_daemon_the_error_says_what_to_do(tmp_path: Path) -> None:
     (tmp_path / "run" / "control.sock").touch()  # left by a daemon that was killed
     with pytest.raises(control.NotRunningError):
         client.pid()
+
+
+def test_a_file_that_is_as_it_should_be_stays_the_same_file(tmp_path: Path) -> None:
+    """`proxmox-swarm up` in a shell of the lab writes the files that this shell has mounted."""
+    file = tmp_path / "resolv.conf"
+    write(file, "search lab", 0o644)
+    before = file.stat().st_ino
+    write(file, "search lab", 0o644)
+    assert file.stat().st_ino == before
+    write(file, "search lab")
+    assert file.stat().st_mode & 0o777 == 0o600
