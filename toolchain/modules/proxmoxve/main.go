@@ -28,6 +28,8 @@ var Version string
 
 const pulumiPackage = "proxmoxve"
 
+const vm = "proxmox_virtual_environment_vm"
+
 // Terraform resource name to the module and name of its Pulumi token.
 var resources = map[string][2]string{
 	"proxmox_virtual_environment_vm":   {"index", "VmLegacy"},
@@ -72,6 +74,7 @@ func providerInfo(ctx context.Context) (tfbridge.ProviderInfo, error) {
 		return true
 	})
 	info.SetAutonaming(255, "-")
+	info.Resources[vm].Fields = named(joined.ResourcesMap().Get(vm).Schema(), info.Resources[vm].Fields)
 
 	// The official build reads this table from a generated file.
 	table, err := joined.(dispatcher).ResolveDispatch(&info)
