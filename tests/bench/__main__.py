@@ -23,10 +23,12 @@ BENCHES = {
 def main() -> None:
     """Those that are named, else all."""
     parser = argparse.ArgumentParser(prog="make bench", description=__doc__)
-    parser.add_argument("what", nargs="*", choices=BENCHES, help="which (default: all)")
+    parser.add_argument("what", nargs="*", help=f"of {', '.join(BENCHES)} (default: all)")
     parser.add_argument("--rounds", type=int, default=3, help="how often each is measured")
     parser.add_argument("--workers", type=int, default=25, help="how many workers `joins` lets join")
     given = parser.parse_args()
+    if unknown := set(given.what) - set(BENCHES):  # `choices` of Python 3.11 takes no empty list
+        parser.error(f"no such benchmark: {', '.join(sorted(unknown))}; there are {', '.join(BENCHES)}")
     for name in given.what or BENCHES:
         print(f"-- {name}: {(BENCHES[name].__doc__ or '').splitlines()[0]}", flush=True)
         BENCHES[name](given)
