@@ -7,6 +7,7 @@ import binascii
 import contextlib
 import gzip
 import json
+import os
 import re
 import threading
 import time
@@ -68,7 +69,7 @@ class Watch(threading.Thread):
     def run(self) -> None:
         looks: dict[str, int] = {}
         while not self.done.is_set():
-            there = [entry.name for entry in Path("/proc").glob("[0-9]*")]
+            there = filter(str.isdigit, os.listdir("/proc"))  # noqa: PTH208 - a hundred times a second
             looks = {name: looks.get(name, 0) + 1 for name in there}
             # A process becomes another program soon after it began, if at all: later a look now and then is enough.
             for name in (name for name, looked in looks.items() if looked < 20 or looked % 50 == 0):

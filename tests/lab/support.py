@@ -7,6 +7,7 @@ import os
 import re
 import signal
 import subprocess
+import threading
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -25,7 +26,9 @@ IMAGES = 1800
 #: Nodes that an election made unknown are down after 33 s at most, and ready again with their next heartbeat.
 SETTLE = 45
 #: What an engine answers meanwhile.
-IN_AN_ELECTION = ("does not have a leader", "context deadline exceeded")
+IN_AN_ELECTION = ("does not have a leader", "DeadlineExceeded", "context deadline exceeded")
+#: One to a machine that died is given up as soon as a new one would be; ssh then connects anew.
+SHARED_CONNECTION = ("ControlMaster=auto", "ControlPersist=5", "ServerAliveInterval=2", "ServerAliveCountMax=5")
 
 
 class Site:
@@ -37,6 +40,7 @@ class Site:
         #: The nodes that are declared.
         self.names = SEVEN
         self._inside: dict[str, str] | None = None
+        self._asking = threading.Lock()
         self.environment = {
             **{
                 k: v
@@ -109,9 +113,10 @@ class Site:
 
     def environment_inside(self) -> dict[str, str]:
         """The environment that `lab exec` gives to a command."""
-        if self._inside is None:
-            told = self.run("lab", "exec", "--", "env", "-0").stdout
-            self._inside = dict(entry.split("=", 1) for entry in told.split("\0") if entry)
+        with self._asking:
+            if self._inside is None:
+                told = self.run("lab", "exec", "--", "env", "-0").stdout
+                self._inside = dict(entry.split("=", 1) for entry in told.split("\0") if entry)
         return self._inside
 
     def pulumi(self, *words: str, check: bool = True, timeout: float = 900) -> subprocess.CompletedProcess[str]:
@@ -141,8 +146,12 @@ class Site:
         }
 
     def ssh(self, address: str, script: str, check: bool = True) -> str:
-        """A root shell script on a node, over SSH as an operator has it."""
-        return self.exec("ssh", f"ansible@{address}", "sudo", "-n", "sh", "-c", _quoted(script), check=check).stdout
+        """A root shell script on a node, over SSH as an operator has it.
+
+        Questions in a row share a connection: a login costs three times what a question does.
+        """
+        options = (f"-o{option}" for option in (*SHARED_CONNECTION, f"ControlPath={self.folder}/run/%h"))
+        return self.exec("ssh", *options, f"ansible@{address}", f"sudo -n sh -c {_quoted(script)}", check=check).stdout
 
     def nodes(self, address: str = "192.168.4.30") -> dict[str, dict[str, Any]]:
         """``docker node inspect`` of every node, by host name, as the engine at ``address`` tells it."""
@@ -207,10 +216,12 @@ T = TypeVar("T")
 
 def until(check: Callable[[], T], seconds: float, what: str) -> T:
     """What ``check`` gives once it gives something true; ``what`` says in words what is waited for."""
-    limit = time.monotonic() + seconds
+    limit = (asked := time.monotonic()) + seconds
     while not (found := check()):
-        assert time.monotonic() < limit, f"{what}: not within {seconds:.0f} s"
-        time.sleep(0.3)
+        assert asked < limit, f"{what}: not within {seconds:.0f} s"
+        # A dear question is asked less often: other labs need the processors.
+        time.sleep(min(0.3 + time.monotonic() - asked, 3))
+        asked = time.monotonic()
     return found
 
 
@@ -273,17 +284,18 @@ def assert_whole(
         if time.monotonic() > limit:
             assert not mended and site.mend(), rows
             limit, mended = time.monotonic() + SETTLE, True
-        time.sleep(0.5)
+        time.sleep(1)
 
 
 def pending(site: Site, kind: str, name: str, operation: str = "creating") -> bool:
     """Whether the stack's own state says that this is being done to a resource right now."""
     file = site.folder / "state" / ".pulumi" / "stacks" / "swarm" / "lab.json"
     try:
-        state = json.loads(file.read_text())
+        # They come last. The rest is not parsed: this is asked many times a second.
+        listed = file.read_bytes().rpartition(b'"pending_operations":')
+        operations = json.JSONDecoder().raw_decode(listed[2].decode().lstrip())[0] if listed[1] else []
     except (OSError, ValueError):
         return False
-    operations = (state.get("checkpoint", {}).get("latest") or {}).get("pending_operations") or []
     return any(o["resource"]["urn"].endswith(f"{kind}::{name}") and o["type"] == operation for o in operations)
 
 

@@ -310,7 +310,4 @@ def _specs(nodes: dict[str, dict[str, object]]) -> dict[str, object]:
 
 def _tasks(swarm: Project) -> dict[str, str]:
     """The tasks of service ``web`` once all nodes have one."""
-    limit = time.monotonic() + 30
-    while len(found := swarm.tasks("web", ADDRESS["docker-app-1"])) < len(NODES) and time.monotonic() < limit:
-        time.sleep(0.2)
-    return found
+    return until(lambda: len(found := swarm.tasks("web", ADDRESS[MANAGERS[0]])) == len(NODES) and found, 30, "tasks")

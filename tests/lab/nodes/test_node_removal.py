@@ -77,7 +77,7 @@ def test_managers_are_not_removed_where_the_quorum_would_be_lost(swarm: Project)
 def test_dead_machines_are_removed_too(swarm: Project) -> None:
     """A manager that has been dead for a while, and a worker that dies with its tasks when it is to be drained."""
     declare_only(swarm, "docker-app-2", "docker-infra-1", "docker-infra-3")
-    assert "docker-infra-2" in _running(swarm, 7).values()
+    assert "docker-infra-2" in swarm.tasks("web", LAST).values()
     swarm.faults.crash(VM_ID["docker-infra-2"])
     begun = time.monotonic()
     swarm.up()
@@ -128,7 +128,4 @@ def _kill_when(swarm: Project, reached: Any, tmp_path: Path, *, whole_group: boo
 
 def _running(swarm: Project, count: int) -> dict[str, str]:
     """The running tasks of service ``web`` once there are so many: node by task id."""
-    limit = time.monotonic() + PATIENCE
-    while len(found := swarm.tasks("web", LAST)) != count and time.monotonic() < limit:
-        time.sleep(0.2)
-    return found
+    return until(lambda: len(found := swarm.tasks("web", LAST)) == count and found, PATIENCE, f"{count} tasks")

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import SETTLE, SEVEN, assert_whole, pending, until
+from tests.lab.support import SETTLE, assert_whole, pending, until
 from tests.lab.watch import QuorumWatch
 
-FIVE = [*MANAGERS, "docker-infra-1", "docker-infra-2"]
+NODES = [*MANAGERS, "docker-infra-1", "docker-infra-2"]
 PATIENCE = 180
 
 #: Writes on and on as long as a file is there, and keeps what it last wrote with success: a person's own loop.
@@ -23,8 +23,9 @@ WRITER = """
 touch /run/writing
 while [ -e /run/writing ]; do
   n=$((n + 1))
-  docker node update --label-add hand=$n docker-infra-3 >/dev/null 2>&1 && echo $n >/run/label
+  docker node update --label-add hand=$n docker-infra-2 >/dev/null 2>&1 && echo $n >/run/label
   docker swarm update --task-history-limit $((n % 50 + 1)) >/dev/null 2>&1 && echo $((n % 50 + 1)) >/run/limit
+  sleep 0.1
 done
 """
 
@@ -56,7 +57,7 @@ def declared_as_before(swarm: Project) -> Iterator[None]:
 
 
 def declare_managers(swarm: Project, managers: list[str], **more: Any) -> None:
-    swarm.declare(nodes={name: {"role": "manager" if name in managers else "worker"} for name in SEVEN}, **more)
+    swarm.declare(nodes={name: {"role": "manager" if name in managers else "worker"} for name in NODES}, **more)
 
 
 def leader(swarm: Project) -> str:
@@ -78,7 +79,7 @@ class Up:
         while not pending(self._swarm, kind, name, operation):
             assert self._process.poll() is None, f"`up` ended before {name} was {operation}: {self._said()}"
             assert time.monotonic() < limit
-            time.sleep(0.01)
+            time.sleep(0.05)
 
     def ends_well(self) -> None:
         said = self._said()
@@ -90,7 +91,7 @@ class Up:
 
 @contextmanager
 def writing(swarm: Project) -> Iterator[dict[str, int]]:
-    """Somebody else writes to docker-infra-3 and to the swarm's settings all the time; what they wrote last, at the end."""
+    """Somebody else writes to docker-infra-2 and to the swarm's settings all the time; what they wrote last, at the end."""
     address = ADDRESS["docker-app-3"]
     last: dict[str, int] = {}
     process = swarm.open("ssh", f"ansible@{address}", f"sudo -n sh -c '{WRITER}'")
@@ -109,20 +110,20 @@ def writing(swarm: Project) -> Iterator[dict[str, int]]:
 def test_two_writers_to_a_node_and_to_the_swarm_lose_nothing_of_each_other(swarm: Project) -> None:
     with writing(swarm) as theirs:
         for snapshots in (5000, 6000):
-            swarm.exec("proxmox-swarm", "drain", "docker-infra-3", "--reason", "new fan")
-            assert swarm.nodes()["docker-infra-3"]["Spec"]["Availability"] == "drain"
+            swarm.exec("proxmox-swarm", "drain", "docker-infra-2", "--reason", "new fan")
+            assert swarm.nodes()["docker-infra-2"]["Spec"]["Availability"] == "drain"
             swarm.declare(cluster={"snapshotInterval": snapshots})
             swarm.up()
-            swarm.exec("proxmox-swarm", "undrain", "docker-infra-3")
+            swarm.exec("proxmox-swarm", "undrain", "docker-infra-2")
     assert theirs["label"] > 10, "the other writer was at work"
-    node = swarm.nodes()["docker-infra-3"]["Spec"]
+    node = swarm.nodes()["docker-infra-2"]["Spec"]
     assert (node["Availability"], node["Labels"]) == ("active", {"storage": "ssd", "hand": str(theirs["label"])})
     spec = json.loads(swarm.ssh(ADDRESS["docker-app-1"], "docker info --format '{{json .Swarm.Cluster.Spec}}'"))
     assert spec["Raft"]["SnapshotInterval"] == 6000
     assert spec["Orchestration"]["TaskHistoryRetentionLimit"] == theirs["limit"]
     swarm.declare()
     swarm.make("up")
-    assert swarm.nodes()["docker-infra-3"]["Spec"]["Labels"] == {"storage": "ssd"}
+    assert swarm.nodes()["docker-infra-2"]["Spec"]["Labels"] == {"storage": "ssd"}
 
 
 def test_the_leader_restarts_and_all_is_as_before(swarm: Project) -> None:
@@ -150,7 +151,7 @@ def _leader_elsewhere(swarm: Project, former: str) -> str | None:
 
 def test_promotions_and_demotions_outlive_the_leader_s_restart(swarm: Project) -> None:
     ids = {name: node["ID"] for name, node in swarm.nodes().items()}
-    for managers in (FIVE, MANAGERS):
+    for managers in (NODES, MANAGERS):
         declare_managers(swarm, managers)
         at_work = leader(swarm)
         up = Up(swarm)
@@ -165,25 +166,25 @@ def test_promotions_and_demotions_outlive_the_leader_s_restart(swarm: Project) -
 
 
 def test_a_drain_and_a_join_outlive_the_leader_s_restart(swarm: Project) -> None:
-    swarm.ssh(ADDRESS["swarmpit-mgmt"], "docker swarm leave")
-    swarm.declare(nodes={"docker-infra-2": {"availability": "drain"}})
+    swarm.ssh(ADDRESS["docker-infra-2"], "docker swarm leave")
+    swarm.declare(nodes={"docker-infra-1": {"availability": "drain"}})
     up = Up(swarm, "--refresh")
-    up.when("docker-infra-2")
+    up.when("docker-infra-1")
     swarm.restart_engines(leader(swarm))
     up.ends_well()
     # All are unknown to a new leader until they have registered with it.
     until(lambda: {row[1] for row in swarm.summary()} == {"Ready"}, SETTLE, "all ready")
     rows = {row[0]: row[1:] for row in swarm.summary()}
-    assert rows["docker-infra-2"] == ("Ready", "Drain", "")
-    assert rows["swarmpit-mgmt"] == ("Ready", "Active", "")
-    assert len(rows) == len(SEVEN)
+    assert rows["docker-infra-1"] == ("Ready", "Drain", "")
+    assert rows["docker-infra-2"] == ("Ready", "Active", "")
+    assert len(rows) == len(NODES)
     swarm.declare()
-    swarm.make("up")
+    swarm.up()
     assert_whole(swarm)
 
 
 def test_a_manager_dies_while_another_joins(swarm: Project) -> None:
-    declare_managers(swarm, FIVE)
+    declare_managers(swarm, NODES)
     swarm.make("up")
     swarm.ssh(ADDRESS["docker-app-3"], "docker swarm leave --force")
     up = Up(swarm, "--refresh")
@@ -191,7 +192,7 @@ def test_a_manager_dies_while_another_joins(swarm: Project) -> None:
     swarm.faults.crash(VM_ID["docker-app-2"])
     up.ends_well()
     rows = {row[0]: row[3] for row in swarm.summary()}
-    assert rows["docker-app-3"] == "Reachable" and len(rows) == len(SEVEN), rows
+    assert rows["docker-app-3"] == "Reachable" and len(rows) == len(NODES), rows
     swarm.power_on(VM_ID["docker-app-2"])
     swarm.make("up")
     assert_whole(swarm, managers=5)
@@ -202,7 +203,7 @@ def test_a_manager_dies_while_another_joins(swarm: Project) -> None:
 
 def test_a_join_that_hangs_is_left_and_done_again(swarm: Project) -> None:
     """The port answers and nothing else gets through: the handshake's small packets pass, what follows does not."""
-    name = "swarmpit-mgmt"
+    name = "docker-infra-2"
     address = ADDRESS[name]
     token = swarm.ssh(ADDRESS["docker-app-1"], "docker swarm join-token -q worker").strip()
     swarm.ssh(address, "docker swarm leave")

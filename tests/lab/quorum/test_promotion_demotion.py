@@ -139,10 +139,7 @@ def test_a_node_that_joins_drained_never_gets_a_task(swarm: Project) -> None:
 
     swarm.declare()
     swarm.up()
-    limit = time.monotonic() + 60
-    while name not in swarm.tasks("web", ADDRESS["docker-app-1"]).values() and time.monotonic() < limit:
-        time.sleep(0.2)
-    assert name in swarm.tasks("web", ADDRESS["docker-app-1"]).values()
+    until(lambda: name in swarm.tasks("web", ADDRESS["docker-app-1"]).values(), 60, "a task, now that it is active")
     swarm.ssh(ADDRESS["docker-app-1"], "docker service rm web")
     assert_managers(swarm, *MANAGERS)
 
@@ -265,10 +262,7 @@ def _objection(swarm: Project) -> str:
 
 
 def _await_unreachable(swarm: Project, name: str) -> None:
-    limit = time.monotonic() + 60
-    while (swarm.nodes()[name].get("ManagerStatus") or {}).get("Reachability") != "unreachable":
-        assert time.monotonic() < limit
-        time.sleep(0.2)
+    until(lambda: (name, "Unreachable") in {row[::3] for row in swarm.summary()}, 60, f"{name} missed")
 
 
 def _power_intervals(swarm: Project, since: float) -> dict[str, tuple[float, float]]:

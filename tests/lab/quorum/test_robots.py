@@ -1,8 +1,8 @@
 """The three tests that the robots' authors wrote down (requirement C2), with the results they expect.
 
 Three nodes; what people do to them is done by hand, what they want of the service is declared. Roles that change by
-declaration are in test_roles.py, tokens that are refused after a rotation in test_rotation.py, a quorum that is got back in
-test_recovery.py.
+declaration are in test_promotion_demotion.py, tokens that are refused after a rotation in test_token_and_ca_rotation.py, a
+quorum that is got back in test_disaster_recovery.py.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import SEVEN, Site, until
+from tests.lab.support import IN_AN_ELECTION, SEVEN, Site, until
 
 FIRST, SECOND, THIRD = "docker-app-1", "docker-infra-1", "docker-infra-2"
 ONE_EACH = {"max_replicas_per_node": 1}
@@ -99,7 +99,8 @@ def test_3_a_second_manager_takes_over_and_the_first_one_leaves_and_comes_back(r
     # Now two manage, and one that leaves undemoted takes the quorum with it. The engine says so first.
     assert "Without a Raft quorum your swarm will be inaccessible" in robots.docker(SECOND, "swarm leave")
     robots.docker(SECOND, "swarm leave --force")
-    assert "deadline exceeded" in robots.docker(FIRST, "node ls").lower()
+    said = robots.docker(FIRST, "node ls")
+    assert any(words in said for words in IN_AN_ELECTION), said
     assert robots.containers(FIRST) and robots.containers(THIRD)
 
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import assert_whole, kill, taken
+from tests.lab.support import assert_whole, kill, taken, until
 
 PATIENCE = 60
 MANAGER = ADDRESS["docker-app-1"]
@@ -50,13 +49,6 @@ def assert_quiet(swarm: Project) -> None:
     swarm.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab", "--expect-no-changes")
 
 
-def within(seconds: float, reached: Callable[[], object]) -> None:
-    limit = time.monotonic() + seconds
-    while not reached():
-        assert time.monotonic() < limit, "the moment was never seen"
-        time.sleep(0.2)
-
-
 def test_tokens_rotate_apart_no_member_changes_and_the_old_ones_are_refused(swarm: Project) -> None:
     members, old = ids(swarm), {role: token(swarm, role) for role in ("worker", "manager")}
     swarm.declare(cluster={"rotate": {"worker": 2}})
@@ -91,7 +83,7 @@ def test_a_lower_number_is_refused_in_preview(swarm: Project) -> None:
 def test_the_root_ca_is_rotated_again_and_again_while_services_go_on(swarm: Project) -> None:
     swarm.add_image()
     swarm.ssh(MANAGER, "docker service create --quiet --no-resolve-image --mode global --name web sleeper")
-    within(PATIENCE, lambda: len(swarm.tasks("web", MANAGER)) == len(NODES))
+    until(lambda: len(swarm.tasks("web", MANAGER)) == len(NODES), PATIENCE, "a task on each node")
     members, tasks, digests = ids(swarm), swarm.tasks("web", MANAGER), [swarm.outputs()["caDigest"]]
     assert digests == [digest(swarm)]
     for number in (2, 5):
@@ -116,7 +108,7 @@ def rotate(swarm: Project, number: int, **more: Any) -> None:
 
 def test_the_root_ca_is_not_rotated_while_a_node_is_down(swarm: Project) -> None:
     swarm.faults.crash(VM_ID[SPARE])
-    within(PATIENCE, lambda: swarm.nodes()[SPARE]["Status"]["State"] == "down")
+    until(lambda: swarm.nodes()[SPARE]["Status"]["State"] == "down", PATIENCE, "the node missed")
     rotate(swarm, 6)
     said = swarm.refused()
     assert f"{SPARE} ({ADDRESS[SPARE]}, down)" in said, said
@@ -135,12 +127,12 @@ def test_a_rotation_whose_run_was_killed_is_taken_to_its_end_and_not_begun_anew(
     before = digest(swarm)
     begun = swarm.start("make", "--silent", "up", log=tmp_path / "killed.log")
     with swarm.rules({ADDRESS[SPARE]: [f"OUTPUT -p tcp -d {ADDRESS[name]} --dport 2377 -j DROP" for name in MANAGERS]}):
-        within(PATIENCE, lambda: cluster_of(swarm)["RootRotationInProgress"])
+        until(lambda: cluster_of(swarm)["RootRotationInProgress"], PATIENCE, "the rotation")
         kill(swarm, begun.pid, whole_group=True)
         assert begun.wait(timeout=60) != 0
         assert cluster_of(swarm)["RootRotationInProgress"] and digest(swarm) == before
         again = swarm.start("make", "--silent", "up", log=tmp_path / "again.log")
-        within(PATIENCE, lambda: "; waiting for its end" in (tmp_path / "again.log").read_text())
+        until(lambda: "; waiting for its end" in (tmp_path / "again.log").read_text(), PATIENCE, "the second run")
         assert forced(swarm) == 4
     assert again.wait(timeout=120) == 0, (tmp_path / "again.log").read_text()
     assert forced(swarm) == 4 and not cluster_of(swarm)["RootRotationInProgress"]

@@ -41,6 +41,7 @@ def until(swarm: Project, holds: Callable[[dict[str, Any]], object], seconds: fl
     limit = time.monotonic() + seconds
     while not holds(found := data(swarm)):
         assert time.monotonic() < limit, json.dumps(found, indent=1)
+        time.sleep(4)  # a look costs two seconds of a processor, and the engines learn nothing between two heartbeats
     return found
 
 

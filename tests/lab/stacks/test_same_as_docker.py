@@ -73,9 +73,13 @@ class Both:
                 self.swarm.exec("sh", "-c", f"echo given-by-hand | docker {kind} create {name} -")
         # The CLI asks the engine for its version first, and takes its own where many ask at once.
         version = self.swarm.exec("docker", "version", "--format", "{{.Server.APIVersion}}").stdout.strip()
-        with ThreadPoolExecutor(4) as threads:
-            list(threads.map(lambda name: self._deploy(name, version), self.names))
+        self._deploy("plain", version)
         until(self.running, 60, "what has an image here")
+        # Specs are compared. Dozens of tasks without an image would be tried again and again, with both processors.
+        for name in NODES:
+            self.swarm.ssh(ADDRESS[NODE], f"docker node update --availability pause {name}")
+        with ThreadPoolExecutor(4) as threads:
+            list(threads.map(lambda name: self._deploy(name, version), set(self.names) - {"plain"}))
 
     def _deploy(self, name: str, version: str) -> None:
         said = [f"{key}={value}" for key, value in self.variables(name).items()]
@@ -85,7 +89,7 @@ class Both:
     def by_us(self) -> str:
         stacks = {name: {"file": str(FILES[name]), "env": self.variables(name), "timeout": "1s"} for name in self.names}
         self.swarm.declare(nodes=MACHINE, stacks=stacks)
-        return self.swarm.up(check=False).stdout  # most images cannot be had here: the services are there all the same
+        return self.swarm.up(check=False).stdout  # no task starts: the services are there all the same
 
     def found(self) -> dict[str, dict[str, Any]]:
         """Everything in the swarm by kind and name, as flat fields, but for what `DIFFERENCES` lists."""
@@ -166,6 +170,7 @@ def test_the_engine_has_the_same_of_every_file(both: Both) -> None:
     said = both.by_us()
     by_us = both.found()
     assert "Exception calling application" not in said
+    assert both.copies, "we have written services"
     differences = {
         f"{name}: {field}": [by_docker.get(name, {}).get(field), by_us.get(name, {}).get(field)]
         for name in sorted({*by_docker, *by_us})

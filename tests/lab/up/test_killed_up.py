@@ -53,7 +53,7 @@ def test_up_after_a_kill(clean: Project, tmp_path: Path, moment: str, whole_grou
     while not reached(site):
         assert up.poll() is None, f"`up` ended before {moment}:\n{log.read_text()}"
         assert time.monotonic() < limit, f"{moment} was never seen:\n{log.read_text()}"
-        time.sleep(0.005)
+        time.sleep(0.01)
     kill(site, up.pid, whole_group)
     up.wait(timeout=60)
     assert up.returncode != 0, log.read_text()
