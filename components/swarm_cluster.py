@@ -83,6 +83,7 @@ class SwarmCluster(pulumi.ComponentResource):
         self._first_boots = {node.name: self._first_boot(node) for node in settings.nodes.values() if not node.adopted}
         self._managers = [self._address(node) for node in settings.managers]
         self._machines: dict[str, VirtualMachine] = {}
+        self._hosts: dict[str, HostState] = {}
         self._established = established
         if established:
             self._roll(there, first)
@@ -100,7 +101,7 @@ class SwarmCluster(pulumi.ComponentResource):
             pulumi.ResourceOptions(parent=self, deleted_with=self.cluster),
         )
         after = {name: [member, *self._installing[name]] for name, member in self.members.items()}
-        admit_people(settings, self._address, self._machines, after, self)
+        admit_people(settings, self._on, self._machines, after, self)
         self.undeclared = self._look_for_others()
         self.ca = self._rotate_ca()
         self.register_outputs({"clusterId": self.cluster.cluster_id})
@@ -149,7 +150,7 @@ class SwarmCluster(pulumi.ComponentResource):
             node_hooks.after_up(
                 self.settings,
                 node,
-                self._address(node),
+                self._on(node),
                 self._machines[node.name].machine,
                 there,
                 pulumi.ResourceOptions(parent=self, depends_on=after, delete_before_replace=True),
@@ -199,7 +200,7 @@ class SwarmCluster(pulumi.ComponentResource):
         for node in self.settings.managers:
             holder = VirtualIp(
                 node.name,
-                at=self._address(node),
+                at=self._on(node),
                 machine=self._machines[node.name].machine,
                 virtual=str(shared.address),
                 prefix=node.nics[0].prefix,
@@ -262,6 +263,10 @@ class SwarmCluster(pulumi.ComponentResource):
             "host_key": self._host_key(node),
         }
 
+    def _on(self, node: Node) -> dict[str, pulumi.Input[str]]:
+        """The address for what is put on a node's machine: it has to be put there again when that was made anew."""
+        return {**self._address(node), "recreated": self._hosts[node.name].recreated}
+
     def _make_machine(self, node: Node, after: After) -> None:
         self._machines[node.name] = VirtualMachine(
             node.name,
@@ -282,7 +287,7 @@ class SwarmCluster(pulumi.ComponentResource):
         settings = self.settings
         machine = self._machines[node.name]
         dns, apt_cache = settings.os.dns, settings.os.apt_cache
-        return HostState(
+        self._hosts[node.name] = HostState(
             node.name,
             node=node.name,
             address=node.address,
@@ -307,6 +312,7 @@ class SwarmCluster(pulumi.ComponentResource):
             replaced_engine=self._engines.replaced.get(node.name) if self._engines else None,
             opts=pulumi.ResourceOptions(parent=machine, depends_on=list(after), delete_before_replace=True),
         )
+        return self._hosts[node.name]
 
     def _make_quorum(self, ready: After) -> ManagerQuorum:
         quorum = ManagerQuorum("managers", self.settings, self._managers, ready, pulumi.ResourceOptions(parent=self))
@@ -331,7 +337,7 @@ class SwarmCluster(pulumi.ComponentResource):
                 settings,
                 settings.os.firewall,
                 node,
-                self._address(node),
+                self._on(node),
                 machine,
                 self._managers if self._established else [],
                 on_machine,
@@ -347,7 +353,7 @@ class SwarmCluster(pulumi.ComponentResource):
             server = shared_files.serve(
                 settings,
                 node,
-                self._address(node),
+                self._on(node),
                 machine,
                 pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=list(after))),
             )
@@ -355,9 +361,9 @@ class SwarmCluster(pulumi.ComponentResource):
             # Both install packages, and a mount goes before who serves it.
             on_machine = pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=[server]))
             after = [*after, server]
-        after = [*after, *node_mounts.make(settings, node, self._address(node), machine, on_machine)]
+        after = [*after, *node_mounts.make(settings, node, self._on(node), machine, on_machine)]
         opts = pulumi.ResourceOptions(parent=self, depends_on=list(after), delete_before_replace=True)
-        after = [*after, *node_hooks.before_join(settings, node, self._address(node), machine, opts)]
+        after = [*after, *node_hooks.before_join(settings, node, self._on(node), machine, opts)]
         group = self._quorum if node.role == "manager" else self._pools[node.pool]
         self.members[node.name] = Member(
             node.name,
@@ -388,5 +394,5 @@ class SwarmCluster(pulumi.ComponentResource):
             ),
         )
         opts = pulumi.ResourceOptions(parent=self, depends_on=[self.members[node.name]], delete_before_replace=True)
-        self._installing[node.name] += node_hooks.in_swarm(settings, node, self._address(node), machine, opts)
+        self._installing[node.name] += node_hooks.in_swarm(settings, node, self._on(node), machine, opts)
         return self.members[node.name]

@@ -29,7 +29,7 @@ class FirewallProvider(Provider):
     and one that goes is let in until it has left.
     """
 
-    watched = ("open", "nodes", "data_path_port", "shared_address", "files", "machine", "in_force")
+    watched = ("open", "nodes", "data_path_port", "shared_address", "files", "machine", "recreated", "in_force")
     replacing = ("machine",)
 
     def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:

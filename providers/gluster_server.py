@@ -23,7 +23,7 @@ else:
 class GlusterServerProvider(Provider):
     """``in_force`` is false where a refresh found something else on the node."""
 
-    watched = ("folder", "servers", "bricks", "machine", "in_force")
+    watched = ("folder", "servers", "bricks", "machine", "recreated", "in_force")
     replacing = ("machine",)
 
     def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:

@@ -23,7 +23,7 @@ SHOWN = 10
 #: What is said under this name is shown by `proxmox-swarm up`.
 HOOK = "hook"
 #: A change of one of these runs the hook again.
-TRIGGERS = ("run", "local", "env", "secrets", "there")
+TRIGGERS = ("run", "local", "env", "secrets", "there", "recreated")
 
 
 class HookProvider(Provider):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import pulumi
@@ -14,7 +15,7 @@ from proxmox_swarm.providers.support import node_out
 from proxmox_swarm.providers.support.base import Props, Provider, say, target
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import CONNECT_TIMEOUT
-from proxmox_swarm.providers.support.power_cycle import is_booting
+from proxmox_swarm.providers.support.power_cycle import is_booting, is_deleted
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
@@ -51,9 +52,13 @@ FLUSH = 120.0
 
 
 class HostStateProvider(Provider):
-    """Files and services owned by name. Nothing here ever replaces a machine."""
+    """Files and services owned by name. Nothing here ever replaces a machine.
 
-    watched = ("wanted", "disk", "machine")
+    A VM that somebody has deleted comes back under the same id, so Pulumi sees no reason to touch what was on it. A refresh
+    notes it as ``deleted``, which stands until the new one is set up; ``recreated`` then tells the node's other resources.
+    """
+
+    watched = ("wanted", "disk", "machine", "deleted")
     replacing = ("machine",)
 
     def watching(self, _olds: Props, _news: Props) -> Iterable[str]:
@@ -92,8 +97,7 @@ class HostStateProvider(Provider):
 
         What it is set to otherwise than declared is recorded, and so is in the next preview.
         """
-        connection.wait_for_ssh(target(props), float(props["deadlines"]["boot"]))
-        return CreateResult(props["node"], _apply(props, first=True))
+        return CreateResult(props["node"], _set_up(props))
 
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
         """The actual values of what is declared. A host that does not answer keeps what was last recorded."""
@@ -103,6 +107,8 @@ class HostStateProvider(Provider):
         except HostError as error:
             say(props["node"], f"host settings not read: {str(error).splitlines()[0]}")
             actual = plain(props["wanted"])
+            if is_deleted(props):
+                props = {**props, "deleted": True}
         outputs = {**props, "wanted": actual}
         return ReadResult(id_, outputs, inputs={key: outputs[key] for key in INPUTS if key in outputs})
 
@@ -118,11 +124,20 @@ class HostStateProvider(Provider):
 
     def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
         """Apply what changed. Where dockerd must restart, the node is drained for it and activated again."""
+        if _olds.get("deleted"):
+            return UpdateResult({**_set_up(_news), "recreated": datetime.now(UTC).isoformat()})
         former = (plain(_olds.get("disk")) or {}).get("mount")
         leaving = declared_now.leaving(_olds.get("managers") or [])
         outputs = _apply(_news, former_mount=former, leaving=leaving)
+        if recreated := _olds.get("recreated"):
+            outputs["recreated"] = recreated
         # What is recorded is the version that was last seen to, so that one that was not is not forgotten.
         return UpdateResult(outputs if _news.get("replaced_engine") else {**outputs, "docker": _olds.get("docker")})
+
+
+def _set_up(props: Props) -> dict[str, Any]:
+    connection.wait_for_ssh(target(props), float(props["deadlines"]["boot"]))
+    return _apply(props, first=True)
 
 
 def _apply(
@@ -200,6 +215,9 @@ class HostState(Resource, module="swarm", name="HostState"):
     ``replaced_engine`` is the version that is there where ``docker`` is to take its place.
     """
 
+    #: When the machine was last made anew because somebody had deleted it; without a value where that never happened.
+    recreated: pulumi.Output[str]
+
     def __init__(
         self,
         name: str,
@@ -236,6 +254,7 @@ class HostState(Resource, module="swarm", name="HostState"):
                 "proxmox": proxmox,
                 "adopted": adopted or None,
                 "replaced_engine": replaced_engine,
+                "recreated": None,
             },
             opts,
         )

@@ -24,7 +24,7 @@ else:
 class LdapProvider(Provider):
     """``differing`` is what a refresh found otherwise on the node: a preview shows it, and the next ``up`` puts it right."""
 
-    watched = ("directory", "password", "user", "machine", "differing")
+    watched = ("directory", "password", "user", "machine", "recreated", "differing")
     replacing = ("machine",)
 
     def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:

@@ -22,7 +22,7 @@ else:
 class MountProvider(Provider):
     """``in_force`` is false where a refresh found something else on the node."""
 
-    watched = ("source", "type", "options", "client", "key", "machine", "in_force")
+    watched = ("source", "type", "options", "client", "key", "machine", "recreated", "in_force")
     replacing = ("machine",)
 
     def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:

@@ -21,7 +21,7 @@ else:
 class VirtualIpProvider(Provider):
     """``in_force`` is false where a refresh found something else on the node."""
 
-    watched = ("virtual", "prefix", "port", "peers", "address", "machine", "in_force")
+    watched = ("virtual", "prefix", "port", "peers", "address", "machine", "recreated", "in_force")
     replacing = ("machine",)
 
     def create(self, props: dict[str, Any]) -> CreateResult:

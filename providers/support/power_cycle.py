@@ -23,6 +23,12 @@ def is_booting(props: Props) -> bool:
     return power.is_booting(int(api["vm_id"]), api["endpoints"], insecure=bool(api["insecure"]), within=within)
 
 
+def is_deleted(props: Props) -> bool:
+    """Whether Proxmox VE has no such machine; False where it cannot tell."""
+    api, node = props["proxmox"], props["node"]
+    return power.power_of({node: int(api["vm_id"])}, api["endpoints"], insecure=bool(api["insecure"]))[node] == "absent"
+
+
 def require_removable(props: Props) -> None:
     """Before a node leaves for good: nobody wants to keep its machine, or a disk of it. Raises VmNotFree."""
     api = props["proxmox"]

@@ -49,6 +49,7 @@ class Host:
         self.shows_disk = True
         self.moves_volumes = False
         self.booting = False
+        self.power = "running"
         self.leaving: list[Target] = []
 
     def ensure(
@@ -115,6 +116,7 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr(connection, "connect", fake.connect)
     monkeypatch.setattr(connection, "wait_for_ssh", fake.wait_for_ssh)
     monkeypatch.setattr(power, "is_booting", lambda *_, within, **__: fake.booting and within == 300.0)
+    monkeypatch.setattr(power, "power_of", lambda machines, *_, **__: dict.fromkeys(machines, fake.power))
     monkeypatch.setattr(data_disk, "ensure", fake.ensure)
     monkeypatch.setattr(power, "power_cycle", fake.power_cycle)
     monkeypatch.setattr(power, "wait_until_free", lambda vm_id, *_, **__: fake.steps.append(("free", vm_id)))
@@ -416,3 +418,18 @@ def test_delete_has_what_is_written_reach_the_data_disk(machine: Host, monkeypat
     assert machine.steps == [("sync", 120.0)]
     machine.error = Unreachable("connecting by SSH", target="app-2", cause="no answer", hint="Check.")
     PROVIDER.delete("app-2", host(disk=DISK))
+
+
+def test_the_successor_of_a_deleted_machine_is_set_up_also_after_a_run_that_broke_off(machine: Host) -> None:
+    declared = host(disk=DISK)
+    outputs = PROVIDER.create(declared).outs
+    machine.error, machine.power = Unreachable("connecting by SSH", target="app-2"), "absent"
+    outputs = PROVIDER.read("app-2", outputs).outs
+    machine.error, machine.power = None, "running"
+    outputs = PROVIDER.read("app-2", outputs).outs
+    assert needs_update(outputs, declared)
+    machine.steps.clear()
+    outputs = PROVIDER.update("app-2", outputs, declared).outs
+    assert machine.steps == [("wait", TARGET, 300.0), MOUNTED, ("apply", SPEC)] and machine.firsts[-1]
+    assert not needs_update(outputs, declared)
+    assert PROVIDER.update("app-2", outputs, declared).outs["recreated"] == outputs["recreated"], "or hooks run again"
