@@ -17,14 +17,16 @@ iptables-save | grep -o -m 1 PROXMOX-SWARM
 def test_one_up_gives_it_its_data_disk_settings_firewall_and_hooks(site: Site, tmp_path: Path) -> None:
     swarm = Project(site.folder, tmp_path / "project", NODES)
     swarm.declare(
-        nodes={WORKER: {"hooks": {"beforeJoin": "echo before > /root/before", "afterJoin": "echo after > /root/after"}}},
+        nodes={
+            WORKER: {"hooks": {"beforeJoin": "echo before > /root/before", "afterJoin": "echo after > /root/after"}}
+        },
         os={"firewall": {}, "sysctl": {"net.core.somaxconn": 8192}},
     )
     swarm.make("up")
     swarm.ssh(ADDRESS[WORKER], "echo kept > /var/lib/data/kept && sync /var/lib/data/kept")
     swarm.destroy_machine(VM_ID[WORKER])
 
-    swarm.make("up")
+    swarm.up("--refresh")
 
     found = swarm.ssh(ADDRESS[WORKER], LOOK, check=False).split()
     assert found == ["kept", "before", "after", "8192", "PROXMOX-SWARM"]

@@ -14,7 +14,7 @@ import pytest
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.lab.control import Client
 from tests.lab.project import Project
-from tests.lab.support import SEVEN, Site, assert_whole, stack_file
+from tests.lab.support import SEVEN, Site, assert_whole, stack_file, until
 
 HOSTS = ["pve01", "pve02", "pve03"]
 MANAGERS = [f"other-{i}" for i in range(1, 6)]
@@ -107,6 +107,7 @@ def test_down_leaves_nothing_whichever_stack_is_selected(both: Project) -> None:
     assert_whole(both, managers=1)
     images = _image_devices(both)
     assert images
+    until(lambda: not [*(both.folder / "run").glob("192.*")], 30, "the end of the tests' own SSH connections")
     both.make("down")
     assert _left_of(both) == {}
     assert images & _attached() == set()
