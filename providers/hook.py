@@ -11,6 +11,7 @@ from pulumi.dynamic import CreateResult, Resource, UpdateResult
 from proxmox_swarm.host.errors import CommandFailed, CommandTimeout, OperationError
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target
 from proxmox_swarm.providers.support.lazy import Lazy
+from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ TRIGGERS = ("run", "local", "env", "secrets", "there", "recreated")
 class HookProvider(Provider):
     """``run`` and ``undo`` are shell scripts. ``run`` again where it changed, or the machine did."""
 
-    watched = (*TRIGGERS, "undo", "machine")
+    watched = (*TRIGGERS, "undo", "timeout", "machine")
     replacing = ("machine",)
 
     def create(self, props: dict[str, Any]) -> CreateResult:
@@ -44,7 +45,9 @@ class HookProvider(Provider):
         return UpdateResult(_news)
 
     def delete(self, _id: str, _props: dict[str, Any]) -> None:
-        """Run the other one. A node that is to go is not kept by what fails on it."""
+        """Run the other one, unless only the hook goes. A node that is to go is not kept by what fails on it."""
+        if declared_now.stays(_props["node"]):
+            return
         try:
             _run(_props, "undo")
         except OperationError as error:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pulumi
-from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
+from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support import plan_words
 from proxmox_swarm.providers.support.base import Props, Provider, say, target, targets
@@ -53,6 +53,11 @@ class MemberProvider(Provider):
 
     watched = ("role", "availability", "labels", "verdict", "machine", "hardware", "managers")
     replacing = ("machine",)
+
+    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+        """Remember that the node is declared still."""
+        declared_now.declare_member(news["node"])
+        return CheckResult(news, [])
 
     def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
         """As every provider's, and in words what it means for the node: preview shows them."""

@@ -16,6 +16,7 @@ from proxmox_swarm.providers.support.base import Props, targets
 
 _managers: Mapping[str, str] | None = None
 _away: set[str] = set()
+_members: set[str] = set()
 #: Of each secret or config, by kind and name: its versions, and how many former ones are to be kept.
 _versions: dict[tuple[str, str], dict[str, int]] = {}
 _lock = threading.Lock()
@@ -45,6 +46,16 @@ def leaving(managers: Sequence[Props]) -> list[Target]:
         return []
     taken = set(declared.values())
     return [target for target in targets(managers) if target.node not in declared and target.address not in taken]
+
+
+def declare_member(node: str) -> None:
+    """This node is declared."""
+    _members.add(node)
+
+
+def stays(node: str) -> bool:
+    """Whether a node is neither removed nor rebuilt: what goes for a rebuild is deleted before its member is checked."""
+    return node in _members
 
 
 def declare_version(kind: str, name: str, version: str, keep: int) -> None:

@@ -28,6 +28,7 @@ SLICES = {
     "test_firewall": 7,
     "test_full_kernel": 0,  # without KVM its start alone takes minutes of both processors
     "test_glusterfs": 2,
+    "test_hooks": 1,
     "test_import_running_swarm": 1,
     "test_killed_up": 3,
     "test_ldap": 3,

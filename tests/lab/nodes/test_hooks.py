@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
+from pathlib import Path
 
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import Site
+from tests.lab.support import Site, kill, until
 
 MANAGER, WORKER = NODES = ("docker-app-1", "swarmpit-mgmt")
 STATE = "docker info --format '{{.Swarm.LocalNodeState}}'"
@@ -81,3 +83,25 @@ def test_a_join_waits_for_what_comes_before_it(hooked: Project) -> None:
     hooked.make("up")
     assert ups(hooked) == 2 and [*records(hooked)] == [MANAGER]
     assert hooked.ssh(ADDRESS[MANAGER], "cat /root/told") == "active", "still in the swarm when it told"
+
+
+def test_a_hook_of_a_run_that_was_killed_is_ended_and_runs_again(hooked: Project) -> None:
+    begun = hooked.project / "begun"
+    slow = {"hooks": {"local": True, "beforeJoin": "[ -e begun ] || { echo $$ > begun; sleep 600; }; touch ended"}}
+    hooked.declare(nodes={WORKER: slow}, cluster=HERE, os={"firewall": {"proxmox": True}})
+    up = hooked.start("make", "--silent", "up", log=hooked.folder / "killed.log")
+    shell = until(lambda: begun.exists() and begun.read_text().strip(), 300, "the hook")
+    kill(hooked, up.pid, whole_group=False)
+    assert up.wait(60) != 0
+    hooked.make("up")
+    assert (hooked.project / "ended").exists() and not Path("/proc", shell).exists()
+    assert [row[:2] for row in hooked.summary()] == [(name, "Ready") for name in NODES]
+
+
+def test_a_rebuild_is_a_leave_and_the_end_of_a_hook_is_none(hooked: Project) -> None:
+    rebuilt = {WORKER: {"generation": 2}}
+    hooked.declare(nodes=rebuilt, cluster=HERE)
+    assert re.findall(r"(\S+) runs hooks.beforeLeave", hooked.make("up").stdout) == [WORKER]
+    hooked.declare(nodes=rebuilt)
+    hooked.up()
+    assert set(records(hooked)) == set(NODES)

@@ -13,6 +13,8 @@ from proxmox_swarm.host import hook as shell
 from proxmox_swarm.host.errors import CommandFailed, CommandTimeout, Unreachable
 from proxmox_swarm.host.ssh.connection import Result
 from proxmox_swarm.providers import hook
+from proxmox_swarm.providers.member import MemberProvider
+from proxmox_swarm.providers.workarounds import declared_now
 
 HOOK = hook.HookProvider()
 PROPS: dict[str, Any] = {
@@ -50,6 +52,7 @@ class Node:
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node()
+    monkeypatch.setattr(declared_now, "_members", set())
     monkeypatch.setattr(shell, "connect", there.connect)
     return there
 
@@ -140,3 +143,15 @@ def test_a_local_hook_ends_at_its_deadline_with_all_that_it_started(tmp_path) ->
         HOOK.create({**PROPS, "local": True, "timeout": 0.1, "run": script})
     time.sleep(1.2)
     assert not (tmp_path / "late").exists()
+
+
+def test_a_node_that_stays_does_not_leave_because_its_hooks_were_taken_out(node: Node) -> None:
+    MemberProvider().check({}, {"node": "app-1"})
+    HOOK.delete("app-1", PROPS)
+    assert node.ran == []
+
+
+def test_more_time_is_recorded_for_the_leave_and_runs_nothing(node: Node) -> None:
+    patient = {**PROPS, "timeout": 3600.0}
+    assert HOOK.diff("app-1", PROPS, patient).changes
+    assert HOOK.update("app-1", PROPS, patient).outs["timeout"] == 3600.0 and node.ran == []
