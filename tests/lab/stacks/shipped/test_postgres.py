@@ -93,6 +93,10 @@ class Database:
     def sql(self, statement: str, check: bool = True) -> str:
         return self.psql(f'-c "{statement}"', check=check)
 
+    def rows(self, table: str) -> set[str]:
+        """After a change of leader, which each proxy learns of by its own checks: one may still turn a client away."""
+        return set(until(lambda: self.sql(f"TABLE {table}", check=False), 30, "an answer").split())
+
     def members(self, node: str) -> dict[str, dict[str, Any]]:
         told = self.inside("postgres_server", node, "patronictl -c /etc/patroni.yaml list -f json", check=False)
         return {member["Member"]: member for member in json.loads(told or "[]")}
@@ -132,14 +136,15 @@ def test_what_was_confirmed_outlives_the_leader_s_node(database: Database) -> No
         database.inside("postgres_server", leader, "patronictl -c /etc/patroni.yaml switchover --force")
         leader = until(lambda: _leader(_led(database.members(INFRA[2])), but=leader), 60, "another leader")
 
-    database.sql("CREATE TABLE seen (what text); INSERT INTO seen VALUES ('before')")
+    before = "CREATE TABLE IF NOT EXISTS seen (what text); INSERT INTO seen VALUES ('before') RETURNING what"
+    until(lambda: database.sql(before, check=False) == "before", 30, "a write that is confirmed")
     database.swarm.faults.crash(VM_ID[leader])
     until(
         lambda: database.sql("INSERT INTO seen VALUES ('after') RETURNING what", check=False) == "after",
         180,
         "a leader",
     )
-    assert set(database.sql("SELECT what FROM seen").split()) == {"before", "after"}
+    assert database.rows("seen") == {"before", "after"}
 
     database.swarm.power_on(VM_ID[leader])
     until(lambda: _led(database.members(INFRA[2])), 240, "the node's server follows the new leader")
@@ -156,7 +161,7 @@ def test_its_three_nodes_are_rebuilt_in_one_run_and_it_goes_on(database: Databas
     assert max(gaps) < ELECTED, sorted(gaps)[-5:]
     after = "INSERT INTO rebuilt VALUES ('after') RETURNING what"
     until(lambda: database.sql(after, check=False) == "after", 120, "the way to the leader is back as well")
-    assert set(database.sql("SELECT what FROM rebuilt").split()) == {"before", "after"}
+    assert database.rows("rebuilt") == {"before", "after"}
 
 
 @contextmanager
