@@ -110,7 +110,7 @@ def test_when_the_host_is_back_everything_is_taken_again_and_nothing_replaced(aw
     wait_for(lambda: set(states(away).values()) == {"ready"})
     wait_for(lambda: away.nodes()["docker-app-2"]["ManagerStatus"]["Reachability"] == "reachable")
     said = away.make("up").stdout
-    assert "no change" in said and "pve02" not in said
+    assert "no change" in said and "excluded" not in said
     assert ids(away) == before
     assert_whole(away, names=CHANGED)
     assert away.steps() == {}

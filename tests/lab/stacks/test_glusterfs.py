@@ -144,7 +144,9 @@ def test_a_power_cut_takes_no_line_that_was_acknowledged(files: Project) -> None
     acknowledged = [int(line) for line in said.communicate()[0].split()]
     assert len(acknowledged) > 10
 
-    until(lambda: lines(files, survivor)[-1] > acknowledged[-1] + 10, 120, "more lines, from another node")
+    # A read just after the cut can fail ("Transport endpoint is not connected"); one that keeps failing ends the test.
+    more = f"grep -x {acknowledged[-1] + 11} /mnt/shared/wiki/log"
+    until(lambda: files.ssh(ADDRESS[survivor], more, check=False), 120, "more lines, from another node")
     assert place(files, survivor) != lost
     assert (found := lines(files, survivor)) == [*range(1, len(found) + 1)]
 
