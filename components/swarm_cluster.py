@@ -101,7 +101,7 @@ class SwarmCluster(pulumi.ComponentResource):
             pulumi.ResourceOptions(parent=self, deleted_with=self.cluster),
         )
         after = {name: [member, *self._installing[name]] for name, member in self.members.items()}
-        admit_people(settings, self._on, self._machines, after, self)
+        admit_people(settings, self._machine_address, self._machines, after, self)
         self.undeclared = self._look_for_others()
         self.ca = self._rotate_ca()
         self.register_outputs({"clusterId": self.cluster.cluster_id})
@@ -150,7 +150,7 @@ class SwarmCluster(pulumi.ComponentResource):
             node_hooks.after_up(
                 self.settings,
                 node,
-                self._on(node),
+                self._machine_address(node),
                 self._machines[node.name].machine,
                 there,
                 pulumi.ResourceOptions(parent=self, depends_on=after, delete_before_replace=True),
@@ -165,7 +165,7 @@ class SwarmCluster(pulumi.ComponentResource):
         nodes = self.settings.nodes
         for name, previous in order.lanes(nodes.values(), self.settings.proxmox.parallel).items():
             self._make_machine(nodes[name], [self._machines[previous].vm] if previous else [])
-        hosts = {name: self._set_host(node, []) for name, node in nodes.items()}
+        hosts = self._hosts = {name: self._set_host(node, []) for name, node in nodes.items()}
         self._quorum = self._make_quorum([hosts[node.name] for node in self.settings.managers])
         before: After = []
         for node in self.settings.managers:
@@ -189,7 +189,7 @@ class SwarmCluster(pulumi.ComponentResource):
             node = settings.nodes[name]
             before = [self.members[other] for other in waits_for]
             self._make_machine(node, before)
-            host = self._set_host(node, [self._quorum.autolock, self._quorum.settings, *before])
+            host = self._hosts[name] = self._set_host(node, [self._quorum.autolock, self._quorum.settings, *before])
             self._join(node, [host, *before])
 
     def _share_address(self) -> None:
@@ -200,7 +200,7 @@ class SwarmCluster(pulumi.ComponentResource):
         for node in self.settings.managers:
             holder = VirtualIp(
                 node.name,
-                at=self._on(node),
+                at=self._machine_address(node),
                 machine=self._machines[node.name].machine,
                 virtual=str(shared.address),
                 prefix=node.nics[0].prefix,
@@ -263,7 +263,7 @@ class SwarmCluster(pulumi.ComponentResource):
             "host_key": self._host_key(node),
         }
 
-    def _on(self, node: Node) -> dict[str, pulumi.Input[str]]:
+    def _machine_address(self, node: Node) -> dict[str, pulumi.Input[str]]:
         """The address for what is put on a node's machine: it has to be put there again when that was made anew."""
         return {**self._address(node), "recreated": self._hosts[node.name].recreated}
 
@@ -287,7 +287,7 @@ class SwarmCluster(pulumi.ComponentResource):
         settings = self.settings
         machine = self._machines[node.name]
         dns, apt_cache = settings.os.dns, settings.os.apt_cache
-        self._hosts[node.name] = HostState(
+        return HostState(
             node.name,
             node=node.name,
             address=node.address,
@@ -312,7 +312,6 @@ class SwarmCluster(pulumi.ComponentResource):
             replaced_engine=self._engines.replaced.get(node.name) if self._engines else None,
             opts=pulumi.ResourceOptions(parent=machine, depends_on=list(after), delete_before_replace=True),
         )
-        return self._hosts[node.name]
 
     def _make_quorum(self, ready: After) -> ManagerQuorum:
         quorum = ManagerQuorum("managers", self.settings, self._managers, ready, pulumi.ResourceOptions(parent=self))
@@ -337,7 +336,7 @@ class SwarmCluster(pulumi.ComponentResource):
                 settings,
                 settings.os.firewall,
                 node,
-                self._on(node),
+                self._machine_address(node),
                 machine,
                 self._managers if self._established else [],
                 on_machine,
@@ -353,7 +352,7 @@ class SwarmCluster(pulumi.ComponentResource):
             server = shared_files.serve(
                 settings,
                 node,
-                self._on(node),
+                self._machine_address(node),
                 machine,
                 pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=list(after))),
             )
@@ -361,9 +360,9 @@ class SwarmCluster(pulumi.ComponentResource):
             # Both install packages, and a mount goes before who serves it.
             on_machine = pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=[server]))
             after = [*after, server]
-        after = [*after, *node_mounts.make(settings, node, self._on(node), machine, on_machine)]
+        after = [*after, *node_mounts.make(settings, node, self._machine_address(node), machine, on_machine)]
         opts = pulumi.ResourceOptions(parent=self, depends_on=list(after), delete_before_replace=True)
-        after = [*after, *node_hooks.before_join(settings, node, self._on(node), machine, opts)]
+        after = [*after, *node_hooks.before_join(settings, node, self._machine_address(node), machine, opts)]
         group = self._quorum if node.role == "manager" else self._pools[node.pool]
         self.members[node.name] = Member(
             node.name,
@@ -394,5 +393,5 @@ class SwarmCluster(pulumi.ComponentResource):
             ),
         )
         opts = pulumi.ResourceOptions(parent=self, depends_on=[self.members[node.name]], delete_before_replace=True)
-        self._installing[node.name] += node_hooks.in_swarm(settings, node, self._on(node), machine, opts)
+        self._installing[node.name] += node_hooks.in_swarm(settings, node, self._machine_address(node), machine, opts)
         return self.members[node.name]

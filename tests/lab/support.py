@@ -148,7 +148,7 @@ class Site:
     def ssh(self, address: str, script: str, check: bool = True) -> str:
         """A root shell script on a node, over SSH as an operator has it.
 
-        Questions in a row share a connection: a login costs three times what a question does.
+        Questions in a row share a connection: a login costs about as much as a question.
         """
         options = (f"-o{option}" for option in (*SHARED_CONNECTION, f"ControlPath={self.folder}/run/%h"))
         return self.exec("ssh", *options, f"ansible@{address}", f"sudo -n sh -c {_quoted(script)}", check=check).stdout
@@ -218,7 +218,7 @@ def until(check: Callable[[], T], seconds: float, what: str) -> T:
     """What ``check`` gives once it gives something true; ``what`` says in words what is waited for."""
     limit = (asked := time.monotonic()) + seconds
     while not (found := check()):
-        assert asked < limit, f"{what}: not within {seconds:.0f} s"
+        assert time.monotonic() < limit, f"{what}: not within {seconds:.0f} s"
         # A dear question is asked less often: other labs need the processors.
         time.sleep(min(0.3 + time.monotonic() - asked, 3))
         asked = time.monotonic()
