@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 import importlib
 import os
 import sys
@@ -104,6 +106,7 @@ def _told_in_words() -> tuple[type[Exception], ...]:
 
 def main() -> None:
     """Run the command; failures are told in words, the traceback is behind PROXMOX_SWARM_DEBUG."""
+    atexit.register(gc.freeze)  # on its way out Python would search all objects for garbage, for a tenth of a second
     try:
         app()
     except Exception as error:

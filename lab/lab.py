@@ -77,9 +77,8 @@ class Lab:
         """
         from proxmox_swarm.lab import image, prerequisites
         from proxmox_swarm.lab.credentials import Credentials
-        from proxmox_swarm.lab.image.links import chosen, link_image
+        from proxmox_swarm.lab.image.links import chosen, image_url, link_image
         from proxmox_swarm.lab.network import DNS_SERVERS, HOSTS
-        from proxmox_swarm.lab.services import image_url
         from proxmox_swarm.lab.vm import choice
         from proxmox_swarm.lab.vm import image as vm_image
         from proxmox_swarm.lab.workspace import declares, prepare

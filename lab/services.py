@@ -9,6 +9,7 @@ from pathlib import Path
 
 from aiohttp import web
 
+from proxmox_swarm.lab.image.links import image_url
 from proxmox_swarm.lab.paths import Paths, write
 from proxmox_swarm.lab.pve.core import Download
 
@@ -125,11 +126,6 @@ class Registry:
     async def stop(self) -> None:
         """End it."""
         await self._process.stop()
-
-
-def image_url(address: str, path: Path) -> str:
-    """Where the image server at ``address`` has a file."""
-    return f"http://{address}/images/{path.name}"
 
 
 class ImageServer:

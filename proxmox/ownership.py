@@ -17,7 +17,6 @@ from typing import Any
 
 from proxmox_swarm.proxmox import hosts
 from proxmox_swarm.proxmox.api.client import Client, Guest, ProxmoxError
-from proxmox_swarm.settings import derive
 
 PROBE_TIMEOUT = 0.5
 PROBE_PORT = 22
@@ -42,8 +41,8 @@ class Marker:
 
     @property
     def tag(self) -> str:
-        """The tag that goes with it."""
-        return derive.tag(self.project, self.stack)
+        """As ``Settings.marker``, which would cost the provider process a fifth of a second to load."""
+        return f"{self.project}-{self.stack}".lower()
 
     @classmethod
     def find(cls, description: str) -> Marker | None:

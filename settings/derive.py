@@ -39,11 +39,6 @@ def mac_address(vm_id: int, vlan: int | None) -> str:
     return ":".join(f"{octet:02X}" for octet in octets)
 
 
-def tag(project: str, stack: str) -> str:
-    """The tag that every VM of a stack carries on Proxmox VE, which stores them in lower case."""
-    return f"{project}-{stack}".lower()
-
-
 def holder_name(node: str) -> str:
     """What the machine that owns a node's data disk is called on Proxmox VE."""
     return f"{node}-data"

@@ -14,7 +14,7 @@ from graphlib import TopologicalSorter
 from pydantic import SecretStr
 
 from proxmox_swarm.settings import schema
-from proxmox_swarm.settings.derive import STORAGE, disk_serial, holder_name, tag
+from proxmox_swarm.settings.derive import STORAGE, disk_serial, holder_name
 
 
 @dataclass(frozen=True)
@@ -143,7 +143,7 @@ class Settings:
     @property
     def marker(self) -> str:
         """The tag that every VM of this stack carries on Proxmox VE."""
-        return tag(self.project, self.stack)
+        return f"{self.project}-{self.stack}".lower()
 
     @property
     def managers(self) -> tuple[Node, ...]:

@@ -38,6 +38,11 @@ def link_image(paths: Paths, source: image.Image) -> Path:
     return target
 
 
+def image_url(address: str, path: Path) -> str:
+    """Where the image server at ``address`` has a file."""
+    return f"http://{address}/images/{path.name}"
+
+
 def linked(paths: Paths, path: Path) -> Path:
     """The path, if it is an image of this lab. Raises ValueError."""
     if path.parent != paths.images or not path.is_file():

@@ -8,4 +8,4 @@ import gc
 
 # Command, program and provider spend their first second on imports, which leave no garbage; by default Python looks for
 # some after every 700 objects. This is the one module that all three load first.
-gc.set_threshold(50_000)
+gc.set_threshold(500_000)
