@@ -38,6 +38,15 @@ ln -s /usr/lib/systemd/system/cloud-init.target "$root/etc/systemd/system/multi-
 # Without this module cloud-init does not check the seed against its schemas, which only ever warns and takes a third
 # of its time.
 rm -r "$root/usr/lib/python3/dist-packages/jsonschema"
+# cloud-init parses its settings a dozen times a boot, in Python: not the lists that 91_modules.cfg replaces.
+sed -Ei '/^cloud_.*_modules:/,/^$/d; /^ *(#|$)/d' "$root/etc/cloud/cloud.cfg"
+# systemd compiles these filters at each start of a service; the machine as a whole is under that of systemd-nspawn.
+for name in journald networkd resolved; do
+    grep -Ev '^(SystemCall|Restrict|Protect|MemoryDenyWriteExecute|LockPersonality)' \
+        "$root/usr/lib/systemd/system/systemd-$name.service" >"$root/etc/systemd/system/systemd-$name.service"
+done
+# Four processes at each login, for a greeting.
+sed -i /pam_motd/d "$root/etc/pam.d/sshd"
 
 # Every machine makes its own identity, as with Debian's cloud images.
 rm -f "$root"/etc/ssh/ssh_host_* "$root/etc/hostname" "$root/var/lib/dbus/machine-id" \
