@@ -88,7 +88,7 @@ def processor_time(lab: Lab) -> float:
             if (usage := hierarchy.path / name / "cpuacct.usage").exists():
                 total += int(usage.read_text()) / 1e9
                 break
-            if (stat := hierarchy.path / name / "cpu.stat").exists():
+            if hierarchy.unified and (stat := hierarchy.path / name / "cpu.stat").exists():
                 total += int(stat.read_text().split()[1]) / 1e6
                 break
         fields = Path(f"/proc/{Client(lab.paths.control).pid()}/stat").read_text().rpartition(")")[2].split()
