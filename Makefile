@@ -4,12 +4,12 @@ PYTHON ?= $(shell /usr/bin/python3 -c 'import sys; sys.exit(sys.version_info < (
 VENV := .venv
 BIN := $(VENV)/bin
 STACK ?= lab
-# One more than there are processors: a lab waits for elections and boots about a third of the time.
-LABS ?= $(shell expr $$(nproc) + 1)
+# Enough to keep the processors busy: a lab waits for elections and heartbeats about half of the time.
+LABS ?= $(shell expr 2 \* $$(nproc) + 1)
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo --preserve-env=PATH,XDG_CACHE_HOME,PROXMOX_SWARM_LAB,PROXMOX_SWARM_DEBUG,PROXMOX_SWARM_DOCKER_CLI)
 READY := $(VENV)/.ready
-# A module of lab tests has its lab to itself, and the longest come first (tests/lab/conftest.py).
-LAB_TESTS := $(BIN)/pytest --numprocesses $(LABS) --dist loadfile --no-loadscope-reorder
+# The tests of one lab run in one process, and the longest come first (tests/lab/conftest.py).
+LAB_TESTS := $(BIN)/pytest --numprocesses $(LABS) --no-loadscope-reorder
 
 # Where it is set, each command compiles the program anew: a quarter of the time it takes to start.
 unexport PYTHONDONTWRITEBYTECODE

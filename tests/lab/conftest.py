@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm.lab import Lab
+from tests.lab import standing
 from tests.lab.costs import Costs
 from tests.lab.project import Project
 from tests.lab.support import SEVEN, Site
@@ -34,43 +35,43 @@ SLICES = {
     "test_ldap": 3,
     "test_plan_equals_up": 0,
     "test_postgres": 2,
-    "test_preview_equals_up": 6,
+    "test_preview_equals_up": 3,
     "test_proxmox_host_offline": 1,
     "test_rolling_update": 1,
 }
-#: The longest first, so that none is left to a single process at the end; the table after each run tells.
+#: The longest first, so that none is left to a single process at the end; the table after each run tells. Of modules
+#: that share a lab the first stands for all.
 LONGEST_FIRST = (
+    "test_concurrent_changes",
+    "test_stack_import",
     "test_node_membership",
-    "test_promotion_demotion",
-    "test_first_up",
-    "test_stack_deployment",
     "test_full_kernel",
     "test_status",
-    "test_chaos",
-    "test_killed_up",
+    "test_stack_deployment",
+    "test_first_up",
+    "test_virtual_ip",
+    "test_preview_equals_up",
     "test_node_removal",
     "test_engine_upgrade",
-    "test_token_and_ca_rotation",
-    "test_concurrent_changes",
-    "test_firewall",
     "test_done_in_proxmox",
-    "test_preview_equals_up",
-    "test_glusterfs",
-    "test_lemp",
-    "test_rolling_update",
     "test_postgres",
+    "test_lemp",
+    "test_chaos",
+    "test_disaster_recovery",
+    "test_node_unreachable",
+    "test_killed_up",
+    "test_glusterfs",
     "test_monitoring",
     "test_swarm_settings",
     "test_two_swarms",
+    "test_image_updates",
     "test_ldap",
     "test_stack_commands",
-    "test_robots",
-    "test_virtual_ip",
-    "test_traefik",
     "test_import_running_swarm",
-    "test_proxmox_host_offline",
-    "test_service_convergence",
-    "test_image_updates",
+    "test_traefik",
+    "test_lab_machines",
+    "test_disks_in_files",
+    "test_hooks",
 )
 COSTS = Costs()
 #: Each lab's folder; after the prefix comes the process that it belongs to.
@@ -79,6 +80,10 @@ FOLDERS, PREFIX = Path("/var/tmp"), "proxmox-swarm-test-"
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(COSTS)
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config) -> standing.Scheduling:
+    return standing.Scheduling(config)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -96,8 +101,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker("sliced")
         if seen[module] > SLICES.get(module, seen[module]):
             item.add_marker("long")
-    rank = {module: place for place, module in enumerate(LONGEST_FIRST)}
-    items.sort(key=lambda item: rank.get(item.path.stem, len(rank)) if HERE in item.path.parents else -1)
+    items.sort(key=lambda item: _place(item.path.stem) if HERE in item.path.parents else (-1, "", 0))
+
+
+def _place(module: str) -> tuple[int, str, int]:
+    row = standing.row_of(module)
+    return [*LONGEST_FIRST, row[0]].index(row[0]), row[0], row.index(module)
 
 
 def _end_leftovers() -> None:
@@ -117,17 +126,43 @@ def _end_processes(variable: str) -> None:
                 os.kill(int(entry.name), signal.SIGKILL)
 
 
+@pytest.fixture(scope="session")
+def standing_labs() -> Iterator[dict[tuple[str, ...], Path]]:
+    """Labs between two modules that share them."""
+    labs: dict[tuple[str, ...], Path] = {}
+    yield labs
+    for folder in labs.values():
+        _end(folder)
+
+
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
-    """A lab of this module's own: nothing of it is left afterwards, and one that is up already is not disturbed."""
+def site(request: pytest.FixtureRequest, standing_labs: dict[tuple[str, ...], Path]) -> Iterator[Site]:
+    """A lab that this module has to itself: a new one, or one that the module before has left after passing."""
     _end_leftovers()
-    folder = Path(tempfile.mkdtemp(prefix=f"{PREFIX}{os.getpid()}-", dir=FOLDERS))
+    module, session = request.path.stem, request.session
+    row, failures = standing.row_of(module), session.testsfailed
+    folder = standing_labs.pop(row, None) or Path(tempfile.mkdtemp(prefix=f"{PREFIX}{os.getpid()}-", dir=FOLDERS))
     try:
         yield Site(folder)
+        if session.testsfailed == failures and standing.is_wanted_after(module, session.items):
+            standing.restore(Site(folder))
+            standing_labs[row] = folder
     finally:
-        lab = Lab(folder)
-        COSTS.lab_ends(lab)
-        violations = lab.stats()["violations"] if lab.running() else []
+        COSTS.count(Lab(folder))
+        if row not in standing_labs:
+            _end(folder)
+
+
+def _end(folder: Path) -> None:
+    """Nothing of a lab is left."""
+    lab, violations = Lab(folder), []
+    try:
+        if lab.running():
+            violations = lab.stats()["violations"]
+            for machine in lab.status()["machines"]:
+                if machine["status"] == "running":
+                    lab.faults.crash(machine["vmid"])  # a shutdown waits for containers, and the disks go anyway
+    finally:
         lab.down()
         shutil.rmtree(folder)
     assert violations == []  # every answer of the lab's API was as the official schema has it

@@ -31,7 +31,7 @@ def pack(swarm: Project, folder: Path, *names: str) -> Path:
     for archive in archives(swarm, folder, *names):
         subprocess.run(["dpkg-deb", "--extract", archive, tree], check=True)
     packed = folder / "tree.tar.gz"
-    subprocess.run(["tar", "-C", tree, "-czf", packed, "."], check=True)
+    subprocess.run(["tar", "-C", tree, "-I", "gzip -1", "-cf", packed, "."], check=True)
     return packed
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import subprocess
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, Project
+from tests.lab.stream import Stream
 from tests.lab.support import assert_whole, kill, pending, until
 
 WORKER = "swarmpit-mgmt"
@@ -32,6 +32,18 @@ apt-get -q -y install docker-ce={FULL.format(FIRST)} docker-ce-cli={FULL.format(
 apt-mark hold docker-ce docker-ce-cli containerd.io
 """
 REPLICAS = 3
+#: On a node: how many processes of the service it has, a line each time. Its engine is away for a while.
+COUNT = r"""
+import glob, time
+def command(path):
+    try:
+        return open(path).read()
+    except OSError:
+        return ""
+while True:
+    print(sum(command(path) == "/usr/bin/sleep\0infinity\0" for path in glob.glob("/proc/[0-9]*/cmdline")))
+    time.sleep(0.3)
+"""
 
 
 def versions(swarm: Project) -> dict[str, str]:
@@ -58,28 +70,31 @@ def leader(swarm: Project) -> str:
 
 @contextmanager
 def watched(swarm: Project) -> Iterator[list[int]]:
-    """How many tasks of the service run, by the engines that run them, again and again until the end."""
+    """How many tasks of the service run, by their processes, again and again until the end."""
     seen: list[int] = []
     over = threading.Event()
-    ask = "docker ps --quiet --filter label=com.docker.swarm.service.name=web"
+    counts: dict[str, int] = {}
 
-    def running() -> int:
-        found: list[str] = []
-        swarm.everywhere(lambda address: found.extend(swarm.ssh(address, ask, check=False).split()))
-        return len(found)
+    def count_on(name: str) -> Stream:
+        command = ("ssh", f"ansible@{ADDRESS[name]}", f"sudo -n python3 -S -u - <<'END'\n{COUNT}\nEND")
+        return Stream(lambda: swarm.open(*command), lambda line: counts.update({name: int(line)}), pause=0.3)
 
     def look() -> None:
-        while not over.is_set():
-            seen.append(running())
-            time.sleep(0.3)
+        while not over.wait(0.3):
+            if len(counts) == len(NODES):
+                seen.append(sum(counts.values()))
 
+    streams = [count_on(name) for name in NODES]
     thread = threading.Thread(target=look)
     thread.start()
     try:
+        until(lambda: seen, 60, "a count of each node")
         yield seen
     finally:
         over.set()
         thread.join()
+        for stream in streams:
+            stream.stop()
 
 
 def declare(swarm: Project, version: str) -> None:

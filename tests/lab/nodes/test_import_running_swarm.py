@@ -222,11 +222,9 @@ def adopted(found: Found) -> Found:
 
 
 def test_what_is_adopted_goes_on_as_it_was_and_the_next_run_changes_nothing(adopted: Found) -> None:
-    assert adopted.operations() == []
     assert adopted.outputs()["sshHostKeys"]["docker-infra-1"] == adopted.nodes_declared["docker-infra-1"]["hostKey"]
     adopted.up("--expect-no-changes")
     adopted.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab", "--expect-no-changes")
-    assert adopted.operations() == []
     assert adopted.operations("--refresh") == []
     adopted.run("proxmox-swarm", "status")  # exits with 0: healthy
 

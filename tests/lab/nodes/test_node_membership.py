@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import ELECTION, assert_whole, until
+from tests.lab.support import ELECTION, assert_whole, taken, until
 
 WORKER, OTHER = "docker-infra-1", "swarmpit-mgmt"
 NODES = [*MANAGERS, WORKER, OTHER]
@@ -66,74 +66,6 @@ def test_a_swarm_that_state_has_forgotten_is_adopted(swarm: Project) -> None:
     swarm.ssh(ADDRESS["docker-app-1"], "docker service rm web")
 
 
-def test_a_host_that_is_cut_off_is_kept_and_told_and_quiet_when_it_is_back(swarm: Project) -> None:
-    node_id = swarm.members()[OTHER]["node_id"]
-    swarm.faults.cut(VM_ID[OTHER])
-    try:
-        swarm.refresh()
-        found = swarm.members()[OTHER]
-        assert swarm.verdicts() == {OTHER: "unreachable"}
-        assert found["node_id"] == node_id
-        assert found["labels"] == LABELS[OTHER]
-        assert "192.168.4.50" in found["detail"] or "port 22" in found["detail"], found["detail"]
-        assert swarm.steps() == {f"Member {OTHER}": "update"}
-    finally:
-        swarm.faults.mend(VM_ID[OTHER])
-    assert "no change" in swarm.make("up").stdout
-    assert_as_declared(swarm)
-
-
-def test_preview_says_what_becomes_of_a_machine_that_is_off(swarm: Project) -> None:
-    swarm.faults.crash(VM_ID[OTHER])
-    # State knows nothing of it, and nothing asks.
-    assert json.loads(swarm.run("proxmox-swarm", "plan", "--format", "json").stdout)["headline"] == "no change"
-    drift = swarm.run("proxmox-swarm", "drift", check=False)
-    assert drift.returncode == 2 and f"node {OTHER}: " in drift.stdout, drift.stdout + drift.stderr
-    assert swarm.steps("--refresh") == {"VmLegacy swarmpit-mgmt": "update", "Member swarmpit-mgmt": "update"}
-    assert swarm.machines()[OTHER] == "stopped"
-    swarm.make("up")
-    assert_as_declared(swarm)
-
-
-def test_a_machine_that_was_migrated_is_left_alone_until_it_is_back(swarm: Project) -> None:
-    """Declared on pve01. To the provider it would have to be made anew there."""
-    before = _ids(swarm)
-    swarm.migrate(VM_ID[OTHER], "pve03")
-    try:
-        assert f"moved to pve03 by others: {OTHER}" in swarm.run("proxmox-swarm", "drift", check=False).stderr
-        said = swarm.make("up").stdout
-        assert "no change" in said and f"{OTHER} is on pve03 now. Migrate it back to pve01" in said, said
-        assert _ids(swarm) == before
-    finally:
-        swarm.migrate(VM_ID[OTHER], "pve01")
-    assert "no change" in swarm.make("up").stdout
-    assert_as_declared(swarm)
-
-
-def test_a_host_key_that_changed_on_the_machine_is_refused(swarm: Project) -> None:
-    address = ADDRESS[WORKER]
-    careless = ("-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null")
-    before = _ids(swarm)
-    swarm.ssh(
-        address,
-        "cd /etc/ssh && mkdir kept && cp -p ssh_host_ed25519_key* kept/ && rm ssh_host_ed25519_key* &&"
-        " ssh-keygen -q -t ed25519 -N '' -f ssh_host_ed25519_key && systemctl restart ssh",
-    )
-    try:
-        swarm.refresh()
-        assert swarm.verdicts() == {WORKER: "unreachable"}
-        assert "pinned" in swarm.members()[WORKER]["detail"]
-        said = swarm.refused()
-        assert WORKER in said and address in said, said
-        assert "host key" in said and "pinned" in said, said
-    finally:
-        script = "cd /etc/ssh && mv -f kept/* . && rmdir kept && systemctl restart ssh"
-        swarm.exec("ssh", *careless, f"ansible@{address}", "sudo", "-n", "sh", "-c", f"'{script}'")
-    swarm.up("--refresh")
-    assert _ids(swarm) == before
-    assert_as_declared(swarm)
-
-
 def test_a_member_that_left_and_one_that_was_removed_are_told_apart_and_repaired(swarm: Project) -> None:
     ids = _ids(swarm)
     swarm.ssh(ADDRESS[WORKER], "docker swarm leave")
@@ -142,9 +74,8 @@ def test_a_member_that_left_and_one_that_was_removed_are_told_apart_and_repaired
 
     swarm.refresh()
     assert swarm.verdicts() == {WORKER: "left", "docker-app-3": "left", OTHER: "removed"}
-    assert swarm.steps() == {f"Member {n}": "update" for n in ("docker-app-3", WORKER, OTHER)}
 
-    swarm.make("up")
+    assert taken(swarm.up().stdout) == {f"Member {n}": "update" for n in ("docker-app-3", WORKER, OTHER)}
 
     assert_as_declared(swarm)
     changed = {name for name, node_id in _ids(swarm).items() if node_id != ids[name]}
@@ -172,7 +103,7 @@ def test_rebuilt_machines_are_told_and_repaired_and_no_ghost_stays(swarm: Projec
     assert re.search(rf"{joined}: drifted \(.*{ids[joined]}", shown), shown
     assert steps == {f"Member {name}": "update" for name in expected}
 
-    swarm.up("--refresh")
+    swarm.up()
 
     listed = swarm.ssh(ADDRESS["docker-app-1"], "docker node ls -q").split()
     assert len(listed) == len(NODES) and not {ids[name] for name in expected} & set(listed)

@@ -53,5 +53,5 @@ def test_the_address_answers_whichever_manager_fails(swarm: Project) -> None:
     swarm.ssh(ADDRESS[second], "systemctl start docker.socket docker")
 
     swarm.declare(stacks=shared["stacks"])
-    swarm.make("up")
+    swarm.up()
     assert holders(swarm, [*MANAGERS]) == [] and swarm.steps() == {}

@@ -122,7 +122,7 @@ def test_two_writers_to_a_node_and_to_the_swarm_lose_nothing_of_each_other(swarm
     assert spec["Raft"]["SnapshotInterval"] == 6000
     assert spec["Orchestration"]["TaskHistoryRetentionLimit"] == theirs["limit"]
     swarm.declare()
-    swarm.make("up")
+    swarm.up("--refresh")
     assert swarm.nodes()["docker-infra-2"]["Spec"]["Labels"] == {"storage": "ssd"}
 
 
@@ -161,7 +161,7 @@ def test_promotions_and_demotions_outlive_the_leader_s_restart(swarm: Project) -
         assert_whole(swarm, managers=len(managers))
     assert {name: node["ID"] for name, node in swarm.nodes().items()} == ids
     swarm.declare()
-    swarm.make("up")
+    swarm.up("--refresh")
     assert swarm.steps() == {}
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from proxmox_swarm.lab import Lab
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import assert_whole, until
+from tests.lab.support import SETTLE, assert_whole, until
 from tests.lab.watch import QuorumWatch
 
 #: Each manager has a worker on its own Proxmox VE host, so that they may change places.
@@ -121,34 +121,12 @@ def test_a_manager_that_is_cut_off_leaves_raft_when_it_is_demoted_and_comes_back
     assert_managers(swarm, *MANAGERS)
 
 
-def test_a_node_that_joins_drained_never_gets_a_task(swarm: Project) -> None:
-    name = "docker-infra-2"
-    swarm.add_image()
-    create = (
-        "docker service create --quiet --detach --no-resolve-image --mode global --stop-signal KILL --name web sleeper"
-    )
-    swarm.ssh(ADDRESS[name], "docker swarm leave")
-    swarm.ssh(ADDRESS["docker-app-1"], create)
-    swarm.declare(nodes={name: {"availability": "drain"}})
-    swarm.up("--refresh")
-    node = swarm.nodes()[name]
-    assert (node["Spec"]["Availability"], node["Status"]["State"]) == ("drain", "ready")
-    placed = swarm.ssh(ADDRESS["docker-app-1"], f"docker node ps --format '{{{{.Name}}}}' {node['ID']}")
-    assert placed.split() == []
-    assert swarm.ssh(ADDRESS[name], "docker ps -aq").split() == []
-
-    swarm.declare()
-    swarm.up()
-    until(lambda: name in swarm.tasks("web", ADDRESS["docker-app-1"]).values(), 60, "a task, now that it is active")
-    swarm.ssh(ADDRESS["docker-app-1"], "docker service rm web")
-    assert_managers(swarm, *MANAGERS)
-
-
-def test_a_node_that_joins_has_its_labels_before_any_task(swarm: Project) -> None:
+def test_a_node_that_joins_has_its_labels_and_its_availability_before_any_task(swarm: Project) -> None:
     """A global service for nodes without a label: one that takes tasks before it is labelled gets one of it."""
-    name, manager = "docker-infra-1", ADDRESS["docker-app-1"]
+    name, drained, manager = "docker-infra-1", "docker-infra-2", ADDRESS["docker-app-1"]
     unlabelled = {node for node in NODES if "infra" not in node}
     swarm.add_image()
+    swarm.ssh(ADDRESS[drained], "docker swarm leave")
     create = "docker service create --quiet --detach --no-resolve-image --mode global --stop-signal KILL"
     swarm.ssh(
         manager,
@@ -156,12 +134,21 @@ def test_a_node_that_joins_has_its_labels_before_any_task(swarm: Project) -> Non
     )
     until(lambda: set(swarm.tasks("elsewhere", manager).values()) == unlabelled, 60, "a task on each unlabelled node")
     swarm.ssh(ADDRESS[name], "docker swarm leave")
+    swarm.declare(nodes={drained: {"availability": "drain"}})
     swarm.up("--refresh")
     until(lambda: name in swarm.tasks("anywhere", manager).values(), 60, "tasks on the node that joined")
     assert swarm.placed("elsewhere", manager) == unlabelled
     container = "docker ps -aq --filter label=com.docker.swarm.service.name="
     assert swarm.ssh(ADDRESS[name], f"{container}anywhere").split()
     assert swarm.ssh(ADDRESS[name], f"{container}elsewhere").split() == []
+    node = swarm.nodes()[drained]
+    assert (node["Spec"]["Availability"], node["Status"]["State"]) == ("drain", "ready")
+    assert swarm.ssh(manager, f"docker node ps --format '{{{{.Name}}}}' {node['ID']}").split() == []
+    assert swarm.ssh(ADDRESS[drained], "docker ps -aq").split() == []
+
+    swarm.declare()
+    swarm.up()
+    until(lambda: drained in swarm.tasks("anywhere", manager).values(), 60, "a task, now that it is active")
     swarm.ssh(manager, "docker service rm anywhere elsewhere")
     assert_managers(swarm, *MANAGERS)
 
@@ -178,7 +165,9 @@ def test_no_healthy_manager_is_touched_while_another_is_down_and_the_command_tha
     said = swarm.refused()
     assert "docker-app-1" in said and "docker-app-3" in said, said
     assert _power_intervals(swarm, begun) == {}
-    assert {row[1:3] for row in swarm.summary() if row[0] != "docker-app-3"} == {("Ready", "Active")}
+    assert {row[2] for row in swarm.summary()} == {"Active"}
+    # It may have led: to a new leader all are unknown until they have registered with it.
+    until(lambda: {row[1] for row in swarm.summary() if row[0] != "docker-app-3"} == {"Ready"}, SETTLE, "the others")
 
     begun = time.time()
     words = "pulumi up --refresh --yes --skip-preview --stack lab --non-interactive"

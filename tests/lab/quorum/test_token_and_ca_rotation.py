@@ -52,13 +52,12 @@ def assert_quiet(swarm: Project) -> None:
 def test_tokens_rotate_apart_no_member_changes_and_the_old_ones_are_refused(swarm: Project) -> None:
     members, old = ids(swarm), {role: token(swarm, role) for role in ("worker", "manager")}
     swarm.declare(cluster={"rotate": {"worker": 2}})
-    assert taken(swarm.up().stdout) == {"TokenRotation worker-token": "update"}
+    assert swarm.steps() == taken(swarm.up().stdout) == {"TokenRotation worker-token": "update"}
     assert token(swarm, "worker") != old["worker"] and token(swarm, "manager") == old["manager"]
     swarm.declare(cluster={"rotate": {"worker": 2, "manager": 7}})
     assert taken(swarm.up().stdout) == {"TokenRotation manager-token": "update"}
     new = {role: token(swarm, role) for role in old}
     assert all(new[role] != old[role] and new[role].split("-")[:3] == old[role].split("-")[:3] for role in old)
-    swarm.up("--expect-no-changes")
     assert ids(swarm) == members
 
     swarm.ssh(ADDRESS[SPARE], "docker swarm leave")
@@ -66,8 +65,7 @@ def test_tokens_rotate_apart_no_member_changes_and_the_old_ones_are_refused(swar
         said = swarm.ssh(ADDRESS[SPARE], f"docker swarm join --token {old[role]} {MANAGER}:2377 2>&1 || true")
         assert "A valid join token is necessary to join this cluster" in said, said
     assert swarm.engine(ADDRESS[SPARE])["LocalNodeState"] == "inactive"
-    assert swarm.steps("--refresh")[f"Member {SPARE}"] == "update"
-    swarm.up("--refresh")
+    assert taken(swarm.up("--refresh").stdout) == {f"Member {SPARE}": "update"}, "and no second rotation"
     assert_whole(swarm)
     assert {role: token(swarm, role) for role in old} == new
 

@@ -89,7 +89,8 @@ class Both:
     def by_us(self) -> str:
         stacks = {name: {"file": str(FILES[name]), "env": self.variables(name), "timeout": "1s"} for name in self.names}
         self.swarm.declare(nodes=MACHINE, stacks=stacks)
-        return self.swarm.up(check=False).stdout  # no task starts: the services are there all the same
+        # No task starts, which is an error of each service: it is written all the same.
+        return self.swarm.up("--continue-on-error", check=False).stdout
 
     def found(self) -> dict[str, dict[str, Any]]:
         """Everything in the swarm by kind and name, as flat fields, but for what `DIFFERENCES` lists."""
@@ -170,6 +171,8 @@ def test_the_engine_has_the_same_of_every_file(both: Both) -> None:
     said = both.by_us()
     by_us = both.found()
     assert "Exception calling application" not in said
+    ours = {r["urn"].rpartition("::")[2] for r in both.swarm.state()["resources"] if r["type"].endswith(":Service")}
+    assert {f"service {name}" for name in ours} == {name for name in by_docker if name.startswith("service ")}, said
     assert both.copies, "we have written services"
     differences = {
         f"{name}: {field}": [by_docker.get(name, {}).get(field), by_us.get(name, {}).get(field)]

@@ -129,7 +129,7 @@ def test_every_mode_comes_to_stand_and_stays_as_it_was_declared(services: Servic
     services.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab")
     shown = services.pulumi("preview", "--diff", "--stack", "lab").stdout
     assert re.search(r"~ replicas *: 1 => 3", shown), shown
-    assert list(services.steps().values()) == ["update"]
+    assert re.findall(r"(\d+) to (\w+)$", shown, re.MULTILINE) == [("1", "update")], shown
 
 
 def test_each_failure_has_its_verdict_in_time_and_the_next_run_puts_it_right(services: Services) -> None:

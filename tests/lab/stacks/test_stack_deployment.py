@@ -185,8 +185,7 @@ def test_a_changed_secret_is_rolled_and_its_old_version_goes(shop: Shop) -> None
 def test_what_was_changed_by_hand_is_found_and_put_back(shop: Shop) -> None:
     shop.ask("docker service scale -d shop_web=1 && docker service rm shop_helper")
     shop.swarm.refresh()
-    assert changed(shop) == {"shop_web": "~replicas", "shop_helper": "create"}
-    shop.swarm.up()
+    assert fields_in(shop.swarm.up().stdout) == {"shop_web": "~replicas", "shop_helper": "created"}
     assert shop.replicas() == "3/3"
     assert len(shop.swarm.tasks("shop_helper", ADDRESS[MANAGER])) == 1
 

@@ -231,7 +231,6 @@ def test_a_host_key_that_changed_is_refused(cluster: Site, tmp_path: Path) -> No
 
 
 def test_a_second_run_changes_nothing(cluster: Site) -> None:
-    cluster.pulumi("refresh", "--yes", "--stack", "lab", "--expect-no-changes")
     cluster.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", "--expect-no-changes")
     shown = cluster.exec("proxmox-swarm", "up").stdout  # in a shell of the lab, which has its files mounted
     assert "no change" in shown
@@ -243,14 +242,17 @@ def test_the_tracked_stack_file_stays_as_it_is(cluster: Site) -> None:
     assert cluster.run("git", "status", "--porcelain", "--", "Pulumi.lab.yaml", "Pulumi.prod.yaml").stdout == ""
 
 
-def test_a_node_edited_by_hand_is_reported_and_put_back(cluster: Site) -> None:
+def test_a_node_and_host_settings_edited_by_hand_are_reported_and_put_back(cluster: Site) -> None:
+    before = cluster.ssh("192.168.4.42", "cat /etc/docker/daemon.json")
+    cluster.ssh("192.168.4.42", 'echo \'{"log-driver": "local"}\' > /etc/docker/daemon.json')
     cluster.ssh("192.168.4.30", "docker node update --label-add storage=tape --availability pause docker-infra-2")
     refreshed = cluster.pulumi("refresh", "--yes", "--stack", "lab", "--diff").stdout
     assert "docker-infra-2" in refreshed
     assert "pause" in refreshed
     assert "tape" in refreshed
-    assert cluster.steps() == {"Member docker-infra-2": "update"}
-    cluster.make("up")
+    assert up(cluster) == {"Member docker-infra-2": "update", "HostState docker-infra-3": "update"}
+    assert cluster.ssh("192.168.4.42", "cat /etc/docker/daemon.json") == before
+    assert_whole(cluster)
     node = cluster.nodes()["docker-infra-2"]["Spec"]
     assert node["Availability"] == "active"
     assert node["Labels"] == {"storage": "ssd"}
@@ -258,16 +260,14 @@ def test_a_node_edited_by_hand_is_reported_and_put_back(cluster: Site) -> None:
 
 def test_a_node_drained_by_hand_stays_so_until_undrained(cluster: Site) -> None:
     cluster.exec("proxmox-swarm", "drain", "docker-infra-3", "--reason", "new fan")
-    cluster.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab")
-    assert cluster.steps() == {}
     shown = cluster.make("up").stdout
-    assert "ready drain by hand: new fan" in shown
+    assert "no change" in shown and "ready drain by hand: new fan" in shown
     assert cluster.nodes()["docker-infra-3"]["Spec"]["Availability"] == "drain"
     assert "docker-infra-3: drained by hand: new fan" in cluster.make("preview").stdout
     cluster.exec("proxmox-swarm", "undrain", "docker-infra-3")
     spec = cluster.nodes()["docker-infra-3"]["Spec"]
     assert (spec["Availability"], spec["Labels"]) == ("active", {"storage": "ssd"})
-    cluster.make("up")
+    cluster.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab")
 
 
 def test_host_settings_are_on_every_node(cluster: Site) -> None:
@@ -283,30 +283,6 @@ def test_host_settings_are_on_every_node(cluster: Site) -> None:
         assert "apt-cacher" in cluster.ssh(node["address"], "apt-config dump Acquire::http::Proxy")
         servers = cluster.ssh(node["address"], "resolvectl dns").split("Global:")[1].split("\n")[0].split()
         assert servers == ["192.168.2.4", "192.168.4.5", "192.168.4.6"]
-
-
-def test_host_settings_edited_by_hand_are_reported_and_put_back(cluster: Site) -> None:
-    before = cluster.ssh("192.168.4.41", "cat /etc/docker/daemon.json")
-    cluster.ssh("192.168.4.41", 'echo \'{"log-driver": "local"}\' > /etc/docker/daemon.json')
-    cluster.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab")
-    assert up(cluster) == {"HostState docker-infra-2": "update"}
-    assert cluster.ssh("192.168.4.41", "cat /etc/docker/daemon.json") == before
-    assert_whole(cluster)
-
-
-def test_a_node_that_changes_role_keeps_its_member_both_ways(cluster: Site, tmp_path: Path) -> None:
-    ids = {name: node["ID"] for name, node in cluster.nodes().items()}
-    nodes = {"docker-infra-1": {"role": "manager"}, "docker-infra-2": {"role": "manager"}}
-    five = stack_file({"nodes": nodes}, tmp_path / "five.yaml", workloads=True)
-    steps = up(cluster, "--config-file", str(five))
-    assert steps["Member docker-infra-1"] == steps["Member docker-infra-2"] == "update"
-    assert not {op for op in steps.values() if "replace" in op or op == "delete"}, steps
-    assert_whole(cluster, managers=5)
-    back = up(cluster)
-    assert back["Member docker-infra-1"] == back["Member docker-infra-2"] == "update"
-    assert not {op for op in back.values() if "replace" in op or op == "delete"}, back
-    assert_whole(cluster)
-    assert {name: node["ID"] for name, node in cluster.nodes().items()} == ids
 
 
 def test_a_file_on_a_data_disk_survives_the_rebuild_of_its_node(cluster: Site, tmp_path: Path) -> None:

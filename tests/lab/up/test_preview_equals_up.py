@@ -105,22 +105,17 @@ def the_gateway_is_another_and_day_two_is_kept(swarm: Project) -> None:
 KNOWN_TO_ALL: Steps = {"Cluster managers": "update", "ClusterSettings managers": "update"}
 
 CHANGES = {
-    "a label": Change(
-        {"nodes": {"docker-infra-1": {"labels": {"rack": "1"}}}},
-        {"Member docker-infra-1": "update"},
+    "a label, a drain, and settings of the swarm": Change(
+        {
+            "nodes": {"docker-infra-1": {"labels": {"rack": "1"}}, "docker-app-3": {"availability": "drain"}},
+            "cluster": {"taskHistory": 3, "certificateExpiry": "30d", "labels": {"environment": "lab"}},
+        },
+        {**every("Member", ["docker-infra-1", "docker-app-3"]), "ClusterSettings managers": "update"},
     ),
-    "a label of a pool, and an availability": Change(
-        {"pools": {"infra": {"labels": {"tier": "data"}}}, "nodes": {"docker-app-3": {"availability": "drain"}}},
+    "a label of a pool, and a node that keeps its tasks and gets no others": Change(
+        {"pools": {"infra": {"labels": {"tier": "data"}}}, "nodes": {"docker-app-3": {"availability": "pause"}}},
         {**every("Member", SEVEN[3:6]), "Member docker-app-3": "update"},
-    ),
-    "a node that keeps its tasks and gets no others": Change(
-        {"nodes": {"docker-app-3": {"availability": "pause"}}},
-        {"Member docker-app-3": "update"},
         seen=app_3_is_paused,
-    ),
-    "settings of the swarm": Change(
-        {"cluster": {"taskHistory": 3, "certificateExpiry": "30d", "labels": {"environment": "lab"}}},
-        {"ClusterSettings managers": "update"},
     ),
     "a new token for workers": Change(
         {"cluster": {"rotate": {"worker": 2}}},
