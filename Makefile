@@ -4,8 +4,9 @@ PYTHON ?= $(shell /usr/bin/python3 -c 'import sys; sys.exit(sys.version_info < (
 VENV := .venv
 BIN := $(VENV)/bin
 STACK ?= lab
-# Enough to keep the processors busy: a lab waits for elections and heartbeats about half of the time.
-LABS ?= $(shell expr 2 \* $$(nproc) + 1)
+# A lab waits for elections and heartbeats about half of the time: two keep a processor busy. Long tests get one each,
+# since some of them emulate a machine.
+LABS ?= $(shell expr $(if $(WHAT)$(filter test-long,$(MAKECMDGOALS)),1,2) \* $$(nproc) + 1)
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo --preserve-env=PATH,XDG_CACHE_HOME,PROXMOX_SWARM_LAB,PROXMOX_SWARM_DEBUG,PROXMOX_SWARM_DOCKER_CLI)
 READY := $(VENV)/.ready
 # The tests of one lab run in one process, and the longest come first (tests/lab/conftest.py).

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from xdist.remote import Producer
 
 from proxmox_swarm.lab import Lab
 from tests.lab import standing
@@ -82,8 +83,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(COSTS)
 
 
-def pytest_xdist_make_scheduler(config: pytest.Config) -> standing.Scheduling:
-    return standing.Scheduling(config)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> standing.Scheduling:
+    return standing.Scheduling(config, log)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -66,6 +66,7 @@ def restore(site: Site) -> None:
     """Empty the swarm, until the engines say that it is as after a first `up`."""
     nodes = site.outputs()["nodes"]
     managers = [node["address"] for node in nodes if node["role"] == "manager"]
+    site.ssh(managers[0], "docker node ls -q | xargs -n 1 docker node update --availability active")
     assert_whole(site, [node["name"] for node in nodes], len(managers), managers[0])
     site.ssh(managers[0], "docker swarm update --task-history-limit 5")
     _empty(site, managers[0], IN_THE_SWARM)
