@@ -13,7 +13,8 @@ from pathlib import Path
 
 from proxmox_swarm.lab.image import build, recipe
 
-LOCK_TIMEOUT = 900.0
+#: On a new machine an image of a Go program is compiled beside other labs at work.
+LOCK_TIMEOUT = 1800.0
 UNUSED_FOR = 14 * 86400.0
 #: Makes a tree in its first directory, and from it an image in its second; tells its steps.
 Build = Callable[[Path, Path, Callable[[str], None]], None]
