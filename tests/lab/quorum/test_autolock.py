@@ -123,6 +123,8 @@ def test_it_is_turned_on_and_the_key_is_a_secret_of_the_stack(swarm: Project) ->
 def test_a_manager_that_restarts_is_locked_and_up_unlocks_it(swarm: Project) -> None:
     swarm.restart_engines("docker-app-2", "docker-infra-1")
     assert (state(swarm, "docker-app-2"), state(swarm, "docker-infra-1")) == ("locked", "active")
+    # It may have led: to a new leader all are unknown until they have registered with it.
+    within(PATIENCE, lambda: {row[1] for row in swarm.summary() if row[0] != "docker-app-2"} == {"Ready"})
     swarm.refresh()
     assert swarm.verdicts() == {"docker-app-2": "locked"}
     said = up(swarm)

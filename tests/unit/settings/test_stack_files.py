@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import yaml
 
+from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from proxmox_swarm.settings.parse import SECTIONS
 from proxmox_swarm.settings.schema.types import Keys
@@ -166,7 +167,7 @@ def test_swarm_address_pool_and_deadlines(prod: Settings) -> None:
         "rotation": 300,
         "deploy": 600,
     }
-    assert prod.marker == "swarm-prod"
+    assert prod.marker == Marker(prod.project, prod.stack, "node", "claim").tag == "swarm-prod"
 
 
 def test_image_of_prod_is_dated(prod: Settings) -> None:
