@@ -77,7 +77,13 @@ def watched(swarm: Project) -> Iterator[list[int]]:
 
     def count_on(name: str) -> Stream:
         command = ("ssh", f"ansible@{ADDRESS[name]}", f"sudo -n python3 -S -u - <<'END'\n{COUNT}\nEND")
-        return Stream(lambda: swarm.open(*command), lambda line: counts.update({name: int(line)}), pause=0.3)
+
+        def connect() -> subprocess.Popen[str]:
+            if name in counts:
+                counts[name] = 0  # it was lost: what it said last holds no more
+            return swarm.open(*command)
+
+        return Stream(connect, lambda line: counts.update({name: int(line)}), pause=0.3)
 
     def look() -> None:
         while not over.wait(0.3):

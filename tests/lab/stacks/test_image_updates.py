@@ -107,7 +107,8 @@ def test_a_tag_pushed_anew_is_rolled_out_when_asked_for_and_kept_by_the_next_up(
     assert "app_web: 1 of 1 running" in app.swarm.exec("proxmox-swarm", "stacks", "update", "--auto").stdout
     assert app.digest() == new
     assert new[7:19] in app.swarm.exec("proxmox-swarm", "stacks").stdout
-    assert app.swarm.steps("--refresh") == {}
+    app.swarm.refresh()
+    assert app.swarm.steps() == {}
 
     app.ask("docker service rollback -q app_web")
     assert app.digest() == old

@@ -1,3 +1,5 @@
+import subprocess
+import sys
 from typing import Any
 
 import pytest
@@ -111,3 +113,8 @@ def test_a_new_address_for_our_machine_is_refused_where_a_stranger_answers(silen
     found = inventory((4100, "docker-app-1", {"description": str(MINE), "ipconfig0": "ip=192.168.4.30/24"}))
     with pytest.raises(TakenError, match=r"192\.168\.4\.31.*answers there on port 22"):
         check_free(found, MINE, [4100], ["192.168.4.31"], held=["192.168.4.30"])
+
+
+def test_a_refresh_of_claims_does_not_load_the_settings_model() -> None:
+    program = "import sys, proxmox_swarm.proxmox.ownership; sys.exit('pydantic' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
