@@ -171,7 +171,7 @@ services:
       resources:
         limits: {cpus: "0.25", memory: 64M}
         reservations: {memory: 16M}
-      update_config: {order: stop-first, failure_action: rollback}
+      update_config: {order: stop-first, delay: 1s, failure_action: rollback}
       restart_policy: {condition: any, delay: 5s}
 
 configs:

@@ -52,7 +52,7 @@ services:
       resources:
         limits: {cpus: "0.25", memory: 256M}
         reservations: {memory: 32M}
-      update_config: {order: stop-first, parallelism: 2, failure_action: rollback}
+      update_config: {order: stop-first, parallelism: 2, delay: 1s, failure_action: rollback}
       restart_policy: {condition: any, delay: 5s}
 
 volumes:

@@ -40,7 +40,7 @@ services:
       resources:
         limits: {cpus: "1", memory: 256M}
         reservations: {cpus: "0.05", memory: 64M}
-      update_config: {order: stop-first, parallelism: 1, failure_action: rollback, monitor: 10s} # only one task can publish the port
+      update_config: {order: stop-first, parallelism: 1, delay: 1s, failure_action: rollback, monitor: 10s} # only one task can publish the port
       rollback_config: {order: stop-first}
       restart_policy: {condition: any, delay: 5s}
 
@@ -104,7 +104,7 @@ services:
       resources:
         limits: {cpus: "0.25", memory: 64M}
         reservations: {memory: 16M}
-      update_config: {order: stop-first, failure_action: rollback}
+      update_config: {order: stop-first, delay: 1s, failure_action: rollback}
       restart_policy: {condition: any, delay: 5s}
 
 volumes:

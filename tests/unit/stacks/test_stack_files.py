@@ -30,6 +30,8 @@ SOCKET_HOLDERS = {
 IN_ROUTING_MESH = {"portainer_portainer", "swarmpit_app"}
 #: Their images have no program for a check; or they look themselves up in DNS, which has only healthy tasks.
 WITHOUT_HEALTHCHECK = {"swarmpit_agent", "portainer_agent"}
+#: Part of the released settings, whose preview has to stay empty (tests/unit/upgrade).
+WITHOUT_DELAY = {"edge_gateway"}
 
 #: Services that may start on any node, because they obtain missing data again.
 RENEWS_ITS_DATA = {"traefik_issuer"}
@@ -187,3 +189,13 @@ def test_it_runs_without_virtual_addresses(stack: str, name: str, service: dict[
     for port in service.get("ports", []):
         assert isinstance(port, dict)
         assert port["mode"] == "host"
+
+
+@each_service
+def test_a_failed_update_stops_no_more_tasks_than_it_has_to(stack: str, name: str, service: dict[str, Any]) -> None:
+    """Without a delay swarmkit may stop the next task while it still judges the one that failed."""
+    deploy = service["deploy"]
+    update = deploy.get("update_config", {})
+    several = deploy.get("mode") == "global" or int(deploy.get("replicas", 1)) > 1
+    if several and update.get("order") == "stop-first" and update.get("parallelism") != 0:
+        assert (update.get("delay", "0s") == "0s") == (f"{stack}_{name}" in WITHOUT_DELAY)
