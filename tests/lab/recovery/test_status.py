@@ -12,6 +12,7 @@ import pytest
 
 from proxmox_swarm.cli.commands.nodes.connect import ssh_command
 from proxmox_swarm.host.target import Target
+from tests.lab import support
 from tests.lab.project import ADDRESS, MANAGERS, ROOT, VM_ID, Project
 from tests.lab.support import SEVEN, assert_whole
 
@@ -49,6 +50,26 @@ def is_whole(found: dict[str, Any]) -> bool:
     return bool(found["verdict"] == "whole")
 
 
+def await_whole(swarm: Project, seconds: float = DOWN) -> dict[str, Any]:
+    """The first look at a swarm that is whole again. Until then an engine is asked, which is far cheaper."""
+    ask = "docker node ls --format '{{.Status}} {{.ManagerStatus}}' && docker service ls --format '{{.Replicas}}'"
+    well = re.compile(r"Ready (Leader|Reachable)?|(\d+)/\2( .*)?|.*\(1/1 completed\)")
+
+    def settled() -> bool:
+        lines = swarm.ssh(LEADING, ask, check=False).splitlines()
+        return bool(lines) and all(map(well.fullmatch, lines))
+
+    support.until(settled, seconds, "all nodes and all tasks")
+    return until(swarm, is_whole, seconds)
+
+
+def await_listed(swarm: Project, name: str, word: str) -> None:
+    """Wait until `docker node ls` on another manager says this of a node."""
+    other = ADDRESS[next(manager for manager in MANAGERS if manager != name)]
+    ask = f"docker node ls --filter name={name}"
+    support.until(lambda: word in swarm.ssh(other, ask, check=False).split(), DOWN, f"{name}: {word}")
+
+
 def problems(found: dict[str, Any]) -> set[tuple[str, str]]:
     return {(problem["kind"], problem["subject"]) for problem in found["problems"]}
 
@@ -63,7 +84,7 @@ def spread(swarm: Project, service: str) -> dict[str, str]:
 
 
 def leader(swarm: Project) -> str:
-    return str(data(swarm)["quorum"]["leader"])
+    return next(row[0] for row in swarm.summary() if row[3] == "Leader")
 
 
 def follower(swarm: Project) -> str:
@@ -89,7 +110,7 @@ def services(swarm: Project) -> Project:
         "docker service create --detach --quiet --no-resolve-image --mode replicated-job --name once "
         "sleeper /usr/bin/sleep 0.1",
     )
-    until(swarm, lambda found: is_whole(found) and all(s["completed"] in (None, 1) for s in found["services"]))
+    await_whole(swarm)
     return swarm
 
 
@@ -106,6 +127,7 @@ def test_a_whole_swarm(services: Project) -> None:
     assert lines[-1] == "next: nothing needs doing"
     found = data(services)
     assert found["clusterId"] == services.outputs()["clusterId"]
+    assert found["quorum"]["leader"] == leader(services)
     engines = services.nodes()
     assert {n["name"]: n["id"] for n in found["nodes"]} == {name: engine["ID"] for name, engine in engines.items()}
     assert {(n["verdict"], n["engine"], n["state"]) for n in found["nodes"]} == {("ok", "active", "ready")}
@@ -154,6 +176,7 @@ def test_the_network_between_the_nodes(services: Project) -> None:
 
 def test_a_stopped_worker_and_evening_out_when_it_is_back(services: Project) -> None:
     services.faults.crash(VM_ID["docker-infra-2"])
+    await_listed(services, "docker-infra-2", "Down")
     off = {("machine", "docker-infra-2")}
     found = until(services, lambda found: problems(found) == off and "it as down" in found["problems"][0]["text"])
     assert found["verdict"] == "degraded"
@@ -162,7 +185,7 @@ def test_a_stopped_worker_and_evening_out_when_it_is_back(services: Project) -> 
     assert found["next"].startswith("proxmox-swarm start docker-infra-2    ")
     assert set(spread(services, "web").values()) == {"docker-infra-1", "docker-infra-3"}
     follow(services, found["next"])
-    found = until(services, is_whole)
+    found = await_whole(services)
     assert found["uneven"] == ["web"]
     assert found["next"].startswith("proxmox-swarm rebalance ")
     before = {name: spread(services, name) for name in ("web", "even", "agent")}
@@ -208,7 +231,7 @@ def test_a_drain_by_hand_is_told_and_no_fault(services: Project) -> None:
     assert any("ready drain by hand: new fan" in line for line in lines)
     assert lines[-1].startswith("next: proxmox-swarm undrain swarmpit-mgmt ")
     follow(services, lines[-1].removeprefix("next: "))
-    until(services, is_whole)
+    await_whole(services)
 
 
 def test_a_member_that_is_not_declared_and_one_that_is_not_as_declared(services: Project) -> None:
@@ -227,7 +250,7 @@ def test_an_engine_that_is_down_is_started_by_the_step_that_is_named(services: P
     assert ("engine", "docker-infra-3") in problems(found)
     assert found["next"] == "proxmox-swarm connect docker-infra-3 -- sudo systemctl restart docker"
     follow(services, found["next"])
-    until(services, is_whole)
+    await_whole(services)
 
 
 def test_connect_knows_a_node_by_the_pinned_key_alone(services: Project) -> None:
@@ -266,6 +289,7 @@ def test_nothing_to_look_at_has_an_exit_status_of_its_own(services: Project) -> 
 def test_the_leader_s_machine_dies_and_is_started_by_the_step_that_is_named(services: Project) -> None:
     led = leader(services)
     services.faults.crash(VM_ID[led])
+    await_listed(services, led, "Unreachable")
 
     def another_leads(found: dict[str, Any]) -> bool:
         quorum = found["quorum"] or {"leader": ""}
@@ -275,7 +299,7 @@ def test_the_leader_s_machine_dies_and_is_started_by_the_step_that_is_named(serv
     assert found["exit"] == 1, found["summary"]
     assert found["next"].startswith(f"proxmox-swarm start {led}    ")
     follow(services, found["next"])
-    until(services, is_whole, 180)
+    await_whole(services, 180)
     assert_whole(services)
 
 
@@ -286,9 +310,10 @@ def test_managers_down_one_then_two_and_back_by_the_step_that_is_named(services:
         LEADING,
         f"{CREATE} --name moves --replicas 3 --restart-delay 1s --constraint node.role==manager sleeper",
     )
-    until(services, is_whole)
+    await_whole(services)
     assert sorted(spread(services, "moves").values()) == MANAGERS
     services.faults.crash(VM_ID[third])
+    await_listed(services, third, "Unreachable")
     until(services, lambda found: ("machine", third) in problems(found) and found["quorum"]["reachable"] == 2)
     code, lines = look(services)
     assert code == 1
@@ -298,6 +323,7 @@ def test_managers_down_one_then_two_and_back_by_the_step_that_is_named(services:
         running = {service["name"]: service["running"] for service in found["services"] or []}
         return running.get("moves") == 3 and third not in spread(services, "moves").values()
 
+    await_listed(services, third, "Down")
     until(services, moved)
 
     services.faults.crash(VM_ID[second])
@@ -318,7 +344,7 @@ def test_managers_down_one_then_two_and_back_by_the_step_that_is_named(services:
     assert "proxmox-swarm recover" in found["next"]
 
     follow(services, found["next"])
-    until(services, is_whole, 180)
+    await_whole(services, 180)
     assert_whole(services)
     services.ssh(LEADING, "docker service rm moves")
 
@@ -327,6 +353,7 @@ def test_a_manager_whose_machine_was_deleted_is_made_anew_by_the_step_that_is_na
     gone = follower(services)
     former = services.nodes()[gone]["ID"]
     services.destroy_machine(VM_ID[gone])
+    await_listed(services, gone, "Unreachable")
     found = until(services, lambda found: ("machine", gone) in problems(found) and found["quorum"]["reachable"] == 2)
     assert found["exit"] == 1 and "its machine is absent" in found["problems"][0]["text"], found["problems"]
     assert found["next"].startswith("make up    ")

@@ -81,9 +81,10 @@ def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proj
 def served(swarm: Project, address: str) -> tuple[str, str]:
     """The site through one Traefik, trusting the ACME server's root alone: the certificate's serial, the answer."""
     root = f"https://{ACME}:15000/roots/0"
+    file = swarm.folder / "root.pem"
     script = (
-        f"curl -fsSk {root} -o /tmp/root.pem && "
-        f"curl -sS --max-time 10 --cacert /tmp/root.pem --resolve {SITE}:443:{address} -w '%{{certs}}' https://{SITE}/"
+        f"curl -fsSk {root} -o {file} && "
+        f"curl -sS --max-time 10 --cacert {file} --resolve {SITE}:443:{address} -w '%{{certs}}' https://{SITE}/"
     )
     answer = swarm.exec("sh", "-c", script, check=False).stdout
     serial = re.search(r"Serial Number:\s*(\S+)", answer)
