@@ -53,7 +53,7 @@ def is_whole(found: dict[str, Any]) -> bool:
 def await_whole(swarm: Project, seconds: float = DOWN) -> dict[str, Any]:
     """The first look at a swarm that is whole again. Until then an engine is asked, which is far cheaper."""
     ask = "docker node ls --format '{{.Status}} {{.ManagerStatus}}' && docker service ls --format '{{.Replicas}}'"
-    well = re.compile(r"Ready (Leader|Reachable)?|(\d+)/\2( .*)?|.*\(1/1 completed\)")
+    well = re.compile(r"Ready (Leader|Reachable)?|(\d+)/\2( \(max .*)?|.*\(1/1 completed\)")
 
     def settled() -> bool:
         lines = swarm.ssh(LEADING, ask, check=False).splitlines()
