@@ -14,7 +14,7 @@ from typing import Any
 
 from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi import killed_run, sessions
+from proxmox_swarm.cli.pulumi import killed_run, sessions, temp_folder
 from proxmox_swarm.cli.pulumi.progress import line
 from proxmox_swarm.cli.pulumi.scope import exclusions
 from proxmox_swarm.cli.pulumi.scope.exclusions import Exclusions
@@ -46,6 +46,7 @@ def begin(stack: Stack, say: Say, *, create: bool = False, cancelled: bool = Fal
     with _alone(folder, stack):
         record = folder / "session"
         sessions.end_session(record)
+        temp_folder.remove(record)
         if not stack.exists():
             if not create:
                 yield None

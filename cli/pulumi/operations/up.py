@@ -8,7 +8,6 @@ from __future__ import annotations
 import importlib
 import os
 import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Sequence
@@ -20,7 +19,7 @@ from typing import Any
 from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.known_hosts import pin, write_known_hosts
-from proxmox_swarm.cli.pulumi import sessions
+from proxmox_swarm.cli.pulumi import sessions, temp_folder
 from proxmox_swarm.cli.pulumi.environment import has_proxmox_credentials
 from proxmox_swarm.cli.pulumi.lock import refusal, told_in
 from proxmox_swarm.cli.pulumi.progress import Progress, line
@@ -181,10 +180,11 @@ def _show_preview(stack: Stack, options: Sequence[str]) -> None:
 def _pulumi_up(run: Run, progress: Progress, excluded: Exclusions, options: Sequence[str]) -> None:
     """Run ``pulumi up`` in a session of its own and follow its events."""
     stack = run.stack
-    with tempfile.TemporaryDirectory() as folder:
-        events = Path(folder) / "events"
-        output = Path(folder) / "output"
+    with temp_folder.made(run.record) as folder:
+        events = folder / "events"
+        output = folder / "output"
         environment = {**stack.environment, "PULUMI_DEBUG_COMMANDS": "1"}  # makes the CLI take --event-log
+        environment["TMPDIR"] = str(folder)
         words = ("--yes", "--skip-preview", "--event-log", str(events), *excluded.options, *options)
         command = stack.command("up", *words)
         with (

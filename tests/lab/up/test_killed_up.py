@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -39,9 +40,17 @@ def clean(project: Project) -> Iterator[Project]:
     project.make("down")
 
 
+@pytest.fixture(scope="module")
+def temporary(project: Project) -> Iterator[Path]:
+    """Where the project's commands have their temporary files: a short path, for their sockets."""
+    with tempfile.TemporaryDirectory() as folder:
+        project.environment["TMPDIR"] = folder
+        yield Path(folder)
+
+
 @pytest.mark.parametrize("whole_group", [False, True], ids=["the CLI alone", "its whole group"])
 @pytest.mark.parametrize("moment", MOMENTS)
-def test_up_after_a_kill(clean: Project, tmp_path: Path, moment: str, whole_group: bool) -> None:
+def test_up_after_a_kill(clean: Project, temporary: Path, tmp_path: Path, moment: str, whole_group: bool) -> None:
     site = clean
     site.run("lab", "up")
     for task in ("qmcreate", "qmstart"):  # tasks take milliseconds in the lab: too short to be met
@@ -61,6 +70,7 @@ def test_up_after_a_kill(clean: Project, tmp_path: Path, moment: str, whole_grou
     Lab(site.folder).faults.clear()
     site.make("up")
 
+    assert [file for file in temporary.rglob("*") if file.is_file()] == [], "first-boot files hold private host keys"
     assert_whole(site)
     ids = {node["id"] for node in site.outputs()["nodes"]}
     assert ids == {node["ID"] for node in site.nodes().values()}
