@@ -7,10 +7,10 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.providers.autolock import Autolock
-from proxmox_swarm.providers.cluster import Cluster
-from proxmox_swarm.providers.cluster_settings import INIT_ONLY, ClusterSettings
-from proxmox_swarm.providers.token_rotation import TokenRotation
+from proxmox_swarm.providers.swarm.autolock import Autolock
+from proxmox_swarm.providers.swarm.cluster import Cluster
+from proxmox_swarm.providers.swarm.cluster_settings import INIT_ONLY, ClusterSettings
+from proxmox_swarm.providers.swarm.token_rotation import TokenRotation
 from proxmox_swarm.settings.model import Settings
 
 NOT_OF_THE_ENGINE = ("undeclared", "autolock", "rotate", "keep_old_versions", "virtual_ip", "hooks")

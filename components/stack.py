@@ -19,9 +19,9 @@ from proxmox_swarm.components.internal.contents import Value, make_configs, make
 from proxmox_swarm.components.internal.shared import Shared, SharedNetwork
 from proxmox_swarm.components.service import Service
 from proxmox_swarm.components.swarm_ref import Named, SwarmRef
-from proxmox_swarm.providers import service as deployed
-from proxmox_swarm.providers.external import External
-from proxmox_swarm.providers.network import Network
+from proxmox_swarm.providers.workloads import service as deployed
+from proxmox_swarm.providers.workloads.external import External
+from proxmox_swarm.providers.workloads.network import Network
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.objects.external_use import KINDS

@@ -22,14 +22,14 @@ from proxmox_swarm.components.manager_quorum import ManagerQuorum
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.components.virtual_machine import VirtualMachine, VirtualMachineArgs
 from proxmox_swarm.components.worker_pool import WorkerPool
-from proxmox_swarm.providers.ca_rotation import CaRotation
-from proxmox_swarm.providers.first_boot import FirstBoot
-from proxmox_swarm.providers.gluster_server import GlusterServer
-from proxmox_swarm.providers.host_state import HostState
-from proxmox_swarm.providers.member import Member
-from proxmox_swarm.providers.service import Service
-from proxmox_swarm.providers.undeclared import Undeclared
-from proxmox_swarm.providers.virtual_ip import VirtualIp
+from proxmox_swarm.providers.nodes.first_boot import FirstBoot
+from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
+from proxmox_swarm.providers.nodes.host_state import HostState
+from proxmox_swarm.providers.nodes.virtual_ip import VirtualIp
+from proxmox_swarm.providers.swarm.ca_rotation import CaRotation
+from proxmox_swarm.providers.swarm.member import Member
+from proxmox_swarm.providers.swarm.undeclared import Undeclared
+from proxmox_swarm.providers.workloads.service import Service
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.swarm.stacks.capacity import DeclaredNode
 

@@ -11,8 +11,8 @@ import pulumi_proxmoxve as pve
 
 from proxmox_swarm.components.internal import high_availability
 from proxmox_swarm.components.internal.adopted_machine import adopted_vm
-from proxmox_swarm.providers.claim import Claim
-from proxmox_swarm.providers.first_boot import FirstBoot
+from proxmox_swarm.providers.nodes.claim import Claim
+from proxmox_swarm.providers.nodes.first_boot import FirstBoot
 from proxmox_swarm.settings.model import DataDisk, Node, Settings
 
 BOOT_DISK = "scsi0"

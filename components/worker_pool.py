@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pulumi
 
-from proxmox_swarm.providers.cluster import Cluster
+from proxmox_swarm.providers.swarm.cluster import Cluster
 
 
 class WorkerPool(pulumi.ComponentResource):

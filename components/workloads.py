@@ -16,8 +16,8 @@ from proxmox_swarm.components.login import Login
 from proxmox_swarm.components.stack import Stack, StackArgs
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.components.swarm_ref import SwarmRef
-from proxmox_swarm.providers.generated import Generated
-from proxmox_swarm.providers.network import Network
+from proxmox_swarm.providers.workloads.generated import Generated
+from proxmox_swarm.providers.workloads.network import Network
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.schema import Overlay
 

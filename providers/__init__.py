@@ -1,5 +1,7 @@
-"""Dynamic providers, one resource a file: props to a dataclass, a call to the domain, outputs back. No rules of swarm here.
+"""Dynamic providers, one resource a file: props to a dataclass, a call to the domain, outputs back. No rules of swarm here."""
 
-The dotted path of every provider class is part of Pulumi's state, where it is pickled by reference;
-tests/unit/providers pins them.
-"""
+import sys
+
+from proxmox_swarm.providers import state_paths
+
+sys.meta_path.append(state_paths.Finder())

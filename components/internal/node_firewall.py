@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 import pulumi
 
-from proxmox_swarm.providers.firewall import Firewall
+from proxmox_swarm.providers.nodes.firewall import Firewall
 from proxmox_swarm.providers.support.base import Address, Addresses
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import Node, Settings

@@ -9,7 +9,7 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.providers.hook import AfterUp, BeforeJoin, InSwarm
+from proxmox_swarm.providers.nodes.hook import AfterUp, BeforeJoin, InSwarm
 from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.settings.schema import Hooks

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pulumi
 
-from proxmox_swarm.providers.mount import Mount
+from proxmox_swarm.providers.nodes.mount import Mount
 from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.settings.derive import mount_name
 from proxmox_swarm.settings.model import Node, Settings

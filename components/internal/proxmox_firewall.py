@@ -5,7 +5,7 @@ from __future__ import annotations
 import pulumi
 
 from proxmox_swarm.components.internal import inputs
-from proxmox_swarm.providers.vm_firewall import FirewallPeer, VmFirewall
+from proxmox_swarm.providers.nodes.vm_firewall import FirewallPeer, VmFirewall
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import Node, Settings
 

@@ -7,8 +7,8 @@ from pathlib import PurePosixPath
 
 import pulumi
 
-from proxmox_swarm.providers.gluster_server import GlusterServer
-from proxmox_swarm.providers.gluster_volume import GlusterVolume
+from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
+from proxmox_swarm.providers.nodes.gluster_volume import GlusterVolume
 from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.swarm.engine.api import Json

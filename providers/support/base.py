@@ -11,6 +11,7 @@ from pulumi import Input
 from pulumi.dynamic import ConfigureRequest, DiffResult, ResourceProvider
 
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.providers import state_paths
 from proxmox_swarm.providers.workarounds import thread_limit
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain, same_as_far_as_known
 
@@ -36,6 +37,9 @@ class Provider(ResourceProvider):
     replacing: ClassVar[tuple[str, ...]] = ()
     #: Names and addresses are fixed: the new one can only come where the old one was.
     delete_before_replace: ClassVar[bool] = True
+
+    def __init_subclass__(cls) -> None:
+        cls.__module__ = state_paths.in_state(cls.__module__)
 
     def configure(self, req: ConfigureRequest) -> None:
         """One readable line an error (with PROXMOX_SWARM_DEBUG a traceback), and threads enough for those that wait."""

@@ -24,18 +24,18 @@ from pulumi.dynamic.dynamic import serialize_provider
 from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.providers.claim import ClaimProvider
-from proxmox_swarm.providers.cluster import ClusterProvider
-from proxmox_swarm.providers.cluster_settings import ClusterSettingsProvider
-from proxmox_swarm.providers.config import ConfigProvider
-from proxmox_swarm.providers.first_boot import FirstBootProvider
-from proxmox_swarm.providers.generated import GeneratedProvider
-from proxmox_swarm.providers.host_state import HostStateProvider
-from proxmox_swarm.providers.member import MemberProvider
-from proxmox_swarm.providers.network import NetworkProvider
-from proxmox_swarm.providers.secret import SecretProvider
-from proxmox_swarm.providers.service import ServiceProvider
+from proxmox_swarm.providers.nodes.claim import ClaimProvider
+from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
+from proxmox_swarm.providers.nodes.host_state import HostStateProvider
 from proxmox_swarm.providers.support.base import Provider
+from proxmox_swarm.providers.swarm.cluster import ClusterProvider
+from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
+from proxmox_swarm.providers.swarm.member import MemberProvider
+from proxmox_swarm.providers.workloads.config import ConfigProvider
+from proxmox_swarm.providers.workloads.generated import GeneratedProvider
+from proxmox_swarm.providers.workloads.network import NetworkProvider
+from proxmox_swarm.providers.workloads.secret import SecretProvider
+from proxmox_swarm.providers.workloads.service import ServiceProvider
 from proxmox_swarm.swarm.objects.network_spec import fields_of
 from proxmox_swarm.swarm.services.service_spec import fields_of as fields_of_service
 from tests.contract.waiting_provider import SECONDS, WaitingProvider

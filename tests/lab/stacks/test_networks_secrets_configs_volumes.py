@@ -21,10 +21,10 @@ from pathlib import Path
 
 import pulumi
 
-from proxmox_swarm.providers.config import Config
-from proxmox_swarm.providers.generated import Generated
-from proxmox_swarm.providers.network import Network
-from proxmox_swarm.providers.secret import Secret
+from proxmox_swarm.providers.workloads.config import Config
+from proxmox_swarm.providers.workloads.generated import Generated
+from proxmox_swarm.providers.workloads.network import Network
+from proxmox_swarm.providers.workloads.secret import Secret
 from proxmox_swarm.swarm.objects.versioned_names import keyed, plain
 
 declared = json.loads(Path("declared.json").read_text())

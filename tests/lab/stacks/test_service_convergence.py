@@ -23,7 +23,7 @@ MAIN = """
 import json
 from pathlib import Path
 
-from proxmox_swarm.providers.service import Service
+from proxmox_swarm.providers.workloads.service import Service
 
 declared = json.loads(Path("declared.json").read_text())
 for name, (fields, options) in declared["services"].items():

@@ -16,6 +16,7 @@ from pulumi.dynamic import Resource
 from pulumi.dynamic.dynamic import serialize_provider
 
 import proxmox_swarm.providers
+from proxmox_swarm.providers import state_paths
 from proxmox_swarm.providers.support.base import Provider
 from tests.unit.components.graph import DYNAMIC, bring_up, rolling
 
@@ -53,7 +54,7 @@ URNS = Path(__file__).with_name("urns_of_prod.txt")
 
 def resources() -> dict[str, type[Resource]]:
     """Every kind of resource we have."""
-    modules = pkgutil.iter_modules(proxmox_swarm.providers.__path__, "proxmox_swarm.providers.")
+    modules = pkgutil.walk_packages(proxmox_swarm.providers.__path__, "proxmox_swarm.providers.")
     return {
         name: value
         for module in modules
@@ -108,6 +109,17 @@ def test_state_made_today_can_be_read_by_this_code(kind: str) -> None:
     assert isinstance(provider, Provider)
     assert f"{type(provider).__module__}.{type(provider).__qualname__}" == PINNED[kind]
     assert vars(provider) == {}
+
+
+def test_a_name_that_no_file_has_is_not_found() -> None:
+    with pytest.raises(ModuleNotFoundError):
+        importlib.import_module("proxmox_swarm.providers.nothing")
+
+
+def test_a_name_in_the_state_means_one_file() -> None:
+    files = Path(proxmox_swarm.providers.__file__).parent.glob("*/[a-z]*.py")
+    names = [file.name for file in files if file.parent.name in state_paths.FOLDERS]
+    assert len(names) == len(set(names)) > 20
 
 
 SHOW = """

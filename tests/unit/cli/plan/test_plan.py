@@ -208,7 +208,7 @@ def test_nothing_that_changes_is_left_out() -> None:
             *HOOKS,
         )
     }
-    files = (ROOT / "providers").glob("*.py")
+    files = (ROOT / "providers").rglob("*.py")
     assert kinds == {name for file in files for name in re.findall(r'module="swarm", name="(\w+)"', file.read_text())}
     theirs = {"urn": "urn::a::b::dns", "type": "cloudflare:index:Record", "custom": True}
     settings = {"urn": "urn::a::b::managers", "type": f"{OURS}ClusterSettings", "custom": True}

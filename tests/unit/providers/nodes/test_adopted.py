@@ -12,11 +12,11 @@ from proxmox_swarm.host.errors import CommandFailed, Unreachable
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec
-from proxmox_swarm.providers.claim import ClaimProvider
-from proxmox_swarm.providers.first_boot import FirstBootProvider
-from proxmox_swarm.providers.host_state import HostStateProvider
-from proxmox_swarm.providers.member import MemberProvider
+from proxmox_swarm.providers.nodes.claim import ClaimProvider
+from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
+from proxmox_swarm.providers.nodes.host_state import HostStateProvider
 from proxmox_swarm.providers.support.base import plain
+from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.proxmox import adoption, ownership
 from proxmox_swarm.proxmox.adoption import AdoptionError, Wanted, WantedNic
 from proxmox_swarm.proxmox.api import client

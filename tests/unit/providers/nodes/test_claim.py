@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.providers.claim import ClaimProvider
+from proxmox_swarm.providers.nodes.claim import ClaimProvider
 from proxmox_swarm.proxmox import ownership
 from proxmox_swarm.proxmox.api import client
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError

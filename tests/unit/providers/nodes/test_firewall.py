@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.host.errors import Unreachable
-from proxmox_swarm.providers import firewall
+from proxmox_swarm.providers.nodes import firewall
 from proxmox_swarm.providers.support import on_node
 from tests.unit.providers.props import MANAGERS, manager
 

@@ -13,7 +13,7 @@ import jsonschema
 import pytest
 import yaml
 
-from proxmox_swarm.providers.first_boot import SECRET, FirstBootProvider
+from proxmox_swarm.providers.nodes.first_boot import SECRET, FirstBootProvider
 from tests.unit.providers.props import boot
 
 PROVIDER = FirstBootProvider()

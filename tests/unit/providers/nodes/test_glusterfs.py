@@ -10,7 +10,7 @@ import pytest
 from proxmox_swarm.host import glusterfs
 from proxmox_swarm.host.errors import HostError, Unreachable
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers import gluster_server, gluster_volume
+from proxmox_swarm.providers.nodes import gluster_server, gluster_volume
 from proxmox_swarm.providers.support import on_node, power_cycle
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power

@@ -12,8 +12,8 @@ import pytest
 from proxmox_swarm.host import hook as shell
 from proxmox_swarm.host.errors import CommandFailed, CommandTimeout, Unreachable
 from proxmox_swarm.host.ssh.connection import Result
-from proxmox_swarm.providers import hook
-from proxmox_swarm.providers.member import MemberProvider
+from proxmox_swarm.providers.nodes import hook
+from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.providers.workarounds import declared_now
 
 HOOK = hook.HookProvider()

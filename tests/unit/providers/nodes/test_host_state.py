@@ -21,7 +21,7 @@ from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.host_state import HostStateProvider
+from proxmox_swarm.providers.nodes.host_state import HostStateProvider
 from proxmox_swarm.providers.support.base import plain
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power

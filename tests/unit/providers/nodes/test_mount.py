@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.host.errors import HostError, Unreachable
 from proxmox_swarm.host.mount import Mount
-from proxmox_swarm.providers import mount
+from proxmox_swarm.providers.nodes import mount
 from proxmox_swarm.providers.support import on_node
 from proxmox_swarm.providers.workarounds import declared_now
 from tests.unit.providers.props import manager

@@ -13,16 +13,16 @@ from hypothesis import strategies as st
 from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.providers.autolock import AutolockProvider
-from proxmox_swarm.providers.ca_rotation import CaRotationProvider
-from proxmox_swarm.providers.claim import ClaimProvider
-from proxmox_swarm.providers.cluster import ClusterProvider
-from proxmox_swarm.providers.cluster_settings import ClusterSettingsProvider
-from proxmox_swarm.providers.first_boot import FirstBootProvider
-from proxmox_swarm.providers.host_state import HostStateProvider
-from proxmox_swarm.providers.member import MemberProvider
+from proxmox_swarm.providers.nodes.claim import ClaimProvider
+from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
+from proxmox_swarm.providers.nodes.host_state import HostStateProvider
 from proxmox_swarm.providers.support.base import Provider, is_unknown, plain
-from proxmox_swarm.providers.token_rotation import TokenRotationProvider
+from proxmox_swarm.providers.swarm.autolock import AutolockProvider
+from proxmox_swarm.providers.swarm.ca_rotation import CaRotationProvider
+from proxmox_swarm.providers.swarm.cluster import ClusterProvider
+from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
+from proxmox_swarm.providers.swarm.member import MemberProvider
+from proxmox_swarm.providers.swarm.token_rotation import TokenRotationProvider
 from tests.unit.providers import props
 
 KINDS: list[tuple[Provider, Callable[..., dict[str, Any]]]] = [

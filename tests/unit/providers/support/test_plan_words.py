@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 from pulumi.output import Unknown
 
-from proxmox_swarm.providers.cluster_settings import ClusterSettingsProvider
-from proxmox_swarm.providers.member import MemberProvider
 from proxmox_swarm.providers.support import plan_words
+from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
+from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.swarm.cluster import cluster_settings
 from proxmox_swarm.swarm.quorum.majority import Quorum
 from proxmox_swarm.swarm.status import inventory

@@ -10,10 +10,10 @@ from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.autolock import SECRET, AutolockProvider
-from proxmox_swarm.providers.ca_rotation import CaRotationProvider
 from proxmox_swarm.providers.support.base import Provider
-from proxmox_swarm.providers.token_rotation import TokenRotationProvider
+from proxmox_swarm.providers.swarm.autolock import SECRET, AutolockProvider
+from proxmox_swarm.providers.swarm.ca_rotation import CaRotationProvider
+from proxmox_swarm.providers.swarm.token_rotation import TokenRotationProvider
 from proxmox_swarm.swarm.cluster import autolock, rotation
 from proxmox_swarm.swarm.cluster.autolock import Lock, Seen
 from proxmox_swarm.swarm.engine.errors import NoManager, SwarmError, SwarmLocked

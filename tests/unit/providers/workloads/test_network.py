@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.providers.network import NetworkProvider
+from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.swarm.objects import networks
 from proxmox_swarm.swarm.objects.network_spec import fields_of
 from tests.unit.providers.props import manager

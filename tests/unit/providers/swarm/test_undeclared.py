@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.providers.undeclared import INPUTS, UndeclaredProvider
+from proxmox_swarm.providers.swarm.undeclared import INPUTS, UndeclaredProvider
 from proxmox_swarm.swarm.membership import undeclared
 from tests.unit.providers.props import DEADLINES, MANAGERS
 

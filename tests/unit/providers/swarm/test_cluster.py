@@ -8,8 +8,8 @@ from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.cluster import ClusterProvider
-from proxmox_swarm.providers.cluster_settings import INIT_ONLY, ClusterSettingsProvider
+from proxmox_swarm.providers.swarm.cluster import ClusterProvider
+from proxmox_swarm.providers.swarm.cluster_settings import INIT_ONLY, ClusterSettingsProvider
 from proxmox_swarm.swarm.cluster import bootstrap, cluster_settings
 from proxmox_swarm.swarm.cluster.bootstrap import ClusterFacts, ClusterView, InitOptions
 from proxmox_swarm.swarm.engine.errors import NoManager, SplitDeclaration, SwarmError

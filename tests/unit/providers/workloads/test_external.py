@@ -9,16 +9,16 @@ import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.providers.external import ExternalProvider
-from proxmox_swarm.providers.network import NetworkProvider
 from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.workloads.external import ExternalProvider
+from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
 from proxmox_swarm.swarm.objects import external, networks
 from proxmox_swarm.swarm.objects.network_spec import fields_of
 from proxmox_swarm.swarm.services import deploy
 from proxmox_swarm.swarm.services.rollout import watch
 from tests.unit.providers.props import manager
-from tests.unit.providers.test_service_provider import SERVICE, service
+from tests.unit.providers.workloads.test_service import SERVICE, service
 from tests.unit.swarm.fake.world import Swarm, World
 
 EXTERNAL, NETWORK = ExternalProvider(), NetworkProvider()
@@ -38,7 +38,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
             monkeypatch.setattr(module, name, partial(getattr(module, name), access=world))
     monkeypatch.setattr(watch, "_watches", {})
     clocked = type("Clocked", (), {"after": staticmethod(lambda seconds: Deadline.after(seconds, world.clock))})
-    monkeypatch.setattr("proxmox_swarm.providers.service.Deadline", clocked)
+    monkeypatch.setattr("proxmox_swarm.providers.workloads.service.Deadline", clocked)
     monkeypatch.setattr(declared_now, "_versions", {})
     return world
 

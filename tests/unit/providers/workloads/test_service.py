@@ -9,9 +9,9 @@ import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.providers import service as provider_module
-from proxmox_swarm.providers.service import ServiceProvider
 from proxmox_swarm.providers.workarounds import init_failed
+from proxmox_swarm.providers.workloads import service as provider_module
+from proxmox_swarm.providers.workloads.service import ServiceProvider
 from proxmox_swarm.swarm.services import deploy
 from proxmox_swarm.swarm.services.rollout import watch
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged

@@ -8,8 +8,8 @@ import pytest
 
 from proxmox_swarm.host.errors import Unreachable
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.cluster_settings import ClusterSettingsProvider
-from proxmox_swarm.providers.member import INPUTS, Member, MemberProvider
+from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
+from proxmox_swarm.providers.swarm.member import INPUTS, Member, MemberProvider
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power, removal
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError, VmNotFree

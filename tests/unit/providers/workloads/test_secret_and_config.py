@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.providers.config import ConfigProvider
-from proxmox_swarm.providers.generated import GeneratedProvider
-from proxmox_swarm.providers.secret import SecretProvider
 from proxmox_swarm.providers.support.secret_or_config import PayloadProvider
 from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.workloads.config import ConfigProvider
+from proxmox_swarm.providers.workloads.generated import GeneratedProvider
+from proxmox_swarm.providers.workloads.secret import SecretProvider
 from proxmox_swarm.swarm.objects import secret_text, secrets_configs
 from proxmox_swarm.swarm.objects.versioned_names import engine_name, keyed, plain
 from tests.unit.providers.props import manager

@@ -1,0 +1,1 @@
+"""What runs in the swarm, and what that uses."""
