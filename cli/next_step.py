@@ -24,7 +24,7 @@ def next_step(status: Status, stack: str, *, undeclared: str = "report") -> str:
     if status.problems:
         problem = status.problems[0]
         return commands.of[problem.kind](problem)
-    drained = [node.name for node in status.nodes if node.hand_drain is not None]
+    drained = [node.name for node in status.nodes if node.drain_reason is not None]
     if drained:
         return f"{commands.ours('undrain', drained[0])}    when the work on {drained[0]} is done"
     if status.ca_rotation:

@@ -95,7 +95,9 @@ class Stack(pulumi.ComponentResource):
         contents |= spec.configs
         services = {service: service_spec.fields_of(body) for service, body in spec.services.items()}
         own = {"networks": networks, "secrets": spec.secrets, "configs": contents}
-        services |= {f"{name}_{s}": service_fields.fields_of(name, s, body, own) for s, body in args.services.items()}
+        services |= {
+            f"{name}_{s}": service_fields.declared_fields(name, s, body, own) for s, body in args.services.items()
+        }
         self._services = services
         self.deployed: dict[str, deployed.Service] = {}
         self._spec = spec

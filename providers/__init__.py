@@ -1,4 +1,4 @@
-"""Dynamic providers, one resource a file: props to a dataclass, a call to the domain, outputs back. No rules of swarm here."""
+"""Dynamic providers, one resource a file: props to a dataclass, a call to the domain, outputs back."""
 
 import sys
 

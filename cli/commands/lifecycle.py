@@ -84,8 +84,8 @@ def _up(
     run_up(opened, say, exclude=exclude, options=options, confirm=confirm, remove=remove, ask=name)
 
 
-@app.command(hidden=True, context_settings=PULUMI_OPTIONS)
-def converge(
+@app.command("converge", hidden=True, context_settings=PULUMI_OPTIONS)
+def up_by_its_old_name(
     context: typer.Context,
     stack: StackOption = hints.LAB,
     leave: LeaveOption = None,

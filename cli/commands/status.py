@@ -123,7 +123,7 @@ def _node(node: NodeStatus) -> dict[str, Any]:
         "engine": node.engine or None,
         "engineVersion": entry.engine_version if entry else None,
         "machine": node.power or None,
-        "drainedByHand": node.hand_drain,
+        "drainedByHand": node.drain_reason,
         "labels": node.labels,
         "certificate": None
         if certificate is None

@@ -31,7 +31,7 @@ _LISTS = ("constraints", "command", "entrypoint")
 _GROUPS = ("healthcheck", "update_config", "rollback_config", "restart_policy")
 
 
-def fields_of(stack: str, name: str, service: Service, own: Mapping[str, Collection[str]]) -> dict[str, Any]:
+def declared_fields(stack: str, name: str, service: Service, own: Mapping[str, Collection[str]]) -> dict[str, Any]:
     """The fields as in :mod:`proxmox_swarm.swarm.services.service_spec`; the service's full name is ``<stack>_<name>``.
 
     ``own`` has the full names of the stack's own ``networks``, ``secrets`` and ``configs``. Raises pulumi.RunError.

@@ -41,7 +41,7 @@ class Shared:
         """The id of such a network where another stack makes it. Raises pulumi.RunError where that one is different."""
         if (there := self.networks.get(name)) is None:
             return None
-        mine, theirs = network_spec.fields_of(body), network_spec.fields_of(there.body)
+        mine, theirs = network_spec.network_fields(body), network_spec.network_fields(there.body)
         if difference := network_spec.differences(mine, theirs) or network_spec.differences(theirs, mine):
             raise pulumi.RunError(
                 f"stack {stack}: network {name} is declared by stack {there.stack} too, with {difference}. "

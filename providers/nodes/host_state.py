@@ -11,7 +11,7 @@ from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, Updat
 
 from proxmox_swarm.host.errors import HostError, OperationError, Unreachable
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import node_out
+from proxmox_swarm.providers.support import drained
 from proxmox_swarm.providers.support.base import Props, Provider, say, target
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import CONNECT_TIMEOUT
@@ -156,9 +156,9 @@ def _apply(
     with _connect(props) as ssh:
         if disk:
             former = former_mount if former_mount != disk["mount"] else None
-            node_out.mount(ssh, props, disk, former, leaving, patience=node_out.DISK if first else node_out.HOT_PLUG)
+            drained.mount(ssh, props, disk, former, leaving, patience=drained.DISK if first else drained.HOT_PLUG)
         if props.get("replaced_engine") and not first:
-            actual = node_out.renew_engine(ssh, props, _spec(props), leaving)
+            actual = drained.renew_engine(ssh, props, _spec(props), leaving)
         elif first and props.get("adopted"):
             actual = host_state.adopt(ssh, _spec(props), install=install)
         else:
@@ -167,7 +167,7 @@ def _apply(
                 _spec(props),
                 install=install,
                 first=first,
-                around_restart=lambda restart: node_out.with_node_out(props, restart, leaving),
+                around_restart=lambda restart: drained.with_node_drained(props, restart, leaving),
             )
     left = props.get("adopted") and plain(actual) != plain(props["wanted"])
     say(props["node"], "adopted unchanged: the next preview shows what differs" if left else "host settings applied")

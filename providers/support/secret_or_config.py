@@ -22,7 +22,7 @@ else:
     secrets_configs = Lazy("proxmox_swarm.swarm.objects.secrets_configs")
 
 
-class PayloadProvider(Provider):
+class SecretOrConfigProvider(Provider):
     """Base of both. The content stays among the inputs, where Pulumi keeps it; no output holds it."""
 
     delete_before_replace = False
@@ -88,7 +88,7 @@ class PayloadProvider(Provider):
         return name
 
     def _put(self, props: Props) -> dict[str, Any]:
-        payload = secrets_configs.Payload(
+        version = secrets_configs.SecretOrConfig(
             kind=self.kind,
             name=props[self.name],
             engine_name=engine_name(props[self.name], props["version"]),
@@ -96,5 +96,5 @@ class PayloadProvider(Provider):
             labels=dict(props["labels"]),
             templating=props.get("templating") or "",
         )
-        secrets_configs.put(targets(props["managers"]), props["cluster_id"], payload)
+        secrets_configs.put(targets(props["managers"]), props["cluster_id"], version)
         return {key: value for key, value in props.items() if key != self.content}

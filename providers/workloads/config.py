@@ -6,10 +6,10 @@ import pulumi
 from pulumi.dynamic import Resource
 
 from proxmox_swarm.providers.support.base import Addresses
-from proxmox_swarm.providers.support.secret_or_config import PayloadProvider
+from proxmox_swarm.providers.support.secret_or_config import SecretOrConfigProvider
 
 
-class ConfigProvider(PayloadProvider):
+class ConfigProvider(SecretOrConfigProvider):
     """Its data may be any bytes, and comes in base64."""
 
     watched = ("version", "config_name", "cluster_id", "keep")

@@ -12,7 +12,7 @@ from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import plain
-from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, fields_of
+from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, network_fields
 from proxmox_swarm.swarm.services.labels import STACK
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ class NetworkProvider(Provider):
 
 
 def _fields(props: Props) -> dict[str, Any]:
-    return fields_of({key: plain(props.get(key)) for key in FIELDS})
+    return network_fields({key: plain(props.get(key)) for key in FIELDS})
 
 
 def _made(props: Props) -> dict[str, Any]:
@@ -106,7 +106,7 @@ class Network(Resource, module="swarm", name="Network"):
                 "managers": managers,
                 "cluster_id": cluster_id,
                 "network_name": network_name,
-                **fields_of(body),
+                **network_fields(body),
                 "network_id": None,
             },
             opts,

@@ -6,11 +6,11 @@ import pulumi
 from pulumi.dynamic import Resource
 
 from proxmox_swarm.providers.support.base import Addresses
-from proxmox_swarm.providers.support.secret_or_config import PayloadProvider
+from proxmox_swarm.providers.support.secret_or_config import SecretOrConfigProvider
 from proxmox_swarm.swarm.objects import secret_text
 
 
-class SecretProvider(PayloadProvider):
+class SecretProvider(SecretOrConfigProvider):
     """Its value comes as text: see :mod:`proxmox_swarm.swarm.objects.secret_text`."""
 
     watched = ("version", "secret_name", "cluster_id", "keep")

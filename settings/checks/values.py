@@ -92,7 +92,7 @@ def kernel_value(value: object) -> str:
 
 
 def undeclared(value: str) -> str:
-    """What to do about nodes that nobody declared."""
+    """What to do about nodes that this stack does not manage."""
     return value if value in ("report", "remove") else refuse("not an accepted value")
 
 

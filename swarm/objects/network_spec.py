@@ -32,7 +32,7 @@ _VXLAN = "com.docker.network.driver.overlay.vxlanid_list"
 FLOOR = "29.8.2"
 
 
-def fields_of(body: Mapping[str, Any]) -> Fields:
+def network_fields(body: Mapping[str, Any]) -> Fields:
     """All fields of a network that says only some; ``subnet`` and ``gateway`` do for a single one.
 
     Raises ValueError for a key that is none, and for a gateway without its subnet.
@@ -59,7 +59,7 @@ def read(spec: Mapping[str, Any]) -> Fields:
     options = dict(spec.get("Options") or {})
     ipam = spec.get("IPAM") or {}
     pools = ipam.get("Config") or []
-    return fields_of(
+    return network_fields(
         {
             "driver": spec.get("Driver"),
             "attachable": spec.get("Attachable"),

@@ -24,7 +24,7 @@ TIMEOUT = 90.0
 
 
 @dataclass(frozen=True)
-class Payload:
+class SecretOrConfig:
     """One content: ``name`` as people gave it, ``engine_name`` with its version, ``data`` in base64."""
 
     kind: Kind
@@ -41,7 +41,7 @@ class Payload:
         return {**body, "Templating": {"Name": self.templating}} if self.templating else body
 
 
-def put(managers: Sequence[Target], cluster_id: str, payload: Payload, *, access: Access = SSH) -> None:
+def put(managers: Sequence[Target], cluster_id: str, version: SecretOrConfig, *, access: Access = SSH) -> None:
     """Have it in the swarm. One that is there under this name has this content already.
 
     Raises NoManager, EngineError; SwarmError where somebody else has made one of this name. Its version is in the name, so it
@@ -51,16 +51,16 @@ def put(managers: Sequence[Target], cluster_id: str, payload: Payload, *, access
     engine = find_manager(access, managers, cluster_id, limit).engine
 
     def once() -> None:
-        found = none_if_missing(lambda: engine.look(payload.kind, payload.engine_name))
+        found = none_if_missing(lambda: engine.look(version.kind, version.engine_name))
         if found is None:
-            engine.make(payload.kind, payload.body)
-        elif why := _not_ours(payload, found["Spec"]):
-            kind = payload.kind.removesuffix("s")
+            engine.make(version.kind, version.body)
+        elif why := _not_ours(version, found["Spec"]):
+            kind = version.kind.removesuffix("s")
             raise SwarmError(
-                f"creating {kind} {payload.engine_name}",
+                f"creating {kind} {version.engine_name}",
                 target=engine.where,
                 cause=f"a {kind} of this name exists {why}",
-                hint=f"Remove it with `docker {kind} rm {payload.engine_name}`, or give yours another name in the Compose "
+                hint=f"Remove it with `docker {kind} rm {version.engine_name}`, or give yours another name in the Compose "
                 "file. Then run `up` again.",
             )
 
@@ -126,10 +126,10 @@ def _remove_unused(engine: EngineApi, kind: Kind, objects: Sequence[Json]) -> It
             yield one["Spec"]["Name"], error.message.rpartition(" desc = ")[2]
 
 
-def _not_ours(payload: Payload, there: Json) -> str:
+def _not_ours(version: SecretOrConfig, there: Json) -> str:
     """Why one of the same name is not this very version; "" where it is. No engine tells what a secret holds."""
-    if payload.kind == "configs":
-        return "" if _content(there) == _content(payload.body) else "with other content"
+    if version.kind == "configs":
+        return "" if _content(there) == _content(version.body) else "with other content"
     return "" if NAME_LABEL in (there.get("Labels") or {}) else "that somebody else made"
 
 

@@ -165,7 +165,7 @@ def _node_status(
         detail,
         engine=own.state if isinstance(own, LocalSwarm) else "",
         answers=isinstance(facts, HostFacts) or isinstance(own, LocalSwarm),
-        hand_drain=manual_drain.reason_of(raw) if raw is not None else None,
+        drain_reason=manual_drain.reason_of(raw) if raw is not None else None,
         certificate=certificate,
         disks=facts.disks if isinstance(facts, HostFacts) else (),
         unit=facts.dockerd if isinstance(facts, HostFacts) else "",
@@ -250,7 +250,7 @@ def _undeclared(entry: NodeEntry, ghost: bool) -> NodeStatus:
     """A member that is not declared; at a declared node's address it is a stale node of an earlier machine."""
     verdict = ("ghost", "stale node of an earlier machine") if ghost else ("undeclared", "not managed by this stack")
     reason = entry.labels.get(manual_drain.LABEL)
-    return NodeStatus(entry.hostname, entry.address, entry.role, None, entry, *verdict, hand_drain=reason)
+    return NodeStatus(entry.hostname, entry.address, entry.role, None, entry, *verdict, drain_reason=reason)
 
 
 def _line(error: OperationError) -> str:

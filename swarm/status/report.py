@@ -109,7 +109,7 @@ class NodeStatus:
     detail: str
     engine: str = ""
     answers: bool = False
-    hand_drain: str | None = None
+    drain_reason: str | None = None
     certificate: NodeCertificate | None = None
     disks: tuple[Disk, ...] = ()
     power: str = ""
@@ -122,7 +122,7 @@ class NodeStatus:
             return self.verdict
         words = [self.entry.state, self.entry.availability if self.entry.availability != "active" else ""]
         words.append("leader" if self.entry.leader else self.entry.reachability)
-        words.append("" if self.hand_drain is None else f"by hand: {self.hand_drain}")
+        words.append("" if self.drain_reason is None else f"by hand: {self.drain_reason}")
         said = " ".join(filter(None, words))
         if self.declared is None:
             return f"{said}, {'stale' if self.verdict == 'ghost' else 'not declared'}"
@@ -222,7 +222,7 @@ class Status:
     @property
     def notes(self) -> tuple[str, ...]:
         """What is worth knowing and no fault."""
-        found = [f"{n.name} is drained by hand: {n.hand_drain}" for n in self.nodes if n.hand_drain is not None]
+        found = [f"{n.name} is drained by hand: {n.drain_reason}" for n in self.nodes if n.drain_reason is not None]
         if self.ca_rotation:
             found.append("a CA rotation is in progress until every node has its new certificate")
         if self.uneven:

@@ -36,8 +36,8 @@ from proxmox_swarm.providers.workloads.generated import GeneratedProvider
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.providers.workloads.secret import SecretProvider
 from proxmox_swarm.providers.workloads.service import ServiceProvider
-from proxmox_swarm.swarm.objects.network_spec import fields_of
-from proxmox_swarm.swarm.services.service_spec import fields_of as fields_of_service
+from proxmox_swarm.swarm.objects.network_spec import network_fields
+from proxmox_swarm.swarm.services.service_spec import fields_of
 from tests.contract.waiting_provider import SECONDS, WaitingProvider
 
 ROOT = Path(__file__).parents[2]
@@ -205,12 +205,12 @@ NETWORK = {
     "managers": MANAGERS,
     "cluster_id": "c1",
     "network_name": "web",
-    **fields_of({"mtu": 1450, "subnet": "10.9.0.0/24"}),
+    **network_fields({"mtu": 1450, "subnet": "10.9.0.0/24"}),
 }
 GENERATED = {"length": 32, "generation": 1}
 
 SERVICE = {
-    **fields_of_service({"Name": "web", "Mode": {"Global": {}}, "TaskTemplate": {"ContainerSpec": {"Env": ["__A=1"]}}}),
+    **fields_of({"Name": "web", "Mode": {"Global": {}}, "TaskTemplate": {"ContainerSpec": {"Env": ["__A=1"]}}}),
     "managers": MANAGERS,
     "cluster_id": "c1",
     "network_ids": ["n1"],

@@ -66,7 +66,7 @@ BROKEN = ServiceStatus("s", "web", "replicated", 1, 3, 0, False, "rejected")
 #: What is found, and the command that helps with it.
 FOUND = [
     (whole(), "nothing needs doing"),
-    (with_node("w1", hand_drain="new fan"), "proxmox-swarm undrain w1 --stack prod"),
+    (with_node("w1", drain_reason="new fan"), "proxmox-swarm undrain w1 --stack prod"),
     (replace(whole(), ca_rotation=True), "proxmox-swarm status --stack prod"),
     (replace(whole(), uneven=("web",)), "proxmox-swarm rebalance --stack prod"),
     (with_node("w1", **OFF, power="stopped"), "proxmox-swarm start w1 --stack prod"),
@@ -140,7 +140,7 @@ def test_what_needs_a_quorum_is_no_step_without_one() -> None:
 
 def test_commands_of_the_lab_need_no_stack() -> None:
     assert next_step(with_node("w1", **OFF), "lab").startswith("make up    ")
-    assert next_step(with_node("w1", hand_drain="x"), "lab").startswith("proxmox-swarm undrain w1    ")
+    assert next_step(with_node("w1", drain_reason="x"), "lab").startswith("proxmox-swarm undrain w1    ")
 
 
 def test_nodes_nobody_heard_after_an_election_are_looked_at_again() -> None:

@@ -32,5 +32,6 @@ def test_adopted_machines_are_refused() -> None:
 
 
 def test_the_program_does_not_import_it_unasked() -> None:
-    code = "import sys, proxmox_swarm.components.program; sys.exit('proxmox_swarm.providers.nodes.vm_firewall' in sys.modules)"
+    module = "proxmox_swarm.providers.nodes.vm_firewall"
+    code = f"import sys, proxmox_swarm.components.program; sys.exit({module!r} in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True, timeout=120)

@@ -297,7 +297,7 @@ def test_a_new_data_disk_is_mounted_by_an_update(machine: Host) -> None:
     assert [step[0] for step in machine.steps] == ["disk", "apply"]
 
 
-def test_a_new_data_disk_that_a_running_machine_does_not_show_takes_a_power_cycle_with_the_node_out(
+def test_a_new_data_disk_that_a_running_machine_does_not_show_takes_a_power_cycle_with_the_node_drained(
     machine: Host,
 ) -> None:
     outputs = PROVIDER.create(host()).outs or {}
@@ -309,7 +309,7 @@ def test_a_new_data_disk_that_a_running_machine_does_not_show_takes_a_power_cycl
     ]  # fmt: skip
 
 
-def test_volumes_move_to_the_data_disk_with_the_node_out(machine: Host) -> None:
+def test_volumes_move_to_the_data_disk_with_the_node_drained(machine: Host) -> None:
     """Also on a node whose disk was there before volumes were kept on it."""
     outputs = PROVIDER.create(host(disk={**DISK, "volumes": None})).outs or {}
     machine.steps.clear()

@@ -269,7 +269,7 @@ def test_errors_of_the_domain_come_through_as_they_are(domain: Domain, provider_
     assert raised.value is domain.error
 
 
-def test_hardware_is_taken_over_by_a_power_cycle_with_the_node_out(
+def test_hardware_is_taken_over_by_a_power_cycle_with_the_node_drained(
     domain: Domain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     outputs = created(domain)

@@ -14,7 +14,7 @@ from proxmox_swarm.providers.workloads.external import ExternalProvider
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
 from proxmox_swarm.swarm.objects import external, networks
-from proxmox_swarm.swarm.objects.network_spec import fields_of
+from proxmox_swarm.swarm.objects.network_spec import network_fields
 from proxmox_swarm.swarm.services import deploy
 from proxmox_swarm.swarm.services.rollout import watch
 from tests.unit.providers.props import manager
@@ -139,7 +139,7 @@ def test_a_network_that_is_declared_no_more_stays_while_a_stack_calls_it_externa
     swarm: Swarm, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
     inputs = {key: value for key, value in props(swarm).items() if key in ("managers", "cluster_id")}
-    outs = NETWORK.create({**inputs, "network_name": "shared", **fields_of({})}).outs or {}
+    outs = NETWORK.create({**inputs, "network_name": "shared", **network_fields({})}).outs or {}
     EXTERNAL.check(props(swarm), props(swarm))
     NETWORK.delete("shared", outs)
     assert capsys.readouterr().err == "shared: this network stays as it is: a stack uses it as external\n"

@@ -8,7 +8,7 @@ from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.swarm.objects import networks
-from proxmox_swarm.swarm.objects.network_spec import fields_of
+from proxmox_swarm.swarm.objects.network_spec import network_fields
 from tests.unit.providers.props import manager
 from tests.unit.swarm.fake.world import Swarm, World
 
@@ -30,7 +30,7 @@ def swarm(world: World) -> Swarm:
 
 def network(swarm: Swarm, name: str = "web", **body: Any) -> dict[str, Any]:
     """A network's inputs as they come over the wire."""
-    fields = fields_of(body)
+    fields = network_fields(body)
     return {
         "managers": [{**manager(n), "address": f"10.0.0.{n}"} for n in (1, 2, 3)],
         "cluster_id": swarm.id,

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.providers.support.secret_or_config import PayloadProvider
+from proxmox_swarm.providers.support.secret_or_config import SecretOrConfigProvider
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workloads.config import ConfigProvider
 from proxmox_swarm.providers.workloads.generated import GeneratedProvider
@@ -213,7 +213,7 @@ def test_another_swarm_gets_the_same_version(world: World, swarm: Swarm) -> None
     ids=["secret", "config"],
 )
 def test_what_the_engine_would_refuse_is_refused_in_preview(
-    provider: PayloadProvider, content: str, limit: int, world: World, swarm: Swarm
+    provider: SecretOrConfigProvider, content: str, limit: int, world: World, swarm: Swarm
 ) -> None:
     def refused(size: int) -> list[str]:
         text = "x" * size if provider is SECRET else "eHh4" * (size // 3)

@@ -391,10 +391,6 @@ class FakeEngine(ServicesOfEngine):
         self._call("version")
         return {"Version": "29.8.2", "ApiVersion": "1.52"}
 
-    def ping(self) -> bool:
-        self._call("ping")
-        return True
-
     def swarm_inspect(self) -> dict[str, Any]:
         _, swarm = self._manage("swarm_inspect")
         return {

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.objects import network_spec, networks
-from proxmox_swarm.swarm.objects.network_spec import FIELDS, fields_of
+from proxmox_swarm.swarm.objects.network_spec import FIELDS, network_fields
 from tests.unit.swarm.fake.objects import VXLAN
 from tests.unit.swarm.fake.world import Swarm, World
 
-FULL = fields_of(
+FULL = network_fields(
     {
         "attachable": True,
         "internal": True,
@@ -51,7 +51,7 @@ class Site:
         self.engine = world.engine(world.target("a"))
 
     def make(self, name: str = "web", **body: Any) -> str:
-        return networks.make(*self.where, name, fields_of(body), access=self.world)
+        return networks.make(*self.where, name, network_fields(body), access=self.world)
 
     def remove(self, network_id: str) -> None:
         networks.remove(*self.where, network_id, access=self.world)
@@ -74,17 +74,17 @@ def site(world: World) -> Site:
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])  # on a busy machine any time is too long
 @given(BODIES)
 def test_what_is_written_is_read_again(body: dict[str, Any]) -> None:
-    fields = fields_of(body)
+    fields = network_fields(body)
     assert [*fields] == [key for key in FIELDS if key != "ipam_driver" or body.get(key, "default") != "default"]
-    assert fields_of(fields) == fields
+    assert network_fields(fields) == fields
     assert network_spec.read(network_spec.written("web", fields)) == fields
 
 
 def test_what_is_none_of_a_networks_fields_is_refused() -> None:
     with pytest.raises(ValueError, match="a network has no encrypt, sub-net"):
-        fields_of({"encrypt": True, "sub-net": "10.0.0.0/24"})
+        network_fields({"encrypt": True, "sub-net": "10.0.0.0/24"})
     with pytest.raises(ValueError, match=r"gateway 10\.0\.0\.1 needs the subnet"):
-        fields_of({"gateway": "10.0.0.1"})
+        network_fields({"gateway": "10.0.0.1"})
 
 
 def test_a_network_has_what_is_declared_and_compares_equal_to_it(site: Site) -> None:
@@ -95,7 +95,7 @@ def test_a_network_has_what_is_declared_and_compares_equal_to_it(site: Site) -> 
     assert live["Options"]["encrypted"] == ""
     assert live["Options"]["com.docker.network.driver.mtu"] == "1450"
     assert live["IPAM"]["Config"] == [{"Subnet": "10.9.0.0/24", "Gateway": "10.9.0.254"}]
-    for name, made, fields in (("web", plain, fields_of({})), ("full", full, FULL)):
+    for name, made, fields in (("web", plain, network_fields({})), ("full", full, FULL)):
         assert networks.observe(*site.where, name, fields, access=site.world) == (made, fields)
 
 
@@ -114,7 +114,7 @@ def test_one_that_is_gone_or_changed_by_hand_is_seen(site: Site) -> None:
     made = site.make(mtu=1450, labels={"team": "a"})
     site.engine.remove("networks", made)
     site.world.pass_time(2)
-    declared = fields_of({"mtu": 1450, "labels": {"team": "a"}})
+    declared = network_fields({"mtu": 1450, "labels": {"team": "a"}})
     assert networks.observe(*site.where, "web", declared, access=site.world) == ("", declared)
     by_hand = site.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
     seen = networks.observe(*site.where, "web", declared, access=site.world)

@@ -9,16 +9,16 @@ import pytest
 
 from proxmox_swarm.swarm.engine.errors import EngineError, NoManager, SwarmError
 from proxmox_swarm.swarm.objects import secrets_configs
-from proxmox_swarm.swarm.objects.secrets_configs import Kind, Payload
+from proxmox_swarm.swarm.objects.secrets_configs import Kind, SecretOrConfig
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL, engine_name
 from tests.unit.swarm.fake.world import NO_LEADER, Swarm, World
 
 HIDDEN = base64.b64encode(b"hunter2").decode()
 
 
-def version(number: int, kind: Kind = "secrets", **change: Any) -> Payload:
+def version(number: int, kind: Kind = "secrets", **change: Any) -> SecretOrConfig:
     name = engine_name("password", f"{number:012x}")
-    return Payload(kind, "password", name, HIDDEN, {"com.docker.stack.namespace": "lemp"}, **change)
+    return SecretOrConfig(kind, "password", name, HIDDEN, {"com.docker.stack.namespace": "lemp"}, **change)
 
 
 class Site:

@@ -142,7 +142,7 @@ def test_odd_texts_and_exact_numbers_come_back(tmp_path: Path, docker: Path) -> 
             "/run": {"type": "tmpfs", "tmpfs_options": {"size_bytes": 4097}},
         },
     }
-    running = Running({"shop_web": fields}, {"shop_default": network_spec.fields_of({"labels": {STACK: "shop"}})})
+    running = Running({"shop_web": fields}, {"shop_default": network_spec.network_fields({"labels": {STACK: "shop"}})})
     file = tmp_path / "compose.yaml"
     file.write_text(compose_file.text("shop", ["shop_web"], running))
     spec = read_stack("shop", file, {}, docker)

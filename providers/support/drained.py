@@ -1,4 +1,4 @@
-"""What takes a running node out of work for a while: its data disk, another engine, a restart of dockerd."""
+"""What is done to a running node while it is drained: its data disk, another engine, a restart of dockerd."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ HOT_PLUG = 5.0
 DISK = 30.0
 
 
-def with_node_out(props: Props, action: Callable[[], None], leaving: Sequence[Target]) -> None:
+def with_node_drained(props: Props, action: Callable[[], None], leaving: Sequence[Target]) -> None:
     """What stops the engine is done with the node drained."""
     maintenance.restart_engine(
         target(props),
@@ -50,7 +50,7 @@ def renew_engine(ssh: Connection, props: Props, spec: host_state.HostSpec, leavi
     def install() -> None:
         docker_install.install(ssh, version, timeout=limit, fetched=True)
 
-    with_node_out(props, lambda: found.update(host_state.apply(ssh, spec, install=install, renewing=True)), leaving)
+    with_node_drained(props, lambda: found.update(host_state.apply(ssh, spec, install=install, renewing=True)), leaving)
     say("swarm", f"{props['node']} has engine {version}, before {props['replaced_engine']}")
     return found
 
@@ -62,7 +62,7 @@ def mount(
 
     def out(action: Callable[[], None]) -> None:
         say(props["node"], "Docker's volumes move to the data disk")
-        with_node_out(props, action, leaving)
+        with_node_drained(props, action, leaving)
 
     def start_anew() -> None:
         power_cycle(props)
@@ -76,4 +76,4 @@ def mount(
             raise
         wait_until_free(props)
         say(props["node"], "the data disk needs a power cycle to appear: drain, off, on, activate")
-        with_node_out(props, start_anew, leaving)
+        with_node_drained(props, start_anew, leaving)
