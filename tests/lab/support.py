@@ -50,6 +50,7 @@ class Site:
             },
             "PROXMOX_SWARM_LAB": str(folder),
             "PATH": f"{BIN}:{os.environ['PATH']}",
+            "PULUMI_PYTHON_CMD": str(Path(__file__).with_name("python.sh")),
         }
         if project == ROOT:
             self.environment["PROXMOX_SWARM_STACKS"] = ""
