@@ -70,7 +70,8 @@ def test_up_after_a_kill(clean: Project, temporary: Path, tmp_path: Path, moment
     Lab(site.folder).faults.clear()
     site.make("up")
 
-    assert [file for file in temporary.rglob("*") if file.is_file()] == [], "first-boot files hold private host keys"
+    left = [file for file in temporary.rglob("*") if file.is_file() and file.stat().st_size]  # a lock is empty
+    assert left == [], "first-boot files hold private host keys"
     assert_whole(site)
     ids = {node["id"] for node in site.outputs()["nodes"]}
     assert ids == {node["ID"] for node in site.nodes().values()}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import re
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -84,6 +85,11 @@ class Database:
         container = f"$(docker ps -qf name={service}. | head -1)"
         return self.swarm.ssh(ADDRESS[node], f"docker exec {container} {command}", check=check).strip()
 
+    def rests(self, service: str, node: str) -> bool:
+        """Whether a daily command has succeeded, and waits for the next day: after a failure it waits a minute."""
+        listed = self.swarm.ssh(ADDRESS[node], f"docker top $(docker ps -qf name={service}. | head -1)", check=False)
+        return any(seconds != "60" for seconds in re.findall(r" sleep (\d+)$", listed, re.MULTILINE))
+
     def psql(self, words: str, check: bool = True) -> str:
         """What the leader answers, asked by its name on the overlay."""
         password = 'PGPASSWORD="$(cat /run/secrets/postgres_password)" PGCONNECT_TIMEOUT=5'
@@ -111,6 +117,8 @@ def database(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[D
 
 
 def test_a_dump_comes_back_from_s3_to_a_node_that_lost_it(database: Database) -> None:
+    for service in ("postgres_dump", "backup_volumes"):  # a late first run would take the place of this test's own
+        until(lambda: database.rests(service, INFRA[2]), 180, f"the first run of {service}")  # noqa: B023
     database.sql("CREATE DATABASE shop")
     database.psql("""shop -c "CREATE TABLE kept AS SELECT 'precious' AS what" """)
     database.inside("postgres_dump", INFRA[2], "bash /usr/local/bin/dump.sh")
