@@ -54,7 +54,7 @@ endif
 
 test-quick: lint ## Lint, unit and contract tests: no lab
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
-	@$(SUDO) $(BIN)/pytest --numprocesses auto tests/unit tests/contract
+	@$(SUDO) $(BIN)/pytest --numprocesses $$(($$(nproc) + 1)) --dist loadfile --no-loadscope-reorder tests/contract tests/unit
 
 test-long: $(READY) ## Lab tests that take many minutes, whole; `make test` has the first of most: recovery, rebuilds, previews, routing mesh
 	@$(SUDO) $(BIN)/proxmox-swarm prepare

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import pwd
 import shutil
@@ -10,6 +11,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -21,18 +23,24 @@ from proxmox_swarm.toolchain.errors import SourceFailed
 SECRET = "of-the-store"
 
 
+@cache
+def _s3_program() -> tempfile.TemporaryDirectory[str]:
+    """A folder with the S3 server of `rclone serve s3`, built from its module: half a minute when new. Goes at exit."""
+    program = gobuild.GoProgram("s3-server", str(Path(__file__).parent / "s3_server"), ".", ())
+    folder = tempfile.TemporaryDirectory()
+    atexit.register(folder.cleanup)
+    try:
+        gobuild.build(program, Path(folder.name), print)
+    except SourceFailed as error:
+        pytest.skip(f"the S3 server cannot be built: {error}")
+    return folder
+
+
 @contextmanager
 def s3() -> Iterator[str]:
-    """The S3 server of `rclone serve s3`, built from its module: half a minute when new. Yields the backend's URL."""
-    program = gobuild.GoProgram("s3-server", str(Path(__file__).parent / "s3_server"), ".", ())
+    """An S3 server. Yields the backend's URL."""
     keys = {"AWS_ACCESS_KEY_ID": "admin", "AWS_SECRET_ACCESS_KEY": SECRET}
-    with tempfile.TemporaryDirectory() as folder:
-        try:
-            gobuild.build(program, Path(folder), print)
-        except SourceFailed as error:
-            pytest.skip(f"the S3 server cannot be built: {error}")
-        server = subprocess.Popen([f"{folder}/s3-server"], env=keys, stdout=subprocess.PIPE, text=True)
-    with server:
+    with subprocess.Popen([f"{_s3_program().name}/s3-server"], env=keys, stdout=subprocess.PIPE, text=True) as server:
         try:
             assert server.stdout is not None
             address = server.stdout.readline().strip()

@@ -61,6 +61,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
         monkeypatch.setenv(name, str(tmp_path / name))
     home = tmp_path / "home"
     tools.link_plugins(home)
+    toolchain.keep_no_logs(home)
     own = {
         "PULUMI_HOME": str(home),
         "PULUMI_CONFIG_PASSPHRASE": "only for this test",

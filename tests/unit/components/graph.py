@@ -6,12 +6,14 @@ Pulumi's own mocks do not hand resource options on, so the monitor underneath re
 from __future__ import annotations
 
 import asyncio
+import copy
 import json
 import os
 import runpy
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -48,9 +50,14 @@ def stack_config() -> dict[str, str]:
     return {f"{PROJECT}:{key}": value if isinstance(value, str) else json.dumps(value) for key, value in raw.items()}
 
 
+@cache
+def _prod_file() -> dict[str, object]:
+    return read_stack_file(ROOT / "Pulumi.prod.yaml", PROJECT)
+
+
 def prod(**changes: Callable[[Any], Any]) -> Settings:
     """The production stack's settings; each change is given what is under its key and returns what shall be there."""
-    raw = dict(read_stack_file(ROOT / "Pulumi.prod.yaml", PROJECT))
+    raw = copy.deepcopy(_prod_file())
     for key, change in changes.items():
         raw[key] = change(raw.get(key))
     return load(raw, project=PROJECT, stack=STACK, base=ROOT)

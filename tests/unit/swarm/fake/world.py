@@ -202,10 +202,11 @@ class World(ServicesOfWorld):
                 self.events.remove(due[0])
                 due[0][1]()
             self.now = end
+            quorate = {name for name, swarm in self.swarms.items() if self.quorate(swarm)}
             for machine in self.machines.values():
                 machine.last_on = self.now if machine.on else machine.last_on
                 node = self.node_of(machine)
-                if node is not None and self.quorate(self.swarms[machine.certificate[0]]):
+                if node is not None and machine.certificate[0] in quorate:
                     node.last_beat = self.now
                     self._hear(self.swarms[machine.certificate[0]], node, machine)
             for swarm in self.swarms.values():
@@ -247,9 +248,10 @@ class World(ServicesOfWorld):
         return self.swarms[machine.certificate[0]].nodes.get(machine.certificate[1])
 
     def machine_of(self, swarm: Swarm, node: Node) -> Machine | None:
-        return next(
-            (m for m in self.machines.values() if m.certificate and m.certificate[:2] == (swarm.id, node.id)), None
-        )
+        for machine in self.machines.values():
+            if (held := machine.certificate) and held[1] == node.id and held[0] == swarm.id:
+                return machine
+        return None
 
     def alive(self, swarm: Swarm, node: Node) -> bool:
         machine = self.machine_of(swarm, node)
