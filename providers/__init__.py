@@ -1,4 +1,7 @@
-"""Dynamic providers, one resource a file: props to a dataclass, a call to the domain, outputs back."""
+"""Dynamic providers, one resource a file: props to a dataclass, a call to the domain, outputs back.
+
+No rules of swarm here. The names of files and provider classes are part of Pulumi's state: see ``state_paths``.
+"""
 
 import sys
 
