@@ -128,7 +128,7 @@ services:
     volumes: ["./swarm_exporter.py:/swarm_exporter.py:ro"]
     networks: [default, engine]
     healthcheck: # checks only itself: Prometheus reports when no manager answers
-      test: [CMD, python3, -c, "import urllib.request as r; r.urlopen('http://127.0.0.1:9101/', timeout=4)"]
+      test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:9101/"]
       interval: 30s
       timeout: 5s
       retries: 4

@@ -158,6 +158,12 @@ def test_services_have_a_health_check(stack: str, name: str, service: dict[str, 
 
 
 @each_service
+def test_no_health_check_starts_python(stack: str, name: str, service: dict[str, Any]) -> None:
+    """A check counts towards the service's limit: at a tenth of a processor Python's imports outlast its timeout."""
+    assert "python" not in str(service.get("healthcheck", {}).get("test"))
+
+
+@each_service
 def test_services_with_a_volume_stay_on_its_node(stack: str, name: str, service: dict[str, Any]) -> None:
     """A volume exists on one node: a service that writes to one runs on every node, or is pinned to one."""
     deploy = service["deploy"]
