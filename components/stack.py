@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pulumi
+from pulumi.runtime.stack import ResourceRegistrationFailed
 
 from proxmox_swarm.components import login
 from proxmox_swarm.components.internal import service_fields
@@ -136,7 +137,7 @@ class Stack(pulumi.ComponentResource):
         made = self.deployed
         for service in TopologicalSorter(after).static_order():
             made[service] = self._service(service, self._services[service], [made[one] for one in after[service]])
-        self.services = pulumi.Output.all(*(made[service].id for service in self._services))
+        self.services = pulumi.Output.all(*(_name_once_deployed(service, made[service]) for service in self._services))
         self.register_outputs({"services": self.services})
 
     def _with_external(self, own: Mapping[str, Collection[str]]) -> SwarmRef:
@@ -203,6 +204,17 @@ class Stack(pulumi.ComponentResource):
             nodes=self._swarm.nodes,
             opts=self._swarm.inside(self, *self._args.after, *before, *after, *able),
         )
+
+
+def _name_once_deployed(name: str, service: deployed.Service) -> pulumi.Output[str]:
+    """Also where it failed under ``--continue-on-error``: a failed output would end the program before other services."""
+
+    def despite(error: Exception) -> str:
+        if isinstance(error, ResourceRegistrationFailed):
+            return name
+        raise error
+
+    return service.id.recover(despite)
 
 
 def _read(name: str, args: StackArgs) -> StackSpec:

@@ -170,7 +170,7 @@ def test_the_engine_has_the_same_of_every_file(both: Both) -> None:
     running = both.running()
     said = both.by_us()
     by_us = both.found()
-    assert "Exception calling application" not in said
+    assert "Exception calling application" not in said and "unhandled exception" not in said, said
     ours = {r["urn"].rpartition("::")[2] for r in both.swarm.state()["resources"] if r["type"].endswith(":Service")}
     assert {f"service {name}" for name in ours} == {name for name in by_docker if name.startswith("service ")}, said
     assert both.copies, "we have written services"

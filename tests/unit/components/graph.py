@@ -24,7 +24,7 @@ from google.protobuf.json_format import MessageToDict
 from pulumi.runtime import mocks
 from pulumi.runtime import resource as registration
 from pulumi.runtime import settings as runtime
-from pulumi.runtime.proto import source_pb2
+from pulumi.runtime.proto import resource_pb2, source_pb2
 from pulumi.runtime.stack import run_in_stack
 
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
@@ -197,6 +197,21 @@ class _Recorder(mocks.MockMonitor):
         if "::pulumi:pulumi:Stack::" in request.urn:
             self._graph.outputs = MessageToDict(request.outputs)
         return super().RegisterResourceOutputs(request)
+
+
+@contextmanager
+def failing(key: str) -> Iterator[None]:
+    """Answer for one resource as the engine does under ``--continue-on-error`` when its step has failed."""
+    register = _Recorder.RegisterResource
+
+    def answer(recorder: _Recorder, request: Any) -> Any:
+        found = register(recorder, request)
+        if f"{request.type.rpartition(':')[2]} {request.name}" == key:
+            found.result = resource_pb2.Result.FAIL
+        return found
+
+    with patch.object(_Recorder, "RegisterResource", answer):
+        yield
 
 
 @contextmanager

@@ -11,7 +11,7 @@ import pytest
 
 from proxmox_swarm.components import login
 from proxmox_swarm.settings.run_options import VARIABLE, with_lenient_rules
-from tests.unit.components.graph import ROOT, SECRET, Graph, run_main, stack_config
+from tests.unit.components.graph import ROOT, SECRET, Graph, failing, run_main, stack_config
 
 NODES = [f"Member {name}" for name in ("docker-app-1", "docker-app-2", "docker-app-3", "docker-infra-1")]
 
@@ -52,6 +52,11 @@ def test_stacks_come_one_after_the_other_and_after_the_members_they_could_run_on
     assert "Service core_php-fpm" in fresh.behind("Service edge_gateway")
     assert "Network lemp-overlay" in fresh.direct("Service storage_db")
     assert "Secret lemp_db_password" in fresh.direct("Service core_php-fpm")
+
+
+def test_a_service_that_fails_does_not_end_a_run_that_is_to_continue_on_error() -> None:
+    with failing("Service edge_gateway"):
+        assert started().outputs["stacks"]["edge"] == ["edge_gateway"]
 
 
 def test_secrets_are_secret_and_services_know_them_by_a_versioned_name(fresh: Graph) -> None:
