@@ -122,4 +122,5 @@ def test_the_database_outlives_its_machine(lemp: Site, tmp_path: Path) -> None:
     assert_whole(lemp)
     assert lemp.nodes()["docker-infra-1"]["ID"] != former
     page = ("curl", "-sS", "-m", "10", "http://192.168.4.50/")
-    until(lambda: "<li>a row of this test" in lemp.exec(*page, check=False).stdout, 90, "the row is back")
+    # The new machine has no images: to pull three and start the database takes over a minute beside other labs.
+    until(lambda: "<li>a row of this test" in lemp.exec(*page, check=False).stdout, 300, "the row is back")
