@@ -25,7 +25,7 @@ from pulumi.runtime import mocks
 from pulumi.runtime import resource as registration
 from pulumi.runtime import settings as runtime
 from pulumi.runtime.proto import resource_pb2, source_pb2
-from pulumi.runtime.stack import run_in_stack
+from pulumi.runtime.stack import ResourceRegistrationFailed, run_in_stack
 
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.settings import Settings, load, read_stack_file
@@ -214,6 +214,12 @@ def failing(key: str) -> Iterator[None]:
         yield
 
 
+def _log_unless_meant(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Nobody reads most outputs of a resource that is `failing`."""
+    if not isinstance(context.get("exception"), ResourceRegistrationFailed):
+        loop.default_exception_handler(context)
+
+
 @contextmanager
 def _quick() -> Iterator[None]:
     """Leave out what took more than half of a run's time, and changes nothing in its graph.
@@ -233,6 +239,7 @@ def run(program: Callable[[], object], last_outputs: Mapping[str, Any] | None = 
     graph = Graph()
     answers = _Answers(graph, last_outputs or {}, preview)
     loop = asyncio.new_event_loop()
+    loop.set_exception_handler(_log_unless_meant)
     asyncio.set_event_loop(loop)
     runtime.set_root_resource(object())  # type: ignore[arg-type]  # else set_mocks makes a stack besides run_in_stack's
     mocks.set_mocks(
