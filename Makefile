@@ -4,9 +4,9 @@ PYTHON ?= $(shell /usr/bin/python3 -c 'import sys; sys.exit(sys.version_info < (
 VENV := .venv
 BIN := $(VENV)/bin
 STACK ?= lab
-# A lab waits for elections and heartbeats about half of the time: two keep a processor busy. Long tests get one each,
-# since some of them emulate a machine.
-LABS ?= $(shell expr $(if $(WHAT)$(filter test-long,$(MAKECMDGOALS)),1,2) \* $$(nproc) + 1)
+# One for each processor, and one for the time that a lab waits for elections. More only slow each other down: engines,
+# health checks and polls cost for as long as a test lasts.
+LABS ?= $(shell expr $$(nproc) + 1)
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo --preserve-env=PATH,XDG_CACHE_HOME,PROXMOX_SWARM_LAB,PROXMOX_SWARM_DEBUG,PROXMOX_SWARM_DOCKER_CLI)
 READY := $(VENV)/.ready
 # The tests of one lab run in one process, and the longest come first (tests/lab/conftest.py).
