@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.lab import Lab
-from tests.lab.support import ROOT, SEVEN, Site, stack_file, until
+from tests.lab.support import ROOT, SEVEN, Site, errors, stack_file, until
 
 STACK_FILE = "Pulumi.lab.yaml"
 MANAGERS = SEVEN[:3]
@@ -75,10 +75,9 @@ class Project(Site):
         """What a ``pulumi up`` that must fail gives as its reason: the first line of its error."""
         done = self.up(*words, check=False)
         assert done.returncode != 0, done.stdout
-        lines = [line.strip() for line in (done.stdout + done.stderr).splitlines()]
-        errors = [line for line in lines if line.startswith("error:") and line != "error: update failed"]
-        assert errors, done.stdout + done.stderr
-        return errors[0]
+        found = errors(done.stdout + done.stderr)
+        assert found, done.stdout + done.stderr
+        return found[0]
 
     def members(self) -> dict[str, dict[str, Any]]:
         """What state holds of each member, by name."""

@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 
 import yaml
 
+from proxmox_swarm.cli.pulumi.diagnostics import tells_nothing
 from proxmox_swarm.lab import Lab
 
 ROOT = Path(__file__).parents[2]
@@ -196,6 +197,12 @@ def taken(said: str) -> dict[str, str]:
         re.MULTILINE,
     )
     return {f"{kind} {name}": DONE[done] for kind, name, done in listed}
+
+
+def errors(said: str) -> list[str]:
+    """The first line of each error of plain Pulumi, but for those that our own commands keep to themselves."""
+    found = re.findall(r"^ *error:(.*(?:\n +(?!error:)\S.*)*)", said, re.MULTILINE)
+    return [f"error:{text}".splitlines()[0].rstrip() for text in found if not tells_nothing(text)]
 
 
 def _told(value: Any) -> Any:

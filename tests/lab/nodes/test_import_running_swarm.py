@@ -14,7 +14,7 @@ import yaml
 from tests.lab.nodes import by_hand
 from tests.lab.nodes.by_hand import Machine
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, Site, assert_whole, kill
+from tests.lab.support import ROOT, Site, assert_whole, errors, kill
 
 FIRST = ADDRESS["docker-app-1"]
 #: What the lab's stack file declares, and keys that it leaves to whoever made the machines.
@@ -280,8 +280,8 @@ def test_preview_refuses_what_would_cost_an_adopted_machine(adopted: Found, chan
     adopted.declare(nodes={"docker-infra-1": change})
     shown = adopted.pulumi("preview", "--stack", "lab", check=False)
     assert shown.returncode != 0
-    errors = [line for line in shown.stdout.splitlines() if line.strip().startswith("error:")]
-    assert words in errors[0] and "docker-infra-1" in errors[0], errors
+    found = errors(shown.stdout)
+    assert words in found[0] and "docker-infra-1" in found[0], found
 
 
 def test_a_higher_generation_rebuilds_adopted_nodes_from_the_image_one_after_the_other(adopted: Found) -> None:
