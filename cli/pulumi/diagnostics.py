@@ -7,8 +7,8 @@ import re
 #: Said after errors that have been told already.
 AFTERTHOUGHTS = {"update failed"}
 UNHANDLED = "an unhandled error occurred"
-#: Said at the end where a plugin does not answer a health check within half a second, as on a busy machine. One that did
-#: crash has printed why behind this, and the resources that it had in hand have errors of their own.
+#: Said at the end where the providers take over five seconds to close, as on a busy machine. One that did crash has
+#: printed why behind this, and the resources that it had in hand have errors of their own.
 SLOW_PLUGIN = "dumped the STDOUT and STDERR streams of the plugin:"
 #: What stands around the reason: gRPC's words for a dynamic provider's error, the bridge's log, the engine's step, the
 #: provider's attempts where it made a single one.

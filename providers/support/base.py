@@ -12,7 +12,7 @@ from pulumi.dynamic import ConfigureRequest, DiffResult, ResourceProvider
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers import state_paths
-from proxmox_swarm.providers.workarounds import thread_limit
+from proxmox_swarm.providers.workarounds import slow_exit, thread_limit
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain, same_as_far_as_known
 
 Props = Mapping[str, Any]
@@ -42,8 +42,9 @@ class Provider(ResourceProvider):
         cls.__module__ = state_paths.in_state(cls.__module__)
 
     def configure(self, req: ConfigureRequest) -> None:
-        """One readable line an error (with PROXMOX_SWARM_DEBUG a traceback), and threads enough for those that wait."""
+        """One readable line an error (with PROXMOX_SWARM_DEBUG a traceback), threads for those that wait, a quick end."""
         thread_limit.widen()
+        slow_exit.hasten()
         if not os.environ.get("PROXMOX_SWARM_DEBUG"):
             sys.tracebacklimit = 0
 

@@ -208,7 +208,7 @@ def test_warnings_are_told_and_the_rest_is_not(watcher: Watcher) -> None:
 
 
 def test_a_plugin_that_answers_late_at_the_end_is_no_error(watcher: Watcher) -> None:
-    """Pulumi gives the health check half a second, which a busy machine does not have."""
+    """Pulumi gives all providers together five seconds to close, too few on a busy machine."""
     text = (
         "Detected that /home/me/plugins/pulumi-resource-proxmoxve exited prematurely. \n       This is *always* a bug in the"
         " provider.\n       To assist with debugging we have dumped the STDOUT and STDERR streams of the plugin:"
