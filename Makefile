@@ -27,8 +27,8 @@ help: ## This list
 
 venv: $(READY)
 
-$(READY): requirements/dev.txt requirements/schema.txt pyproject.toml
-	@./toolchain/venv.sh $(VENV) $(PYTHON)
+$(READY): requirements/dev.txt src/proxmox_swarm/lab/pve/schema/requirements.txt pyproject.toml setup.py
+	@./src/proxmox_swarm/toolchain/venv.sh $(VENV) $(PYTHON)
 	@touch $@
 
 toolchain: $(READY) ## Install Pulumi, its plugins, the Docker CLI and the Python environment

@@ -1,7 +1,7 @@
 """Docker Swarm on Proxmox VE, from the virtual machine to the running stack, in one Pulumi graph.
 
-The sub-packages live in folders at the top of the repository and are linked here, so that every one of them has one
-import name that cannot clash with another project's: ``proxmox_swarm.<folder>``.
+``components`` and ``providers`` are folders at the top of the repository, and setup.py installs them as subpackages.
+The two links in this folder are for mypy, import-linter and editors. Nothing needs them at run time.
 """
 
 import gc

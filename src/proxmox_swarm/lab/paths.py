@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 VARIABLE = "PROXMOX_SWARM_LAB"
-_PROJECT = Path(__file__).resolve().parent.parent
+_PROJECT = Path(__file__).resolve().parents[3]
 
 
 def default_directory() -> Path:

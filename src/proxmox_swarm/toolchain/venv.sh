@@ -26,5 +26,5 @@ which='import sys; print(sys.base_prefix, sys.version)'
 [ "$("$venv/bin/python" -c "$which" 2>/dev/null)" = "$("$python" -c "$which")" ] || clear=--clear
 "$python" -m venv ${clear:-} "$venv"
 "$venv/bin/pip" install --quiet --disable-pip-version-check --require-hashes -r requirements/dev.txt
-"$venv/bin/pip" install --quiet --disable-pip-version-check --require-hashes --no-deps -r requirements/schema.txt
+"$venv/bin/pip" install --quiet --disable-pip-version-check --require-hashes --no-deps -r src/proxmox_swarm/lab/pve/schema/requirements.txt
 "$venv/bin/pip" install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
