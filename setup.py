@@ -1,10 +1,15 @@
 """Package layout. Everything else is in pyproject.toml, which cannot search for packages under another import name."""
 
-from setuptools import find_packages, setup
+import warnings
+
+from setuptools import find_namespace_packages, setup
 
 #: Folders at the top of the repository that are installed as subpackages of proxmox_swarm.
 TOP_LEVEL = {f"proxmox_swarm.{folder}": folder for folder in ("components", "providers")}
 
-packages = {*find_packages("src"), *TOP_LEVEL}
-packages |= {f"{name}.{child}" for name, folder in TOP_LEVEL.items() for child in find_packages(folder)}
+# The warning is about a folder named proxmox_swarm in the working directory; there is none.
+warnings.filterwarnings("ignore", "Editable installation")
+
+packages = {*find_namespace_packages("src"), *TOP_LEVEL}
+packages |= {f"{name}.{child}" for name, folder in TOP_LEVEL.items() for child in find_namespace_packages(folder)}
 setup(packages=sorted(packages), package_dir={"": "src", **TOP_LEVEL})

@@ -15,8 +15,8 @@ from typing import Any
 import pulumi
 from pulumi_command import remote
 
+from proxmox_swarm.common.errors import HostKeyMismatch
 from proxmox_swarm.components.node_ref import NodeRef
-from proxmox_swarm.host.errors import HostKeyMismatch
 from proxmox_swarm.host.ssh.credentials import jump_host, known_hosts
 from proxmox_swarm.host.ssh.pinned import pinned_key
 

@@ -20,6 +20,9 @@ from proxmox_swarm.components.internal.contents import Value, make_configs, make
 from proxmox_swarm.components.internal.shared import Shared, SharedNetwork
 from proxmox_swarm.components.service import Service
 from proxmox_swarm.components.swarm_ref import Named, SwarmRef
+from proxmox_swarm.compose import capacity
+from proxmox_swarm.compose.compose import BUILT_IN, StackSpec, read_stack
+from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.providers.workloads import service as deployed
 from proxmox_swarm.providers.workloads.external import External
 from proxmox_swarm.providers.workloads.volumes import Volumes
@@ -28,9 +31,6 @@ from proxmox_swarm.swarm.objects import network_spec, volume_names
 from proxmox_swarm.swarm.objects.external_use import KINDS
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.labels import ACCEPT, STACK
-from proxmox_swarm.swarm.stacks import capacity
-from proxmox_swarm.swarm.stacks.compose import BUILT_IN, StackSpec, read_stack
-from proxmox_swarm.swarm.stacks.project_files import Content
 from proxmox_swarm.toolchain import docker_cli
 
 DEPLOY = 600

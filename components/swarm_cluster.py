@@ -24,6 +24,7 @@ from proxmox_swarm.components.node_ref import NodeRef, UnknownNode
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.components.virtual_machine import VirtualMachine, VirtualMachineArgs
 from proxmox_swarm.components.worker_pool import WorkerPool
+from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.providers.nodes.first_boot import FirstBoot
 from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
 from proxmox_swarm.providers.nodes.host_state import HostState
@@ -35,7 +36,6 @@ from proxmox_swarm.providers.swarm.saved_state import SavedState
 from proxmox_swarm.providers.swarm.undeclared import Undeclared
 from proxmox_swarm.providers.workloads.service import Service
 from proxmox_swarm.settings.model import Node, Settings
-from proxmox_swarm.swarm.stacks.capacity import DeclaredNode
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.membership.engine_upgrade import Upgrade

@@ -9,8 +9,8 @@ from functools import partial
 import pulumi
 
 from proxmox_swarm.components.node_ref import NodeRef
+from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.providers.support.base import Addresses
-from proxmox_swarm.swarm.stacks.capacity import DeclaredNode
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,8 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-FOLDERS = sorted(path for path in (ROOT / "src" / "proxmox_swarm").iterdir() if path.is_symlink())
+PACKAGE = ROOT / "src" / "proxmox_swarm"
+FOLDERS = sorted(path.parent for path in PACKAGE.glob("*/__init__.py"))
 
 
 def run(*argv: str, **environment: str) -> str:
@@ -28,14 +29,16 @@ def run(*argv: str, **environment: str) -> str:
 
 
 def build(folder: Path) -> Path:
-    """The wheel, made in ``folder`` from a copy: a build leaves folders of its own beside what it builds."""
+    """Build the wheel in ``folder``, from a copy of the checkout as git makes it with ``core.symlinks=false``."""
     copy = folder / "checkout"
-    copy.mkdir()
-    for name in ("pyproject.toml", "README.md", "LICENSE", "Pulumi.yaml", "__main__.py"):
-        shutil.copy(ROOT / name, copy)
-    ignore = shutil.ignore_patterns("__pycache__", "*.egg-info")
-    for name in ("requirements", "src", *(path.name for path in FOLDERS)):
-        shutil.copytree(ROOT / name, copy / name, symlinks=True, ignore=ignore)
+    listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", ":!tests"]
+    for name in filter(None, subprocess.check_output(listing, cwd=ROOT, text=True).split("\0")):
+        source, target = ROOT / name, copy / name
+        target.parent.mkdir(parents=True, exist_ok=True)
+        if source.is_symlink():
+            target.write_text(str(source.readlink()))
+        elif source.exists():
+            shutil.copy(source, target)
     options = ["--no-deps", "--no-build-isolation", "--no-index", "--disable-pip-version-check", "--quiet"]
     run("-m", "pip", "wheel", *options, "--wheel-dir", str(folder), str(copy))
     (made,) = folder.glob("*.whl")

@@ -10,11 +10,11 @@ from functools import partial
 import pulumi
 
 from proxmox_swarm.components.swarm_ref import Named, SwarmRef
+from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.providers.workloads.config import Config
 from proxmox_swarm.providers.workloads.generated import Generated
 from proxmox_swarm.providers.workloads.secret import Secret
 from proxmox_swarm.swarm.objects import secret_text, versioned_names
-from proxmox_swarm.swarm.stacks.project_files import Content
 
 VERSION_KEY = 32
 

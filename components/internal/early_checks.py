@@ -11,19 +11,19 @@ from collections.abc import Collection, Iterator
 import pulumi
 from pydantic import SecretStr
 
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.components import login
 from proxmox_swarm.components.internal.handover import Handover
 from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import Recorded
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.compose.succession import networks_of
 from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workloads.config import ConfigProvider
 from proxmox_swarm.providers.workloads.secret import SecretProvider
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.services import labels, service_spec
-from proxmox_swarm.swarm.stacks.compose import StackSpec
-from proxmox_swarm.swarm.stacks.succession import networks_of
 
 
 def objections(

@@ -15,6 +15,7 @@ import pulumi
 from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import OURS, Outputs, Recorded
 from proxmox_swarm.components.swarm_ref import SwarmRef
+from proxmox_swarm.compose import succession
 from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.network import Network, NetworkProvider
@@ -22,7 +23,6 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services import service_spec
-from proxmox_swarm.swarm.stacks import succession
 
 _WORKLOADS = "swarm:index:Workloads$"
 #: The fields of a service that can hold something.
@@ -142,8 +142,8 @@ def obstacles(handover: Handover, recorded: Recorded) -> list[str]:
     if not handover.stopping:
         return []
     # These load Docker's and the SSH libraries.
-    from proxmox_swarm.host.deadline import Deadline
-    from proxmox_swarm.host.errors import OperationError
+    from proxmox_swarm.common.deadline import Deadline
+    from proxmox_swarm.common.errors import OperationError
     from proxmox_swarm.swarm.engine.access import SSH
     from proxmox_swarm.swarm.engine.managers import find_manager
     from proxmox_swarm.swarm.objects import network_users

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping
 
 import pulumi
 
+from proxmox_swarm.compose.capacity import published
 from proxmox_swarm.providers.nodes.firewall import Firewall
 from proxmox_swarm.providers.support.base import Address, Addresses
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.stacks.capacity import published
 
 
 def make(

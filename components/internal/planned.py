@@ -15,12 +15,12 @@ import pulumi
 
 from proxmox_swarm.components.internal import node_firewall
 from proxmox_swarm.components.stack_config import encrypted_env
+from proxmox_swarm.compose import capacity, policy
+from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import network_spec
-from proxmox_swarm.swarm.stacks import capacity, policy
-from proxmox_swarm.swarm.stacks.compose import Faults, StackSpec, read_declared
 from proxmox_swarm.toolchain import docker_cli
 
 
@@ -43,7 +43,7 @@ class Planned:
 def plan(settings: Settings) -> Planned:
     """Read the stacks. Raises pulumi.RunError with whatever can be known to fail, or is against a rule.
 
-    See :mod:`proxmox_swarm.swarm.stacks.capacity` and :mod:`proxmox_swarm.swarm.stacks.policy`.
+    See :mod:`proxmox_swarm.compose.capacity` and :mod:`proxmox_swarm.compose.policy`.
     """
     nodes = [_declared(node) for node in settings.nodes.values()]
     specs = _read(settings, nodes)

@@ -10,9 +10,9 @@ import pulumi
 
 from proxmox_swarm.components.internal.handover import Handover
 from proxmox_swarm.components.swarm_ref import Named
+from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.objects.external_use import KINDS
-from proxmox_swarm.swarm.stacks.compose import StackSpec
 
 
 @dataclass(frozen=True)

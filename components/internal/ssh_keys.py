@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 import pulumi
 
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.components.internal.recorded import Recorded
-from proxmox_swarm.host.errors import OperationError
 from proxmox_swarm.host.public_keys import fingerprint, fingerprints, named
 from proxmox_swarm.providers.support import node_keys
 from proxmox_swarm.settings.derive import keys_file_name

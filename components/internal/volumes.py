@@ -12,6 +12,8 @@ import pulumi
 from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import OURS, Outputs, Recorded
 from proxmox_swarm.components.swarm_ref import SwarmRef
+from proxmox_swarm.compose.capacity import DeclaredNode
+from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, notices, removed_stacks
 from proxmox_swarm.providers.support.base import target
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.volumes import Volumes
@@ -22,8 +24,6 @@ from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import volume_names, volumes
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.labels import STACK
-from proxmox_swarm.swarm.stacks.capacity import DeclaredNode
-from proxmox_swarm.swarm.stacks.volume_changes import Declaration, StackVolumes, notices, removed_stacks
 
 _WORKLOADS = "::swarm:index:Workloads$"
 #: The fields of a service that say which volumes it mounts, and on which nodes.

@@ -9,9 +9,12 @@ from typing import Any
 import pulumi.runtime
 from pydantic import SecretStr
 
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import Outputs, Recorded
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.compose.capacity import start_first, subnets
+from proxmox_swarm.compose.capacity.subnets import INGRESS, Range, Use
+from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.proxmox.endpoint import has_credentials
@@ -22,9 +25,6 @@ from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import network_spec, secret_text, versioned_names
 from proxmox_swarm.swarm.objects.network_spec import Fields
 from proxmox_swarm.swarm.services import service_spec
-from proxmox_swarm.swarm.stacks.capacity import start_first, subnets
-from proxmox_swarm.swarm.stacks.capacity.subnets import INGRESS, Range, Use
-from proxmox_swarm.swarm.stacks.compose import StackSpec
 
 #: A reason, and whether this run would bring it about.
 Finding = tuple[str, bool]

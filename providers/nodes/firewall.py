@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import Address, Addresses, Props, Provider, say, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import CONNECT_TIMEOUT, as_found, log_in
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host.network import firewall, firewall_rules
+    from proxmox_swarm.host.features import firewall, firewall_rules
     from proxmox_swarm.host.ssh import connection
 else:
     connection = Lazy("proxmox_swarm.host.ssh.connection")
-    firewall = Lazy("proxmox_swarm.host.network.firewall")
-    firewall_rules = Lazy("proxmox_swarm.host.network.firewall_rules")
+    firewall = Lazy("proxmox_swarm.host.features.firewall")
+    firewall_rules = Lazy("proxmox_swarm.host.features.firewall_rules")
 
 
 class FirewallProvider(Provider):

@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import as_found, log_in
 from proxmox_swarm.providers.workarounds import declared_now
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host import glusterfs
+    from proxmox_swarm.host.features import glusterfs
 else:
-    glusterfs = Lazy("proxmox_swarm.host.glusterfs")
+    glusterfs = Lazy("proxmox_swarm.host.features.glusterfs")
 
 
 class GlusterServerProvider(Provider):
@@ -65,7 +65,7 @@ def _server(props: Props) -> glusterfs.Server:
 
 
 class GlusterServer(Resource, module="swarm", name="GlusterServer"):
-    """The fields of :class:`proxmox_swarm.host.glusterfs.Server`, on one node."""
+    """The fields of :class:`proxmox_swarm.host.features.glusterfs.Server`, on one node."""
 
     def __init__(
         self,

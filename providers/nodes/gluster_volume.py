@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import HostError, OperationError, Unreachable
+from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
 from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import CONNECT_TIMEOUT
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host import glusterfs
+    from proxmox_swarm.host.features import glusterfs
     from proxmox_swarm.host.ssh import connection
     from proxmox_swarm.host.ssh.connection import Connection
 else:
     connection = Lazy("proxmox_swarm.host.ssh.connection")
-    glusterfs = Lazy("proxmox_swarm.host.glusterfs")
+    glusterfs = Lazy("proxmox_swarm.host.features.glusterfs")
 
 T = TypeVar("T")
 
@@ -91,7 +91,7 @@ def _volume(props: Props) -> glusterfs.Volume:
 
 
 class GlusterVolume(Resource, module="swarm", name="GlusterVolume"):
-    """The fields of :class:`proxmox_swarm.host.glusterfs.Volume`; ``servers`` is how its nodes are reached.
+    """The fields of :class:`proxmox_swarm.host.features.glusterfs.Volume`; ``servers`` is how its nodes are reached.
 
     ``folders`` are to be there for containers.
     """

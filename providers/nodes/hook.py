@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import CommandFailed, CommandTimeout, OperationError
+from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, OperationError
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host import hook as shell
+    from proxmox_swarm.host.features import hook as shell
 else:
-    shell = Lazy("proxmox_swarm.host.hook")
+    shell = Lazy("proxmox_swarm.host.features.hook")
 
 #: So many of the last lines that a hook wrote are shown.
 SHOWN = 10

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import CommandFailed, HostError, OperationError, Unreachable
+from proxmox_swarm.common.errors import CommandFailed, HostError, OperationError, Unreachable
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support import drained, node_keys
 from proxmox_swarm.providers.support.base import Props, Provider, say, target

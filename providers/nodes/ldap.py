@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import as_found, log_in
@@ -16,9 +16,9 @@ from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host import ldap
+    from proxmox_swarm.host.features import ldap
 else:
-    ldap = Lazy("proxmox_swarm.host.ldap")
+    ldap = Lazy("proxmox_swarm.host.features.ldap")
 
 
 class LdapProvider(Provider):
@@ -83,7 +83,7 @@ def _directory(props: Props) -> ldap.Directory:
 
 
 class Ldap(Resource, module="swarm", name="Ldap"):
-    """``directory`` has the fields of :class:`proxmox_swarm.host.ldap.Directory` but for the password."""
+    """``directory`` has the fields of :class:`proxmox_swarm.host.features.ldap.Directory` but for the password."""
 
     def __init__(
         self,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from proxmox_swarm.host.errors import CommandFailed, HostError
+from proxmox_swarm.common.errors import CommandFailed, HostError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support.base import say
 from proxmox_swarm.providers.support.lazy import Lazy

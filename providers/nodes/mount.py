@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import as_found, log_in
 from proxmox_swarm.providers.workarounds import declared_now
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host import mount
+    from proxmox_swarm.host.features import mount
 else:
-    mount = Lazy("proxmox_swarm.host.mount")
+    mount = Lazy("proxmox_swarm.host.features.mount")
 
 
 class MountProvider(Provider):
@@ -77,7 +77,7 @@ def _mount(props: Props) -> mount.Mount:
 
 
 class Mount(Resource, module="swarm", name="Mount"):
-    """The fields of :class:`proxmox_swarm.host.mount.Mount`, on one node; ``user`` is the node's own."""
+    """The fields of :class:`proxmox_swarm.host.features.mount.Mount`, on one node; ``user`` is the node's own."""
 
     def __init__(
         self,

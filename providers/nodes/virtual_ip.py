@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import as_found, log_in
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host.network import virtual_ip
+    from proxmox_swarm.host.features import virtual_ip
 else:
-    virtual_ip = Lazy("proxmox_swarm.host.network.virtual_ip")
+    virtual_ip = Lazy("proxmox_swarm.host.features.virtual_ip")
 
 
 class VirtualIpProvider(Provider):

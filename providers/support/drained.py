@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from proxmox_swarm.host.errors import DiskAbsent
+from proxmox_swarm.common.errors import DiskAbsent
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support.base import Props, say, target, targets
 from proxmox_swarm.providers.support.lazy import Lazy

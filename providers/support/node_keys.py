@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host import public_keys
-from proxmox_swarm.host.errors import HostError
 from proxmox_swarm.host.public_keys import PREFIX, KeyChange, fingerprints
 from proxmox_swarm.providers.support.base import Props, say
 from proxmox_swarm.providers.support.lazy import Lazy

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from pulumi.dynamic import ReadResult
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import Props, say, target
 from proxmox_swarm.providers.support.lazy import Lazy
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from proxmox_swarm.host.errors import HostError, OperationError
+from proxmox_swarm.common.errors import HostError, OperationError
 from proxmox_swarm.providers.support.base import Props, target
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import is_deleted

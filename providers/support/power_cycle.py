@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.providers.support.base import Props, say, target
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.on_node import log_in
@@ -12,12 +12,12 @@ from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.swarm.engine.errors import MachineOff
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host import glusterfs
+    from proxmox_swarm.host.features import glusterfs
     from proxmox_swarm.host.ssh import connection
     from proxmox_swarm.proxmox import power, removal
 else:
     connection = Lazy("proxmox_swarm.host.ssh.connection")
-    glusterfs = Lazy("proxmox_swarm.host.glusterfs")
+    glusterfs = Lazy("proxmox_swarm.host.features.glusterfs")
     power = Lazy("proxmox_swarm.proxmox.power")
     removal = Lazy("proxmox_swarm.proxmox.removal")
 

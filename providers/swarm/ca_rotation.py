@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import Props, say, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.rotating import Rotating, rises

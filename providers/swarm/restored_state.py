@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support import only_manager
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target
 from proxmox_swarm.providers.support.lazy import Lazy

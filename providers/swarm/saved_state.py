@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.errors import HostError, HostKeyMismatch, OperationError
+from proxmox_swarm.common.errors import HostError, HostKeyMismatch, OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support import only_manager
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support import predecessors
 from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, targets
 from proxmox_swarm.providers.support.lazy import Lazy

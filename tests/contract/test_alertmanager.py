@@ -8,10 +8,10 @@ import pytest
 import requests
 import yaml
 
-from proxmox_swarm.cli.notices import receivers
-from proxmox_swarm.cli.notices.notice import Notice
 from proxmox_swarm.lab.registry.declaration import FOLDER
 from proxmox_swarm.lab.registry.packages import Packages
+from proxmox_swarm.notices import receivers
+from proxmox_swarm.notices.notice import Notice
 
 
 @pytest.fixture(scope="module")

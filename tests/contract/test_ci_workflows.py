@@ -14,9 +14,9 @@ import pytest
 import yaml
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.cli.plan.render import NO_STATE
 from proxmox_swarm.lab.registry import programs
 from proxmox_swarm.lab.registry.declaration import Program
+from proxmox_swarm.plan.render import NO_STATE
 from tests import wheel
 from tests.contract.ci_runner import file_of, run_job
 from tests.forge import KINDS, serve

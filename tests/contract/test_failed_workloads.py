@@ -6,7 +6,7 @@ import json
 import shlex
 import sys
 
-from proxmox_swarm.cli.pulumi.scope import failed_workloads
+from proxmox_swarm.runner.scope import failed_workloads
 from tests.contract.test_plain_pulumi import PROD, project, sh
 
 __all__ = ["project"]

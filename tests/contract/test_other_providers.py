@@ -16,8 +16,8 @@ import asyncssh
 import pytest
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.cli.pulumi.empty_state import preview_from_nothing
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.runner.empty_state import preview_from_nothing
+from proxmox_swarm.runner.stack import Stack
 
 PROGRAM = """
 import os

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.cli import new_project
-from proxmox_swarm.cli.pulumi import backend
-from proxmox_swarm.cli.pulumi.environment import keep, open_stack
+from proxmox_swarm.project import new_project
+from proxmox_swarm.runner import backend
+from proxmox_swarm.runner.environment import keep, open_stack
 from proxmox_swarm.toolchain import versions
 
 #: Reads what is in the file `there`, so that a refresh has something to find.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 
-from proxmox_swarm.cli.plan import read
+from proxmox_swarm.plan import read
 from tests.contract.test_plain_pulumi import PROD, project, sh
 
 __all__ = ["project"]

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.cli import new_project
-from proxmox_swarm.cli.plan.render import NO_STATE
+from proxmox_swarm.plan.render import NO_STATE
+from proxmox_swarm.project import new_project
 
 ROOT = Path(__file__).parents[2]
 COMMAND = str(Path(sys.prefix) / "bin" / "proxmox-swarm")

@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi import backend_url, lock
-from proxmox_swarm.cli.pulumi.move import move
-from proxmox_swarm.cli.pulumi.run import begin
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner import backend_url, lock
+from proxmox_swarm.runner.move import move
+from proxmox_swarm.runner.run import begin
+from proxmox_swarm.runner.stack import Stack
 from tests import golden
 from tests.contract import servers
 

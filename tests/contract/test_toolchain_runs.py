@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.toolchain import versions
 
 PROJECT = "name: proof\nruntime: python\n"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.wheel import FOLDERS, ROOT, build, install, run
+from tests.wheel import FOLDERS, PACKAGE, ROOT, build, install, run
 
 
 @pytest.fixture(scope="module")
@@ -68,5 +68,5 @@ def test_the_tools_are_built_from_the_wheels_own_modules(installed: Path) -> Non
         "print(*Path(toolchain.__file__).parent.glob('modules/*/go.mod'))"
     )
     found = run("-c", code, PYTHONPATH=str(installed)).split()
-    assert len(found) == len(list((ROOT / "toolchain" / "modules").glob("*/go.mod"))) > 0
+    assert len(found) == len(list((PACKAGE / "toolchain" / "modules").glob("*/go.mod"))) > 0
     assert all(path.startswith(str(installed)) for path in found)

@@ -16,8 +16,8 @@ from typing import Any, TypeVar
 
 import yaml
 
-from proxmox_swarm.cli.pulumi.diagnostics import tells_nothing
 from proxmox_swarm.lab import Lab
+from proxmox_swarm.runner.diagnostics import tells_nothing
 from proxmox_swarm.toolchain import docker_engine
 from tests.lab import logs
 

@@ -6,6 +6,7 @@ from tests.tiers.results import ROOT
 
 #: `make test-upgrade`, which is no pytest module.
 UPGRADE = "upgrade"
+PACKAGE = "src/proxmox_swarm/"
 
 JOURNEYS = ["lab/journeys/*"]
 MEMBERS = ["lab/nodes/test_node_*", "lab/quorum/test_promotion_demotion", "lab/quorum/test_robots"]
@@ -29,6 +30,7 @@ VMS = [
     "lab/recovery/test_deleted_machine",
 ]
 RUNS = ["lab/up/*", "lab/nodes/test_proxmox_host_offline"]
+RUNNER = [*RUNS, "contract/test_shared_state", UPGRADE]
 SINGLE_MANAGER = "lab/nodes/test_single_manager"
 HOST_STATE = ["lab/up/test_first_up", "lab/nodes/test_*disk*", "lab/recovery/test_deleted_machine"]
 PACKAGES = ["lab/lab/test_*_packages", "lab/nodes/test_engine_upgrade", "lab/nodes/test_system_update"]
@@ -44,17 +46,19 @@ LAB = ["lab/lab/test_lab_*"]
 CI = ["contract/test_ci_workflows"]
 TOOLS = ["contract/*", "lab/lab/test_production_preview"]
 
-#: Tests by the start of a changed file's path; the longest match counts. Tests are patterns below tests/, without `.py`.
+#: Tests by the start of a changed file's path, without `PACKAGE`; the longest match counts.
+#: Tests are patterns below tests/, without `.py`.
 AREAS = {
     "__main__.py": JOURNEYS,
     "Makefile": [*JOURNEYS, *CI],
     "Pulumi.": [*JOURNEYS, "lab/up/test_first_up", "lab/lab/test_production_preview"],
     "pyproject.toml": TOOLS,
     "requirements/": [*TOOLS, *JOURNEYS],
-    "src/": TOOLS,
+    "setup.py": TOOLS,
+    "__init__.py": TOOLS,
     "toolchain/": [*TOOLS, *LAB],
     "cli/": ["lab/up/test_first_up", "lab/recovery/test_status*"],
-    "cli/ci/": CI,
+    "ci/": CI,
     "cli/commands/": ["lab/up/test_first_up", "lab/up/test_two_swarms"],
     "cli/commands/destroy": ["lab/up/test_destroy"],
     "cli/commands/doctor": ["lab/up/test_first_up", *SETUP],
@@ -69,11 +73,14 @@ AREAS = {
     "cli/commands/stacks/": ["lab/stacks/test_stack_*", "lab/stacks/test_volume_move", "lab/stacks/test_image_updates"],
     "cli/commands/status": ["lab/recovery/test_status*"],
     "cli/lab/": ["lab/up/test_two_swarms", *LAB],
-    "cli/new_project/": ["contract/test_wheel", *CI, *SETUP],
-    "cli/notices/": ["contract/test_alertmanager"],
-    "cli/plan/": [TRANSITIONS, "lab/up/test_plan_*"],
-    "cli/pulumi/": [*RUNS, "contract/test_shared_state", UPGRADE],
-    "cli/selftest/": ["lab/up/test_selftest*"],
+    "common/": JOURNEYS,
+    "project/": ["lab/up/test_first_up", "lab/recovery/test_status*"],
+    "project/found_settings": ["lab/nodes/test_import_running_swarm"],
+    "project/new_project/": ["contract/test_wheel", *CI, *SETUP],
+    "notices/": ["contract/test_alertmanager"],
+    "plan/": [TRANSITIONS, "lab/up/test_plan_*"],
+    **dict.fromkeys(["runner/", "runner/operations/", "runner/scope/"], RUNNER),
+    "selftest/": ["lab/up/test_selftest*"],
     "cli/setup/": SETUP,
     "components/": [*RUNS, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE],
     "components/node_command": ["contract/test_other_providers"],
@@ -98,11 +105,11 @@ AREAS = {
     "host/": HOST_STATE,
     "host/authorized_keys": SSH_KEYS,
     "host/docker_install": PACKAGES,
-    "host/glusterfs": GLUSTERFS,
-    "host/hook": HOOKS,
-    "host/ldap": LDAP,
-    "host/mount": MOUNTS,
-    "host/network/": [*FIREWALL, *VIRTUAL_IP],
+    "host/features/glusterfs": GLUSTERFS,
+    "host/features/hook": HOOKS,
+    "host/features/ldap": LDAP,
+    "host/features/mount": MOUNTS,
+    "host/features/": [*FIREWALL, *VIRTUAL_IP],
     "host/public_keys": SSH_KEYS,
     "host/remote/": HOST_STATE,
     "host/remote/authorized_keys": SSH_KEYS,
@@ -181,7 +188,8 @@ AREAS = {
     "swarm/quorum/": QUORUM,
     "swarm/recovery/": ["lab/recovery/*", SINGLE_MANAGER, "lab/nodes/test_proxmox_host_offline"],
     "swarm/services/": [*SERVICES, "lab/stacks/test_stack_commands"],
-    "swarm/stacks/": [*COMPOSE, "lab/stacks/test_stack_import"],
+    **dict.fromkeys(["compose/", "compose/capacity/", "compose/policy/"], COMPOSE),
+    "compose/export/": ["lab/stacks/test_stack_import"],
     "swarm/status/": ["lab/recovery/test_status*", "lab/up/test_first_up"],
     "tests/chaos/": ["lab/lab/test_chaos"],
     "tests/contract/": ["contract/*"],
@@ -217,7 +225,7 @@ def vm_modules():
 
 def area_of(path):
     """The entry of the table for a file; None if there is none."""
-    return max((start for start in AREAS if path.startswith(start)), key=len, default=None)
+    return max((start for start in AREAS if path.removeprefix(PACKAGE).startswith(start)), key=len, default=None)
 
 
 def concerning(path):

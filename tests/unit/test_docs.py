@@ -21,7 +21,8 @@ from proxmox_swarm.settings.reference import keys_of, kind, models
 ROOT = Path(__file__).parents[2]
 MANUAL = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 PAGES = [*MANUAL, *sorted((ROOT / "examples").rglob("*.md"))]
-TOP_LEVEL = ["components", "providers", "swarm", "host", "proxmox", "settings", "cli", "lab", "toolchain"]
+PACKAGE = ROOT / "src" / "proxmox_swarm"
+TOP_LEVEL = sorted(path.parent.name for path in PACKAGE.glob("*/__init__.py"))
 
 #: Variables of other programs that the pages name: bpg's provider, Pulumi, OpenSSL, requests, the desktop.
 FOREIGN_VARIABLES = {
@@ -52,7 +53,7 @@ def sources() -> dict[Path, str]:
     """Our own code, by file."""
     found = [ROOT / "__main__.py", ROOT / "Makefile", ROOT / "Pulumi.yaml"]
     for folder in TOP_LEVEL:
-        found += [p for kind in ("*.py", "*.sh") for p in (ROOT / folder).rglob(kind)]
+        found += [p for kind in ("*.py", "*.sh") for p in (PACKAGE / folder).rglob(kind)]
     return {path: path.read_text() for path in found}
 
 
@@ -111,14 +112,14 @@ def test_nothing_that_is_printed_has_a_node_leave_by_force() -> None:
 
 #: A path of this repository, but for one that has a part to fill in: `stacks/<stack>/compose.yaml`.
 FILE = re.compile(
-    rf"(?<![\w./~-])(?:{'|'.join([*TOP_LEVEL, 'stacks', 'examples', 'docs', 'tests'])})/[\w./-]*\w\b(?![<…*])"
+    rf"(?<![\w./~-])(?:{'|'.join([*TOP_LEVEL, 'src', 'stacks', 'examples', 'docs', 'tests'])})/[\w./-]*\w\b(?![<…*])"
 )
 
 
 @pytest.mark.parametrize("page", PAGES, ids=relative)
 def test_files_that_are_named_exist(page: Path) -> None:
     for file in FILE.findall(code_of(page.read_text())):
-        assert (ROOT / file).exists(), f"{relative(page)}: {file}"
+        assert (ROOT / file).exists() or (PACKAGE / file).exists(), f"{relative(page)}: {file}"
 
 
 @pytest.mark.parametrize("page", PAGES, ids=relative)

@@ -7,11 +7,18 @@ import pytest
 from tests.tiers import areas, results
 from tests.tiers.results import ROOT
 
+PACKAGE = ROOT / areas.PACKAGE
+
 
 def test_every_source_folder_has_an_entry():
-    packages = [path for path in ROOT.iterdir() if (path / "__init__.py").exists() or path.name == "stacks"]
+    packages = [
+        path
+        for path in [*ROOT.iterdir(), *PACKAGE.iterdir()]
+        if (path / "__init__.py").exists() or path.name == "stacks"
+    ]
     inner = [path for package in packages for path in package.iterdir() if (path / "__init__.py").exists()]
     folders = {f"{path.relative_to(ROOT)}/" for path in [*packages, *inner, *ROOT.glob("stacks/*/")]} - {"stacks/"}
+    folders = {folder.removeprefix(areas.PACKAGE) for folder in folders}
     assert len(folders) > 40
     assert folders - set(areas.AREAS) == set(), "add these to tests/tiers/areas.py"
 
@@ -24,14 +31,14 @@ def test_every_lab_module_is_in_the_table():
 
 def test_the_table_names_nothing_that_is_gone():
     assert [pattern for patterns in areas.AREAS.values() for pattern in patterns if not areas.expand(pattern)] == []
-    assert [start for start in areas.AREAS if not any(ROOT.glob(f"{start}*"))] == []
+    assert [start for start in areas.AREAS if not [*ROOT.glob(f"{start}*"), *PACKAGE.glob(f"{start}*")]] == []
 
 
 @pytest.mark.parametrize(
     ("changed", "modules"),
     [
         ("docs/lab.md", set()),
-        ("host/remote/ldap_check.py", {"test_ldap"}),
+        ("src/proxmox_swarm/host/remote/ldap_check.py", {"test_ldap"}),
         ("stacks/traefik/compose.yaml", {"test_traefik"}),
         ("tests/lab/nodes/test_hooks.py", {"test_hooks"}),
         ("tests/lab/nodes/test_deleted_meanwhile.py", set()),

@@ -13,9 +13,9 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperGroup
 
-from proxmox_swarm.cli import interrupts
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.shell import remove_exported
+from proxmox_swarm.common import interrupts
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.shell import remove_exported
 
 #: The module of each command in ``proxmox_swarm.cli.commands``, in the order of the help.
 COMMANDS = {
@@ -101,7 +101,7 @@ def _group(
 
 def _told_in_words() -> tuple[type[Exception], ...]:
     """The errors whose text is made for people."""
-    from proxmox_swarm.host.errors import OperationError
+    from proxmox_swarm.common.errors import OperationError
     from proxmox_swarm.lab.control import ControlError, NotRunningError
     from proxmox_swarm.lab.image import ImageError
     from proxmox_swarm.lab.namespace import LabError

@@ -10,7 +10,7 @@ from pathlib import Path
 from rich.table import Table
 
 from proxmox_swarm.cli.nodes_table import console
-from proxmox_swarm.cli.stack_nodes import stack_nodes
+from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.swarm.status import network
 from proxmox_swarm.swarm.status.network import Way
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from proxmox_swarm.cli import hints
+from proxmox_swarm.common import hints
 from proxmox_swarm.swarm.quorum.majority import majority
 from proxmox_swarm.swarm.status.report import NodeStatus, Problem, Status
 

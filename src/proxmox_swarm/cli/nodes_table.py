@@ -8,12 +8,12 @@ from dataclasses import replace
 from rich.console import Console
 from rich.table import Table
 
-from proxmox_swarm.cli import deployed as record
-from proxmox_swarm.cli import hints
-from proxmox_swarm.cli.declaration import Declaration
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.stack import Stack
-from proxmox_swarm.host.deadline import SYSTEM_CLOCK, Clock
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.deadline import SYSTEM_CLOCK, Clock
+from proxmox_swarm.project import deployed as record
+from proxmox_swarm.project.declaration import Declaration
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.services.expected import compare

@@ -7,13 +7,13 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.lab.enter import enter_lab
-from proxmox_swarm.cli.pulumi.backend import require_backend
-from proxmox_swarm.cli.pulumi.environment import pulumi_home, use_environment, use_tools
-from proxmox_swarm.cli.pulumi.stack import Stack
-from proxmox_swarm.cli.pulumi.virtualenv import require_virtualenv
-from proxmox_swarm.cli.stack_settings import require_within_limits
+from proxmox_swarm.common import hints
+from proxmox_swarm.runner.backend import require_backend
+from proxmox_swarm.runner.environment import pulumi_home, use_environment, use_tools
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import require_within_limits
+from proxmox_swarm.runner.virtualenv import require_virtualenv
 
 Say = Callable[[str], None]
 

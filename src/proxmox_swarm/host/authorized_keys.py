@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from proxmox_swarm.host.errors import AuthenticationFailed, CommandFailed
+from proxmox_swarm.common.errors import AuthenticationFailed, CommandFailed
 from proxmox_swarm.host.public_keys import named, printable
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection, log_in_anew

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from proxmox_swarm.host.errors import DiskAbsent
+from proxmox_swarm.common.errors import DiskAbsent
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection
 

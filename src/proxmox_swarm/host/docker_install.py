@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from proxmox_swarm.host.errors import CommandFailed
+from proxmox_swarm.common.errors import CommandFailed
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.host.redact import redact
+from proxmox_swarm.common.redact import redact
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection
 

@@ -12,8 +12,8 @@ from itertools import takewhile
 import asyncssh
 import yaml
 
-from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.host.errors import CommandFailed, Unreachable
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import CommandFailed, Unreachable
 from proxmox_swarm.host.ssh.connection import Connection, wait_for_ssh
 from proxmox_swarm.host.target import Target
 

@@ -9,7 +9,7 @@ from importlib import resources
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from proxmox_swarm.host.errors import CommandFailed
+from proxmox_swarm.common.errors import CommandFailed
 from proxmox_swarm.host.ssh import pool
 from proxmox_swarm.host.ssh.pipe import pipe
 

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from proxmox_swarm.common.errors import EngineConfigRefused, HostError
 from proxmox_swarm.host import files
-from proxmox_swarm.host.errors import EngineConfigRefused, HostError
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection
 

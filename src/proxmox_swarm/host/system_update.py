@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.host.errors import HostError, Unreachable
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection, connect
 from proxmox_swarm.host.target import Target

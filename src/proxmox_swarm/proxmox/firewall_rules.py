@@ -1,11 +1,11 @@
-"""The rules of :mod:`proxmox_swarm.host.network.firewall_rules`, as a VM's firewall in Proxmox VE takes them."""
+"""The rules of :mod:`proxmox_swarm.host.features.firewall_rules`, as a VM's firewall in Proxmox VE takes them."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_network
 
-from proxmox_swarm.host.glusterfs import PORTS
+from proxmox_swarm.host.features.glusterfs import PORTS
 
 #: The comment of our rules, and the name of each VM's IP set with the nodes' addresses.
 OURS = "proxmox-swarm"

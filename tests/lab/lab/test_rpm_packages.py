@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.host.mount import PROGRAMS
+from proxmox_swarm.host.features.mount import PROGRAMS
 from proxmox_swarm.host.remote.docker_install import UNFINISHED
 from proxmox_swarm.host.script import definitions
 from proxmox_swarm.lab.image import build

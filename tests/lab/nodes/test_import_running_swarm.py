@@ -186,7 +186,7 @@ def found(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Foun
     cluster.build()
     cluster.look()
     cluster.declare()
-    make = "from pathlib import Path as P; from proxmox_swarm.cli.pulumi.stack import Stack; import os"
+    make = "from pathlib import Path as P; from proxmox_swarm.runner.stack import Stack; import os"
     make += "; Stack('lab', P.cwd(), os.environ).create()"
     cluster.exec("python", "-c", make)
     yield cluster

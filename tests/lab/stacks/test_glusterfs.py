@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.host.glusterfs import identity
+from proxmox_swarm.host.features.glusterfs import identity
 from tests.lab import debian
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.support import Site, taken, until

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.runner.stack import Stack
 
 ROOT = Path(__file__).parents[3]
 PROGRAM = r"""

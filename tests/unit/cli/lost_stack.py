@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.cli import stack_nodes
 from proxmox_swarm.cli.commands.recovery import recover as module
 from proxmox_swarm.cli.commands.recovery.recover import Choices
-from proxmox_swarm.cli.pulumi.stack import Stack
-from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.project import stack_nodes
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.swarm.engine import lock, managers
 from proxmox_swarm.swarm.recovery import force_new_cluster as steps

@@ -2,8 +2,8 @@
 
 import pytest
 
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.setup.answers import Answers
+from proxmox_swarm.common.command_error import CommandError
 from tests import golden
 
 

@@ -9,15 +9,16 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
-from proxmox_swarm.cli import declaration, nodes_table
+from proxmox_swarm.cli import nodes_table
 from proxmox_swarm.cli.commands import status as status_command
 from proxmox_swarm.cli.commands.stacks import status as stacks_command
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.main import app
-from proxmox_swarm.cli.pulumi.stack import ROOT, SIGNATURE
-from proxmox_swarm.cli.pulumi.state import OURS
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.project import declaration
+from proxmox_swarm.runner.stack import ROOT, SIGNATURE
+from proxmox_swarm.runner.state import OURS
 from proxmox_swarm.swarm.services import overview
-from proxmox_swarm.swarm.stacks.compose import StackSpec
 from proxmox_swarm.swarm.status import collect
 from tests import golden
 from tests.unit.swarm.fake.world import World

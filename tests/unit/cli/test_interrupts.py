@@ -17,8 +17,8 @@ COMMAND = """
 import os, sys
 from pathlib import Path
 from proxmox_swarm.cli import main
-from proxmox_swarm.cli.pulumi import sessions
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.runner import sessions
+from proxmox_swarm.runner.stack import Stack
 
 def app():
     stack = Stack("prod", Path.cwd(), os.environ)

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.known_hosts import known_hosts_file, write_known_hosts
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.known_hosts import known_hosts_file, write_known_hosts
+from proxmox_swarm.runner.stack import Stack
 
 OURS = ["192.168.4.30 ssh-ed25519 NEW30", "192.168.4.3 ssh-ed25519 NEW3"]
 

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from proxmox_swarm.cli import new_project
-from proxmox_swarm.cli.errors import CommandError
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.project import new_project
 from proxmox_swarm.settings import load, read_stack_file
 from tests import golden
 
@@ -52,3 +52,8 @@ def test_others_get_the_same_version(origin: object, line: str, monkeypatch: pyt
     found = SimpleNamespace(version="1.2.3", read_text=lambda _: json.dumps(origin) if origin else None)
     monkeypatch.setattr(new_project.metadata, "distribution", lambda _: found)
     assert new_project.requirement() == line
+
+
+def test_the_project_file_is_the_same_as_the_repositorys():
+    """It is a copy and not a link, so that a checkout without symbolic links builds a complete wheel."""
+    assert (new_project.FILES / "Pulumi.yaml").read_text() == (golden.ROOT / "Pulumi.yaml").read_text()

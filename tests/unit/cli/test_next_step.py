@@ -13,15 +13,15 @@ from typer.testing import CliRunner
 from proxmox_swarm.cli.commands import status as status_command
 from proxmox_swarm.cli.commands.nodes import start as start_command
 from proxmox_swarm.cli.commands.nodes.connect import ssh_command
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.main import app
 from proxmox_swarm.cli.next_step import next_step
 from proxmox_swarm.cli.nodes_table import verdict_line
-from proxmox_swarm.cli.stack_nodes import of_outputs
-from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.host.facts import Disk
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.project.stack_nodes import of_outputs
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError
+from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.swarm.quorum.majority import Quorum
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.status.inventory import NodeEntry

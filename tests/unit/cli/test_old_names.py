@@ -14,7 +14,7 @@ from proxmox_swarm.cli.commands import destroy, lab, lifecycle, options
 from proxmox_swarm.cli.commands.project import import_swarm
 from proxmox_swarm.cli.commands.recovery import backup, recover
 from proxmox_swarm.cli.lab import bring_up
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.runner.stack import Stack
 from tests import golden
 
 Calls = list[tuple[str, tuple[Any, ...], dict[str, Any]]]

@@ -13,9 +13,9 @@ from pydantic import SecretStr
 from proxmox_swarm.components import preflight
 from proxmox_swarm.components.internal import handover, planned
 from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.services import image_check
-from proxmox_swarm.swarm.stacks.project_files import Content
 from tests.unit.components.test_workload_checks import SETTINGS, recorded, stack, warnings  # noqa: F401
 from tests.unit.swarm.fake.world import World
 from tests.unit.swarm.services.test_bad_deployment import UNKNOWN_TAG

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from proxmox_swarm.cli.plan.handover import with_handovers
-from proxmox_swarm.cli.plan.model import Impact
-from proxmox_swarm.cli.plan.nodes import Step
-from proxmox_swarm.cli.plan.services import of_services
 from proxmox_swarm.components.internal import handover
 from proxmox_swarm.components.internal.recorded import OURS, Recorded
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.plan.handover import with_handovers
+from proxmox_swarm.plan.model import Impact
+from proxmox_swarm.plan.nodes import Step
+from proxmox_swarm.plan.services import of_services
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.providers.workloads.service import ServiceProvider
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services.service_spec import spec_of
-from proxmox_swarm.swarm.stacks.compose import StackSpec
 
 IN_STACK = "urn:pulumi:p::swarm::swarm:index:Workloads$swarm:index:Stack$"
 PORT = {"ports": {"80/tcp": {"published": 8080.0}}}

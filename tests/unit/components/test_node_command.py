@@ -12,11 +12,11 @@ import pytest
 from pulumi import _types
 from pulumi_command import remote
 
+from proxmox_swarm.common.errors import HostKeyMismatch
 from proxmox_swarm.components.node_command import NodeCommand, NodeCommandArgs
 from proxmox_swarm.components.node_ref import NodeRef, OutdatedOutputs, UnknownNode
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.components.swarm_ref import SwarmRef
-from proxmox_swarm.host.errors import HostKeyMismatch
 from tests.unit.components.graph import PRIVATE, SECRET, prod, run
 
 NAME = "docker-app-2"

@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.scope import renamed_nodes
-from proxmox_swarm.cli.pulumi.state import name_of, node_of
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.components.internal import rebuild
 from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.runner.scope import renamed_nodes
+from proxmox_swarm.runner.state import name_of, node_of
 from tests.unit.components.test_preflight import PLAIN, UP, WITH_DISK, declared, names, offline
 from tests.upgrade.compare import recorded
 from tests.upgrade.engine import plain

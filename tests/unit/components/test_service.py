@@ -26,10 +26,10 @@ from proxmox_swarm.components.service import (
 )
 from proxmox_swarm.components.stack import Stack, StackArgs
 from proxmox_swarm.components.swarm_ref import SwarmRef
+from proxmox_swarm.compose.capacity import DeclaredNode
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.swarm.objects import secret_text
-from proxmox_swarm.swarm.stacks.capacity import DeclaredNode
-from proxmox_swarm.swarm.stacks.compose import StackSpec
-from proxmox_swarm.swarm.stacks.project_files import Content
 from tests import golden
 from tests.unit.components.graph import SECRET, Graph, run
 

@@ -5,10 +5,10 @@ import json
 import pulumi
 import pytest
 
-from proxmox_swarm.cli.plan import render
-from proxmox_swarm.cli.plan.read import read
 from proxmox_swarm.components import program
 from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.plan import render
+from proxmox_swarm.plan.read import read
 from proxmox_swarm.swarm.objects import volumes
 from tests.unit.components.graph import run_main, stack_config
 

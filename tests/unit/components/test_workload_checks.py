@@ -9,12 +9,12 @@ import pytest
 from proxmox_swarm.components import preflight
 from proxmox_swarm.components.internal import planned, workload_checks
 from proxmox_swarm.components.internal.recorded import OURS, Recorded
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.objects import live_subnets, network_spec, versioned_names
 from proxmox_swarm.swarm.services import drift
 from proxmox_swarm.swarm.services.service_spec import fields_of
-from proxmox_swarm.swarm.stacks.compose import StackSpec
-from proxmox_swarm.swarm.stacks.project_files import Content
 from tests.unit.components.test_preflight import STATE, declared, names
 
 CLUSTER = {urn: entry for urn, entry in STATE.items() if "Workloads" not in urn}

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import asyncssh
 import pytest
 
+from proxmox_swarm.common.errors import AuthenticationFailed, CommandFailed
 from proxmox_swarm.host import authorized_keys, public_keys
-from proxmox_swarm.host.errors import AuthenticationFailed, CommandFailed
 from proxmox_swarm.host.remote import authorized_keys as remote
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target

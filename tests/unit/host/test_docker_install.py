@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from proxmox_swarm.common.errors import CommandFailed
 from proxmox_swarm.host import docker_install as caller
 from proxmox_swarm.host import files, state
-from proxmox_swarm.host.errors import CommandFailed
 from proxmox_swarm.host.remote import docker_install, host_state
 from proxmox_swarm.host.remote.shared import apt, packages
 from proxmox_swarm.host.ssh.connection import Connection

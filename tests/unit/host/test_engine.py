@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.engine.client import Engine
 from proxmox_swarm.swarm.engine.errors import EngineError
 from tests import golden

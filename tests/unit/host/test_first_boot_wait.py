@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host import first_boot
-from proxmox_swarm.host.errors import Unreachable
 from proxmox_swarm.host.target import Target
 
 TARGET = Target("app-1", "127.0.0.1", "ops", "ssh-ed25519 AAAA")

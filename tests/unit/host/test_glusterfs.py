@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host import glusterfs
-from proxmox_swarm.host.deadline import Clock, Deadline
-from proxmox_swarm.host.errors import HostError, Unreachable
+from proxmox_swarm.common.deadline import Clock, Deadline
+from proxmox_swarm.common.errors import HostError, Unreachable
+from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.remote.filesystems import gluster_server, gluster_volume
 from proxmox_swarm.host.target import Target
 from tests import golden

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from proxmox_swarm.common.errors import EngineConfigRefused
 from proxmox_swarm.host import files, state
-from proxmox_swarm.host.errors import EngineConfigRefused
 from proxmox_swarm.host.state import RELOADABLE, HostSpec
 from tests import golden
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host import mount as host_mount
-from proxmox_swarm.host.mount import Mount, units
+from proxmox_swarm.host.features import mount as host_mount
+from proxmox_swarm.host.features.mount import Mount, units
 from proxmox_swarm.host.remote.filesystems import mount as remote
 from tests import golden
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.host.errors import CommandFailed, HostError
+from proxmox_swarm.common.errors import CommandFailed, HostError
 from proxmox_swarm.host.remote import volume_data as remote
 from proxmox_swarm.swarm.objects.volume_data import SSH_DATA, VolumeOn
 from tests import golden

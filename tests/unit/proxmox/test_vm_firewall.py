@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from proxmoxer import ProxmoxAPI
 
-from proxmox_swarm.host.network import firewall_rules as on_node
+from proxmox_swarm.host.features import firewall_rules as on_node
 from proxmox_swarm.lab.pve.core import Pve
 from proxmox_swarm.lab.pve.faults import Fault
 from proxmox_swarm.proxmox.api import client

@@ -7,9 +7,10 @@ import time
 import pulumi
 import pytest
 
-from proxmox_swarm.cli import reach, stack_settings
-from proxmox_swarm.cli.errors import CommandError
+from proxmox_swarm.cli import reach
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.components import stack_config
+from proxmox_swarm.runner import stack_settings
 from tests import golden
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAKYnp5dx6trJn0rTM0UWOuFSqsr5+X12QS2CeTCtPs6 me"

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 import yaml
 
-from proxmox_swarm.cli.stack_settings import read_settings
-from proxmox_swarm.swarm.stacks.capacity import DeclaredNode, risks
-from proxmox_swarm.swarm.stacks.capacity.refusals import refusals
-from proxmox_swarm.swarm.stacks.compose import read_stack
+from proxmox_swarm.compose.capacity import DeclaredNode, risks
+from proxmox_swarm.compose.capacity.refusals import refusals
+from proxmox_swarm.compose.compose import read_stack
+from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.toolchain import docker_cli
 
 ROOT = Path(__file__).parents[3]

@@ -7,11 +7,11 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import PULUMI_OPTIONS, ExcludeOption, StackOption, ask, for_pulumi, say
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.operations.destroy import destroy as run_destroy
 from proxmox_swarm.cli.reach import reach_to_run
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.operations.destroy import destroy as run_destroy
 
 app = typer.Typer()
 

@@ -9,18 +9,18 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.findings import lines
-from proxmox_swarm.cli.pulumi.backend import require_backend
-from proxmox_swarm.cli.pulumi.environment import open_stack
-from proxmox_swarm.cli.pulumi.state import booted
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.selftest.report import write_doctor_report
-from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.proxmox.finding import Finding
+from proxmox_swarm.runner.backend import require_backend
+from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.runner.state import booted
+from proxmox_swarm.selftest.report import write_doctor_report
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.status import checkup
 

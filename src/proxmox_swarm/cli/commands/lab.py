@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption, say
 from proxmox_swarm.cli.lab.bring_up import prepare
 from proxmox_swarm.cli.lab.down import down
+from proxmox_swarm.common import hints
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.toolchain import docker_engine
 

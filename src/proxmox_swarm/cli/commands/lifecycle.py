@@ -11,7 +11,6 @@ from typing import IO, Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import (
     PULUMI_OPTIONS,
     ExcludeOption,
@@ -25,20 +24,21 @@ from proxmox_swarm.cli.commands.options import (
     say,
     say_aside,
 )
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.plan.render import NO_STATE
-from proxmox_swarm.cli.pulumi.backend import has_backend, has_state
-from proxmox_swarm.cli.pulumi.empty_state import preview_from_nothing
-from proxmox_swarm.cli.pulumi.environment import ensure_loopback, pulumi_home, use_environment, use_tools
-from proxmox_swarm.cli.pulumi.operations.preview import Refresh
-from proxmox_swarm.cli.pulumi.operations.preview import preview as run_preview
-from proxmox_swarm.cli.pulumi.operations.refresh import refresh as run_refresh
-from proxmox_swarm.cli.pulumi.operations.up import up as run_up
-from proxmox_swarm.cli.pulumi.run import Confirm
-from proxmox_swarm.cli.pulumi.stack import Stack
-from proxmox_swarm.cli.pulumi.virtualenv import require_virtualenv
 from proxmox_swarm.cli.reach import reach, reach_to_run
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.lab import Lab
+from proxmox_swarm.plan.render import NO_STATE
+from proxmox_swarm.runner.backend import has_backend, has_state
+from proxmox_swarm.runner.empty_state import preview_from_nothing
+from proxmox_swarm.runner.environment import ensure_loopback, pulumi_home, use_environment, use_tools
+from proxmox_swarm.runner.operations.preview import Refresh
+from proxmox_swarm.runner.operations.preview import preview as run_preview
+from proxmox_swarm.runner.operations.refresh import refresh as run_refresh
+from proxmox_swarm.runner.operations.up import up as run_up
+from proxmox_swarm.runner.run import Confirm
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.virtualenv import require_virtualenv
 
 app = typer.Typer()
 

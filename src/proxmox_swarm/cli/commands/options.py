@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
-from proxmox_swarm.cli.errors import CommandError
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
 
 StackOption = Annotated[str, typer.Option("--stack", "-s", help="The stack, as in Pulumi.<stack>.yaml.")]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]

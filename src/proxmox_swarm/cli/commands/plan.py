@@ -15,23 +15,23 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
-from proxmox_swarm.cli.ci.comment import keep
+from proxmox_swarm.ci.comment import keep
 from proxmox_swarm.cli.commands.lifecycle import preview_stack
 from proxmox_swarm.cli.commands.options import ExcludeOption, StackOption, say_aside
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.notices import notice, receivers
-from proxmox_swarm.cli.plan import render
-from proxmox_swarm.cli.plan.base import plan_of, without_known
-from proxmox_swarm.cli.plan.model import Plan
-from proxmox_swarm.cli.plan.read import OPTIONS, read
-from proxmox_swarm.cli.plan.services import unfinished
-from proxmox_swarm.cli.plan.since import dated
-from proxmox_swarm.cli.pulumi.backend import has_state
-from proxmox_swarm.cli.pulumi.operations.preview import Refresh
-from proxmox_swarm.cli.pulumi.run import run_folder
-from proxmox_swarm.cli.pulumi.stack import Stack
 from proxmox_swarm.cli.reach import reach
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.notices import notice, receivers
+from proxmox_swarm.plan import render
+from proxmox_swarm.plan.base import plan_of, without_known
+from proxmox_swarm.plan.model import Plan
+from proxmox_swarm.plan.read import OPTIONS, read
+from proxmox_swarm.plan.services import unfinished
+from proxmox_swarm.plan.since import dated
+from proxmox_swarm.runner.backend import has_state
+from proxmox_swarm.runner.operations.preview import Refresh
+from proxmox_swarm.runner.run import run_folder
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import with_lenient_rules
 
 app = typer.Typer()

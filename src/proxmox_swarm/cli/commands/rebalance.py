@@ -8,11 +8,11 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.stack_nodes import stack_nodes
+from proxmox_swarm.common import hints
+from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.swarm.services import rebalance as domain
 
 

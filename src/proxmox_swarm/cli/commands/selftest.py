@@ -11,13 +11,13 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption, YesOption, say
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.environment import use_tools
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.selftest.plan import NODES, Wishes
-from proxmox_swarm.cli.selftest.run import FAILED, INTERRUPTED, PASSED, Selftest
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.environment import use_tools
+from proxmox_swarm.selftest.plan import NODES, Wishes
+from proxmox_swarm.selftest.run import FAILED, INTERRUPTED, PASSED, Selftest
 
 app = typer.Typer()
 EXIT_STATUS = {PASSED: 0, FAILED: 1, INTERRUPTED: 130}

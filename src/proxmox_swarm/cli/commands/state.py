@@ -7,12 +7,12 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption, say
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi import backend_url
-from proxmox_swarm.cli.pulumi.move import move
 from proxmox_swarm.cli.reach import reach_to_run
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner import backend_url
+from proxmox_swarm.runner.move import move
 
 app = typer.Typer()
 group = typer.Typer(no_args_is_help=True)

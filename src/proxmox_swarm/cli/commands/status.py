@@ -11,14 +11,14 @@ from typing import Annotated, Any
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption, say, say_aside
-from proxmox_swarm.cli.declaration import Declaration, read_declaration
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.network_table import print_network
 from proxmox_swarm.cli.next_step import next_step
 from proxmox_swarm.cli.nodes_table import console, nodes_table, verdict_line
 from proxmox_swarm.cli.reach import reach
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.swarm.engine.parallel import answers_within
 from proxmox_swarm.swarm.quorum.majority import majority

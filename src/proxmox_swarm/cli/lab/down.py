@@ -6,9 +6,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.hints import LAB
 from proxmox_swarm.cli.lab.enter import run_inside
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.hints import LAB
 from proxmox_swarm.lab import Lab
 
 MARKER = f"swarm-{LAB}"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from proxmox_swarm.cli.compose_files import read_compose_files
-from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.compose.compose import images_of
 from proxmox_swarm.lab import Lab, registry
-from proxmox_swarm.swarm.stacks.compose import images_of
+from proxmox_swarm.project.compose_files import read_compose_files
+from proxmox_swarm.runner.stack_settings import read_settings
 
 
 def fill_registry(lab: Lab, stack: str, project: Path, say: Callable[[str], None], file: Path | None = None) -> None:

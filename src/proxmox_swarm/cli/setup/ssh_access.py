@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from proxmox_swarm.cli.commands.options import say
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.setup.answers import Answers
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.host.ssh.credentials import known_hosts
 from proxmox_swarm.proxmox.shell import KeyRefused, Login, Shell, SshError
 

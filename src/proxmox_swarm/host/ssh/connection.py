@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from types import TracebackType
 
-from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.host.errors import AuthenticationFailed, CommandFailed, HostKeyMismatch, Unreachable
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import AuthenticationFailed, CommandFailed, HostKeyMismatch, Unreachable
 from proxmox_swarm.host.ssh import pool
 from proxmox_swarm.host.ssh.loop import call
 from proxmox_swarm.host.target import Target

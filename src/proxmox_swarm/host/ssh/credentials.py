@@ -18,7 +18,7 @@ from typing import Any
 
 import asyncssh
 
-from proxmox_swarm.host.errors import AuthenticationFailed
+from proxmox_swarm.common.errors import AuthenticationFailed
 from proxmox_swarm.host.ssh.loop import call
 
 KEY_VARIABLE = "PROXMOX_SWARM_SSH_KEY"

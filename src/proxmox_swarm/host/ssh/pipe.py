@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import asyncssh
 
-from proxmox_swarm.host.errors import CommandTimeout
+from proxmox_swarm.common.errors import CommandTimeout
 from proxmox_swarm.host.ssh.loop import call
 from proxmox_swarm.host.ssh.pool import Process, lost, slot
 from proxmox_swarm.host.target import Target

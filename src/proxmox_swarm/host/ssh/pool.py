@@ -10,7 +10,7 @@ from typing import Any
 
 import asyncssh
 
-from proxmox_swarm.host.errors import AuthenticationFailed, CommandTimeout, HostKeyMismatch, Unreachable
+from proxmox_swarm.common.errors import AuthenticationFailed, CommandTimeout, HostKeyMismatch, Unreachable
 from proxmox_swarm.host.ssh.credentials import Jump, jump_host, known_hosts, login_options
 from proxmox_swarm.host.ssh.loop import call
 from proxmox_swarm.host.target import Target

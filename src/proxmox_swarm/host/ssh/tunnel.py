@@ -12,7 +12,7 @@ from pathlib import Path
 
 import asyncssh
 
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.ssh import pool
 from proxmox_swarm.host.ssh.loop import call
 from proxmox_swarm.host.target import Target

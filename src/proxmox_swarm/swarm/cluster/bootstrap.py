@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
 from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info

@@ -5,12 +5,12 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING
 
-from proxmox_swarm.host.redact import redact
+from proxmox_swarm.common.redact import redact
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.retry import persist
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host.deadline import Deadline
+    from proxmox_swarm.common.deadline import Deadline
     from proxmox_swarm.swarm.engine.api import EngineApi
 
 __all__ = ["ca_digest36", "join_token", "redact"]

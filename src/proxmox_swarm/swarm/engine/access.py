@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol
 
-from proxmox_swarm.host.deadline import Clock
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.deadline import Clock
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm

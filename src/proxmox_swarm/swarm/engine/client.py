@@ -15,7 +15,7 @@ import docker.errors
 import requests
 from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnectionPool
 
-from proxmox_swarm.host.errors import HostError, OperationError, Unreachable
+from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.ssh.tunnel import Tunnel
 from proxmox_swarm.host.target import Target

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
-from proxmox_swarm.host.errors import HostError, OperationError
+from proxmox_swarm.common.errors import HostError, OperationError
 
 __all__ = [
     "BackupUnusable",

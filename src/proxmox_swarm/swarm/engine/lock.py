@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from proxmox_swarm.host.deadline import SYSTEM_CLOCK, Clock, Deadline
+from proxmox_swarm.common.deadline import SYSTEM_CLOCK, Clock, Deadline
 from proxmox_swarm.swarm.engine.errors import LockBusy
 
 #: Whoever holds the lock has deadlines of its own, of which a drain is the longest; the kernel frees it after a crash.

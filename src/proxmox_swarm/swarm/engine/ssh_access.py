@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from proxmox_swarm.host.deadline import SYSTEM_CLOCK, Clock
+from proxmox_swarm.common.deadline import SYSTEM_CLOCK, Clock
 from proxmox_swarm.host.target import Target
 
 if TYPE_CHECKING:

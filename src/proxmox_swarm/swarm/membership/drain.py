@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json

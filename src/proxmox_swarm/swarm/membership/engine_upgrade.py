@@ -6,9 +6,9 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import CommandFailed, HostError
 from proxmox_swarm.host.docker_install import Engine
-from proxmox_swarm.host.errors import CommandFailed, HostError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi

@@ -11,7 +11,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 
-from proxmox_swarm.host.deadline import Clock, Deadline
+from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster.tokens import join_token
 from proxmox_swarm.swarm.engine import nodes

@@ -7,8 +7,8 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.host.errors import AuthenticationFailed, HostKeyMismatch
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import AuthenticationFailed, HostKeyMismatch
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster import autolock
 from proxmox_swarm.swarm.engine import heartbeat, nodes

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.host.errors import OperationError
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 
-from proxmox_swarm.host.deadline import Deadline
-from proxmox_swarm.host.errors import HostError
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster import autolock
 from proxmox_swarm.swarm.engine import nodes

@@ -1,6 +1,6 @@
 """Frees the ports, data and subnets that a service or network takes over, just before it needs them.
 
-The callers name what may be touched; see :mod:`proxmox_swarm.swarm.stacks.succession`. Every step reads the swarm first, so
+The callers name what may be touched; see :mod:`proxmox_swarm.compose.succession`. Every step reads the swarm first, so
 it may be repeated, and may run while Pulumi changes the same object.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json

@@ -6,7 +6,7 @@ until then (swarmkit manager/orchestrator/service.go, SetServiceTasksRemove).
 
 from __future__ import annotations
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.retry import persist

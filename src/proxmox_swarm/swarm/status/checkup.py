@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any, NamedTuple
 
-from proxmox_swarm.host.errors import HostError
+from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host.script import run_script, start_script
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target

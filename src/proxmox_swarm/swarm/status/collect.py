@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.facts import HostFacts
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes

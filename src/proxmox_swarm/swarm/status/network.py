@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median
 
-from proxmox_swarm.host.errors import HostError
+from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target

@@ -10,8 +10,8 @@ from typer.testing import CliRunner
 
 from proxmox_swarm.cli import main
 from proxmox_swarm.cli.commands import exec as module
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.stack import Stack
 from tests import golden
 
 

@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands import plan as module
-from proxmox_swarm.cli.plan.render import NO_STATE
+from proxmox_swarm.plan.render import NO_STATE
 from proxmox_swarm.settings.run_options import RunOptions
 
 ERROR = {"severity": "error", "message": "error: swarm:nodes: no such pool"}

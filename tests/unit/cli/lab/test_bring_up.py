@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.lab import bring_up as module
 from proxmox_swarm.cli.lab.bring_up import bring_up
+from proxmox_swarm.common.command_error import CommandError
 
 
 @pytest.fixture

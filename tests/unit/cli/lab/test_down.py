@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.lab import down as module
 from proxmox_swarm.cli.lab.down import down
+from proxmox_swarm.common.command_error import CommandError
 from tests import golden
 
 

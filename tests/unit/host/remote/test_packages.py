@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.host.docker_install import FINGERPRINTS, source
-from proxmox_swarm.host.mount import PROGRAMS
+from proxmox_swarm.host.features.mount import PROGRAMS
 from proxmox_swarm.host.remote import docker_install, guest_agent, ldap, system_update
 from proxmox_swarm.host.remote.filesystems import gluster_server
 from proxmox_swarm.host.remote.shared import apt, dnf, manager, packages

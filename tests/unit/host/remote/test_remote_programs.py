@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from proxmox_swarm.common.errors import CommandFailed
 from proxmox_swarm.host import files
-from proxmox_swarm.host.errors import CommandFailed
 from proxmox_swarm.host.facts import read_facts
 from proxmox_swarm.host.remote import docker_install, host_state
 from proxmox_swarm.host.script import ARGV, payload, run_script

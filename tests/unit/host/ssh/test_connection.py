@@ -12,7 +12,7 @@ from pathlib import Path
 import asyncssh
 import pytest
 
-from proxmox_swarm.host.errors import (
+from proxmox_swarm.common.errors import (
     AuthenticationFailed,
     CommandFailed,
     CommandTimeout,

@@ -7,8 +7,8 @@ from typing import Any
 import asyncssh
 import pytest
 
+from proxmox_swarm.common.errors import CommandFailed, Unreachable
 from proxmox_swarm.host import state as host_state
-from proxmox_swarm.host.errors import CommandFailed, Unreachable
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec

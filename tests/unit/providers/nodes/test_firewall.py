@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.providers.nodes import firewall
 from proxmox_swarm.providers.support import on_node
 from tests import golden

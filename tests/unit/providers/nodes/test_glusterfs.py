@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host import glusterfs
-from proxmox_swarm.host.errors import HostError, Unreachable
+from proxmox_swarm.common.errors import HostError, Unreachable
+from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes import gluster_server, gluster_volume
 from proxmox_swarm.providers.support import on_node, power_cycle

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host import hook as shell
-from proxmox_swarm.host.errors import CommandFailed, CommandTimeout, Unreachable
+from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, Unreachable
+from proxmox_swarm.host.features import hook as shell
 from proxmox_swarm.host.ssh.connection import Result
 from proxmox_swarm.providers.nodes import hook
 from proxmox_swarm.providers.swarm.member import MemberProvider

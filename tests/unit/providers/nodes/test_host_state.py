@@ -7,9 +7,7 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.host import data_disk, docker_install, first_boot, guest_agent
-from proxmox_swarm.host import state as host_state
-from proxmox_swarm.host.errors import (
+from proxmox_swarm.common.errors import (
     CommandFailed,
     DiskAbsent,
     EngineConfigRefused,
@@ -18,6 +16,8 @@ from proxmox_swarm.host.errors import (
     OperationError,
     Unreachable,
 )
+from proxmox_swarm.host import data_disk, docker_install, first_boot, guest_agent
+from proxmox_swarm.host import state as host_state
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.errors import HostError, Unreachable
-from proxmox_swarm.host.mount import Mount
+from proxmox_swarm.common.errors import HostError, Unreachable
+from proxmox_swarm.host.features.mount import Mount
 from proxmox_swarm.providers.nodes import mount
 from proxmox_swarm.providers.support import on_node
 from proxmox_swarm.providers.workarounds import declared_now

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support import only_manager

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workloads.external import ExternalProvider
 from proxmox_swarm.providers.workloads.network import NetworkProvider

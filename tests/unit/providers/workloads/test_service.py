@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.providers.workarounds import init_failed
 from proxmox_swarm.providers.workloads import service as provider_module
 from proxmox_swarm.providers.workloads.service import ServiceProvider

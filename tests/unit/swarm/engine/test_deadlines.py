@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.cluster import cluster_settings
 from proxmox_swarm.swarm.engine.client import REQUEST_TIMEOUT
 from proxmox_swarm.swarm.engine.errors import OperationError

@@ -8,7 +8,7 @@ from pathlib import Path
 import asyncssh
 import pytest
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.engine.managers import find_manager

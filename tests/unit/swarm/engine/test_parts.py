@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from proxmox_swarm.host.deadline import Clock, Deadline
+from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36, join_token, redact
 from proxmox_swarm.swarm.engine.errors import EngineError, LockBusy, SwarmError
 from proxmox_swarm.swarm.engine.lock import cluster_lock, lock_folder

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from typing import Any
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.recovery.state_files import Packed, RaftPosition, StateOnDisk
 from tests.unit.swarm.fake.world import FakeEngine, World

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-from proxmox_swarm.host.deadline import Clock
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.deadline import Clock
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.facts import Disk, HostFacts
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 import pytest
 
+from proxmox_swarm.common.errors import CommandFailed, HostError, Unreachable
 from proxmox_swarm.host.docker_install import Engine
-from proxmox_swarm.host.errors import CommandFailed, HostError, Unreachable
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.membership.engine_upgrade import Upgrade, plan

@@ -14,7 +14,7 @@ from typing import Any
 from hypothesis import given, note, settings
 from hypothesis import strategies as st
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import managers
 from proxmox_swarm.swarm.engine.errors import OperationError

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.engine.errors import DrainTimeout, EngineError, LockBusy, NoManager, QuorumAtRisk, SwarmError
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.membership import maintenance, manual_drain

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.engine.errors import QuorumAtRisk
 from proxmox_swarm.swarm.membership import lifecycle, maintenance
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState

@@ -6,7 +6,7 @@ import copy
 
 import pytest
 
-from proxmox_swarm.host.errors import Unreachable
+from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.engine.errors import NoManager, RecoveryRefused, SwarmError, SwarmLocked
 from proxmox_swarm.swarm.recovery import force_new_cluster, locked_key
 from proxmox_swarm.swarm.recovery.state_files import Packed

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
 from proxmox_swarm.swarm.services import deploy
 from proxmox_swarm.swarm.services.labels import STACK

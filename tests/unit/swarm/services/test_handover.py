@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.compose import succession
+from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.objects import networks
 from proxmox_swarm.swarm.objects.network_spec import network_fields
@@ -12,8 +14,6 @@ from proxmox_swarm.swarm.objects.network_users import NetworkInUse
 from proxmox_swarm.swarm.services import deploy, handover
 from proxmox_swarm.swarm.services.ports import published
 from proxmox_swarm.swarm.services.service_spec import spec_of
-from proxmox_swarm.swarm.stacks import succession
-from proxmox_swarm.swarm.stacks.capacity import DeclaredNode
 
 DATA = {"/data": {"type": "volume", "source": "data"}}
 

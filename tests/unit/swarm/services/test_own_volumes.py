@@ -2,7 +2,7 @@
 
 import pytest
 
-from proxmox_swarm.host.deadline import Deadline
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import own_volumes, shared_data

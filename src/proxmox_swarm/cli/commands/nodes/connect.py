@@ -11,16 +11,16 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption, say
-from proxmox_swarm.cli.declaration import read_declaration
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.known_hosts import write_known_hosts
-from proxmox_swarm.cli.pulumi.environment import open_stack
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.stack_nodes import stack_nodes
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.host.ssh.credentials import JUMP_VARIABLE, KEY_VARIABLE
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.project.declaration import read_declaration
+from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.known_hosts import write_known_hosts
 
 
 def connect(stack: str, project: Path, node: str, command: Sequence[str]) -> NoReturn:

@@ -9,15 +9,16 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.stack_nodes import StackNodes, stack_nodes
-from proxmox_swarm.host import glusterfs, system_update
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.host import system_update
+from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.swarm.membership import maintenance
 from proxmox_swarm.swarm.quorum import leadership
 

@@ -10,23 +10,23 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.found_settings import Declared, Machine, Seen, declare, lines, name_of
-from proxmox_swarm.cli.known_hosts import known_hosts_file
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.stack_settings import PROJECT, refusing
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host import files
-from proxmox_swarm.host.errors import OperationError
 from proxmox_swarm.host.first_boot import HOST_KEY
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.ssh.pinned import PREFERRED, pinned_key
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.project.found_settings import Declared, Machine, Seen, declare, lines, name_of
 from proxmox_swarm.proxmox import adoption, ownership
 from proxmox_swarm.proxmox.api.client import Client, Guest
 from proxmox_swarm.proxmox.ownership import Inventory
+from proxmox_swarm.runner.known_hosts import known_hosts_file
+from proxmox_swarm.runner.stack_settings import PROJECT, refusing
 from proxmox_swarm.settings import read_stack_file
 from proxmox_swarm.settings.includes import with_includes
 from proxmox_swarm.settings.parse import Draft, parse

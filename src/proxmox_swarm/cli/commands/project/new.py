@@ -7,8 +7,8 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import new_project
 from proxmox_swarm.cli.commands.options import say
+from proxmox_swarm.project import new_project
 
 app = typer.Typer()
 

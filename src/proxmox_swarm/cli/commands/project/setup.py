@@ -11,22 +11,22 @@ from typing import Annotated
 import typer
 import yaml
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption, say
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.findings import lines
-from proxmox_swarm.cli.pulumi.backend import create_stack, data_home, has_backend, make_backend
-from proxmox_swarm.cli.pulumi.environment import has_proxmox_credentials, keep, use_environment
 from proxmox_swarm.cli.setup import cloud_image, credentials, endpoints, network, placement, proposal, ssh_access
 from proxmox_swarm.cli.setup.answers import Answers
 from proxmox_swarm.cli.setup.login import log_in
-from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.proxmox.api import first_login
 from proxmox_swarm.proxmox.doctor import check_version
 from proxmox_swarm.proxmox.grants import USER, Change, changes, new_token
 from proxmox_swarm.proxmox.shell import Shell
 from proxmox_swarm.proxmox.survey import Survey, look_around
+from proxmox_swarm.runner.backend import create_stack, data_home, has_backend, make_backend
+from proxmox_swarm.runner.environment import has_proxmox_credentials, keep, use_environment
+from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import SettingsError, load
 
 app = typer.Typer()

@@ -13,21 +13,21 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi import killed_run
-from proxmox_swarm.cli.pulumi.environment import open_stack
-from proxmox_swarm.cli.pulumi.run import state_home
-from proxmox_swarm.cli.pulumi.scope.lost_host import Lost, RecordedMember, forget, lost_with, members
-from proxmox_swarm.cli.pulumi.stack import Stack
-from proxmox_swarm.cli.pulumi.state import hosts_of_nodes
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.proxmox.api.client import Client
 from proxmox_swarm.proxmox.hosts import NO_MEMBER, OFFLINE, whereabouts
 from proxmox_swarm.proxmox.ownership import answering
+from proxmox_swarm.runner import killed_run
+from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.run import state_home
+from proxmox_swarm.runner.scope.lost_host import Lost, RecordedMember, forget, lost_with, members
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.runner.state import hosts_of_nodes
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.removal import remove

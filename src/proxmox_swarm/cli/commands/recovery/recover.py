@@ -9,18 +9,18 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import KeyOption, StackOption, YesOption, key_from_stdin
 from proxmox_swarm.cli.commands.options import ask as ask_person
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.commands.recovery.backup import default_file, told
 from proxmox_swarm.cli.commands.recovery.unlock import KEYS
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.environment import open_stack
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.stack_nodes import StackNodes, stack_nodes
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.proxmox.power import power_of
+from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.recovery import backup, force_new_cluster
 from proxmox_swarm.swarm.recovery import restore as restoring

@@ -9,15 +9,15 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.run import Say, begin, refresh_state, say_excluded
-from proxmox_swarm.cli.pulumi.scope import exclusions
-from proxmox_swarm.cli.pulumi.stack import Stack
 from proxmox_swarm.cli.reach import reach_to_run
-from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.run import Say, begin, refresh_state, say_excluded
+from proxmox_swarm.runner.scope import exclusions
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import read_settings
 
 app = typer.Typer()
 

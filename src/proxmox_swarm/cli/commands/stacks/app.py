@@ -14,7 +14,6 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption, YesOption, confirmation
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.commands.stacks.choice import NamesArgument, choose
@@ -22,16 +21,17 @@ from proxmox_swarm.cli.commands.stacks.import_service import import_command
 from proxmox_swarm.cli.commands.stacks.move import move_command
 from proxmox_swarm.cli.commands.stacks.status import JsonOption, status_command
 from proxmox_swarm.cli.commands.stacks.update import update_command
-from proxmox_swarm.cli.compose_files import read_compose_files
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.operations.destroy import destroy
-from proxmox_swarm.cli.pulumi.operations.up import up as up_all
-from proxmox_swarm.cli.pulumi.progress import line
-from proxmox_swarm.cli.pulumi.run import Confirm
-from proxmox_swarm.cli.pulumi.stack import Stack
 from proxmox_swarm.cli.reach import reach, reach_to_run
-from proxmox_swarm.cli.stack_nodes import stack_nodes
-from proxmox_swarm.cli.stack_settings import read_settings
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.project.compose_files import read_compose_files
+from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.runner.operations.destroy import destroy
+from proxmox_swarm.runner.operations.up import up as up_all
+from proxmox_swarm.runner.progress import line
+from proxmox_swarm.runner.run import Confirm
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import own_volumes

@@ -13,17 +13,17 @@ from typing import Annotated, Any
 import typer
 import yaml
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
-from proxmox_swarm.cli.errors import CommandError
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.stack_nodes import stack_nodes
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.compose.compose import StackSpec, read_stack
+from proxmox_swarm.compose.export import compose_file, credentials, differences, running
+from proxmox_swarm.compose.export.differences import Difference
+from proxmox_swarm.compose.export.running import Running
+from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
-from proxmox_swarm.swarm.stacks.compose import StackSpec, read_stack
-from proxmox_swarm.swarm.stacks.export import compose_file, credentials, differences, running
-from proxmox_swarm.swarm.stacks.export.differences import Difference
-from proxmox_swarm.swarm.stacks.export.running import Running
 from proxmox_swarm.toolchain import docker_cli
 
 Say = Callable[[str], None]

@@ -13,16 +13,16 @@ from typing import Annotated, Any
 
 import typer
 
-from proxmox_swarm.cli import hints
 from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.commands.stacks.choice import NamesArgument, choose
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.environment import open_stack
-from proxmox_swarm.cli.pulumi.progress import line
-from proxmox_swarm.cli.pulumi.stack import Stack
 from proxmox_swarm.cli.reach import reach
-from proxmox_swarm.cli.stack_nodes import stack_nodes
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.progress import line
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.services import image_update as domain
 from proxmox_swarm.swarm.services.labels import AUTO_UPDATE

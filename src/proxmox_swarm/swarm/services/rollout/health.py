@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from proxmox_swarm.host.redact import redact
+from proxmox_swarm.common.redact import redact
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.tasks import state_of

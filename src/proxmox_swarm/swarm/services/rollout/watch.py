@@ -9,7 +9,7 @@ import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from proxmox_swarm.host.deadline import Clock
+from proxmox_swarm.common.deadline import Clock
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 
 #: Seconds to look for a manager and wait for its answers, an election included.

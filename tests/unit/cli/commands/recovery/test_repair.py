@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.cli.commands.recovery.repair import repair
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi import killed_run, sessions
-from proxmox_swarm.cli.pulumi.scope import exclusions
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.proxmox.ownership import Marker
+from proxmox_swarm.runner import killed_run, sessions
+from proxmox_swarm.runner.scope import exclusions
+from proxmox_swarm.runner.stack import Stack
 from tests import golden
 from tests.unit.cli.fake_pulumi import FakePulumi
 from tests.unit.cli.states import of_node

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.cli.commands.recovery import unlock as module
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.swarm.cluster import autolock
 from tests import golden
 

@@ -14,12 +14,12 @@ from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands.stacks import app as stacks
 from proxmox_swarm.cli.commands.stacks import status as stack_status
-from proxmox_swarm.cli.errors import CommandError
-from proxmox_swarm.cli.pulumi.stack import Stack
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.services.of_stack import StackService
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
-from proxmox_swarm.swarm.stacks.compose import StackSpec
 from tests import golden
 
 ROOT = Path(__file__).parents[5]

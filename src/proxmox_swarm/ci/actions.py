@@ -1,0 +1,97 @@
+"""The workflow for GitHub Actions, whose format Forgejo and Gitea use too."""
+
+from __future__ import annotations
+
+from proxmox_swarm.ci import scripts
+from proxmox_swarm.ci.spec import Deploy, Forge, Spec
+
+#: The label that each forge's runners have by default.
+LABELS = {Forge.GITHUB: "ubuntu-24.04", Forge.FORGEJO: "docker", Forge.GITEA: "ubuntu-latest"}
+#: The image behind a label of Forgejo or Gitea may have a Python older than 3.11. Their actions need Node.js.
+IMAGE = "docker.io/library/node:22-bookworm"
+ON_DEFAULT_BRANCH = "github.ref == format('refs/heads/{0}', github.event.repository.default_branch)"
+
+
+def workflow(spec: Spec) -> dict[str, object]:
+    """The content of the file."""
+    events: dict[str, object] = {"pull_request": {}}
+    jobs = {"plan": _plan(spec)}
+    if spec.runner:
+        events["schedule"] = [{"cron": "17 3 * * *"}]
+        if spec.deploy is Deploy.MERGE:
+            # A filter cannot name the default branch; the job's condition does.
+            events["push"] = {"branches": ["**"]}
+        else:
+            stack = {"description": "Stack to deploy", "type": "choice", "required": True}
+            choices = {"options": list(spec.stacks), "default": spec.stacks[0]}
+            events["workflow_dispatch"] = {"inputs": {"stack": stack | choices}}
+        jobs |= {"drift": _drift(spec), "up": _up(spec)}
+    return {"name": "swarm", "on": events, "permissions": {"contents": "read"}, "jobs": jobs}
+
+
+def _plan(spec: Spec) -> dict[str, object]:
+    names = (*scripts.STATE, *map(scripts.passphrase_of, spec.stacks), scripts.CA)
+    secrets = {name: f"${{{{ secrets.{name} }}}}" for name in names}
+    cache = {"path": "~/.cache/proxmox-swarm", "key": f"swarm-${{{{ hashFiles('{spec.layout.versions}') }}}}"}
+    return {
+        "if": "github.event_name == 'pull_request'",
+        "runs-on": spec.plan_runner or LABELS[spec.forge],
+        **({} if spec.plan_runner or spec.forge is Forge.GITHUB else {"container": {"image": IMAGE}}),
+        "permissions": {"contents": "read", "pull-requests": "write"},
+        "strategy": _each_stack(spec),
+        "steps": [
+            {"name": "Install system packages", "run": scripts.PACKAGES},
+            _checkout(spec),
+            _action(spec, "actions/cache@v4", cache),
+            *_run(spec, "Plan", scripts.plan(spec.stacks), GITHUB_TOKEN="${{ github.token }}", **secrets),  # noqa: S106
+        ],
+    }
+
+
+def _drift(spec: Spec) -> dict[str, object]:
+    # No cache here or in `up`: the host keeps the tools, and must not run any that a pull request's job has stored.
+    return {
+        "if": "github.event_name == 'schedule'",
+        "runs-on": spec.runner,
+        "strategy": _each_stack(spec),
+        "steps": [_checkout(spec), *_run(spec, "Check for drift", scripts.DRIFT)],
+    }
+
+
+def _up(spec: Spec) -> dict[str, object]:
+    if spec.deploy is Deploy.MERGE:
+        event, group, steps = "push", "swarm-up", _run(spec, "Deploy", scripts.up(spec.stacks), stack=None)
+    else:
+        stack = "${{ github.event.inputs.stack }}"
+        event, group, steps = "workflow_dispatch", f"swarm-{stack}", _run(spec, "Deploy", scripts.up(), stack=stack)
+    return {
+        "if": f"github.event_name == '{event}' && {ON_DEFAULT_BRANCH}",
+        "runs-on": spec.runner,
+        **({"environment": "production"} if spec.forge is Forge.GITHUB else {}),
+        "concurrency": {"group": group, "cancel-in-progress": False},
+        "steps": [_checkout(spec), *steps],
+    }
+
+
+def _each_stack(spec: Spec) -> dict[str, object]:
+    return {"fail-fast": False, "matrix": {"stack": list(spec.stacks)}}
+
+
+def _checkout(spec: Spec) -> dict[str, object]:
+    return _action(spec, "actions/checkout@v4", {"persist-credentials": False})
+
+
+def _action(spec: Spec, name: str, inputs: object) -> dict[str, object]:
+    return {"uses": name if spec.forge is Forge.GITHUB else f"https://github.com/{name}", "with": inputs}
+
+
+def _run(
+    spec: Spec, name: str, script: str, stack: str | None = "${{ matrix.stack }}", **secrets: str
+) -> list[dict[str, object]]:
+    """The steps that install the project and run a script. Values arrive as variables, so the shell cannot run them."""
+    folder = {"working-directory": str(spec.layout.folder)} if spec.layout.nested else {}
+    variables = {"env": {"STACK": stack, **secrets}} if stack else {}
+    return [
+        {"name": "Install proxmox-swarm", **folder, "run": scripts.install(spec.layout)},
+        {"name": name, **folder, "run": script, **variables},
+    ]

@@ -1,0 +1,1 @@
+"""Errors, deadlines and other small helpers that every layer uses."""

@@ -1,0 +1,95 @@
+"""What a service needs at the same time: tasks, the resources that each reserves, and ports."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from proxmox_swarm.compose.capacity.constraints import (
+    GIB,
+    NANO,
+    DeclaredNode,
+    allowed,
+    constraints_of,
+    is_known,
+    is_possible,
+    names,
+)
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.services.labels import ACCEPT
+from proxmox_swarm.swarm.services.placement import placement_of
+from proxmox_swarm.swarm.services.ports import published
+from proxmox_swarm.swarm.services.rollout.health import mode_of, replicas_of
+
+#: Resources by their key in the engine's spec: the size of a unit, and its name.
+RESOURCES = {"NanoCPUs": (NANO, "cores"), "MemoryBytes": (GIB, "GiB of memory")}
+
+
+@dataclass(frozen=True)
+class Demand:
+    """The tasks that have to run at once for a service to converge, counted by the nodes that each may run on."""
+
+    name: str
+    spec: Json
+    tasks: Counter[frozenset[str]]
+
+
+def demand_of(name: str, spec: Json, nodes: Sequence[DeclaredNode]) -> Demand:
+    """The demand of one service, by its full name."""
+    possible = allowed(spec, nodes)
+    # A global service certainly has a task on these nodes, and perhaps on the other possible ones.
+    certain = [node for node in possible if all(is_known(constraint, node) for constraint in constraints_of(spec))]
+    accept = (spec.get("Labels") or {}).get(ACCEPT)
+    mode = mode_of({"Spec": spec})
+    if waits_for_a_node(spec, nodes):
+        return Demand(name, spec, Counter())
+    if mode.startswith("global") and possible and accept is None:
+        return Demand(name, spec, Counter(frozenset({node.name}) for node in certain))
+    count = tasks_at_once(spec, len(certain) if possible else 1)
+    if mode == "replicated-job":
+        count = min(count, 1)  # its other tasks can wait for this one
+    if accept is not None:
+        count = min(count, int(accept))
+    return Demand(name, spec, +Counter({frozenset(node.name for node in possible): count}))
+
+
+def waits_for_a_node(spec: Json, nodes: Sequence[DeclaredNode]) -> bool:
+    """Whether it is a global service that no node matches yet. The engine accepts it, with no tasks."""
+    is_global = mode_of({"Spec": spec}).startswith("global")
+    return is_global and all(map(is_possible, constraints_of(spec))) and not allowed(spec, nodes)
+
+
+def tasks_at_once(spec: Json, nodes: int) -> int:
+    """How many tasks of a service run at the same time if so many nodes can take one."""
+    mode = mode_of({"Spec": spec})
+    if mode.startswith("global"):
+        return nodes
+    if mode == "replicated":
+        return replicas_of({"Spec": spec})
+    job = spec["Mode"]["ReplicatedJob"] or {}
+    concurrent = job.get("MaxConcurrent", 1)
+    return int(min(concurrent, job.get("TotalCompletions", concurrent)))
+
+
+def per_task(spec: Json, kind: str) -> Mapping[str, int]:
+    """What a task reserves (``Reservations``) or is limited to (``Limits``), in the engine's units."""
+    return ((spec.get("TaskTemplate") or {}).get("Resources") or {}).get(kind) or {}
+
+
+def needs_of(spec: Json) -> Iterator[tuple[str, Json]]:
+    """Each thing that limits how many tasks fit on a node, in words, with a spec that needs only this."""
+    limit = placement_of(spec).get("MaxReplicas")
+    if limit:
+        yield f"max_replicas_per_node is {limit}", {"TaskTemplate": {"Placement": {"MaxReplicas": limit}}}
+    for key, (unit, what) in RESOURCES.items():
+        need = per_task(spec, "Reservations").get(key)
+        if need:
+            part = {"TaskTemplate": {"Resources": {"Reservations": {key: need}}}}
+            yield f"each task reserves {need / unit:.4g} {what}", part
+    ports = [port for port, on_host in published(spec) if on_host]
+    if ports:
+        yield (
+            f"port {names(ports)} is published in mode host, by one task per node",
+            {"EndpointSpec": spec["EndpointSpec"]},
+        )

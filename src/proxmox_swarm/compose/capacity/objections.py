@@ -1,0 +1,72 @@
+"""Every reason why services can never run on the declared nodes, or no engine takes them.
+
+What a change of state can cure is no objection: a drained or paused node may be active tomorrow. Nor is what only a running
+node can tell. Jobs never block each other, because their tasks wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from proxmox_swarm.compose.capacity import conflicts
+from proxmox_swarm.compose.capacity.constraints import DeclaredNode, constraints_of, names, why_none
+from proxmox_swarm.compose.capacity.demand import Demand, demand_of, needs_of
+from proxmox_swarm.compose.capacity.refusals import refusals
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.services.labels import ACCEPT
+from proxmox_swarm.swarm.services.placement import room
+from proxmox_swarm.swarm.services.rollout.health import mode_of
+
+
+def objections(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> list[str]:
+    """Why services, by their full names, cannot run on these nodes: each alone, then all together. Empty when they can."""
+    found, demands = [], []
+    for name, spec in services.items():
+        if refused := refusals(name, spec):
+            found += [f"{name}: {reason}" for reason in refused]
+            continue
+        accept = (spec.get("Labels") or {}).get(ACCEPT, "0")
+        if not accept.isdecimal():
+            found.append(f"{name}: the deploy label {ACCEPT} is {accept!r}, but has to be a number of tasks")
+            continue
+        demand = demand_of(name, spec, nodes)
+        reason = _why_not_alone(demand, nodes)
+        if reason:
+            found.append(f"{name}: {reason}")
+        elif not mode_of({"Spec": spec}).endswith("-job"):
+            demands.append(demand)
+    return [
+        *found,
+        *conflicts.ingress_ports(services),
+        *conflicts.host_ports(demands),
+        *conflicts.reservations(demands, nodes),
+    ]
+
+
+def _why_not_alone(demand: Demand, nodes: Sequence[DeclaredNode]) -> str:
+    """Why a service could not run even if it were the only one; empty when it could."""
+    if frozenset() in demand.tasks:
+        return why_none(constraints_of(demand.spec), nodes)
+    listed = {node.name: node.as_listed() for node in nodes}
+
+    def fitting(spec: Json, possible: frozenset[str]) -> int:
+        return sum(room(spec, listed[name], []) for name in possible)
+
+    short = {possible: count for possible, count in demand.tasks.items() if fitting(demand.spec, possible) < count}
+    if not short:
+        return ""
+    needs = dict(needs_of(demand.spec))
+    reasons = [
+        text
+        for text, spec in needs.items()
+        if any(fitting(spec, possible) < count for possible, count in short.items())
+    ]
+    enough = sum(fitting(demand.spec, possible) for possible in short)
+    where = names(node for node in nodes if any(node.name in possible for possible in short))
+    count = sum(short.values())
+    return (
+        f"{count} {'task has' if count == 1 else 'tasks have'} to run on {where}, and there is "
+        f"{f'room for only {enough}' if enough else 'no room'}: "
+        + "; ".join(reasons or needs)
+        + (f'. If that is enough, set the deploy label {ACCEPT}: "{enough}"' if enough else "")
+    )

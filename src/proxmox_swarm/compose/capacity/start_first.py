@@ -1,0 +1,87 @@
+"""Updates that start the new task first and have no node for it: the engine waits for one without end.
+
+Source: swarmkit manager/orchestrator/update/updater.go.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from proxmox_swarm.compose.capacity import conflicts
+from proxmox_swarm.compose.capacity.constraints import DeclaredNode, able, allowed
+from proxmox_swarm.compose.capacity.demand import demand_of, needs_of
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.services.placement import placement_of, room
+from proxmox_swarm.swarm.services.rollout.health import mode_of, replicas_of
+
+
+def starts_first(spec: Json, key: str = "UpdateConfig") -> bool:
+    """Whether updates (or with ``RollbackConfig`` rollbacks) of a service with tasks start the new one first."""
+    has_tasks = mode_of({"Spec": spec}) == "global" or replicas_of({"Spec": spec})
+    return bool((spec.get(key) or {}).get("Order") == "start-first" and has_tasks)
+
+
+def without_room(spec: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
+    """What leaves no room for one more task of a service that runs as declared; empty if there is room."""
+    possible = [node.as_listed() for node in allowed(spec, nodes)]
+
+    def is_full(part: Json) -> bool:
+        rooms = [room(part, node, []) for node in possible]
+        return min(rooms) < 2 if mode_of({"Spec": spec}) == "global" else sum(rooms) <= replicas_of({"Spec": spec})
+
+    if not possible or not is_full(spec):
+        return []
+    needs = dict(needs_of(spec))
+    return [text for text, part in needs.items() if is_full(part)] or list(needs)
+
+
+def blocked(old: Json, new: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
+    """What leaves no room for a ``new`` task while the ``old`` ones run, wherever they are; empty if there may be room."""
+    before, after = able(old, nodes), able(new, nodes)
+    task = {"Spec": old.get("TaskTemplate") or {}, "Status": {"PortStatus": old.get("EndpointSpec") or {}}}
+    limit = placement_of(new).get("MaxReplicas")
+
+    def takes_to_fill(node: DeclaredNode, most: int) -> int:
+        """How many old tasks leave no room on a node; above ``most`` if they cannot."""
+        listed = node.as_listed()
+        most = min(most, room(old, listed, []))
+        full = (n for n in range(most + 1) if n == limit or not room(new, listed, [task] * n))
+        return next(full, 1 << 30)
+
+    if mode_of({"Spec": new}) == "global":
+        limit = None
+        is_blocked = any(takes_to_fill(node, 1) == 1 for node in after if node in before)
+    else:
+        # Tasks above the new count are removed, and so are those on nodes that the new constraints exclude.
+        staying = min(replicas_of({"Spec": old}), replicas_of({"Spec": new}))
+        same_nodes = bool(after) and before == after and any(needs_of(new))
+        is_blocked = same_nodes and _all_full([takes_to_fill(node, staying) for node in after], old, after, staying)
+    return (without_room(new, nodes) or [text for text, _ in needs_of(new)]) if is_blocked else []
+
+
+def crowded(name: str, old: Json, services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> list[str]:
+    """What leaves no room for one more task of a service beside the other ``services``, if its own needs stay the same."""
+    new = services[name]
+    own, before = demand_of(name, new, nodes), demand_of(name, old, nodes)
+    if not own.tasks or own.tasks != before.tasks or dict(needs_of(old)).keys() != dict(needs_of(new)).keys():
+        return []
+    others = [
+        demand_of(other, spec, nodes)
+        for other, spec in services.items()
+        if other != name and not mode_of({"Spec": spec}).endswith("-job")
+    ]
+    # A global service has a group for each node, and needs the room on one after the other.
+    for group in own.tasks if any(needs_of(new)) else ():
+        demands = [*others, replace(own, tasks=own.tasks + Counter([group]))]
+        if found := [*conflicts.host_ports(demands), *conflicts.reservations(demands, nodes)]:
+            return found
+    return []
+
+
+def _all_full(filling: Sequence[int], old: Json, nodes: Sequence[DeclaredNode], tasks: int) -> bool:
+    """Whether each node has the tasks that fill it, even if the others hold as many as they can."""
+    rooms = [min(tasks, room(old, node.as_listed(), [])) for node in nodes]
+    others = sum(rooms)
+    return all(tasks - (others - own) >= needed for own, needed in zip(rooms, filling, strict=True))

@@ -1,0 +1,35 @@
+"""What all nodes have, and what all services together reserve."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from proxmox_swarm.compose.capacity.constraints import GIB, NANO, DeclaredNode, able
+from proxmox_swarm.compose.capacity.demand import per_task, tasks_at_once
+from proxmox_swarm.swarm.engine.api import Json
+
+
+def totals(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> dict[str, Any]:
+    """What the active nodes have, and what all tasks together reserve and are limited to.
+
+    ``{"cpu": {"total", "reserved", "limited"}, "memory": {...}}`` in cores and GiB. A job counts with the tasks that run at
+    once; a service without a limit adds nothing to ``limited``.
+    """
+    active = [node for node in nodes if node.availability == "active"]
+    tasks = {name: tasks_at_once(spec, len(able(spec, nodes))) for name, spec in services.items()}
+
+    def total(kind: str, key: str) -> int:
+        return sum(per_task(spec, kind).get(key, 0) * tasks[name] for name, spec in services.items())
+
+    return {
+        resource: {
+            "total": has,
+            "reserved": round(total("Reservations", key) / unit, 3),
+            "limited": round(total("Limits", key) / unit, 3),
+        }
+        for resource, key, unit, has in (
+            ("cpu", "NanoCPUs", NANO, sum(node.cpu for node in active)),
+            ("memory", "MemoryBytes", GIB, sum(node.memory for node in active)),
+        )
+    }

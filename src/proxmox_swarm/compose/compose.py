@@ -1,0 +1,258 @@
+"""Reads a stack's Compose file with the real Docker CLI, into the specs that the engine takes, without an engine.
+
+``docker stack deploy`` works on the client: it reads the file, fills in variables and sends finished specs. Here it sends
+them to a local socket that records them (:mod:`recorder`). So what is deployed is what the CLI would deploy, a preview needs
+no node, and the Compose format is not implemented a second time.
+"""
+
+from __future__ import annotations
+
+import base64
+import os
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path, PurePosixPath
+from types import MappingProxyType
+from typing import Any
+
+from proxmox_swarm.compose import (
+    by_hand,
+    dialect,
+    env_files,
+    fault_search,
+    layers,
+    networks,
+    project_files,
+    stack_deploy,
+    start_order,
+    variables,
+    volume_prefix,
+)
+from proxmox_swarm.compose.document import Items, Place, Scalar, Table
+from proxmox_swarm.compose.limits import Budget
+from proxmox_swarm.compose.project_files import Content
+from proxmox_swarm.compose.report import Report, Stop, without
+from proxmox_swarm.settings import schema
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from proxmox_swarm.swarm.engine.parallel import all_answers
+
+#: Networks that every engine has.
+BUILT_IN = frozenset({"host", "bridge", "none", "ingress"})
+#: The CLI notes the image in this label. It is dropped: a new image would change two fields of a service.
+IMAGE_LABEL = "com.docker.stack.image"
+
+
+@dataclass(frozen=True)
+class StackSpec:
+    """The engine's specs for one stack; only that services refer to networks, secrets and configs by name, not by id.
+
+    ``networks``, ``secrets`` and ``configs`` are those that the file itself declares, by their full names without a version.
+    Those that it uses but does not declare are in ``external_…``.
+    """
+
+    name: str
+    services: Mapping[str, Json] = field(default_factory=dict)
+    networks: Mapping[str, Json] = field(default_factory=dict)
+    secrets: Mapping[str, Content] = field(default_factory=dict)
+    configs: Mapping[str, Content] = field(default_factory=dict)
+    external_networks: frozenset[str] = frozenset()
+    external_secrets: frozenset[str] = frozenset()
+    external_configs: frozenset[str] = frozenset()
+    #: by service, those of the stack that have to run, or to have ended, before it is deployed
+    after: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    #: of secrets that a driver provides, ``Name`` and ``Options`` of that; their content is empty
+    secret_drivers: Mapping[str, Json] = field(default_factory=dict)
+    #: the CLI's warnings, such as about options that a swarm ignores
+    warnings: tuple[str, ...] = ()
+    #: its files as they are written, the later ones over the earlier
+    written: tuple[Table, ...] = field(default=(), compare=False, repr=False)
+    #: values of variables that no state, log or error may show
+    hidden: frozenset[str] = field(default=frozenset(), repr=False)
+
+    def hides(self, value: Any) -> bool:
+        """Whether a value, or something in it, has a hidden one in it."""
+        if isinstance(value, Mapping):
+            return any(map(self.hides, (*value, *value.values())))
+        if isinstance(value, list | tuple):
+            return any(map(self.hides, value))
+        # A command is split into words.
+        return any(text and (text in str(value) or value in text.split()) for text in self.hidden)
+
+    def without_hidden(self, text: str) -> str:
+        """A text that may be shown."""
+        return without(self.hidden, text)
+
+    def place(self, service: str, key: str) -> Place | None:
+        """The line of a service's key, by the service's full name; where the service begins if no file has the key."""
+        name = service.removeprefix(f"{self.name}_")
+        found = [table for tree in self.written if (table := tree.table("services").entries.get(name))]
+        lines = [table.entries[key].place for table in found if isinstance(table, Table) and key in table.entries]
+        return next(reversed(lines or [table.place for table in found]), None)
+
+
+class Faults(StackUnreadable):
+    """All faults of one or more stacks, one on each line.
+
+    ``readable`` has the stacks with the services that could be read, for further checks. Never deploy them.
+    """
+
+    def __init__(self, text: str, readable: Mapping[str, StackSpec] = MappingProxyType({})) -> None:
+        super().__init__(text)
+        self.readable = readable
+
+
+def read_stack(
+    name: str,
+    file: Path,
+    env: Mapping[str, str],
+    docker: Path,
+    *,
+    over: Sequence[Path] = (),
+    profiles: Collection[str] = (),
+) -> StackSpec:
+    """The specs that ``docker stack deploy`` makes of a Compose file; ``docker`` is the path of a CLI, 26.1 or newer.
+
+    The file's variables are filled in from ``env`` only, not from the environment of this process. Files and folders that
+    it mounts by relative paths become configs, see :mod:`project_files`. The files in ``over`` are merged over it, as by
+    several ``--compose-file``. Of the services that have profiles, those with one in ``profiles`` run.
+    Raises StackUnreadable with all faults.
+    """
+    return _checked(Report(name), [file, *over], env, docker, profiles, Path.cwd())
+
+
+def _checked(
+    report: Report,
+    files: Sequence[Path],
+    env: Mapping[str, str],
+    docker: Path,
+    profiles: Collection[str],
+    project: Path,
+    env_file: Sequence[Path] = (),
+) -> StackSpec:
+    spec = StackSpec(report.stack)
+    with suppress(Stop), report.collecting():
+        env = {**env_files.read(env_file, env, report), **env}
+        files = [Path(os.path.abspath(path)) for path in files]  # noqa: PTH100 - keeps links, as the CLI does
+        spec = _read(report, files, env, docker, profiles, project)
+    if report.failed:
+        raise Faults(report.text(), {spec.name: spec})
+    return spec
+
+
+def _read(
+    report: Report, files: list[Path], env: Mapping[str, str], docker: Path, profiles: Collection[str], project: Path
+) -> StackSpec:
+    name, base, budget = report.stack, files[0].parent, Budget(report)
+    written = layers.read(files, report, budget)
+    documents = dialect.for_the_cli(written, profiles, env, base, report)
+    variables.check(documents, env, base, report, budget)
+    documents = [variables.without_messages(document, report) for document in documents]
+    run = partial(stack_deploy.run, name, env=env, docker=docker, base=base)
+    outcome, incomplete = fault_search.search(documents, run, report)
+    recorded = outcome.recorded
+    after = start_order.order(name, start_order.waits_of(written), recorded.made["services"], report)
+    # The CLI sends them in another order each time.
+    made = {kind: dict(sorted(bodies.items())) for kind, bodies in recorded.made.items()}
+    networks.check(made["networks"], documents, report)
+    secrets = {secret: _content(body) for secret, body in made["secrets"].items()}
+    configs = {config: _content(body) for config, body in made["configs"].items()}
+    for service, spec in made["services"].items():
+        (spec.get("Labels") or {}).pop(IMAGE_LABEL, None)
+        configs |= project_files.deliver(
+            name,
+            service,
+            spec,
+            root=outcome.root,
+            base=base,
+            project=project,
+            warn=partial(report.warn, None),
+            refuse=partial(_refuse_mount, report, written, service.removeprefix(f"{name}_")),
+        )
+    services = {key: spec for key, spec in made["services"].items() if key.removeprefix(f"{name}_") not in incomplete}
+    services = by_hand.as_made(name, services)
+    named = recorded.named(services)
+    return StackSpec(
+        name=name,
+        services=services,
+        networks={network: body for network, body in made["networks"].items() if network in named["networks"]},
+        secrets=secrets,
+        configs=configs,
+        external_networks=frozenset(named["networks"] - made["networks"].keys() - BUILT_IN),
+        external_secrets=frozenset(named["secrets"] - made["secrets"].keys()),
+        external_configs=frozenset(named["configs"] - configs.keys()),
+        after=after,
+        secret_drivers={secret: body["Driver"] for secret, body in made["secrets"].items() if body.get("Driver")},
+        warnings=(*report.warnings, *outcome.warnings),
+        written=tuple(written),
+    )
+
+
+def read_declared(
+    stacks: Mapping[str, schema.Stack],
+    project: Path,
+    docker: Path,
+    encrypted: Mapping[str, Collection[str]] = MappingProxyType({}),
+) -> dict[str, StackSpec]:
+    """The stacks that the settings of a project declare, at once: the CLI takes its time for each.
+
+    ``encrypted`` names the variables of each that are secret, see :func:`settings.stackfile.encrypted_variables`.
+    Raises StackUnreadable with the errors of all of them.
+    """
+
+    def hidden_in(name: str) -> frozenset[str]:
+        return frozenset(stacks[name].env[variable] for variable in encrypted.get(name, ()))
+
+    def read(name: str) -> StackSpec | Faults:
+        declared = stacks[name]
+        files = [project / file for file in declared.files or [declared.file]]
+        env_file = [project / file for file in declared.env_file]
+        try:
+            spec = _checked(
+                Report(name, hidden_in(name)), files, declared.env, docker, declared.profiles, project, env_file
+            )
+        except Faults as error:
+            return error
+        if first := declared.renamed_from:
+            return replace(spec, services=volume_prefix.with_prefix(name, first, spec.services, spec.written))
+        return spec
+
+    specs: dict[str, StackSpec] = {}
+    faults = []
+    for name, answer in zip(stacks, all_answers(read, list(stacks)), strict=True):
+        if isinstance(answer, Faults):
+            faults.append(str(answer))
+        specs[name] = replace(answer.readable[name] if isinstance(answer, Faults) else answer, hidden=hidden_in(name))
+    if faults:
+        raise Faults("\n".join(faults), specs)
+    return specs
+
+
+def images_of(specs: Iterable[StackSpec]) -> list[str]:
+    """The images that the stacks use, without duplicates."""
+    used = {service["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs for service in spec.services.values()}
+    return sorted(used)
+
+
+def _refuse_mount(report: Report, written: Sequence[Table], service: str, target: str, error: StackUnreadable) -> None:
+    """Report a mount at the line that names its target, else at the service's."""
+    definitions = [found for tree in written if isinstance(found := tree.table("services").entries.get(service), Table)]
+    place = definitions[-1].place if definitions else written[0].place
+    for mounts in (definition.entries.get("volumes") for definition in definitions):
+        for mount in mounts.items if isinstance(mounts, Items) else ():
+            text = mount.entries.get("target") if isinstance(mount, Table) else mount
+            if isinstance(text, Scalar) and PurePosixPath(target) in map(PurePosixPath, text.text.split(":")):
+                place = mount.place
+    report.refuse(place, f"{error.action}: {error.cause}", error.hint)
+
+
+def _content(body: Json) -> Content:
+    labels = dict(body.get("Labels") or {})
+    written = labels.pop(dialect.CONTENT_LABEL, None)
+    return Content(
+        data=base64.b64decode(body.get("Data") or "") if written is None else written.encode(),
+        labels=labels,
+        templating=(body.get("Templating") or {}).get("Name"),
+    )

@@ -1,0 +1,183 @@
+"""What ``docker compose`` knows and ``docker stack deploy`` does not: said in the latter's words, or refused with a line.
+
+Each rule changes a service or the whole file before the Docker CLI reads it. What the CLI takes is left to it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+
+from proxmox_swarm.compose import instead, restart
+from proxmox_swarm.compose.document import Items, Node, Scalar, Table, is_nothing
+from proxmox_swarm.compose.fault_search import NO_IMAGE
+from proxmox_swarm.compose.project_files import MAX_SIZE
+from proxmox_swarm.compose.report import Report
+from proxmox_swarm.compose.value_types import typed
+
+#: The text of a config that stands in the file itself. As a label the CLI fills in its variables.
+CONTENT_LABEL = "proxmox-swarm.content"
+
+#: Keys of a service that have a place of their own in a swarm.
+_MOVED = {
+    "scale": ("deploy", "replicas"),
+    "cpus": ("deploy", "resources", "limits", "cpus"),
+    "mem_limit": ("deploy", "resources", "limits", "memory"),
+    "pids_limit": ("deploy", "resources", "limits", "pids"),
+    "mem_reservation": ("deploy", "resources", "reservations", "memory"),
+}
+#: Keys of a service that are about building, or about one machine, with nothing lost.
+_DROPPED = frozenset({"develop", "profiles", "pull_policy", "attach"})
+#: Mappings whose keys are people's own.
+_FREE = frozenset(
+    {"environment", "labels", "options", "driver_opts", "args", "sysctls", "extra_hosts", "networks", "ulimits"}
+)
+
+
+def for_the_cli(
+    documents: Sequence[Table], profiles: Collection[str], env: Mapping[str, str], base: Path, report: Report
+) -> list[Table]:
+    """The files of one stack as the Docker CLI takes them.
+
+    Services that have profiles are left out, unless one of them is in ``profiles``. ``base`` is the folder of the first file.
+    """
+    services = [dict(document.table("services").entries) for document in documents]
+    definitions: dict[str, dict[int, Table]] = {}
+    for number, of_file in enumerate(services):
+        for name, service in of_file.items():
+            if isinstance(service, Table):
+                definitions.setdefault(name, {})[number] = service
+    for name, layers in definitions.items():
+        if _is_off(list(layers.values()), profiles):
+            for number in layers:
+                del services[number][name]
+        else:
+            for number, service in zip(layers, _layers(name, list(layers.values()), env, base, report), strict=True):
+                services[number][name] = service
+    return [_document(document, own, base, report) for document, own in zip(documents, services, strict=True)]
+
+
+def _is_off(layers: Sequence[Table], profiles: Collection[str]) -> bool:
+    """Whether a service does not run, for want of a profile."""
+    lists = [listed for layer in layers if isinstance(listed := layer.entries.get("profiles"), Items)]
+    own = {item.text for listed in lists for item in listed.items if isinstance(item, Scalar)}
+    return bool(own) and own.isdisjoint(profiles)
+
+
+def _layers(name: str, layers: Sequence[Table], env: Mapping[str, str], base: Path, report: Report) -> list[Table]:
+    """The definitions of one service, in the order of their files."""
+    found = [_service(layer, base, report) for layer in layers]
+    if not any("image" in layer.entries for layer in layers):  # not every version of the CLI refuses that
+        hint = "Write image:, a swarm does not build." if "build" in layers[0].entries else "Write image:."
+        report.refuse(layers[0].place, f"service {name} has no image", hint)
+        found[0]["image"] = Scalar(NO_IMAGE, layers[0].place)
+    for key, value in restart.policy(layers, env, report).items():
+        last = max(number for number, layer in enumerate(layers) if "restart" in layer.entries)
+        found[last] = _with(found[last], ("deploy", "restart_policy", key), value)
+    return [Table(entries, layer.place) for entries, layer in zip(found, layers, strict=True)]
+
+
+def _document(document: Table, services: dict[str, Node], base: Path, report: Report) -> Table:
+    # The CLI compares versions of files and picks a schema by them; its newest, the default, has all of the others.
+    top = {key: value for key, value in document.entries.items() if key not in ("version", "name")}
+    if isinstance(top.get("services"), Table):
+        top["services"] = Table(services, top["services"].place)
+    for kind in ("networks", "volumes", "secrets", "configs"):
+        if isinstance(declared := top.get(kind), Table):
+            top[kind] = Table({name: _declared(entry) for name, entry in declared.entries.items()}, declared.place)
+            for name in declared.entries:
+                _check_size(declared.table(name).entries.get("file"), base, report)
+    return _table(typed(Table(top, document.place), report))
+
+
+def _service(service: Table, base: Path, report: Report) -> dict[str, Node]:
+    entries = {}
+    for key, value in service.entries.items():
+        if key in instead.REFUSED:
+            report.refuse(value.place, f"a swarm does not know {key}", f"Write {instead.REFUSED[key]}.")
+        elif key in instead.IGNORED:
+            advice = f"write {instead.IGNORED[key]}" if instead.IGNORED[key] else "removing it restarts nothing"
+            report.warn(value.place, f"a swarm ignores {key}; {advice}")
+        elif key not in _DROPPED and not (key == "restart" and isinstance(value, Scalar)):
+            entries[key] = value
+    if isinstance(mounts := entries.get("volumes"), Items):
+        for mount in mounts.items:
+            source = mount.entries.get("source") if isinstance(mount, Table) else mount
+            if isinstance(source, Scalar) and source.text.startswith("~"):
+                report.reject(source, "~ has no meaning on the nodes", "Write the full path.")
+            elif isinstance(source, Scalar) and "\0" in source.text:  # the CLI would cut the entry there
+                report.reject(source, "a path with a zero byte", "Remove it.")
+    for key, path in _MOVED.items():
+        if key in entries:
+            entries = _with(entries, path, entries.pop(key))
+    if isinstance(after := entries.get("depends_on"), Table):
+        entries["depends_on"] = Items([Scalar(name, e.place) for name, e in after.entries.items()], after.place)
+    if isinstance(files := entries.get("env_file"), Items):
+        entries["env_file"] = Items([file for item in files.items if (file := _env_file(item, base))], files.place)
+    return {key: _without_extensions(key, value) for key, value in entries.items()}
+
+
+def _check_size(file: Node | None, base: Path, report: Report) -> None:
+    """Refuse the file of a secret or config that no engine takes, before the CLI reads all of it."""
+    if isinstance(file, Scalar) and os.path.isfile(path := base / file.text) and path.stat().st_size >= MAX_SIZE:  # noqa: PTH113
+        report.reject(file, f"{file.text} has {MAX_SIZE // 1024} KiB or more", "Put it into an image or a volume.")
+
+
+def _with(entries: Mapping[str, Node], path: tuple[str, ...], value: Node) -> dict[str, Node]:
+    """The same mapping with a value at a path, where there is none."""
+    key, *rest = path
+    there = entries.get(key)
+    if not rest:
+        return {**entries, key: there or value}
+    if there is not None and not isinstance(there, Table) and not is_nothing(there):
+        return {**entries}  # the CLI says what is wrong with it
+    below = there if isinstance(there, Table) else Table({}, value.place)
+    return {**entries, key: Table(_with(below.entries, tuple(rest), value), below.place)}
+
+
+def _env_file(entry: Node, base: Path) -> Node | None:
+    """The path alone of ``{path: x.env, required: false}``; None for a file that may be missing, and is."""
+    if not isinstance(entry, Table) or not isinstance(path := entry.entries.get("path"), Scalar):
+        return entry
+    required = entry.entries.get("required")
+    optional = isinstance(required, Scalar) and required.text.lower() in ("false", "no", "off")
+    # Path.exists raises for a name that is too long.
+    return None if optional and "\0" not in path.text and not os.path.exists(base / path.text) else path  # noqa: PTH110
+
+
+def _declared(declared: Node) -> Node:
+    """A network, volume, secret or config. The CLI reads the values of the last two from files only."""
+    if not isinstance(declared, Table):
+        return declared
+    entries = dict(declared.entries)
+    external = entries.get("external")
+    if isinstance(external, Table) and "name" in external.entries and "name" not in entries:
+        # The old way, about which the CLI warns in files without an old version.
+        entries |= {"external": Scalar("true", external.place, plain=True), "name": external.entries["name"]}
+    content, variable = entries.pop("content", None), entries.pop("environment", None)
+    if isinstance(variable, Scalar):
+        content = Scalar(f"${{{variable.text}}}", variable.place)
+    if not isinstance(content, Scalar):
+        return Table(entries, declared.place) if external else declared
+    if isinstance(labels := entries.get("labels"), Items):
+        text = Scalar(f"{CONTENT_LABEL}={content.text}", content.place)
+        entries["labels"] = Items([*labels.items, text], labels.place)
+    else:
+        entries = _with(entries, ("labels", CONTENT_LABEL), Scalar(content.text, content.place))
+    return Table({**entries, "file": Scalar("/dev/null", content.place)}, declared.place)
+
+
+def _without_extensions(key: str, node: Node) -> Node:
+    """``x-…`` keys deep in a service, where the CLI does not know them."""
+    if key in _FREE or isinstance(node, Scalar):
+        return node
+    if isinstance(node, Items):
+        return Items([_without_extensions("", item) for item in node.items], node.place)
+    kept = {name: value for name, value in node.entries.items() if not name.startswith("x-")}
+    return Table({name: _without_extensions(name, value) for name, value in kept.items()}, node.place)
+
+
+def _table(node: Node) -> Table:
+    assert isinstance(node, Table)  # noqa: S101 - a mapping stays one
+    return node

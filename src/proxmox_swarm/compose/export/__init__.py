@@ -1,0 +1,1 @@
+"""Compose files written from what runs: the way back of :mod:`proxmox_swarm.compose.compose`."""

@@ -1,0 +1,119 @@
+"""What runs in a swarm, whoever made it, and which of it is meant to be which stack."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.engine.access import SSH, Access
+from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
+from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.retry import persist
+from proxmox_swarm.swarm.objects import network_spec
+from proxmox_swarm.swarm.services.drift import live_fields
+from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
+
+#: A service's or a network's fields: see :mod:`service_spec` and :mod:`network_spec`.
+Fields = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Running:
+    """Services and the swarm's networks, each by its name. Services have their networks by name, too."""
+
+    services: Mapping[str, Fields]
+    networks: Mapping[str, Fields]
+
+    def stacks(self, names: Sequence[str], under: str = "") -> dict[str, list[str]]:
+        """The services that are meant, by the stack that they shall be: stacks and single services are named alike.
+
+        ``under`` is the name of the one stack that all of them shall be. Raises SwarmError.
+        """
+        found: dict[str, dict[str, None]] = {}
+        for name in names:
+            of_stack = [service for service, fields in self.services.items() if stack_of(fields) == name]
+            if not of_stack and name not in self.services:
+                raise _unknown(name, self)
+            for service in of_stack or [name]:
+                if "image" not in self.services[service]:
+                    raise SwarmError(f"importing {service}", cause="it runs a plugin or the like, and no containers")
+                stack = under or stack_of(self.services[service]) or service.partition("_")[0]
+                if stack == service and not under:
+                    raise _without_stack(service)
+                found.setdefault(stack, {})[service] = None
+        return {stack: sorted(services) for stack, services in found.items()}
+
+
+def look(managers: Sequence[Target], cluster_id: str, *, access: Access = SSH) -> Running:
+    """All that runs. Raises NoManager, EngineError."""
+    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
+    engine = find_manager(access, managers, cluster_id, limit).engine
+    return persist(lambda: _running(engine), limit)
+
+
+def stack_of(fields: Mapping[str, Any]) -> str:
+    """The stack that a service or network belongs to; "" for one made by hand."""
+    return str((fields.get("labels") or {}).get(STACK) or "")
+
+
+def _running(engine: EngineApi) -> Running:
+    listed = {network["Id"]: network for network in engine.listing("networks")}
+    swarm = engine.swarm_inspect()
+    services = {}
+    for service in engine.services():
+        fields = live_fields(service["Spec"])
+        if joined := fields.get("networks"):
+            fields["networks"] = {_name(engine, listed, target): rest for target, rest in joined.items()}
+        services[fields["name"]] = fields
+    networks = {
+        network["Name"]: _declared(network, swarm) for network in listed.values() if network["Scope"] == "swarm"
+    }
+    return Running(dict(sorted(services.items())), networks)
+
+
+def _name(engine: EngineApi, listed: Mapping[str, Json], target: str) -> str:
+    """A network's name. Those that every engine has, such as `host`, are listed under another id than services use."""
+    if target in listed:
+        return str(listed[target]["Name"])
+    found = none_if_missing(lambda: engine.look("networks", target))
+    return str(found["Name"]) if found else target
+
+
+def _declared(network: Json, swarm: Json) -> Fields:
+    """What somebody has said of a network, without the engine's choices: a subnet of the swarm's pool is one."""
+    fields = network_spec.read(network)
+    pools = [ipaddress.ip_network(pool) for pool in swarm.get("DefaultAddrPool") or ()]
+    chosen = {subnet for subnet in fields["subnets"] if _is_of_pool(subnet, pools, swarm.get("SubnetSize") or 24)}
+    subnets = {subnet: gateway for subnet, gateway in fields["subnets"].items() if subnet not in chosen}
+    first = {subnet: str(next(ipaddress.ip_network(subnet).hosts())) for subnet in subnets}
+    own = {subnet: "" if gateway == first[subnet] else gateway for subnet, gateway in subnets.items()}
+    return network_spec.as_declared({**fields, "subnets": own, "options": {}}, {**fields, "subnets": own})
+
+
+def _is_of_pool(subnet: str, pools: Sequence[Any], size: int) -> bool:
+    found = ipaddress.ip_network(subnet)
+    return found.prefixlen == size and any(found.version == pool.version and found.subnet_of(pool) for pool in pools)
+
+
+def _unknown(name: str, running: Running) -> SwarmError:
+    stacks = sorted({stack for fields in running.services.values() if (stack := stack_of(fields))})
+    alone = sorted(service for service, fields in running.services.items() if not stack_of(fields))
+    return SwarmError(
+        f"importing {name}",
+        cause="the swarm has neither a stack nor a service of this name",
+        hint=f"It has the stacks {', '.join(stacks) or '(none)'}, and services without one: {', '.join(alone) or 'none'}.",
+    )
+
+
+def _without_stack(service: str) -> SwarmError:
+    return SwarmError(
+        f"importing {service}",
+        cause="it belongs to no stack",
+        hint="Say which one it shall be part of, with --as STACK.",
+    )

@@ -1,0 +1,46 @@
+"""Checks the values of a stack's networks that the Docker CLI passes on unread."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import ip_network
+
+from proxmox_swarm.compose.document import Scalar, Table
+from proxmox_swarm.compose.report import Report
+from proxmox_swarm.swarm.engine.api import Json
+
+_MTU = "com.docker.network.driver.mtu"
+#: The largest IP packet.
+_MAX_MTU = 65535
+
+
+def check(networks: Mapping[str, Json], documents: Sequence[Table], report: Report) -> None:
+    """Report the faults of the networks, which are by their full names and have their variables filled in."""
+    declared: dict[str, list[Table]] = {}
+    for document in documents:
+        for key in document.table("networks").entries:
+            network = document.table("networks").table(key)
+            name = network.entries.get("name")
+            declared.setdefault(name.text if isinstance(name, Scalar) else f"{report.stack}_{key}", []).append(network)
+    for full_name, body in networks.items():
+        for key, why, hint in _faults(body):
+            places = [table.entries[key].place for table in declared.get(full_name, ()) if key in table.entries]
+            report.refuse(places[-1] if places else documents[-1].place, f"network {full_name}: {why}", hint)
+
+
+def _faults(body: Json) -> Iterator[tuple[str, str, str]]:
+    mtu = (body.get("Options") or {}).get(_MTU) or "0"
+    if not re.fullmatch(r"\s*\+?[0-9]{1,9}\s*", mtu) or int(mtu) > _MAX_MTU:
+        yield "driver_opts", f"{_MTU} is {mtu!r}", "Write a number of bytes, such as 1450, or remove it."
+    for pool in (body.get("IPAM") or {}).get("Config") or ():
+        if (subnet := pool.get("Subnet")) and not _is_subnet(subnet):
+            yield "ipam", f"subnet is {subnet!r}", "Write an address and a prefix length, such as 10.20.0.0/24."
+
+
+def _is_subnet(text: str) -> bool:
+    try:
+        ip_network(text, strict=False)
+    except ValueError:
+        return False
+    return text.partition("/")[2].isdecimal()

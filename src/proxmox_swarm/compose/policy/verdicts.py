@@ -1,0 +1,61 @@
+"""How strict each rule is, and what is exempt from it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.compose.policy import managers, services
+from proxmox_swarm.compose.policy.breach import Breach
+from proxmox_swarm.settings.errors import did_you_mean, named
+from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.settings.schema import Exempt, Policy
+
+
+def judge(settings: Settings, specs: Mapping[str, StackSpec]) -> tuple[list[str], list[str]]:
+    """Why the stacks are refused, and what is advised against."""
+    policy = settings.policy
+    if policy == Policy():
+        return [], []
+    levels: dict[str, str] = policy.model_dump(by_alias=True, exclude={"exceptions"})
+    found = [*managers.breaches(settings), *_of_services(settings, specs.values())]
+    known = {*settings.nodes, *(service for spec in specs.values() for service in spec.services)}
+    exempt = {(one.rule, one.service, one.node) for one in policy.exceptions}
+    told: dict[str, list[str]] = {"off": [], "advise": [], "refuse": []}
+    for breach in found:
+        if (breach.rule, breach.service, breach.node) not in exempt:
+            told[levels[breach.rule]].append(_text(breach))
+    return told["refuse"], [*told["advise"], *_needless(policy.exceptions, found, known)]
+
+
+def _of_services(settings: Settings, specs: Iterable[StackSpec]) -> Iterator[Breach]:
+    virtual = settings.cluster.virtual_ip
+    way_in = services.WAY_IN | ({virtual.port} if virtual is not None and virtual.port is not None else set())
+    for spec in specs:
+        for service, body in spec.services.items():
+            for rule, key, text in services.breaches(body, way_in):
+                place = spec.place(service, key)
+                where = f"stack {spec.name}" + (f", {place.file}, line {place.line}" if place else "")
+                yield Breach(rule, spec.without_hidden(text), service=service, place=where)
+
+
+def _text(breach: Breach) -> str:
+    """A breach, with the way around it."""
+    about = {"rule": breach.rule, "service": breach.service, "node": breach.node, "reason": "WHY"}
+    line = ", ".join(f"{key}: {value}" for key, value in about.items() if value)
+    subject = breach.service or breach.node or "managers"
+    return (
+        f"{subject}: {breach.text} ({breach.place}). That is policy.{breach.rule}; if it has to be, add to "
+        f"policy.exceptions: {{{line}}}"
+    )
+
+
+def _needless(exceptions: Iterable[Exempt], found: Iterable[Breach], known: Collection[str]) -> Iterator[str]:
+    """Exceptions that nothing needs: a misspelt one, or one whose service has changed since."""
+    needed = {(breach.rule, breach.service, breach.node) for breach in found}
+    for index, one in enumerate(exceptions):
+        if (one.rule, one.service, one.node) not in needed:
+            name = one.service or one.node
+            about = f" for {named(name)}" if name else ""
+            hint = did_you_mean(name, known) if name and name not in known else ""
+            yield f"policy.exceptions[{index}]: nothing needs {one.rule}{about}. {hint or 'Take it out'}"

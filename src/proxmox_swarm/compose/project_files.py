@@ -1,0 +1,139 @@
+"""Copies files that a Compose file mounts by a relative path into the containers, as configs.
+
+``docker stack deploy`` alone would send only the path, and every node would need a copy of the folder. A config reaches the
+container on any node, read-only, and a changed file updates the service.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path, PurePosixPath
+
+from proxmox_swarm.compose import project_folders
+from proxmox_swarm.compose.project_folders import TOO_LARGE, Mounted
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from proxmox_swarm.swarm.services.labels import STACK
+
+#: Bytes from which on an engine refuses a config (swarmkit manager/controlapi/config.go).
+MAX_SIZE = 1000 * 1024
+#: Characters of a config's name that its version leaves free.
+MAX_NAME = 51
+
+
+@dataclass(frozen=True)
+class Content:
+    """The content of a stack's secret or config, with its labels."""
+
+    data: bytes = field(repr=False)
+    labels: Mapping[str, str] = field(default_factory=dict)
+    templating: str | None = None
+
+
+def _raise(_target: str, error: StackUnreadable) -> None:
+    raise error
+
+
+def deliver(
+    stack: str,
+    service: str,
+    spec: Json,
+    *,
+    root: Path,
+    base: Path,
+    project: Path | None = None,
+    warn: Callable[[str], object] = lambda _: None,
+    refuse: Callable[[str, StackUnreadable], None] = _raise,
+) -> dict[str, Content]:
+    """Replace a service's mounts below ``root`` by configs, in its spec. Returns the configs by name.
+
+    ``root`` stands for ``/`` in paths that are relative in the Compose file, ``base`` is the file's folder. Links may lead to
+    ``base`` and ``project``. ``warn`` is told where the container will differ from a bind mount. ``refuse`` takes the target
+    and the error of each mount that cannot be copied; by default it raises the error.
+    """
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    kept, mounted = [], []
+    for mount in container.get("Mounts") or ():
+        source = Path(mount.get("Source") or "")
+        if mount.get("Type") == "bind" and source.is_relative_to(root):
+            mounted.append(_mounted(service, mount, Path("/") / source.relative_to(root), base, project or base))
+        elif source.is_relative_to(root.parent):
+            target = mount.get("Target") or ""
+            refuse(
+                target,
+                project_folders.refused(service, target, "~ has no meaning on the nodes", "Write the full path."),
+            )
+        else:
+            kept.append(mount)
+    if not mounted:
+        return {}
+    try:
+        choice = project_folders.choice_of(service, spec)
+    except StackUnreadable as error:
+        refuse("", error)
+        choice = None
+    configs, contents = list(container.get("Configs") or ()), dict[str, Content]()
+    # What is put somewhere by itself goes before the file that a folder has there.
+    placed = {PurePosixPath("/", config["File"]["Name"]) for config in configs if config.get("File")}
+    placed |= {one.target for one in mounted}
+    for one in mounted:
+        try:
+            files = one.files(warn)
+            exact = choice == "exact" and one.real.is_dir()
+            hiding = placed | {PurePosixPath(mount.get("Target") or "") for mount in kept} if exact else placed
+            for file, target in files:
+                within = {target, *(target.parents if exact else ())} - {one.target, *one.target.parents}
+                if not hiding.isdisjoint(within):
+                    continue
+                name = _name(stack, os.path.relpath(file, base))
+                contents[name] = _content(stack, one, file)
+                mode = 0o555 if os.access(file, os.X_OK) and file.stat().st_mode & 0o100 else 0o444
+                placing = {"Name": str(target), "UID": "0", "GID": "0", "Mode": mode}
+                configs.append({"ConfigName": name, "File": placing})
+        except StackUnreadable as error:
+            refuse(str(one.target), error)
+            continue
+        if exact and str(one.target) not in {mount.get("Target") for mount in kept}:
+            kept.append(project_folders.cover(one))
+        for difference in project_folders.differences(one, choice):
+            warn(difference)
+    container["Configs"] = configs
+    container["Mounts"] = kept
+    return contents
+
+
+def _mounted(service: str, mount: Json, real: Path, base: Path, project: Path) -> Mounted:
+    written = os.path.relpath(real, base)
+    return Mounted(
+        service,
+        real,
+        written if written.startswith(".") else f"./{written}",
+        PurePosixPath(mount.get("Target") or ""),
+        read_only=bool(mount.get("ReadOnly")),
+        project=(base, base.resolve(), project.absolute(), project.resolve()),
+    )
+
+
+def _content(stack: str, mounted: Mounted, file: Path) -> Content:
+    try:
+        if (size := file.stat().st_size) >= MAX_SIZE:
+            raise mounted.refused(file, f"{size} bytes, and a config has at most {MAX_SIZE} less one", TOO_LARGE)
+        data = file.read_bytes()
+    except OSError as error:
+        raise mounted.refused(file, error.strerror or str(error), "Make it readable, then run again.") from error
+    if not data:  # the engine refuses an empty config, but not a template that comes out empty
+        return Content(b'{{""}}', {STACK: stack}, "golang")
+    return Content(data, {STACK: stack})
+
+
+def _name(stack: str, relative: str) -> str:
+    """A readable name for a config, unique for each path."""
+    name = f"{stack}_{re.sub(r'[^A-Za-z0-9_.-]+', '-', relative).strip('-.')}"
+    exact = name == f"{stack}_{relative}"
+    if exact and len(name) <= MAX_NAME:
+        return name
+    return f"{name[: MAX_NAME - 7]}-{hashlib.sha256(relative.encode()).hexdigest()[:6]}"

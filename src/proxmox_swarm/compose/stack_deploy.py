@@ -1,0 +1,90 @@
+"""Runs ``docker stack deploy`` against the recorder, on Compose files that were changed on their way."""
+
+from __future__ import annotations
+
+import errno
+import os
+import subprocess
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from proxmox_swarm.compose import document, recorder
+from proxmox_swarm.compose.document import Table
+from proxmox_swarm.swarm.engine.errors import StackUnreadable
+
+#: The CLI needs a fifth of a second; on a busy machine it may take longer.
+CLI_TIMEOUT = 60.0
+#: And so much more for each service.
+PER_SERVICE = 0.05
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """What the CLI sent, and its warnings or its error."""
+
+    recorded: recorder.Recorded
+    #: stands for ``/`` in the paths that are relative in the files, which tells them apart from absolute ones
+    root: Path
+    warnings: tuple[str, ...] = ()
+    error: str = ""
+
+
+def run(name: str, documents: Sequence[Table], env: Mapping[str, str], docker: Path, base: Path) -> Outcome:
+    """Let the CLI deploy to a recorder. Relative paths begin at ``base``. Raises StackUnreadable if it cannot run."""
+    with tempfile.TemporaryDirectory(prefix="stack-") as folder:
+        scratch = Path(folder)
+        root = scratch / "root"
+        root.symlink_to("/")
+        with recorder.recording(scratch / "engine") as recorded:
+            done = _deploy(name, documents, env, docker, scratch, root / base.relative_to("/"))
+    lines = [line.replace(str(root), "") for line in done.stderr.splitlines() if line.strip()]
+    if done.returncode:
+        return Outcome(recorded, root, error="; ".join(lines) or f"docker exited with status {done.returncode}")
+    return Outcome(recorded, root, warnings=tuple(lines))
+
+
+def _deploy(
+    name: str, documents: Sequence[Table], env: Mapping[str, str], docker: Path, scratch: Path, folder: Path
+) -> subprocess.CompletedProcess[str]:
+    command = [str(docker), "--host", f"unix://{scratch / 'engine'}", "--config", str(scratch)]
+    command += ["stack", "deploy", "--detach=true", "--resolve-image=never"]
+    for file in _written(documents, scratch, folder):
+        # The CLI takes a list with commas here, as CSV.
+        command += ["--compose-file", '"{}"'.format(file.replace('"', '""'))]
+    command.append(name)
+    # No variable but the declared ones: the file could use any. As bytes, whatever the locale.
+    environment = {key.encode(): value.encode() for key, value in env.items()}
+    target = f"reading stack {name} from {documents[0].place.file}"
+    try:
+        return subprocess.run(
+            [os.fsencode(word) for word in command],
+            env=environment,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            timeout=CLI_TIMEOUT + PER_SERVICE * sum(len(each.table("services").entries) for each in documents),
+            check=False,
+        )
+    except (OSError, ValueError, subprocess.TimeoutExpired) as error:
+        if isinstance(error, ValueError) or getattr(error, "errno", None) == errno.E2BIG:
+            cause, hint = "a variable is too long, or has a zero byte", f"Check stacks.{name}.env and envFile."
+        else:
+            cause, hint = str(error), f"Check that `{docker} --version` works."
+        raise StackUnreadable(target, cause=cause, hint=hint) from error
+
+
+def _written(documents: Sequence[Table], scratch: Path, folder: Path) -> Iterator[str]:
+    """Write the files where the CLI finds them, and still takes relative paths from the folder of the first.
+
+    To find that folder it shortens ``aside/..`` to nothing. It opens the path as it stands, where ``aside`` leads elsewhere.
+    """
+    copies = scratch / "copies"
+    (copies / "inner").mkdir(parents=True)
+    (scratch / "aside").symlink_to(copies / "inner")
+    inside = folder.relative_to(scratch)
+    (copies / inside).mkdir(parents=True)
+    for number, each in enumerate(documents):
+        (copies / inside / f"{number}.yaml").write_text(document.write(each), encoding="utf-8")
+        yield f"{scratch}/aside/../{inside}/{number}.yaml"

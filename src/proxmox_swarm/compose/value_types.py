@@ -1,0 +1,119 @@
+"""Values as the Docker CLI wants them: ``"8080"`` where it takes numbers only, ``0.5`` where it takes text only.
+
+``docker compose`` takes either, and so do people. Nothing is guessed: where a value has but one meaning it gets that type.
+"""
+
+from __future__ import annotations
+
+import re
+
+from proxmox_swarm.compose.document import WORDS, Node, Scalar, changed, pattern
+from proxmox_swarm.compose.report import Report
+
+_SERVICE = "services.*."
+_MAPS = (
+    *("environment", "labels", "deploy.labels", "sysctls", "extra_hosts", "logging.options", "build.args"),
+    "volumes.[].volume.labels",
+)
+#: What a place takes (docker/cli cli/compose/schema); ``*`` is any key, ``[]`` any entry of a list.
+_TYPES = {
+    "boolean": [
+        *(_SERVICE + key for key in ("init", "privileged", "read_only", "stdin_open", "tty", "healthcheck.disable")),
+        *(_SERVICE + key for key in ("volumes.[].read_only", "volumes.[].volume.nocopy")),
+        *(f"networks.*.{key}" for key in ("external", "internal", "attachable")),
+        *(f"{kind}.*.external" for kind in ("volumes", "secrets", "configs")),
+    ],
+    "number": [
+        *(_SERVICE + key for key in ("healthcheck.retries", "oom_score_adj", "ulimits.*", "ulimits.*.*")),
+        *(_SERVICE + key for key in ("ports.[].target", "ports.[].published", "volumes.[].tmpfs.size")),
+        *(_SERVICE + key for key in ("deploy.replicas", "deploy.placement.max_replicas_per_node")),
+        *(_SERVICE + key for key in ("deploy.restart_policy.max_attempts", "deploy.resources.limits.pids")),
+        *(f"{_SERVICE}deploy.{config}.parallelism" for config in ("update_config", "rollback_config")),
+        *(f"{_SERVICE}deploy.{config}.max_failure_ratio" for config in ("update_config", "rollback_config")),
+    ],
+    "mode": [f"{_SERVICE}{kind}.[].mode" for kind in ("secrets", "configs")],
+    "text": [
+        *(_SERVICE + key for key in ("user", "hostname", "command.[]", "entrypoint.[]", "healthcheck.test.[]")),
+        *(f"{_SERVICE}{kind}.[].{owner}" for kind in ("secrets", "configs") for owner in ("uid", "gid")),
+        *(f"{_SERVICE}deploy.resources.{kind}.cpus" for kind in ("limits", "reservations")),
+        *(f"{_SERVICE}deploy.resources.{kind}.memory" for kind in ("limits", "reservations")),
+    ],
+    "entry": [
+        *(f"{_SERVICE}{key}.*" for key in _MAPS),
+        *(f"{kind}.*.labels.*" for kind in ("networks", "volumes", "secrets", "configs")),
+        *(f"{kind}.*.driver_opts.*" for kind in ("networks", "volumes", "secrets")),
+    ],
+}
+#: Words that the CLI passes on unread. The engine refuses others in the middle of an `up`, or silently takes the first
+#: of these (moby daemon/cluster/convert/service.go).
+_CHOICES = {
+    "deploy.endpoint_mode": ("vip", "dnsrr"),
+    "deploy.restart_policy.condition": ("none", "on-failure", "any"),
+    "deploy.update_config.failure_action": ("pause", "continue", "rollback"),
+    "deploy.rollback_config.failure_action": ("pause", "continue", "rollback"),
+    "ports.[].mode": ("ingress", "host"),
+    "ports.[].protocol": ("tcp", "udp", "sctp"),
+}
+
+
+_KIND = re.compile(
+    "|".join(f"(?P<{kind}>{'|'.join(pattern(place).pattern for place in places)})" for kind, places in _TYPES.items())
+)
+_ACCEPTED = [(pattern(_SERVICE + place), words) for place, words in _CHOICES.items()]
+# Numbers that stay as they are written when the CLI makes text of them: not 0644, 1.10, 1e3, 1_000.
+_UNCHANGED = re.compile(r"-?(0|[1-9]\d{0,17})|-?(0\.(?!0000)|[1-9]\d{0,5}\.)\d{0,9}[1-9]", re.ASCII)
+_NUMBER = re.compile(r"[-+]?(0[xob]?[\da-f_]+|([\d_]*\.)?[\d_]+(e[-+]?\d+)?|[\d_]+\.)", re.ASCII | re.IGNORECASE)
+
+
+def typed(tree: Node, report: Report) -> Node:
+    """The same tree with its values in the types that their places take.
+
+    Numbers that the CLI will write another way than the file get a warning.
+    """
+
+    def change(value: Scalar, place: str) -> Scalar:
+        if value.text and "$" not in value.text:
+            value = _chosen(value, place, report)
+        found = _KIND.fullmatch(place)
+        return _typed(value, found.lastgroup or "", report) if found else value
+
+    return changed(tree, change)
+
+
+def _chosen(value: Scalar, place: str, report: Report) -> Scalar:
+    """The word as the engine has it, where only some are known."""
+    for found, words in _ACCEPTED:
+        if found.fullmatch(place):
+            key, word = place.rpartition("\0")[2], value.text.lower()
+            if word not in words:
+                report.reject(value, f"{key} is {value.text!r}", f"Write one of: {', '.join(words)}.")
+                return value
+            # The engine itself reads the others in capitals, too: they stay, so that no running service changes.
+            return Scalar(word, value.place) if key in ("condition", "failure_action") else value
+    return value
+
+
+def _typed(value: Scalar, kind: str, report: Report) -> Scalar:
+    text = value.text
+    word = text.lower()
+    number = value.plain and _NUMBER.fullmatch(text) is not None
+    match kind:
+        case "boolean" if word in {"true", "false", *WORDS}:
+            return Scalar("true" if word in ("true", "yes", "y", "on") else "false", value.place, plain=True)
+        case "number" if re.fullmatch(r"0|[1-9]\d*|0\.\d+", text, re.ASCII):
+            return Scalar(text, value.place, plain=True)
+        case "mode" if re.fullmatch("0[0-7]{3}", text):
+            return Scalar(text, value.place, plain=True)
+        case "mode" if number and re.fullmatch("[1-7][0-7]{2}", text):
+            report.warn(value.place, f"{text} is a decimal number here; file modes are written 0{text}")
+        case "text" if number:
+            return Scalar(text, value.place)
+        case "entry" if value.plain and word in ("true", "false"):
+            return Scalar(word, value.place)
+        case "entry" if number and not _UNCHANGED.fullmatch(text):
+            # It may be a secret.
+            report.warn(
+                value.place,
+                "YAML reads this as a number and writes it another way; put it in quotes to keep it as it is",
+            )
+    return value

@@ -1,0 +1,230 @@
+"""What a change of the declaration does to volumes: which are deleted, left behind or start empty."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from proxmox_swarm.compose.capacity.constraints import DeclaredNode, able, allowed, constraints_of
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.objects import volume_names
+from proxmox_swarm.swarm.objects.volumes import is_on_own_disk
+from proxmox_swarm.swarm.services.labels import ANYWHERE, EXTERNAL, REPLICAS, VOLUMES
+from proxmox_swarm.swarm.services.local_volumes import local_volumes
+from proxmox_swarm.swarm.services.rollout.health import mode_of, replicas_of
+
+DELETED, LEFT, EMPTY, MAYBE_EMPTY = "deleted", "left behind", "starts empty", "may start empty"
+_NOTICE = re.compile(rf"volume (.+?): ({DELETED}|{LEFT}|{EMPTY}|{MAYBE_EMPTY})\b(.*)", re.DOTALL)
+#: What each node that answered lists as its volumes.
+Listings = Mapping[str, Sequence[Json]]
+
+
+@dataclass(frozen=True)
+class Notice:
+    """What happens to one volume. It is a ``warning`` unless no existing data is concerned."""
+
+    volume: str
+    outcome: str
+    detail: str
+    warning: bool = True
+
+    def __str__(self) -> str:
+        return f"volume {self.volume}: {self.outcome}{self.detail}"
+
+    @staticmethod
+    def parse(text: str, *, warning: bool) -> Notice | None:
+        """The notice that was logged as this text; None for any other text."""
+        found = _NOTICE.fullmatch(text)
+        return Notice(found[1], found[2], found[3], warning) if found else None
+
+
+@dataclass(frozen=True)
+class StackVolumes:
+    """One stack. ``owned``: every volume that it declares or has declared, see :func:`volume_names.owned_by`."""
+
+    #: the name that its volumes begin with
+    prefix: str
+    remove: bool
+    owned: Mapping[str, str]
+    services: Sequence[Json] = ()
+    #: its services are declared, but not deployed
+    down: bool = False
+
+
+@dataclass(frozen=True)
+class Declaration:
+    """Stacks and nodes, before or after a change."""
+
+    stacks: Mapping[str, StackVolumes] = field(default_factory=dict)
+    nodes: Sequence[DeclaredNode] = ()
+
+    @cached_property
+    def users(self) -> dict[str, list[Json]]:
+        """The deployed services that mount each volume."""
+        found: dict[str, list[Json]] = {}
+        for spec in (spec for stack in self.stacks.values() if not stack.down for spec in stack.services):
+            for volume in volume_names.mounted_by(spec):
+                found.setdefault(volume, []).append(spec)
+        return found
+
+    @cached_property
+    def kept(self) -> set[str]:
+        """The volumes that the removal of another stack must not delete."""
+        mounted = (volume_names.mounted_by(spec) for stack in self.stacks.values() for spec in stack.services)
+        return {volume for names in (*mounted, *(stack.owned for stack in self.stacks.values())) for volume in names}
+
+    def places(self, volume: str, *, active: bool = True) -> set[str]:
+        """The nodes on which a service may mount the volume; without ``active`` also drained and paused ones."""
+        choose = able if active else allowed
+        return {node.name for spec in self.users.get(volume, ()) for node in choose(spec, self.nodes)}
+
+    def is_local(self, volume: str) -> bool:
+        """Whether a service declares the volume on the node's own disk."""
+        specs = self.users.get(volume, ())
+        return any(volume_names.mounted_by(spec)[volume]["Source"] in local_volumes(spec) for spec in specs)
+
+    def local_on(self, node: str) -> list[str]:
+        """The local volumes that services may have created on a node."""
+        return sorted(v for v in self.users if self.is_local(v) and node in self.places(v, active=False))
+
+    def predecessors(self, name: str, prefix: str, declared: Collection[str]) -> list[StackVolumes]:
+        """The stacks of this declaration that a ``declared`` stack continues: by its name, or renamed."""
+        return [s for old, s in self.stacks.items() if old == name or (old not in declared and s.prefix == prefix)]
+
+
+def removed_stacks(before: Declaration, after: Declaration) -> dict[str, StackVolumes]:
+    """The stacks that are neither declared any more nor renamed."""
+    prefixes = {stack.prefix for stack in after.stacks.values()}
+    return {name: s for name, s in before.stacks.items() if name not in after.stacks and s.prefix not in prefixes}
+
+
+def notices(
+    before: Declaration, after: Declaration, wiped: Mapping[str, str], ask: Callable[[], Listings]
+) -> list[Notice]:
+    """What happens to volumes. ``wiped`` has the reason for each node that loses its disks.
+
+    ``ask`` is called at most once, and only if a volume is concerned. The declaration stands in for a silent node.
+    """
+    change = _Change(before, after, wiped, ask)
+    return [*change.on_wiped_nodes(), *change.unused(), *(n for v in sorted(after.users) for n in change.moved(v))]
+
+
+@dataclass(frozen=True)
+class _Change:
+    before: Declaration
+    after: Declaration
+    wiped: Mapping[str, str]
+    ask: Callable[[], Listings]
+
+    @cached_property
+    def listings(self) -> Listings:
+        return self.ask()
+
+    @cached_property
+    def removed(self) -> dict[str, StackVolumes]:
+        return removed_stacks(self.before, self.after)
+
+    @cached_property
+    def owners(self) -> dict[str, str]:
+        stacks = (*self.after.stacks.values(), *self.before.stacks.values())
+        return {volume: owner for stack in stacks for volume, owner in stack.owned.items()}
+
+    def on_wiped_nodes(self) -> Iterator[Notice]:
+        for node, why in self.wiped.items():
+            if node in self.listings:
+                for volume in sorted(found["Name"] for found in self.listings[node] if is_on_own_disk(found)):
+                    yield Notice(volume, DELETED, f" on {node}: {why}")
+            else:
+                for volume in self.before.local_on(node):
+                    yield Notice(volume, DELETED, f" on {node}, if it is there: {why}")
+
+    def unused(self) -> Iterator[Notice]:
+        """Volumes of removed stacks, and those that no service mounts any more."""
+        of_removed = {volume for stack in self.removed.values() for volume in stack.owned}
+        for volume in sorted({*of_removed, *self.before.users} - self.after.users.keys()):
+            stacks = [name for name, stack in self.removed.items() if volume in stack.owned]
+            deleting = [name for name in stacks if self.removed[name].remove]
+            copies = self._copies(volume)
+            if deleting and not any(volume_names.may_be(kept, volume) for kept in self.after.kept):
+                yield Notice(volume, DELETED, f"{_on(copies)}: stack {deleting[0]} is removed and has removeVolumes")
+            elif (left := copies - self.wiped.keys()) or (not copies and not self._all_answered()):
+                why = "no service mounts it any more"
+                if stacks:
+                    why = f"stack {stacks[0]} is removed{', but another stack has it too' if deleting else ''}"
+                yield Notice(volume, LEFT, f"{_on(left)}: {why}")
+
+    def moved(self, volume: str) -> Iterator[Notice]:
+        """A volume that is mounted after the change, perhaps on nodes that do not have its data."""
+        before, after = self.before, self.after
+        specs, places, were = after.users[volume], after.places(volume), before.places(volume)
+        everywhere = any(mode_of({"Spec": spec}).startswith("global") for spec in specs)
+        same_services = _scheduling(specs) == _scheduling(before.users.get(volume, ()))
+        new_nodes = places - before.places(volume, active=False)
+        unchanged = same_services and were <= places - self.wiped.keys() and not (everywhere and new_nodes)
+        if unchanged or not after.is_local(volume) or not all(is_on_own_disk(v) for _, v in self._listed(volume)):
+            return
+        copies = self._copies(volume)
+        current = copies & before.places(volume, active=False) or copies
+        services = ", ".join(sorted(spec["Name"] for spec in specs))
+        if left := current - places - self.wiped.keys():
+            older = (copies & places) - current
+            instead = f", and finds another copy{_on(older)}" if older else ""
+            yield Notice(volume, LEFT, f"{_on(left)}: {services} cannot run there{instead}")
+        empty = places - (copies - self.wiped.keys())
+        if volume not in before.users and any(volume in stack.owned for stack in before.stacks.values()):
+            empty &= self.listings.keys()  # its stack was down, so the state does not say where it ran
+        if not empty:
+            return
+        is_cache = all((spec.get("Labels") or {}).get(VOLUMES) == ANYWHERE for spec in specs)
+        instead = self._replaces(volume)
+        stays = everywhere and bool(current & places - self.wiped.keys())
+        loses = bool(instead or (current and not stays)) and not is_cache
+        if not instead and (data := current - self.wiped.keys()):
+            instead = f"; its data is{_on(data)}"
+        outcome = EMPTY if everywhere or empty == places else MAYBE_EMPTY
+        yield Notice(volume, outcome, f"{_on(empty, 'and' if everywhere else 'or')} for {services}{instead}", loses)
+
+    def _replaces(self, volume: str) -> str:
+        """Names the volume whose place a new one takes: at the same path of a service, or in a stack of another name."""
+        for spec in self.after.users[volume]:
+            target = volume_names.mounted_by(spec)[volume].get("Target")
+            for old, specs in self.before.users.items():
+                paths = {volume_names.mounted_by(s)[old].get("Target") for s in specs if s["Name"] == spec["Name"]}
+                if old != volume and target in paths:
+                    return f", in place of {old}"
+        for name, stack in self.after.stacks.items():
+            if name not in self.before.stacks and volume in stack.owned:
+                for gone in self.removed.values():
+                    if (old := gone.prefix + volume.removeprefix(stack.prefix)) in gone.owned:
+                        return f". To keep the data of {old}, set stacks.{name}.renamedFrom: {gone.prefix}"
+        return ""
+
+    def _listed(self, volume: str) -> Iterator[tuple[str, Json]]:
+        for node, listed in self.listings.items():
+            yield from ((node, v) for v in listed if volume_names.is_from(volume, self.owners.get(volume, ""), v, node))
+
+    def _copies(self, volume: str) -> set[str]:
+        assumed = self.before.places(volume, active=False) - self.listings.keys()
+        return assumed | {node for node, _ in self._listed(volume)}
+
+    def _all_answered(self) -> bool:
+        return all(node.name in self.listings for node in self.before.nodes)
+
+
+def _scheduling(specs: Iterable[Json]) -> set[tuple[object, ...]]:
+    """What makes the engine choose nodes again when it changes."""
+
+    def replicas(spec: Json) -> int | None:
+        counted = mode_of({"Spec": spec}) == "replicated" and (spec.get("Labels") or {}).get(REPLICAS) != EXTERNAL
+        return replicas_of({"Spec": spec}) if counted else None
+
+    return {(s["Name"], mode_of({"Spec": s}), replicas(s), frozenset(constraints_of(s))) for s in specs}
+
+
+def _on(nodes: Collection[str], word: str = "and") -> str:
+    if not nodes:
+        return " wherever it is"
+    *others, last = sorted(nodes)
+    return f" on {', '.join(others)} {word} {last}" if others else f" on {last}"

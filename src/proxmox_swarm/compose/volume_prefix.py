@@ -1,0 +1,28 @@
+"""The volumes of a renamed stack keep their names: Docker cannot rename a volume."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping, Sequence
+
+from proxmox_swarm.compose.document import Table
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.objects.volume_names import OWNER
+from proxmox_swarm.swarm.objects.volumes import mounts_of
+
+
+def with_prefix(stack: str, prefix: str, services: Mapping[str, Json], written: Sequence[Table]) -> dict[str, Json]:
+    """The services of ``stack``, with the volumes that they would have in a stack called ``prefix``.
+
+    External volumes and those with a ``name:`` in the ``written`` files keep their names.
+    """
+    tables = [tree.table("volumes") for tree in written]
+    fixed = {key for table in tables for key in table.entries if "name" in table.table(key).entries}
+    names = {f"{stack}_{key}": f"{prefix}_{key}" for table in tables for key in table.entries if key not in fixed}
+    found = copy.deepcopy(dict(services))
+    for mount in (mount for spec in found.values() for mount in mounts_of(spec)):
+        labels = (mount.get("VolumeOptions") or {}).get("Labels") or {}
+        if labels.get(OWNER) == stack:
+            labels[OWNER] = prefix
+            mount["Source"] = names.get(mount["Source"], mount["Source"])
+    return found

@@ -1,0 +1,1 @@
+"""Host features: optional software and configuration on a node."""

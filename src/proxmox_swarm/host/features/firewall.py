@@ -1,0 +1,98 @@
+"""The firewall of a node: rules that stay only once a new SSH connection has come through them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from proxmox_swarm.common.errors import HostError
+from proxmox_swarm.host.features.firewall_rules import CHAIN
+from proxmox_swarm.host.files import HEAD
+from proxmox_swarm.host.script import run_script
+from proxmox_swarm.host.ssh.connection import Connection, log_in_anew
+
+TIMEOUT = 90.0
+#: For the new connection. A first packet that is lost is sent again after 1, 3 and 7 seconds.
+LOGIN = 15.0
+#: After so many seconds without a word the node itself takes the rules back.
+PATIENCE = 60
+
+LOADER = f"""\
+#!/bin/sh
+{HEAD}# Loads the rules in folder $1; takes the loaded ones away where it has none.
+set -eu
+for program in iptables ip6tables; do
+    [ $program = iptables ] || [ -e /proc/net/if_inet6 ] || continue
+    mangle() {{ $program -w 10 -t mangle "$@"; }}
+    if [ -e "$1/$program" ]; then
+        $program-restore --wait=10 --noflush <"$1/$program"
+        mangle -C PREROUTING -j {CHAIN} 2>/dev/null || mangle -A PREROUTING -j {CHAIN}
+    elif mangle -S {CHAIN} >/dev/null 2>&1; then
+        mangle -D PREROUTING -j {CHAIN} 2>/dev/null || true
+        for chain in {CHAIN} {CHAIN}-NODES {CHAIN}-OPEN; do mangle -F $chain; done
+        for chain in {CHAIN} {CHAIN}-NODES {CHAIN}-OPEN; do mangle -X $chain; done
+    fi
+done
+"""
+#: After those that start with an empty rule set, before there is a network. By the shell, since to SELinux the loader is
+#: a library, not a program for systemd to start.
+UNIT = f"""\
+{HEAD}[Unit]
+Description=Firewall of a swarm's node
+DefaultDependencies=no
+After=local-fs.target systemd-modules-load.service nftables.service netfilter-persistent.service
+Wants=network-pre.target
+Before=network-pre.target docker.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/sh /usr/local/lib/proxmox-swarm/firewall /etc/proxmox-swarm-firewall
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def put(conn: Connection, rules: Mapping[str, str], *, guests: Sequence[str] = ()) -> None:
+    """Have the node go by these rules. ``guests`` count as its swarm's nodes for an hour.
+
+    Raises HostError. Where nobody could log in any more the former rules are back, by the node itself if need be.
+    """
+    trial = {"rules": rules, "loader": LOADER, "address": conn.target.address, "patience": PATIENCE}
+    _do(conn, "try", "trying the firewall's rules", **trial)
+    try:
+        log_in_anew(conn.target, LOGIN)
+    except HostError as error:
+        with contextlib.suppress(HostError):  # then the node does it by itself
+            _do(conn, "undo", "taking the firewall's rules back")
+        raise HostError(
+            "keeping the firewall's rules",
+            target=str(conn.target),
+            cause=f"no new login gets through them ({error.cause.partition(chr(10))[0]})",
+            hint="The former rules are back. Add the address that you come from to os.firewall.ssh, then run `up` again.",
+        ) from error
+    _do(conn, "keep", "keeping the firewall's rules", unit=UNIT)
+    admit(conn, guests)
+
+
+def in_force(conn: Connection, rules: Mapping[str, str]) -> bool:
+    """Whether the node goes by these rules. Raises HostError."""
+    return bool(_do(conn, "look", "reading the firewall's rules", rules=rules)["in_force"])
+
+
+def remove(conn: Connection) -> None:
+    """Open all again, and leave nothing. Raises HostError."""
+    _do(conn, "remove", "removing the firewall")
+
+
+def admit(conn: Connection, guests: Sequence[str]) -> None:
+    """Let these addresses in as the swarm's nodes for an hour, where there is a firewall. Raises HostError."""
+    if guests:
+        _do(conn, "admit", "letting a node through the firewall", guests=list(guests))
+
+
+def _do(conn: Connection, action: str, what: str, **args: Any) -> dict[str, Any]:
+    found: dict[str, Any] = run_script(conn, "firewall", {"action": action, **args}, what=what, timeout=TIMEOUT)
+    return found

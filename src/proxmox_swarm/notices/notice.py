@@ -1,0 +1,42 @@
+"""What is told of one stack."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.plan import render
+from proxmox_swarm.plan.model import Plan
+
+
+@dataclass(frozen=True)
+class Notice:
+    """``good`` where nothing differs: whoever was told that something does wants to hear it, and nobody else."""
+
+    stack: str
+    title: str
+    text: str
+    #: the command that says more
+    action: str
+    good: bool = False
+
+
+def of_plan(found: Plan) -> Notice:
+    """What ``drift`` found, or why it could not look."""
+    details = render.as_text(found).partition("\n")[2]
+    if found.refused:
+        return _blind(found.stack, details)
+    action = f"`{hints.command(found.stack, 'drift')}` shows it, `{hints.command(found.stack, 'up')}` puts it back"
+    if not found.changes:
+        return Notice(found.stack, f"Stack {found.stack}: no drift", details, action, good=True)
+    return Notice(found.stack, f"Stack {found.stack} has drifted: {render.headline(found)}", details, action)
+
+
+def of_failure(stack: str, error: Exception) -> Notice:
+    """Why nobody could look."""
+    return _blind(stack, str(error) or type(error).__name__)
+
+
+def _blind(stack: str, why: str) -> Notice:
+    action = f"`{hints.command(stack, 'drift')}` once that is cured"
+    return Notice(stack, f"Stack {stack}: nobody could look for drift", why, action)

@@ -1,0 +1,44 @@
+"""Corrects the plan where a service or network takes over from another, which Pulumi's steps do not show."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from proxmox_swarm.plan.model import Change, Impact
+from proxmox_swarm.plan.nodes import Step
+from proxmox_swarm.runner.state import OURS
+
+SERVICE, NETWORK = f"{OURS}Service", f"{OURS}Network"
+
+
+def with_handovers(changes: Iterable[Change], steps: Sequence[Step]) -> Iterator[Change]:
+    """The same changes, with what happens to predecessors added to their words."""
+    removed = {(step.kind, step.name) for step in steps if step.operation == "delete"}
+    notes: dict[tuple[str, str], list[str]] = {}
+    stopped = set()
+    for step in steps:
+        predecessors = _mapping(step.new.get("predecessors"))
+        if step.kind == SERVICE:
+            for old, what in _mapping(predecessors.get("removed")).items():
+                notes.setdefault(("service", old), []).append(f"before {step.name} starts, which takes over its {what}")
+            for holder, ports in _mapping(predecessors.get("ports")).items():
+                words = f"port {', '.join(ports)} closes until {step.name} has it"
+                notes.setdefault(("service", holder), []).append(words)
+        elif step.kind == NETWORK:
+            for old, held in predecessors.items():
+                notes.setdefault(("network", old), []).append(f"{step.name} takes over its subnet")
+                stopped |= {name for name in held.get("services") or () if (SERVICE, name) not in removed}
+    for change in changes:
+        name = change.names[0] if len(change.names) == 1 else ""
+        if change.kind == "service" and name in stopped and change.impact > Impact.DOWN:
+            change = replace(change, impact=Impact.DOWN, words="recreated: all tasks stop, then start")
+        if added := notes.get((change.kind, name)):
+            change = replace(change, words="; ".join([change.words, *dict.fromkeys(added)]))
+        yield change
+
+
+def _mapping(value: Any) -> Mapping[str, Any]:
+    """A preview has a text in place of a secret value."""
+    return value if isinstance(value, Mapping) else {}

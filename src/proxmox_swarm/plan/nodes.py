@@ -1,0 +1,171 @@
+"""What becomes of a node: its machine, disks, host settings and membership are several resources, and one change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from proxmox_swarm.host.public_keys import PREFIX
+from proxmox_swarm.host.state import RELOADABLE
+from proxmox_swarm.plan.fields import changed
+from proxmox_swarm.plan.model import Change, Field, Impact
+from proxmox_swarm.runner.state import MEMBER, MOUNT, OURS, VM
+
+HOST_STATE = f"{OURS}HostState"
+VIRTUAL_IP = f"{OURS}VirtualIp"
+FIREWALL = f"{OURS}Firewall"
+VM_FIREWALL = f"{OURS}VmFirewall"
+#: Nothing is said of it: it comes and goes with its node, or with that one's firewall.
+FIREWALL_PEER = f"{OURS}FirewallPeer"
+LDAP = f"{OURS}Ldap"
+FILE_SERVER = f"{OURS}GlusterServer"
+HA = "proxmoxve:index/haresource:Haresource"
+#: What a step on these means for the node.
+MEANING = {
+    (VIRTUAL_IP, "create"): "may hold the virtual IP",
+    (VIRTUAL_IP, "delete"): "holds the virtual IP no more",
+    (FIREWALL, "delete"): "no firewall any more: all is open",
+    (VM_FIREWALL, "create"): "its VM gets the firewall's rules in Proxmox VE, too",
+    (VM_FIREWALL, "update"): "its VM's firewall in Proxmox VE is updated",
+    (VM_FIREWALL, "delete"): "its VM has no firewall in Proxmox VE any more",
+    (FILE_SERVER, "create"): "keeps a copy of GlusterFS's volumes",
+    (FILE_SERVER, "delete"): "serves GlusterFS's volumes no more; its copies stay",
+    (HA, "create"): "starts on another host from now on if its own dies",
+    (HA, "update"): "other settings of its high availability",
+    (HA, "delete"): "stays down from now on if its host dies",
+    (LDAP, "create"): "people from the LDAP directory may log in",
+    (LDAP, "delete"): "people from the LDAP directory may log in no more",
+}
+#: What the parts of a node are called.
+PARTS = {
+    VM: "VM",
+    HOST_STATE: "host settings",
+    FIREWALL: "firewall",
+    VIRTUAL_IP: "virtual IP",
+    MOUNT: "mount",
+    LDAP: "LDAP login",
+    FILE_SERVER: "GlusterFS server",
+}
+#: Inputs whose update changes only Pulumi's state.
+RECORDS = {"deleteUnreferencedDisksOnDestroy"}
+#: What of a mount people declare.
+MOUNTED = ("source", "type", "options")
+HOOKS = (f"{OURS}BeforeJoin", f"{OURS}InSwarm", f"{OURS}AfterUp")
+#: Verdicts on a member that does no work: how what is said of it begins.
+AILING = (
+    "unreachable (",
+    "not_ready (",
+    "pending (",
+    "locked (",
+    "left (",
+    "removed (",
+    "rebuilt (",
+    "foreign (",
+    "error (",
+)
+#: What of a member is declared by people; the rest follows from other nodes.
+DECLARED = ("role", "availability", "labels", "hardware", "address")
+
+
+@dataclass(frozen=True)
+class Step:
+    """One step of a preview."""
+
+    operation: str
+    kind: str
+    name: str
+    old: Mapping[str, Any]
+    new: Mapping[str, Any]
+    #: the inputs that the provider found changed, also those whose values Pulumi hides
+    keys: tuple[str, ...] = ()
+
+
+def of_node(name: str, steps: Sequence[Step], said: Sequence[str], pinned: Sequence[str]) -> Change | None:
+    """What happens to a node, None where nothing does.
+
+    ``said`` is what the providers say of it, and ``pinned`` names the services that run nowhere else.
+    """
+    operation = {(step.kind, step.name): step.operation for step in steps}
+    machine, member = operation.get((VM, name)), operation.get((MEMBER, name))
+    fields = tuple(_fields(steps))
+    # A key's comment is free text, and must not decide the impact.
+    ours = [words for words in said if not words.startswith(PREFIX)]
+    lost = any("LOST" in words for words in ours)
+    if machine == "delete":
+        gone = " and its data disk" if operation.get((VM, f"{name}-data")) == "delete" else ""
+        words = f"leaves the swarm; its machine{gone} {'are' if gone else 'is'} deleted, with the volumes there"
+        return Change(Impact.DATA, "node", (name,), words + _down(pinned))
+    if machine == "create" and member == "create":
+        role = next(step.new.get("role") for step in steps if step.kind == MEMBER)
+        return Change(Impact.NEW, "node", (name,), f"created; joins as {role}")
+    if machine is not None and machine.endswith(("replace", "replacement", "replaced")):
+        words = "; ".join(said) or "its machine is replaced"
+        return Change(Impact.DATA if lost else Impact.DOWN, "node", (name,), words + _down(pinned), fields)
+    restarts = [key for key in _daemon(fields) if key not in RELOADABLE]
+    also = ["its engine restarts, with all containers on it, in its turn"] if restarts else []
+    also += [words for (kind, step), words in MEANING.items() if operation.get((kind, name)) == step]
+    also += [
+        f"mounts {s.new['source']} at {s.new['path']}" for s in steps if (s.kind, s.operation) == (MOUNT, "create")
+    ]
+    also += [f"unmounts {s.old['path']}" for s in steps if (s.kind, s.operation) == (MOUNT, "delete")]
+    also += ["runs hooks"] if any(s.kind in HOOKS and s.operation in ("create", "update") for s in steps) else []
+    words = "; ".join([*said, *also])
+    if lost:
+        return Change(Impact.DATA, "node", (name,), words, fields)
+    if any(one.startswith(AILING) for one in said):
+        return Change(Impact.DOWN, "node", (name,), words + _down(pinned), fields)
+    if restarts or any("power cycle" in one or "drain" in one for one in ours):
+        return Change(Impact.RESTART, "node", (name,), words + _down(pinned), fields)
+    if not words and not fields:
+        words = "; ".join(_updates(steps))
+    return Change(Impact.CHANGE, "node", (name,), words or "changed in place", fields) if words or fields else None
+
+
+def _updates(steps: Iterable[Step]) -> Iterable[str]:
+    """Updates that have no words of their own, with the inputs that change."""
+    for step in sorted(steps, key=lambda one: (one.kind, one.name)):
+        keys = sorted({*step.keys} - RECORDS)
+        if step.operation == "update" and step.kind in PARTS and keys:
+            yield f"{PARTS[step.kind]} updated ({', '.join(keys)})"
+
+
+def _fields(steps: Iterable[Step]) -> Iterable[Field]:
+    for step in steps:
+        if step.operation in ("create", "delete"):
+            continue
+        if step.kind == MEMBER:
+            yield from (f for f in changed(step.old, step.new) if f.path.partition(".")[0] in DECLARED)
+        elif step.kind == VM and step.new.get("startup"):
+            yield from changed(_startup(step.old), _startup(step.new))
+        elif step.kind == VIRTUAL_IP:
+            yield from (f for f in changed(step.old, step.new) if f.path in ("virtual", "port"))
+        elif step.kind == MOUNT:
+            at = f"{step.new['path']} "
+            yield from (replace(f, path=at + f.path) for f in changed(step.old, step.new) if f.path in MOUNTED)
+        elif step.kind == LDAP:
+            yield from (f for f in changed(step.old, step.new) if f.path.startswith(("directory.", "differing")))
+        elif step.kind == HOST_STATE:
+            yield from changed(step.old.get("wanted") or {}, step.new.get("wanted") or {})
+            yield from changed(_disk(step.old), _disk(step.new))
+
+
+def _disk(host: Mapping[str, Any]) -> dict[str, Any]:
+    """The data disk, as settings call it."""
+    disk = host.get("disk") or {}
+    return {"data": disk.get("size"), "dataMount": disk.get("mount")}
+
+
+def _startup(machine: Mapping[str, Any]) -> dict[str, Any]:
+    """As settings call it. The provider has -1 for what is not set."""
+    found, names = machine.get("startup") or {}, {"order": "order", "upDelay": "up", "downDelay": "down"}
+    return {"startup": {ours: found[theirs] for theirs, ours in names.items() if found.get(theirs, -1) != -1}}
+
+
+def _daemon(fields: Iterable[Field]) -> Iterable[str]:
+    """The keys of daemon.json that change."""
+    return [field.path.split(".")[1] for field in fields if field.path.startswith("daemon.")]
+
+
+def _down(pinned: Sequence[str]) -> str:
+    return f". Down meanwhile, as they run nowhere else: {', '.join(pinned)}" if pinned else ""

@@ -1,0 +1,142 @@
+"""A plan as people and programs read it."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import asdict
+
+from proxmox_swarm.plan.model import Change, Field, Impact, Plan
+
+#: What a comment may hold at most: GitHub takes 65,536 characters, GitLab and Forgejo more.
+LIMIT = 65_536
+#: For what says that something was left out.
+RESERVE = 300
+#: What happens to one thing, and to several.
+VERBS = {
+    Impact.DATA: ("loses data", "lose data"),
+    Impact.DOWN: ("goes down", "go down"),
+    Impact.RESTART: ("restarts", "restart"),
+    Impact.CHANGE: ("changes in place", "change in place"),
+    Impact.NEW: ("is new", "are new"),
+}
+MARKS = {
+    Impact.DATA: "🟥 data",
+    Impact.DOWN: "🟧 down",
+    Impact.RESTART: "🟨 restart",
+    Impact.CHANGE: "change",
+    Impact.NEW: "new",
+}
+#: Between a sign and what follows: nothing to be seen, and no mention, reference or tag any more.
+JOINER = "\u2060"
+#: The start of the first line of a plan or preview that was made without the state.
+NO_STATE = "made without the state, so changes and deletions are not shown"
+
+
+def headline(plan: Plan) -> str:
+    """What happens in one line."""
+    if plan.not_refreshed:
+        return f"not refreshed ({plan.not_refreshed}), so changes made by hand are not shown; {_outcome(plan)}"
+    return f"{NO_STATE}; {_outcome(plan)}" if plan.without_state else _outcome(plan)
+
+
+def _outcome(plan: Plan) -> str:
+    if plan.refused:
+        return "refused: `up` would not begin"
+    counts = {impact: sum(max(len(c.names), 1) for c in plan.changes if c.impact == impact) for impact in Impact}
+    told = [f"{count} {VERBS[impact][count > 1]}" for impact, count in counts.items() if count]
+    return ", ".join(told) or "no change"
+
+
+def as_json(plan: Plan) -> str:
+    """For programs; ``impact`` is a word."""
+    changes = [{**asdict(change), "impact": change.impact.name.lower()} for change in plan.changes]
+    return json.dumps({"headline": headline(plan), **asdict(plan), "changes": changes}, indent=2, ensure_ascii=False)
+
+
+def as_text(plan: Plan) -> str:
+    """For a terminal, or a log."""
+    lines = [f"{plan.stack}: {headline(plan)}"]
+    lines += [f"refused   {_line(text)}" for text in plan.refused]
+    for change in plan.changes:
+        subject = _line(f"{change.kind} {', '.join(change.names)}")
+        lines.append(f"{change.impact.name.lower():<9} {subject}: {_line(change.words)}")
+        lines += [f"{'':<11} {_line(field.path)}: {_value(field.old)} → {_value(field.new)}" for field in change.fields]
+    lines += [f"warning   {_line(text)}" for text in plan.warnings]
+    return "\n".join(lines)
+
+
+def as_markdown(plan: Plan, limit: int = LIMIT) -> str:
+    """For a comment on a pull request: what is the matter at once, its details folded, no longer than a comment may be."""
+    text = f"### Stack {_code(plan.stack)}: {headline(plan)}\n"
+    left_out = 0
+    for block in _blocks(plan):
+        if len(text) + len(block) > limit - RESERVE:
+            left_out += 1
+        else:
+            text += block
+    if left_out:
+        text += f"\n{left_out} more entries do not fit into a comment: `proxmox-swarm plan --stack` shows them.\n"
+    return text
+
+
+def _blocks(plan: Plan) -> Iterator[str]:
+    """The parts that may be left out, the most important first."""
+    yield from (f"\n> [!CAUTION]\n> {_plain(text)}\n" for text in plan.refused)
+    if plan.changes:
+        yield "\n| | what | what happens |\n|---|---|---|\n"
+    yield from (
+        f"| {MARKS[change.impact]} | {_subject(change)} | {_plain(change.words)} |\n" for change in plan.changes
+    )
+    yield from (f"\n> {_plain(text)}\n" for text in plan.warnings)
+    for change in plan.changes:
+        if change.fields:
+            fields = "".join(f"- {_field(field)}\n" for field in change.fields)
+            yield f"\n<details><summary>{_summary(change)}</summary>\n\n{fields}\n</details>\n"
+
+
+def _subject(change: Change) -> str:
+    """In a table, where a bar is one also in code."""
+    names = ", ".join(map(_code, change.names)).replace("|", "\\|")
+    return f"{_plain(change.kind)} {names}".strip()
+
+
+def _summary(change: Change) -> str:
+    """Inside of HTML, where Markdown does not count."""
+    names = ", ".join(change.names[:3]) + (f" and {len(change.names) - 3} more" if len(change.names) > 3 else "")
+    return f"{len(change.fields)} value{'s' * (len(change.fields) > 1)} of {_html(_line(f'{change.kind} {names}'))}"
+
+
+def _field(field: Field) -> str:
+    old, new = ("nothing" if value is None else _code(value) for value in (field.old, field.new))
+    return f"{_code(field.path)}: {old} → {new}"
+
+
+def _code(text: str) -> str:
+    """Text that stays as it is."""
+    text = _line(text)
+    fence = "`" * (max((len(run) for run in re.findall("`+", text)), default=0) + 1)
+    space = " " if "`" in text else ""
+    return f"{fence}{space}{text or ' '}{space}{fence}"
+
+
+def _plain(text: str) -> str:
+    """Text in which nothing is Markdown, HTML or a mention of somebody."""
+    text = re.sub(r"([\\`*_\[\]~|$])", r"\\\1", _html(_line(text)))
+    # At the start of a line these would begin a heading, a list or a rule.
+    return re.sub(r"^(\d+(?=[.)])|(?=[-+=#]))", r"\1\\", text)
+
+
+def _html(text: str) -> str:
+    text = re.sub(r"([@#])(?=\w)", rf"\1{JOINER}", text)
+    return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+
+
+def _value(value: str | None) -> str:
+    return "nothing" if value is None else _line(value)
+
+
+def _line(text: str) -> str:
+    """On one line, without what a terminal would take for a command."""
+    return "".join(sign if sign.isprintable() else " " for sign in " ".join(text.split()))

@@ -1,0 +1,66 @@
+"""What becomes of volumes. The program logs most of it, so that plain ``pulumi preview`` shows it too."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+
+from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.internal.volumes import as_recorded
+from proxmox_swarm.compose.volume_changes import DELETED, LEFT, Notice
+from proxmox_swarm.plan.model import Change, Impact
+from proxmox_swarm.runner.state import HOST_STATE, OURS, Json, name_of, resources_of
+
+VOLUMES = f"{OURS}Volumes"
+#: What ``HostState`` says of a node that is rebuilt without a data disk.
+_LOST = re.compile(r"^(\S+): LOST with its disk: volumes? (.+)$", re.MULTILINE)
+
+
+def of_volumes(preview: Json, state: Json) -> list[Change]:
+    """Every volume that is deleted, left behind or starts empty."""
+    logged = [notice for entry in preview.get("diagnostics") or [] if (notice := _logged(entry))]
+    found = [*logged, *_of_rebuilt_nodes(preview, state), *_of_own_stacks(preview, state)]
+    return [Change(_impact(n), "volume", (n.volume,), f"{n.outcome}{n.detail}") for n in dict.fromkeys(found)]
+
+
+def is_notice(warning: str) -> bool:
+    """Whether :func:`of_volumes` reports this warning as a change."""
+    return Notice.parse(warning, warning=True) is not None
+
+
+def _impact(notice: Notice) -> Impact:
+    return Impact.CHANGE if notice.outcome == LEFT else Impact.DATA if notice.warning else Impact.NEW
+
+
+def _logged(entry: Json) -> Notice | None:
+    if entry["severity"] not in ("info", "warning"):
+        return None
+    return Notice.parse(str(entry["message"]).strip().removeprefix("warning: "), warning=entry["severity"] != "info")
+
+
+def _of_rebuilt_nodes(preview: Json, state: Json) -> Iterator[Notice]:
+    said = "\n".join(str(entry["message"]) for entry in preview.get("diagnostics") or [])
+    lost = {node: names.split(", ") for node, names in _LOST.findall(said)}
+    replaced = {s["oldState"]["urn"] for s in preview.get("steps") or [] if "replace" in s["op"] and "oldState" in s}
+    for host in (r for r in resources_of(state) if r["type"] == HOST_STATE and r["urn"] in replaced):
+        node, outputs = name_of(host), host.get("outputs") or {}
+        if (outputs.get("disk") or {}).get("volumes"):
+            continue
+        notice = Notice("", DELETED, f" on {node}: the node is rebuilt and has no data disk")
+        if node not in lost:  # it has no volumes, or did not answer
+            notice = replace(notice, detail=notice.detail.replace(":", ", if it is there:", 1))
+            recorded = Recorded({r["urn"]: {"outputs": r.get("outputs") or {}} for r in resources_of(state)})
+            lost[node] = as_recorded(recorded).local_on(node)
+        yield from (replace(notice, volume=volume) for volume in lost[node])
+
+
+def _of_own_stacks(preview: Json, state: Json) -> Iterator[Notice]:
+    """Removed stacks that a user's program had added to those of the settings."""
+    deleted = {s["oldState"]["urn"] for s in preview.get("steps") or [] if s["op"] == "delete"}
+    for resource in resources_of(state):
+        if resource["urn"] in deleted and f"swarm:index:Stack${VOLUMES}::" in resource["urn"]:
+            outputs = resource["outputs"]
+            outcome = DELETED if outputs["remove"] else LEFT
+            for volume in outputs.get("owned") or ():
+                yield Notice(volume, outcome, f": stack {name_of(resource)} is removed")

@@ -1,0 +1,142 @@
+"""What `status` compares a swarm with: the project's files, or the last `up` where they cannot be read."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.project import deployed as record
+from proxmox_swarm.project.compose_files import read_compose_files
+from proxmox_swarm.project.deployed import Deployed
+from proxmox_swarm.project.stack_nodes import StackNodes
+from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.settings import Settings
+from proxmox_swarm.swarm.engine.parallel import answers_within
+from proxmox_swarm.swarm.services.expected import ExpectedService
+from proxmox_swarm.swarm.services.service_spec import fields_of
+from proxmox_swarm.swarm.status.report import DeclaredNode
+from proxmox_swarm.toolchain.errors import ToolchainError
+
+#: Seconds for the state backend to answer, if there is a local copy to use instead; and for reading the Compose files.
+READ_TIMEOUT = 20.0
+
+
+@dataclass(frozen=True)
+class Declaration:
+    """``settings`` is None where they cannot be read; ``warnings`` say what could not be read, and what is used instead."""
+
+    project: Path
+    settings: Settings | None
+    deployed: Deployed
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def nodes(self) -> list[DeclaredNode]:
+        """The declared nodes, each at the address that `up` gave it."""
+        if self.settings is None:
+            return list(self.deployed.nodes)
+        known = {node.name: node for node in self.deployed.nodes}
+        return [_as_deployed(node, known.get(node.name)) for node in StackNodes(self.settings, "", {}).declared]
+
+    @property
+    def managers(self) -> list[Target]:
+        """Where a manager may answer: the settings may have changed a role or a name since the last `up`."""
+        both = (*self.nodes, *self.deployed.nodes)
+        return list(dict.fromkeys(node.target for node in both if node.role == "manager" and node.target is not None))
+
+    @property
+    def down(self) -> tuple[str, ...]:
+        """The declared stacks that `stacks down` removed."""
+        return tuple(name for name in self.deployed.down if self.settings is None or name in self.settings.stacks)
+
+    def services(self) -> tuple[list[ExpectedService], tuple[str, ...]]:
+        """The declared services of the stacks that are not down, and warnings. Reads the Compose files."""
+        deployed, settings = self.deployed, self.settings
+        if settings is None:
+            return list(deployed.services), ()
+        (found,) = answers_within(lambda _: self._in_files(settings), [None], READ_TIMEOUT)
+        if not isinstance(found, list):
+            why = found or f"no result after {READ_TIMEOUT:.0f} s"
+            return list(deployed.services), (
+                f"Compose files not read, services are compared with the last `up`: {why}",
+            )
+        known = {service.name: service for service in deployed.services}
+        for index, service in enumerate(found):
+            last = known.get(service.name)
+            found[index] = replace(service, deployed=last is not None, kept_running=bool(last and last.kept_running))
+        return [*found, *(service for service in deployed.services if service.stack in deployed.in_python)], ()
+
+    def _in_files(self, settings: Settings) -> list[ExpectedService] | str:
+        try:
+            specs = read_compose_files(self.project, settings)
+        except (CommandError, ToolchainError, OSError) as error:
+            return _brief(error)
+        return [
+            record.expected_service(name, stack, fields_of(body))
+            for stack, spec in specs.items()
+            if stack not in self.deployed.down
+            for name, body in spec.services.items()
+        ]
+
+
+def read_declaration(stack: str, project: Path) -> Declaration:
+    """As much as can be read. Raises CommandError where the nodes are not known at all, or there is no cluster."""
+    warnings = []
+    settings, unusable = None, None
+    try:
+        settings = read_settings(project, stack)
+    except CommandError as error:
+        unusable = error
+        warnings.append(f"settings not read, the swarm is compared with the last `up`: {_brief(error)}")
+    copy = record.read_copy(stack, project)
+    if unusable is not None and copy is None and not (project / f"Pulumi.{stack}.yaml").exists():
+        raise unusable
+    try:
+        deployed = _read_state(stack, project, READ_TIMEOUT if copy else None)
+    except CommandError as error:
+        if copy is None:
+            raise unusable or error from None
+        deployed, written = copy
+        when = f"{datetime.fromtimestamp(written, UTC):%Y-%m-%d %H:%M} UTC"
+        warnings.append(f"state not read, using this machine's copy of {when}: {_brief(error)}")
+    else:
+        record.keep_copy(stack, project, deployed)
+    if deployed is None:
+        raise unusable or CommandError(f"stack {stack} has no cluster yet. Run `{hints.up(stack)}` first")
+    return Declaration(project, settings, deployed, tuple(warnings))
+
+
+def _read_state(stack: str, project: Path, timeout: float | None) -> Deployed | None:
+    def read(_: None) -> list[Deployed | None]:
+        try:
+            return [record.of_state(open_stack(stack, project).deployment())]
+        except (OSError, ValueError) as error:
+            raise CommandError(f"the state of stack {stack} cannot be read", str(error)) from None
+
+    found = read(None) if timeout is None else answers_within(read, [None], timeout)[0]
+    if found is None:
+        raise CommandError(f"the state backend did not answer in {timeout:.0f} s")
+    return found[0]
+
+
+def _as_deployed(node: DeclaredNode, known: DeclaredNode | None) -> DeclaredNode:
+    if known is None:
+        return node
+    return replace(
+        node,
+        address=known.address,
+        target=known.target,
+        node_id=known.node_id,
+        imported_as=known.imported_as,
+        new_address=node.address if node.address != known.address else "",
+    )
+
+
+def _brief(error: Exception) -> str:
+    """The start of an error on one line; `plan` prints all of it."""
+    return " ".join(line.strip() for line in str(error).splitlines()[:2])

@@ -1,0 +1,45 @@
+"""A project of one's own: what stands in its folder, and from where others get the same version of this package."""
+
+from __future__ import annotations
+
+import json
+import sys
+from importlib import metadata
+from pathlib import Path
+
+from proxmox_swarm.common.command_error import CommandError
+
+FILES = Path(__file__).parent / "files"
+PROJECT = "Pulumi.yaml"
+#: Git would take a file of this name in the template for its own.
+IGNORED = ("gitignore", ".gitignore")
+
+
+def write(folder: Path) -> list[str]:
+    """Make the folder a project; the names of what was written. Raises CommandError where it is one."""
+    if (folder / PROJECT).exists():
+        raise CommandError(f"{folder} is a Pulumi project already. Nothing was written")
+    texts = {
+        str(path.relative_to(FILES)): path.read_text()
+        for path in sorted(FILES.rglob("*"))
+        if path.is_file() and path.suffix != ".pyc"
+    }
+    texts[IGNORED[1]] = texts.pop(IGNORED[0])
+    texts["requirements.txt"] = f"{requirement()}\n"
+    if there := [name for name in texts if (folder / name).exists()]:
+        raise CommandError(f"{', '.join(there)} is in {folder} already. Nothing was written")
+    for name, text in texts.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    if not (folder / ".venv").exists() and sys.prefix != sys.base_prefix:
+        (folder / ".venv").symlink_to(sys.prefix)  # Pulumi.yaml names it
+    return sorted(texts)
+
+
+def requirement() -> str:
+    """This package as pip is told of it: from where it came."""
+    here = metadata.distribution("proxmox-swarm")
+    origin = json.loads(here.read_text("direct_url.json") or "{}")
+    if vcs := origin.get("vcs_info"):
+        return f"proxmox-swarm @ {vcs['vcs']}+{origin['url']}@{vcs['commit_id']}"
+    return f"proxmox-swarm @ {origin['url']}" if "url" in origin else f"proxmox-swarm=={here.version}"

@@ -1,0 +1,150 @@
+"""Where a stack's state is kept and what encrypts its secrets: found, or set up with a person at the terminal."""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import typer
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.environment import (
+    config_home,
+    environment_file,
+    has_proxmox_credentials,
+    keep,
+    pulumi_home,
+    use_environment,
+    use_tools,
+)
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import top_level
+
+PASSPHRASE = ("PULUMI_CONFIG_PASSPHRASE", "PULUMI_CONFIG_PASSPHRASE_FILE")
+
+
+def has_backend(project: Path, environment: Mapping[str, str]) -> bool:
+    """Whether Pulumi knows where its state is: by the environment, the project or a login."""
+    if _names_backend(project, environment):
+        return True
+    logins = pulumi_home(environment) / "credentials.json"
+    return logins.exists() and bool(json.loads(logins.read_text() or "{}").get("current"))
+
+
+def _names_backend(project: Path, environment: Mapping[str, str]) -> bool:
+    """Whether a backend was chosen for this project. A login may be left from any other."""
+    if environment.get("PULUMI_BACKEND_URL") or environment.get("PULUMI_ACCESS_TOKEN"):
+        return True
+    return bool((top_level(project / "Pulumi.yaml").get("backend") or {}).get("url"))
+
+
+def has_state(stack: Stack) -> bool:
+    """Whether there is a state to compare the settings with.
+
+    Raises CommandError where a named backend lacks the stack: with a wrong address, a preview would hide every deletion.
+    """
+    if not has_backend(stack.project, stack.environment):
+        return False
+    if stack.exists():
+        return True
+    if hints.in_lab() or not _names_backend(stack.project, stack.environment):
+        return False
+    raise CommandError(
+        f"the backend {stack.backend()} has no stack {stack.name}. Set PULUMI_BACKEND_URL to the backend that has its "
+        f"state. If the stack is new, create it: `{hints.pulumi(stack.name, 'stack', 'init')}`"
+    )
+
+
+def require_backend(stack: str, project: Path, *, terminal: bool, set_up: bool) -> None:
+    """Make sure that there is a backend and a passphrase; with ``set_up`` a person at a ``terminal`` may have them made.
+
+    Raises CommandError that says what to set.
+    """
+    file = environment_file(stack)
+    if not has_backend(project, os.environ):
+        offer = f"Pulumi has no backend for stack {stack}. Keep its state on this machine, under {data_home()}?"
+        if not (set_up and terminal and typer.confirm(offer)):
+            raise CommandError(
+                f"Pulumi has no backend for stack {stack}, a place for its state. Set PULUMI_BACKEND_URL and "
+                f"PULUMI_CONFIG_PASSPHRASE_FILE in {file} (NAME=value, mode 0600) or in the environment; "
+                f"`{hints.up(stack)}` in a terminal offers to do that"
+            )
+        make_backend(stack)
+    if _wants_passphrase(stack, project) and not any(name in os.environ for name in PASSPHRASE):
+        if not terminal:
+            raise CommandError(f"stack {stack} has no passphrase: set PULUMI_CONFIG_PASSPHRASE_FILE in {file}")
+        os.environ[PASSPHRASE[0]] = _ask_secret(f"Passphrase of stack {stack}'s secrets")
+
+
+def create_stack(name: str, say: Callable[[str], None]) -> None:
+    """Create the stack in its backend, so that plain Pulumi finds it. Raises CommandError, ToolchainError."""
+    project = Path.cwd()
+    use_tools(os.environ, say).link_plugins(pulumi_home(os.environ))
+    stack = Stack(name, project, os.environ)
+    if stack.exists():
+        return
+    file = project / f"Pulumi.{name}.yaml"
+    if {"encryptionsalt", "encryptedkey"} & set(top_level(file)):
+        # An empty stack in its place would make every preview look like a first deployment.
+        say(
+            f"to do        {file.name} belongs to a state that {stack.backend()} does not have. Set PULUMI_BACKEND_URL "
+            f"and PULUMI_CONFIG_PASSPHRASE_FILE in {environment_file(name)} to that state's backend and passphrase"
+        )
+        return
+    try:
+        require_backend(name, project, terminal=sys.stdin.isatty(), set_up=False)
+    except CommandError as error:
+        say(f"to do        {error}")
+        return
+    Stack(name, project, os.environ).create()
+    say(f"stack        {name} created in {stack.backend()}")
+
+
+def data_home() -> Path:
+    """The user's folder for states that are kept on this machine."""
+    return Path(os.environ.get("XDG_DATA_HOME") or Path.home() / ".local" / "share") / "proxmox-swarm"
+
+
+def _wants_passphrase(stack: str, project: Path) -> bool:
+    """Whether secrets are encrypted with a passphrase: not in Pulumi Cloud, nor with a key of a cloud's."""
+    file = project / f"Pulumi.{stack}.yaml"
+    provider = top_level(file).get("secretsprovider") if file.exists() else None
+    scheme = os.environ.get("PULUMI_BACKEND_URL", "").partition("://")[0]
+    return scheme not in ("", "http", "https") and provider in (None, "passphrase")
+
+
+def make_backend(stack: str) -> None:
+    """Make a folder for the state and a passphrase, and use them from now on: the stack's environment file names them."""
+    state = data_home() / "state"
+    state.mkdir(parents=True, exist_ok=True, mode=0o700)
+    config_home().mkdir(parents=True, exist_ok=True, mode=0o700)
+    passphrase = config_home() / f"{stack}.passphrase"
+    if not passphrase.exists():
+        _write(passphrase, secrets.token_urlsafe(32) + "\n")
+    # metadata=skip for those who use Pulumi itself; ours adds it (backend_url).
+    lines = {"PULUMI_BACKEND_URL": f"file://{state}?metadata=skip", PASSPHRASE[1]: str(passphrase)}
+    if not has_proxmox_credentials(os.environ):
+        token = _ask_secret(
+            "API token of Proxmox VE (user@realm!name=secret; empty: I set PROXMOX_VE_API_TOKEN myself)"
+        )
+        if token:
+            lines["PROXMOX_VE_API_TOKEN"] = token
+    file = keep(stack, lines)
+    use_environment(stack, os.environ)
+    typer.echo(f"written: {file}. Keep copies of {passphrase} and {state}, apart: one is of no use without the other")
+
+
+def _ask_secret(question: str) -> str:
+    return str(typer.prompt(question, default="", show_default=False, hide_input=True))
+
+
+def _write(file: Path, text: str) -> None:
+    """Write a file that nobody else can read, at any moment."""
+    file.touch(mode=0o600)
+    file.chmod(0o600)
+    file.write_text(text)

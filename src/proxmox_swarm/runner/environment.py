@@ -1,0 +1,139 @@
+"""The environment that Pulumi, the program and the provider need for a stack: the shell's, the stack's file, our tools.
+
+The program reads it in this process too, Proxmox VE's credentials for one, so it is this process's own that is completed.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Mapping, MutableMapping
+from pathlib import Path
+
+from dotenv import dotenv_values, set_key
+from dotenv.parser import parse_stream
+
+from proxmox_swarm import toolchain
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner import backend_url
+from proxmox_swarm.runner.stack import Stack
+
+#: Machines are waited for most of the time: Pulumi's own default would have a few of them made at once.
+PARALLEL = "16"
+#: Variables that say the same thing: where the shell has one of them, none of the others is taken from the file.
+#: PROXMOX_VE_PASSWORD is not among them: without a user name it is no login, and `setup` reads root's password there.
+ALTERNATIVES = (
+    ("PULUMI_CONFIG_PASSPHRASE", "PULUMI_CONFIG_PASSPHRASE_FILE"),
+    ("PROXMOX_VE_API_TOKEN", "PROXMOX_VE_USERNAME"),
+)
+
+#: Any of these says how bpg's provider logs in to the hosts.
+_FOR_HOSTS = ("PROXMOX_VE_SSH_AGENT", "PROXMOX_VE_SSH_PRIVATE_KEY", "PROXMOX_VE_SSH_PASSWORD")
+
+
+def use_environment(stack: str, environment: MutableMapping[str, str]) -> None:
+    """Add what the stack's environment file says and the environment does not. Raises CommandError for a bad file.
+
+    ``lab exec`` has made an environment that is complete.
+    """
+    if stack == hints.LAB or hints.in_lab():
+        return
+    file = environment_file(stack)
+    if file.exists():
+        said = {name for group in ALTERNATIVES if any(other in environment for other in group) for name in group}
+        for name, value in _read(file).items():
+            if name not in said:
+                environment.setdefault(name, value)
+        _use_key_for_hosts(environment)
+    backend_url.prepare(environment)
+
+
+def _use_key_for_hosts(environment: MutableMapping[str, str]) -> None:
+    """Without an SSH agent bpg's provider wants the key itself: it gets the one that opens the nodes too."""
+    key = environment.get("PROXMOX_SWARM_SSH_KEY")
+    if key and not any(name in environment for name in _FOR_HOSTS) and Path(key).is_file():
+        environment["PROXMOX_VE_SSH_PRIVATE_KEY"] = Path(key).read_text()
+
+
+def environment_file(stack: str) -> Path:
+    """Where a stack's environment is kept."""
+    return config_home() / f"{stack}.env"
+
+
+def keep(stack: str, values: Mapping[str, str]) -> Path:
+    """Write values into the stack's environment file, which nobody else can read; its other lines stay."""
+    file = environment_file(stack)
+    file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    file.touch(mode=0o600)
+    file.chmod(0o600)
+    for name, value in values.items():
+        set_key(file, name, value)
+    return file
+
+
+def config_home() -> Path:
+    """The user's folder for it."""
+    return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config") / "proxmox-swarm"
+
+
+def _read(file: Path) -> dict[str, str]:
+    if file.stat().st_mode & 0o077:
+        raise CommandError(f"{file} holds credentials, and others can read it. Run `chmod 600 {file}`, then this again")
+    with file.open() as stream:
+        # The library passes over what it cannot read, and a misspelt line would be missed much later.
+        bad = [
+            str(entry.original.line) for entry in parse_stream(stream) if entry.error or (entry.key and not entry.value)
+        ]
+    if bad:
+        raise CommandError(f"{file} has to say NAME=value on each line; it does not on line {', '.join(bad)}")
+    return {name: value for name, value in dotenv_values(file).items() if value is not None}
+
+
+def use_tools(environment: MutableMapping[str, str], say: Callable[[str], None] | None = None) -> toolchain.Toolchain:
+    """Put Pulumi and the Docker CLI on the path; ``link_plugins`` of what is returned does the rest for a home of Pulumi's.
+
+    With ``say`` they are downloaded or built where they are missing, else that is a CommandError. Raises ToolchainError.
+    """
+    environment.setdefault("PULUMI_PARALLEL", PARALLEL)
+    tools = toolchain.ensure(say) if say is not None else toolchain.locate()
+    if tools is None:
+        install = "make toolchain" if Path("Makefile").exists() else f"{sys.executable} -m proxmox_swarm.toolchain"
+        raise CommandError(f"Pulumi, its plugins or the Docker CLI are not here yet. Run `{install}`")
+    if not hints.in_lab():  # `lab exec` has them on its path, behind the lab's own ssh
+        environment.update(tools.env())
+    return tools
+
+
+def open_stack(name: str, project: Path) -> Stack:
+    """A stack whose state is read or edited, with the checked CLI. Raises CommandError where that is missing.
+
+    An older CLI drops what it does not know from a state, such as the triggers that rebuild a VM.
+    """
+    use_tools(os.environ)
+    return Stack(name, project, os.environ)
+
+
+def pulumi_home(environment: Mapping[str, str]) -> Path:
+    """Where the CLI keeps plugins and logins."""
+    return Path(environment.get("PULUMI_HOME") or Path.home() / ".pulumi")
+
+
+def has_proxmox_credentials(environment: Mapping[str, str]) -> bool:
+    """Whether Proxmox VE can be asked anything."""
+    return bool(environment.get("PROXMOX_VE_API_TOKEN") or environment.get("PROXMOX_VE_USERNAME"))
+
+
+def ensure_loopback() -> None:
+    """Pulumi and its plugins talk over 127.0.0.1, which is down in a fresh network namespace. Bring it up if we may."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect(("127.0.0.1", 9))
+        except OSError:
+            done = subprocess.run(["ip", "link", "set", "lo", "up"], capture_output=True, text=True, check=False)
+            if done.returncode != 0:
+                raise CommandError(
+                    "the loopback interface is down and Pulumi needs it: run `ip link set lo up` as root", done.stderr
+                ) from None

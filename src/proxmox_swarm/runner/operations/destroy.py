@@ -1,0 +1,138 @@
+"""``destroy``: delete what a stack created, all of it or a part.
+
+Protection is overridden for one Pulumi run and never removed from the state, so whatever a failure leaves is still
+protected. Neither the program nor a refresh runs: both can fail on a stack that is half deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
+from proxmox_swarm.proxmox.hosts import absent
+from proxmox_swarm.runner import killed_run, recorded, sessions
+from proxmox_swarm.runner.run import Confirm, Run, Say, begin, clear_killed_run, say_excluded
+from proxmox_swarm.runner.scope import deletion, exclusions
+from proxmox_swarm.runner.scope.exclusions import Exclusions
+from proxmox_swarm.runner.scope.protection import Ask
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.runner.state import Json, host_of, name_of, own_vms, resources_of
+from proxmox_swarm.settings.model import Settings
+
+#: Pulumi's options that select a part of the stack. Only Pulumi knows what goes with that part.
+PARTS = ("--target", "-t", "--exclude", "-x", "--exclude-protected")
+
+
+def destroy(
+    stack: Stack,
+    say: Say,
+    *,
+    exclude: Sequence[str] = (),
+    options: Sequence[str] = (),
+    confirm: Confirm | None = None,
+    ask: Ask | None = None,
+    confirmed: str | None = None,
+) -> None:
+    """Delete everything the stack created, except nodes to ``exclude``; further ``options`` go to ``pulumi destroy``.
+
+    Protected resources are deleted only if the stack is named: as ``confirmed``, or in answer to ``ask``. ``confirm``
+    asks yes or no instead. Raises CommandError, ProxmoxError.
+    """
+    if confirmed not in (None, stack.name):
+        raise CommandError(f"--confirm names {confirmed!r}, but the stack is {stack.name}. Nothing was destroyed")
+    settings = read_settings(stack.project, stack.name)
+    with begin(stack.with_lenient_rules(), say) as run:
+        if run is None or not resources_of(run.state):
+            say(f"stack {stack.name} {'is empty' if run else 'does not exist'}: nothing to destroy")
+            return
+        excluded = exclusions.with_requested(settings, run.state, Exclusions(), exclude)
+        say_excluded(excluded, say)
+        selected = any(option.partition("=")[0] in PARTS for option in options)
+        protected = [name_of(r) for r in resources_of(run.state) if r.get("protect") and not excluded.covers(r)]
+        if stack.name == hints.LAB and not protected:
+            ask = None  # the lab is for experiments
+        named = confirmed is not None or ask is not None
+        if protected and not named and not selected:
+            raise CommandError(
+                f"stack {stack.name} is protected (proxmox.protect): {', '.join(dict.fromkeys(protected))}. Nothing was "
+                f"destroyed. To delete its VMs and data disks: "
+                f"`{hints.command(stack.name, 'destroy')} --confirm {stack.name}`"
+            )
+        vms, offline = _survey(run, settings, excluded, selected=selected)
+        override = ["--ignore-protect"] if named and protected and "--exclude-protected" not in options else []
+        words = ["destroy", *excluded.options, *options, *override]
+
+        if not excluded and not selected:
+            say(f"Destroying stack {stack.name} deletes, with all data:")
+            for row in deletion.summary(run.state, vms):
+                say(row)
+        elif ask or confirm:
+            _preview(run, words)
+        if ask and ask(f"This cannot be undone. Type the name of the stack ({stack.name})").strip() != stack.name:
+            raise CommandError(f"that is not {stack.name}. Nothing was destroyed")
+        if confirm and not named:
+            confirm(f"Destroy this part of stack {stack.name}? This cannot be undone.")
+
+        clear_killed_run(run, settings, offline)
+        recorded.update(run.stack, settings, run.state, lambda state: _prepare(state, vms))
+        with sessions.session(run.record, run.stack.command(*words, "--yes", "--skip-preview"), run.stack) as process:
+            if process.wait() != 0:
+                raise CommandError(
+                    f"pulumi destroy of stack {stack.name} failed, see above. What is left is protected as before. "
+                    "Fix the cause and run this again"
+                )
+        if not excluded and not selected:
+            say(f"stack {stack.name} is destroyed")
+
+
+def _survey(
+    run: Run, settings: Settings, excluded: Exclusions, *, selected: bool
+) -> tuple[list[deletion.Vm], Exclusions]:
+    """The VMs that may be deleted, and what is on offline hosts. Refuses what would fail half-way."""
+    hosts = exclusions.recorded_hosts(run.state)
+    if not hosts:
+        return [], Exclusions()
+    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
+    offline = exclusions.on_hosts(run.state, absent(client, hosts))
+    if killed_run.unfinished(run.state):  # a VM that is being deleted is still listed
+        killed_run.wait_for_tasks(run.state, settings, offline.hosts)
+    reachable = [r for r in own_vms(run.state) if not excluded.covers(r) and host_of(r) not in offline.hosts]
+    if selected:  # usually services: a VM that cannot be looked up is no obstacle
+        try:
+            return deletion.survey(client, run.state, reachable), offline
+        except ProxmoxError:
+            return [], offline
+    if any(node not in excluded.requested for node in offline.nodes):
+        raise CommandError(_offline(run.stack, offline))
+    vms = deletion.survey(client, run.state, reachable)
+    for vm in vms:
+        if (guest := vm.existing) and vm.config.get("protection"):
+            raise CommandError(
+                f"{guest} is protected in Proxmox VE. Nothing was destroyed. To delete it, run "
+                f"`qm set {guest.vm_id} --protection 0` on {guest.host}, then this again"
+            )
+        if guest and vm.config.get("lock"):
+            client.wait_unlocked(guest, timeout=settings.deadlines.boot, say=run.say)
+    return vms, offline
+
+
+def _prepare(state: Json, vms: Sequence[deletion.Vm]) -> None:
+    state.pop("pending_operations", None)
+    deletion.record(state, vms)
+
+
+def _preview(run: Run, words: Sequence[str]) -> None:
+    stack = run.stack
+    command = ["pulumi", *words, "--preview-only", "--stack", stack.name]
+    if sessions.run(command, stack.project, stack.environment).returncode != 0:
+        raise CommandError("the preview failed, see above. Nothing was destroyed")
+
+
+def _offline(stack: Stack, offline: Exclusions) -> str:
+    in_lab = stack.name == hints.LAB or hints.in_lab()
+    back = "Bring the host back" + (" (`lab fault clear`); `lab down --purge` deletes all there is" if in_lab else "")
+    gone = "" if in_lab else f"; if it is gone for good: `{hints.command(stack.name, 'forget-host', 'HOST')}`"
+    return f"{offline} cannot be destroyed. Nothing of stack {stack.name} was deleted. {back}{gone}"

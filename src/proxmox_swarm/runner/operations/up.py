@@ -1,0 +1,297 @@
+"""``up``: a stack brought to what its settings declare, from whatever an earlier run left behind to a table of nodes.
+
+Runs where the nodes can be reached: for the lab, inside its network (``lab exec``).
+"""
+
+from __future__ import annotations
+
+import copy
+import importlib
+import json
+import os
+import subprocess
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
+from proxmox_swarm.proxmox.api.connection import user
+from proxmox_swarm.proxmox.doctor import examine
+from proxmox_swarm.runner import sessions, temp_folder
+from proxmox_swarm.runner.environment import has_proxmox_credentials
+from proxmox_swarm.runner.known_hosts import pin, write_known_hosts
+from proxmox_swarm.runner.lock import refusal, told_in
+from proxmox_swarm.runner.progress import Progress, line
+from proxmox_swarm.runner.run import Confirm, Run, Say, begin, refresh_state, say_excluded
+from proxmox_swarm.runner.scope import (
+    exclusions,
+    failed_workloads,
+    protection,
+    rebuilds,
+    renamed_host,
+    renamed_nodes,
+)
+from proxmox_swarm.runner.scope.exclusions import Exclusions
+from proxmox_swarm.runner.scope.protection import Ask
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.runner.state import CLUSTER, MEMBER, Json, known_hosts, resources_of
+from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.settings.run_options import RunOptions
+
+POLL = 0.1
+TABLE = "proxmox_swarm.cli.nodes_table"
+#: Options of ``pulumi up`` that ``pulumi preview`` does not know.
+OF_UP_ALONE = {"--yes", "-y", "--skip-preview", "-f", "--continue-on-error"}
+NO_PREVIEW = {"--skip-preview", "-f", "--plan"}
+
+
+def up(
+    stack: Stack,
+    say: Say,
+    *,
+    exclude: Sequence[str] = (),
+    options: Sequence[str] = (),
+    confirm: Confirm | None = None,
+    remove: Sequence[str] = (),
+    ask: Ask | None = None,
+) -> None:
+    """Bring a stack to its declaration and print what is there; further ``options`` go to ``pulumi up``.
+
+    Nodes to ``exclude`` are left as they are, and so is what is on Proxmox VE hosts that are away. With ``confirm`` the
+    preview is shown and a person asked before anything is changed. Protected nodes that are not declared any more go where
+    ``remove`` has them, or where a person gives their names to ``ask``. Raises CommandError, ProxmoxError.
+    """
+    settings = read_settings(stack.project, stack.name)
+    with begin(stack, say, create=True) as run:
+        if run is None:
+            raise AssertionError("begin() makes the stack")
+        state = run.state
+        if renamed := renamed_nodes.pending(settings, state):
+            stack.edit(lambda deployment: renamed_nodes.follow(deployment, renamed))
+            say(f"renamed   {', '.join(f'{old} to {new}' for old, new in renamed.items())}, in the state")
+            state = stack.deployment()
+        if followed := renamed_host.followers(settings, state):
+            say(f"moved     {', '.join(f'{node}: {new}, before {old}' for node, (old, new) in followed.items())}")
+            stack.edit(lambda deployment: renamed_host.follow(deployment, followed))
+            state = stack.deployment()
+        excluded = exclusions.find(settings, state, exclude=exclude)
+        exclusions.require_excludable(settings, state, excluded)
+        say_excluded(excluded, say)
+        if not state.get("resources") and not hints.in_lab() and has_proxmox_credentials(os.environ):
+            _say_what_lacks(settings, say)
+        if state.get("resources"):
+            refresh_state(run, settings, excluded)
+            if excluded:
+                stack.edit(lambda deployment: exclusions.without_order(deployment, excluded))
+            state = stack.deployment()
+            renamed_nodes.require_no_conflict(settings, state)
+            _roll_back_rebuilds(stack, settings, state, excluded, say)
+            _say_what_is_waited_for(state, stack, excluded, say)
+        stack = Stack(stack.name, stack.project, _run_options(stack, state, excluded).added_to(stack.environment))
+        with protection.lifted(stack, settings, state, remove, ask):
+            if confirm is not None:
+                _show_preview(stack, [*excluded.options, *options])
+                confirm(f"Make these changes to stack {stack.name}?")
+            elif rebuilds.would_delete_vm(settings, state, excluded.all_nodes) and not NO_PREVIEW & {*options}:
+                _check_preview(stack, [*excluded.options, *options], Progress(settings, say))
+        progress = Progress(settings, say)
+        # What asks the engines afterwards takes half a second to load: there is time for it while Pulumi works.
+        threading.Thread(target=importlib.import_module, args=(TABLE,), daemon=True).start()
+        try:
+            _up_despite_workloads(replace(run, stack=stack), progress, excluded, options)
+        except CommandError as error:
+            down = []
+            with suppress(CommandError, OSError):  # what went wrong first is what has to be told
+                after = stack.deployment()
+                down = failed_workloads.down(state, after, progress.steps, progress.failed_urns)
+                pin(known_hosts(after))  # the operator will log in to the nodes next
+            if down:
+                raise CommandError(f"{error}\nDown now: {', '.join(down)}") from error
+            raise
+        if not progress.changed:
+            say(line("up", "no change", time.monotonic() - progress.started))
+        write_known_hosts(stack)
+        importlib.import_module(TABLE).print_cluster(stack, settings)
+        if excluded:
+            _say_what_is_left(stack, excluded, say)
+
+
+def _roll_back_rebuilds(stack: Stack, settings: Settings, state: Json, excluded: Exclusions, say: Say) -> None:
+    """Undo what failed rebuilds that are no longer wanted have left in the state and on the hosts."""
+    unused: list[tuple[str, str]] = []
+    if not rebuilds.roll_back(settings, copy.deepcopy(state), excluded.all_nodes, unused):
+        return
+    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
+    for host, file in unused:
+        try:
+            client.delete_file(host, file, timeout=settings.deadlines.boot)
+        except ProxmoxError as error:
+            say(f"warning: {error}. Delete it by hand: it holds a node's private host key")
+    stack.edit(lambda deployment: rebuilds.roll_back(settings, deployment, excluded.all_nodes, []))
+    say(line("repair", "an unfinished rebuild was rolled back", 0))
+
+
+def _say_what_lacks(settings: Settings, say: Say) -> None:
+    """Before the first machines are made: whether Proxmox VE has what they need. `up` goes on and fails where it must."""
+    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
+    for finding in examine(settings, client.version, client.read, user()):
+        if finding.problem:
+            say(line("check", f"{finding.what}: {finding.problem} → {finding.fix}", 0))
+
+
+def _say_what_is_waited_for(state: dict[str, Any], stack: Stack, excluded: Exclusions, say: Say) -> None:
+    """A node that is cut off takes minutes to fail: said at once, with the way to go on without it."""
+    members = [r.get("outputs", {}) for r in resources_of(state) if r["type"] == MEMBER]
+    unreachable = [m for m in members if m.get("verdict") == "unreachable" and m["node"] not in excluded.all_nodes]
+    silent = [m["node"] for m in unreachable if not m.get("leaderless")]
+    managers = {m["node"] for m in members if m.get("role") == "manager"}
+    if silent and 2 * len(managers - {*silent}) <= len(managers) and managers & {*silent}:
+        say(f"no answer {', '.join(silent)}: waited for now; the swarm has no quorum meanwhile")
+    elif silent:
+        without = hints.up(stack.name, [*excluded.requested, *silent])
+        say(f"no answer {', '.join(silent)}: waited for now; to go on without: `{without}`")
+
+
+def _run_options(stack: Stack, state: dict[str, Any], excluded: Exclusions) -> RunOptions:
+    """What the program is told: which nodes to take first and which are left alone, and whether there is a swarm yet.
+
+    Without one in the state the run has the shape of bring-up, whatever the last outputs say: a machine that is off has to be
+    started before the swarm is looked for; in later runs it is the other way round.
+    """
+    options = RunOptions.of(stack.environment)
+    first = tuple(dict.fromkeys([*options.first, *_not_well(state)]))
+    options = replace(options, first=first, excluded=excluded.all_nodes, prepared=True)
+    has_cluster = any(resource["type"] == CLUSTER for resource in resources_of(state))
+    return options if has_cluster else replace(options, established=False)
+
+
+def _not_well(state: dict[str, Any]) -> list[str]:
+    """The nodes whose recorded verdict is not ok: they are taken first, since rebuilding them costs no quorum.
+
+    Drifted ones come after the others: such a manager is at work, and taking it out while another is dead would be refused,
+    each time anew (a run that is cut short between drain and demotion leaves one).
+    """
+    members = [r.get("outputs", {}) for r in resources_of(state) if r["type"] == MEMBER]
+    ailing = [outputs for outputs in members if outputs.get("verdict", "ok") != "ok"]
+    return [outputs["node"] for outputs in sorted(ailing, key=lambda outputs: outputs["verdict"] == "drifted")]
+
+
+def _show_preview(stack: Stack, options: Sequence[str]) -> None:
+    """Pulumi's own preview, for the person who is to agree."""
+    words = ["pulumi", "preview", "--stack", stack.name, *(word for word in options if word not in OF_UP_ALONE)]
+    if sessions.run(words, stack.project, stack.environment).returncode != 0:
+        raise CommandError("the preview failed, see above. No node was changed")
+
+
+def _check_preview(stack: Stack, options: Sequence[str], progress: Progress) -> None:
+    """Preview without showing it, and report its errors: a provider may refuse the last node after the first is rebuilt."""
+    command = stack.command("preview", "--json", *(word for word in options if word not in OF_UP_ALONE))
+    done = sessions.run(command, stack.project, stack.environment, **sessions.CAPTURED)
+    if done.returncode == 0:
+        return
+    with suppress(ValueError):
+        for diagnostic in json.loads(done.stdout).get("diagnostics") or []:
+            if diagnostic["severity"] == "error":
+                message = diagnostic["message"].removeprefix("error: ")
+                progress.feed(json.dumps({"diagnosticEvent": {**diagnostic, "message": message}}).encode())
+    raise CommandError("the preview failed. No node was changed", "" if progress.errors else done.stderr + done.stdout)
+
+
+def _up_despite_workloads(run: Run, progress: Progress, excluded: Exclusions, options: Sequence[str]) -> None:
+    """Run ``pulumi up``, and again without each service or network that fails. Any other failure ends it."""
+    failure: CommandError | None = None
+    without: list[str] = []
+    while True:
+        known = set(progress.failed_urns)
+        try:
+            _pulumi_up(run, progress, excluded, [*without, *options])
+        except CommandError as error:
+            failure, new = error, progress.failed_urns - known
+            if not failed_workloads.can_continue(new, [*excluded.options, *options]):
+                raise
+            names = ", ".join(sorted(urn.rpartition("::")[2] for urn in progress.failed_urns))
+            progress.say(
+                line("continue", f"with all that does not depend on {names}", time.monotonic() - progress.started)
+            )
+            without = failed_workloads.options(progress.failed_urns)
+            continue
+        if failure is not None:
+            if removals := failed_workloads.removals(progress.failed_urns, run.stack.deployment()):
+                _pulumi_up(run, progress, excluded, [*removals, *options])
+            raise failure
+        return
+
+
+def _pulumi_up(run: Run, progress: Progress, excluded: Exclusions, options: Sequence[str]) -> None:
+    """Run ``pulumi up`` in a session of its own and follow its events."""
+    stack = run.stack
+    with temp_folder.made(run.record) as folder:
+        events = folder / "events"
+        output = folder / "output"
+        environment = {**stack.environment, "PULUMI_DEBUG_COMMANDS": "1"}  # makes the CLI take --event-log
+        environment["TMPDIR"] = str(folder)
+        words = ("--yes", "--skip-preview", "--event-log", str(events), *excluded.options, *options)
+        command = stack.command("up", *words)
+        with (
+            output.open("wb") as sink,
+            sessions.session(
+                run.record, command, stack, env=environment, stdout=sink, stderr=subprocess.STDOUT
+            ) as process,
+        ):
+            _follow(process, events, progress)
+        if process.returncode != 0:
+            if locks := told_in(output.read_text()):  # somebody began after we had looked
+                raise refusal(stack.name, locks[0])
+            # What went wrong was said when it happened; the CLI's own words are for when nothing was, and it could.
+            unsaid = (process.returncode > 0 and not progress.errors) or os.environ.get("PROXMOX_SWARM_DEBUG")
+            raise CommandError(
+                _failure(stack, process.returncode, progress, excluded), output.read_text() if unsaid else ""
+            )
+
+
+def _follow(process: subprocess.Popen[bytes], events: Path, progress: Progress) -> None:
+    rest = b""
+    position = 0
+    while True:
+        ended = process.poll() is not None
+        if events.exists():
+            with events.open("rb") as log:
+                log.seek(position)
+                rest += log.read()
+                position = log.tell()
+            *lines, rest = rest.split(b"\n")
+            for entry in lines:
+                progress.feed(entry)
+        if ended:
+            return
+        progress.tick()
+        time.sleep(POLL)
+
+
+def _failure(stack: Stack, code: int, progress: Progress, excluded: Exclusions) -> str:
+    again = hints.up(stack.name, excluded.requested)
+    if code < 0:
+        return f"pulumi was ended by signal {-code}. Nothing needs cleaning up: run `{again}` again"
+    where = f" at {', '.join(sorted(progress.failed))}" if progress.failed else ""
+    told = f"pulumi up failed{where}. Fix the cause and run `{again}` again"
+    there = sorted(
+        n for n, operation in progress.failed.items() if operation == "update" and n in progress.settings.nodes
+    )
+    without = hints.up(stack.name, [*excluded.requested, *there])
+    return f"{told}; to go on without {', '.join(there)} meanwhile: `{without}`" if there else told
+
+
+def _say_what_is_left(stack: Stack, excluded: Exclusions, say: Say) -> None:
+    back = ", ".join([*sorted(set(excluded.nodes.values())), *excluded.requested])
+    forget = hints.command(stack.name, "forget-host", "HOST")
+    gone = (
+        f"; a host gone for good: `{forget}`, docs/disaster-recovery.md#proxmox-ve-host-lost" if excluded.nodes else ""
+    )
+    say(f"excluded: {excluded}. When {back} is back: `{hints.up(stack.name)}`{gone}")

@@ -1,0 +1,214 @@
+"""``pulumi up`` in a few lines: machines, managers, workers, stacks, each said when it is done."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from proxmox_swarm.host.public_keys import ADDED, KEPT, REVOKED
+from proxmox_swarm.proxmox.api.advice import advice
+from proxmox_swarm.runner.diagnostics import reason, tells_nothing
+from proxmox_swarm.runner.sessions import HEARTBEAT
+from proxmox_swarm.settings.model import Settings
+
+DYNAMIC = "pulumi-python:dynamic/swarm:"
+PROVIDERS = "pulumi:providers:"
+STACK = "swarm:index:Stack"
+SERVICE = "Service"
+QUIET = {"same", "read", "refresh"}
+#: Steps that finish nothing. A replacement is told as delete-replaced, replace, and create-replacement when it is there.
+UNFINISHED = {"delete", "delete-replaced", "discard", "replace"}
+#: Whose lines are shown, of all that providers say: those about the swarm as a whole, and what hooks write.
+SHOWN = ("swarm", "hook")
+#: How a provider's lines begin that are always shown: a container's output, and what `up` does about a service.
+NOTABLE = ("| ", "warning: ", "restarting: ", "update failed: ")
+#: The resources whose removal gets a line.
+REMOVED = {SERVICE: "service", "Network": "network", "Secret": "secret", "Config": "config", "Member": "node"}
+ALL_NEW = {"machines": "booted", "workers": "joined, labelled, active"}
+_MEMBER = {"create": "joined", "update": "changed", "create-replacement": "joined anew"}
+WORDS = {
+    "machines": {"create": "booted", "update": "settings changed", "create-replacement": "rebuilt"},
+    "managers": _MEMBER,
+    "workers": _MEMBER,
+}
+#: What a running step waits for, by the last part of its type. ``create`` covers replacements too.
+WAITS = {
+    ("File", "create"): "downloading the image",
+    ("VmLegacy", "create"): "creating the VM",
+    ("VmLegacy", "update"): "changing the VM",
+    ("VmLegacy", "delete"): "deleting the VM",
+    ("HostState", "create"): "booting",
+    ("HostState", "update"): "applying host settings",
+    ("Cluster", "create"): "creating the swarm",
+    ("Member", "create"): "joining the swarm",
+    ("Member", "update"): "updating the node",
+    ("Member", "delete"): "leaving the swarm",
+    (SERVICE, "create"): "starting tasks",
+    (SERVICE, "update"): "updating tasks",
+}
+
+
+@dataclass
+class Progress:
+    """Fed with Pulumi's engine events in the order they happen; calls ``say`` with finished lines."""
+
+    settings: Settings
+    say: Callable[[str], None]
+    started: float = field(default_factory=time.monotonic)
+    #: what was to be done with each resource that failed, by its name
+    failed: dict[str, str] = field(default_factory=dict)
+    errors: list[str] = field(default_factory=list)
+    changed: int = 0
+    #: the URNs that failed or were refused; "" stands for an error of the program
+    failed_urns: set[str] = field(default_factory=set)
+    #: the last finished step that changed a resource, by URN
+    steps: dict[str, str] = field(default_factory=dict)
+    _advised: list[str] = field(default_factory=list)
+    _done: dict[str, dict[str, str]] = field(default_factory=dict)
+    _phase_start: float = 0.0
+    _last_said: float = 0.0
+    #: what each running step is doing, by URN
+    _running: dict[str, str] = field(default_factory=dict)
+
+    #: how each deployed service ended up, by its name
+    _outcomes: dict[str, str] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self._phase_start = self._last_said = self.started
+        self._waiting = [
+            ("machines", "HostState", list(self.settings.nodes)),
+            ("managers", "Member", [node.name for node in self.settings.managers]),
+            ("workers", "Member", [node.name for node in self.settings.workers]),
+        ]
+
+    def feed(self, line: str | bytes) -> None:
+        """Take one line of the event log."""
+        event = json.loads(line)
+        if begun := event.get("resourcePreEvent"):
+            self._begun(begun["metadata"])
+        elif finished := event.get("resOutputsEvent"):
+            self._running.pop(finished["metadata"]["urn"], None)
+            self._finished(finished["metadata"])
+        elif failure := event.get("resOpFailedEvent"):
+            self._running.pop(failure["metadata"]["urn"], None)
+            self.failed_urns.add(failure["metadata"]["urn"])
+            self.failed[failure["metadata"]["urn"].rpartition("::")[2]] = failure["metadata"]["op"]
+        elif diagnostic := event.get("diagnosticEvent"):
+            self._diagnostic(diagnostic)
+
+    def tick(self) -> None:
+        """Say what is being waited for, if nothing was said for a while."""
+        now = time.monotonic()
+        if now - self._last_said < HEARTBEAT:
+            return
+        names: dict[str, list[str]] = {}
+        for urn, doing in self._running.items():
+            names.setdefault(doing, []).append(urn.rpartition("::")[2])
+        text = "; ".join(f"{', '.join(found)}: {doing}" for doing, found in names.items())
+        self._say(line("waiting", text or "Pulumi is comparing the settings with the state", now - self.started))
+
+    def _say(self, text: str) -> None:
+        self._last_said = time.monotonic()
+        self.say(text)
+
+    def _begun(self, metadata: Mapping[str, Any]) -> None:
+        operation, kind = metadata["op"].partition("-")[0], metadata["type"]
+        if operation in ("create", "update", "delete", "import") and not kind.startswith(("swarm:", "pulumi:")):
+            short = kind.rpartition(":")[2]
+            self._running[metadata["urn"]] = WAITS.get((short, operation), f"{operation} {short}")
+
+    def _finished(self, metadata: Mapping[str, Any]) -> None:
+        operation, kind = metadata["op"], metadata["type"]
+        # Pulumi makes providers of its own as they are needed, the first time that stack outputs are read for one.
+        if operation not in QUIET and not kind.startswith(PROVIDERS):
+            self.changed += 1
+            self.steps[metadata["urn"]] = operation
+        name = metadata["urn"].rpartition("::")[2]
+        if operation == "delete" and (what := REMOVED.get(kind.removeprefix(DYNAMIC))):
+            self._say(line("removed", f"{what} {name}", time.monotonic() - self.started))
+        if kind == STACK:
+            self._stack(name)
+        if not kind.startswith(DYNAMIC) or operation in UNFINISHED:
+            return
+        if kind == DYNAMIC + SERVICE:
+            written = ((metadata.get("new") or {}).get("outputs") or {}).get("written")
+            deployed = written.get("deployed") if isinstance(written, Mapping) else None
+            self._outcomes[name] = (deployed or {}).get("outcome") or "running"
+        self._done.setdefault(kind.removeprefix(DYNAMIC), {})[name] = operation
+        while self._waiting and self._report():
+            self._waiting.pop(0)
+
+    def _stack(self, stack: str) -> None:
+        """A stack's outputs come when all of its services stand."""
+        done = self._done.get(SERVICE, {})
+        mine = {name: done.pop(name) for name in list(done) if name.startswith(f"{stack}_")}
+        touched: dict[str, list[str]] = {}
+        for name in sorted(name for name, operation in mine.items() if operation not in QUIET):
+            touched.setdefault(self._outcomes[name], []).append(name.removeprefix(f"{stack}_"))
+        if touched:
+            text = "; ".join(f"{', '.join(names)} {outcome}" for outcome, names in touched.items())
+            self._say(line("stack", f"{stack}: {text}", time.monotonic() - self._phase_start))
+            self._phase_start = time.monotonic()
+
+    def _report(self) -> bool:
+        phase, kind, names = self._waiting[0]
+        done = self._done.get(kind, {})
+        if not all(name in done for name in names):
+            return False
+        if any(done[name] not in QUIET for name in names):
+            self._say(line(phase, self._told(phase, names, done), time.monotonic() - self._phase_start))
+        self._phase_start = time.monotonic()
+        return True
+
+    def _told(self, phase: str, names: Iterable[str], done: Mapping[str, str]) -> str:
+        listed = list(names)
+        touched = [name for name in listed if done[name] not in QUIET]
+        adopted = [name for name in touched if done[name] == "create" and self.settings.nodes[name].adopted]
+        if phase in ALL_NEW and not adopted and all(done[name] == "create" for name in listed):
+            return f"{len(listed)} of {len(listed)} {ALL_NEW[phase]}"
+        told = {name: WORDS[phase].get(done[name], done[name]) for name in touched}
+        if phase == "managers" and self._done.get("Cluster", {}).get("managers") == "create" and listed[0] in told:
+            told[listed[0]] = "init"
+        told |= dict.fromkeys(adopted, "adopted")
+        return ", ".join(f"{name} {word}" for name, word in told.items())
+
+    def _diagnostic(self, diagnostic: Mapping[str, Any]) -> None:
+        severity = diagnostic.get("severity")
+        text = reason(_uncoloured(diagnostic["message"]))
+        subject, _, words = text.partition(": ")
+        if severity in {"info", "info#err"} and subject in SHOWN:
+            self._say(line(subject, words, time.monotonic() - self.started))
+        elif severity in {"info", "info#err"} and words.startswith((ADDED, REVOKED, KEPT, *NOTABLE)):
+            self._say(f"{subject}: {words}")
+        elif severity in {"info", "info#err"} and words:  # a provider's progress on one node
+            for urn in self._running:
+                if DYNAMIC in urn and urn.endswith(f"::{subject}"):
+                    self._running[urn] = words
+        if severity == "error" and not tells_nothing(text):
+            self.failed_urns.add(diagnostic.get("urn", ""))
+        if severity not in {"error", "warning"} or text in self.errors or tells_nothing(text):
+            return
+        if severity == "error":
+            self.errors.append(text)
+        urn = diagnostic.get("urn", "")
+        self._say(f"{severity}: {urn.rpartition('::')[2] + ': ' if urn else ''}{text}")
+        if (what_to_do := advice(text)) and what_to_do not in self._advised:
+            self._advised.append(what_to_do)
+            self._say(f"→ {what_to_do}")
+
+
+def line(phase: str, text: str, seconds: float) -> str:
+    """One line of progress: what, how far, how long."""
+    return f"{phase:<9} {text:<54} {seconds:>4.0f} s"
+
+
+def _uncoloured(text: str) -> str:
+    out, _, rest = text.partition("<{%")
+    while rest:
+        _, _, rest = rest.partition("%}>")
+        piece, _, rest = rest.partition("<{%")
+        out += piece
+    return out

@@ -1,0 +1,90 @@
+"""Updates to a stack's state that must come before Pulumi runs.
+
+``refresh``, ``destroy`` and every delete work with recorded values, not with what the program declares now.
+"""
+
+from __future__ import annotations
+
+import copy
+import json
+from collections.abc import Callable
+
+from proxmox_swarm.proxmox import endpoint
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.state import OURS, Json, own_vms, resources_of
+from proxmox_swarm.settings.model import Settings
+
+#: The provider that ``SwarmCluster`` creates. A user's program may have others, for other clusters.
+PROVIDER = "swarm:index:SwarmCluster$pulumi:providers:proxmoxve::proxmox"
+UNREFERENCED = "deleteUnreferencedDisksOnDestroy"
+
+
+def update(stack: Stack, settings: Settings, state: Json, also: Callable[[Json], None] = lambda _: None) -> None:
+    """Record a working endpoint, migrate the VMs, and ``also`` make the caller's changes; write only if any is needed.
+
+    Writing drops the state's pending operations, so clean up after a killed run first. Raises CommandError.
+    """
+    working = _other_endpoint(settings, state)
+
+    def change(deployment: Json) -> bool:
+        before = copy.deepcopy(deployment)
+        if working is not None:
+            _use_endpoint(deployment, settings, working)
+        _keep_unreferenced_disks(deployment)
+        also(deployment)
+        return deployment != before
+
+    if change(copy.deepcopy(state)):
+        stack.edit(change)
+
+
+def use_working_endpoint(settings: Settings, state: Json) -> Callable[[Json], bool]:
+    """The change that gives a copy of this state an endpoint that answers; it returns whether one was needed."""
+    working = _other_endpoint(settings, state)
+
+    def change(deployment: Json) -> bool:
+        if working is not None:
+            _use_endpoint(deployment, settings, working)
+        return working is not None
+
+    return change
+
+
+def _other_endpoint(settings: Settings, state: Json) -> str | None:
+    """The first endpoint that answers, if the recorded one does not, or is no longer in the settings."""
+    declared = settings.proxmox.endpoints
+    recorded = [provider["inputs"].get("endpoint") for provider in _providers(state)]
+    if all(one in declared and endpoint.answers(one) for one in recorded):
+        return None
+    return next((one for one in declared if one not in recorded and endpoint.answers(one)), None)
+
+
+def _use_endpoint(state: Json, settings: Settings, working: str) -> None:
+    for provider in _providers(state):
+        for values in _values(provider):
+            values["endpoint"] = working
+            values["insecure"] = json.dumps(settings.proxmox.insecure)  # a provider's inputs are text
+    # Our own resources record all endpoints and try them in turn, but the settings may name new ones.
+    for resource in resources_of(state):
+        if resource["type"].startswith(OURS):
+            for values in _values(resource):
+                api = values.get("proxmox") or values
+                if isinstance(api, dict) and "endpoints" in api:
+                    api.update(endpoints=list(settings.proxmox.endpoints), insecure=settings.proxmox.insecure)
+
+
+def _keep_unreferenced_disks(state: Json) -> None:
+    """Migrate VMs that were recorded with the provider's default; see ``components.virtual_machine``."""
+    for vm in own_vms(state):
+        for values in _values(vm):
+            values[UNREFERENCED] = False
+        if UNREFERENCED in (defaults := vm.get("inputs", {}).get("__defaults") or []):
+            defaults.remove(UNREFERENCED)
+
+
+def _providers(state: Json) -> list[Json]:
+    return [resource for resource in resources_of(state) if resource["urn"].endswith(PROVIDER)]
+
+
+def _values(resource: Json) -> list[Json]:
+    return [values for side in ("inputs", "outputs") if (values := resource.get(side))]

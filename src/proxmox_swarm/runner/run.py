@@ -1,0 +1,163 @@
+"""What every run on a stack begins with: it has the stack to itself, and what a killed run left is cleared."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from proxmox_swarm.common import hints, interrupts
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner import killed_run, recorded, sessions, temp_folder
+from proxmox_swarm.runner.progress import line
+from proxmox_swarm.runner.scope import exclusions
+from proxmox_swarm.runner.scope.exclusions import Exclusions
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.settings.model import Settings
+
+Say = Callable[[str], None]
+#: Asks a person whether to go on, after the preview. Raises CommandError where the answer is no.
+Confirm = Callable[[str], None]
+
+
+@dataclass(frozen=True)
+class Run:
+    """A run that has the stack to itself. ``record`` names its session for whoever comes after a kill."""
+
+    stack: Stack
+    record: Path
+    state: dict[str, Any]
+    say: Say
+
+
+@contextmanager
+def begin(stack: Stack, say: Say, *, create: bool = False, cancelled: bool = False) -> Iterator[Run | None]:
+    """Have a stack to oneself, once what a killed run left at work is ended. None where there is no such stack to be had.
+
+    ``create`` makes one that is not there; ``cancelled`` is a person's word that nobody works on it. Raises CommandError.
+    """
+    folder = run_folder(stack)
+    with _alone(folder, stack), _unlocked_when_terminated(stack):
+        record = folder / "session"
+        sessions.end_session(record)
+        temp_folder.remove(record)
+        if not stack.exists():
+            if not create:
+                yield None
+                return
+            stack.create()
+            yield Run(stack, record, {}, say)
+            return
+        if killed_run.release_lock(stack):
+            say(line("lock", "released: the process that held it is dead", 0))
+        state = stack.deployment()
+        if killed_run.unfinished(state) and not cancelled:
+            _require_dead(stack)
+        _end_orphans(stack, say)
+        yield Run(stack, record, state, say)
+
+
+def run_folder(stack: Stack) -> Path:
+    """A private folder for the record of the running session: of the lab for what is in it, of the user for all else."""
+    if lab := os.environ.get(hints.LAB_VARIABLE) if stack.name == hints.LAB or hints.in_lab() else None:
+        return Path(lab) / "run" / ("" if stack.name == hints.LAB else stack.name)
+    # Another checkout may have a stack of the same name, for another cluster.
+    project = hashlib.sha256(str(stack.project.resolve()).encode()).hexdigest()[:8]
+    return state_home() / "run" / f"{stack.name}-{project}"
+
+
+def state_home() -> Path:
+    """The user's folder for what is kept between runs."""
+    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "proxmox-swarm"
+
+
+def refresh_state(
+    run: Run, settings: Settings, excluded: Exclusions, options: Sequence[str] = (), *, shown: bool = False
+) -> int:
+    """Learn what became of everything that is not excluded; after a kill, first clear what was never finished.
+
+    Returns Pulumi's exit status where its output is ``shown``, else raises CommandError with what it said.
+    """
+    started = time.monotonic()
+    clear_killed_run(run, settings, excluded)
+    recorded.update(run.stack, settings, run.state)
+    if held := [name for name in exclusions.in_use(settings, run.state) if name not in excluded.names]:
+        run.say(f"in use    {', '.join(held)}: a backup or the like is at work on it, so it is not compared")
+    left = [*excluded.options, *exclusions.options_for(held)]
+    words = ("refresh", "--yes", "--skip-preview", "--clear-pending-creates", *left, *options)
+    if shown:
+        with sessions.session(run.record, run.stack.command(*words), run.stack) as process:
+            return process.wait()
+
+    def tick() -> None:
+        run.say(line("waiting", "the refresh is reading VMs, nodes and services", time.monotonic() - started))
+
+    sessions.run_recorded(run.stack, run.record, *words, tick=tick)
+    compared = len(settings.nodes) - len(excluded.all_nodes)
+    run.say(line("refresh", f"{compared} nodes compared with what is there", time.monotonic() - started))
+    return 0
+
+
+def clear_killed_run(run: Run, settings: Settings, excluded: Exclusions) -> None:
+    """Wait for the tasks that a killed run started in Proxmox VE, and remove the VMs that it did not finish."""
+    started = time.monotonic()
+    if pending := killed_run.unfinished(run.state):
+        exclusions.require_clearable(run.stack.name, run.state, excluded)
+        killed_run.wait_for_tasks(run.state, settings, excluded.hosts)
+        removed = ", ".join(killed_run.remove_half_made(run.state, settings)) or "none"
+        detail = f"{len(pending)} unfinished, half-made machines removed: {removed}"
+        run.say(line("repair", detail, time.monotonic() - started))
+
+
+def say_excluded(excluded: Exclusions, say: Say) -> None:
+    """Say what is not worked on, where there is any."""
+    if excluded:
+        say(f"excluded  {excluded}")
+
+
+@contextmanager
+def _alone(folder: Path, stack: Stack) -> Iterator[None]:
+    """One run at a time: a second one beside a living one would take its processes for leftovers."""
+    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    with (folder / "up.lock").open("a") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise CommandError(
+                f"another run on stack {stack.name} is at work on this machine: wait for it, or end it"
+            ) from None
+        yield
+
+
+@contextmanager
+def _unlocked_when_terminated(stack: Stack) -> Iterator[None]:
+    """Release the lock of a Pulumi that SIGTERM made us kill. A run on another machine, as in CI, could not do that."""
+    try:
+        yield
+    except interrupts.Terminated:
+        with suppress(CommandError):
+            killed_run.release_lock(stack)
+        raise
+
+
+def _require_dead(stack: Stack) -> None:
+    """Refuse to clear up after a run that may live: Pulumi Cloud shows nobody's lock."""
+    if stack.tells_locks():
+        return
+    raise CommandError(
+        f"an earlier run on stack {stack.name} has not finished, and its state is in Pulumi Cloud, where nobody can see "
+        "from here whether it is still at work. Make sure that no run works on it, on any machine; "
+        f"then `{hints.pulumi(stack.name, 'cancel', '--yes')}`, `{hints.command(stack.name, 'repair', '--cancelled')}`"
+    )
+
+
+def _end_orphans(stack: Stack, say: Say) -> None:
+    started = time.monotonic()
+    if ended := sessions.end_orphans(stack.project):
+        say(line("processes", f"of the killed run ended: {', '.join(map(str, ended))}", time.monotonic() - started))

@@ -1,0 +1,99 @@
+"""After a service has failed: what a further ``pulumi up`` leaves out so that the rest is done, and what is down.
+
+Pulumi stops at the first error. With ``--continue-on-error`` it would also go on after a node has failed, and delete the node
+that the failed one was to replace (pkg/resource/deploy/deployment_executor.go, performPostSteps).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.runner.state import CLUSTER, MEMBER, OURS, Json, name_of, resources_of
+
+WORKLOADS = "swarm:index:Workloads"
+SERVICE = f"{OURS}Service"
+#: With one of these options the caller has decided what a run covers.
+_SCOPING = ("--target", "-t", "--exclude", "--continue-on-error", "--plan", "--replace", "--target-replace")
+
+
+def can_continue(failed: Collection[str], options: Sequence[str]) -> bool:
+    """Whether all that failed, by URN, is in the stacks, and nothing else limits the run."""
+    scoped = any(word.partition("=")[0] in _SCOPING for word in options)
+    return bool(failed) and not scoped and all(f"::{WORKLOADS}$" in urn for urn in failed)
+
+
+def options(failed: Collection[str]) -> list[str]:
+    """Exclude what failed and what depends on it. Pulumi then deletes nothing: see :func:`removals`."""
+    # Patterns, because Pulumi refuses a plain URN that is not in the state, such as that of a failed creation.
+    patterns = [f"**::{urn.split('::', 2)[2]}" for urn in sorted(failed)]
+    return ["--exclude-dependents", *(word for pattern in dict.fromkeys(patterns) for word in ("--exclude", pattern))]
+
+
+def removals(failed: Collection[str], state: Json) -> list[str]:
+    """Target the undeclared services, except those that wait for a successor or that something which stays depends on."""
+    waiting = _waiting(failed, state)
+    undeclared = {*(_outputs(state).get("undeclared") or ())} - {*failed}
+    going: list[str] = []
+    needed: set[str] = set()
+    for resource in reversed(resources_of(state)):  # dependents come after their dependencies
+        if resource["urn"] in undeclared - needed and name_of(resource) not in waiting:
+            going.append(resource["urn"])
+        else:
+            needed.update(resource.get("dependencies") or ())
+    return [word for urn in going for word in ("--target", urn)]
+
+
+def down(before: Json, after: Json, steps: Mapping[str, str], failed: Collection[str]) -> list[str]:
+    """The services that this run has left without a running task; ``steps`` has the last finished one of each URN.
+
+    Asks the swarm. Without an answer, these are the services that were deleted for a replacement that did not come.
+    """
+    from proxmox_swarm.swarm.services import handover  # loads Docker's and the SSH libraries
+
+    def services(urns: Collection[str]) -> set[str]:
+        return {urn.rpartition("::")[2] for urn in urns if f"{SERVICE}::" in urn}
+
+    existing = [r for r in resources_of(before) if r["type"] == SERVICE]
+    removed = services([urn for urn, operation in steps.items() if operation == "delete"])
+    halfway = services([urn for urn, operation in steps.items() if operation in ("delete-replaced", "replace")])
+    # A network's replacement also takes services that are not meant to come back.
+    unwanted = {*services(_outputs(after).get("undeclared") or ()), *_successors(after)} - _waiting(failed, after)
+    halfway -= unwanted
+    touched = services(failed) | halfway
+    others = {name_of(r) for r in existing} - removed - touched - unwanted
+    cluster: Json = next((r.get("outputs", {}) for r in resources_of(after) if r["type"] == CLUSTER), {})
+    if not (touched or others) or "cluster_id" not in cluster:
+        return []
+    try:
+        return handover.down(_managers(after), cluster["cluster_id"], touched, missing=others)
+    except OperationError:
+        return sorted(halfway)
+
+
+def _outputs(state: Json) -> Json:
+    return next((r.get("outputs") or {} for r in resources_of(state) if r["type"] == WORKLOADS), {})
+
+
+def _successors(state: Json) -> Mapping[str, Sequence[str]]:
+    return _outputs(state).get("successors") or {}
+
+
+def _waiting(failed: Collection[str], state: Json) -> set[str]:
+    """The services that are no longer declared, and of whose successors one is not deployed yet."""
+    deployed = {
+        name_of(r)
+        for r in resources_of(state)
+        if r["type"] == SERVICE and r["urn"] not in failed and not r.get("initErrors")
+    }
+    return {old for old, names in _successors(state).items() if not deployed.issuperset(names)}
+
+
+def _managers(state: Json) -> list[Target]:
+    members = (r.get("outputs", {}) for r in resources_of(state) if r["type"] == MEMBER)
+    return [
+        Target(node=m["node"], address=m["address"], user=m["user"], host_key=m["host_key"])
+        for m in members
+        if m.get("role") == "manager"
+    ]

@@ -1,0 +1,88 @@
+"""Machines that are on another host while their own is no member of the Proxmox VE cluster any more: it has another name now,
+or high availability has started them elsewhere before it was removed.
+
+Once settings name the host where they are, a state that follows spares them: to Pulumi they would have to be made anew there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from proxmox_swarm.proxmox.api.client import Client
+from proxmox_swarm.proxmox.hosts import whereabouts
+from proxmox_swarm.runner.state import OURS, PROXMOX, Json, host_of, hosts_of_nodes, name_of, node_of, resources_of
+from proxmox_swarm.settings.model import Settings
+
+IMAGE = "proxmoxve:download/file:File"
+
+
+def followers(settings: Settings, state: Json) -> dict[str, tuple[str, str]]:
+    """Nodes that are declared where their machine is, while the state has it on a host that is gone: both hosts, by node.
+
+    Proxmox VE is asked only where settings and state differ. Raises ProxmoxError.
+    """
+    differ = {
+        name: others
+        for name, hosts in hosts_of_nodes(state).items()
+        if name in settings.nodes and (others := [host for host in hosts if host != settings.nodes[name].host])
+    }
+    if not differ:
+        return {}
+    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
+    members, there = client.hosts(), whereabouts(settings, client)
+    return {
+        name: (host, there[name])
+        for name, hosts in differ.items()
+        for host in hosts
+        if host not in members and there.get(name) == settings.nodes[name].host
+    }
+
+
+def follow(state: Json, nodes: Mapping[str, tuple[str, str]]) -> bool:
+    """Have a state say that nodes are on the other host; whether it said anything else."""
+    for resource in resources_of(state):
+        if (node := node_of(resource)) in nodes:
+            _follow(resource, *nodes[str(node)])
+    for old, new in set(nodes.values()):
+        _follow_image(state, old, new)
+    return bool(nodes)
+
+
+def _follow(resource: Json, old: str, new: str) -> None:
+    if resource["type"].startswith(PROXMOX):
+        for side in ("inputs", "outputs"):
+            if (resource.get(side) or {}).get("nodeName") == old:
+                resource[side]["nodeName"] = new
+        if "replacementTrigger" in resource:
+            resource["replacementTrigger"] = str(resource["replacementTrigger"]).replace(
+                f" host {old} ", f" host {new} "
+            )
+    elif resource["type"] == f"{OURS}HostState":
+        for side in ("inputs", "outputs"):
+            if disk := (resource.get(side) or {}).get("disk"):
+                disk["place"] = str(disk.get("place")).replace(f" on {old},", f" on {new},")
+
+
+def _follow_image(state: Json, old: str, new: str) -> None:
+    """The image that machines were made from goes by its host's name; it is nobody's any more where the other has one."""
+    images = {name_of(resource): resource for resource in resources_of(state) if resource["type"] == IMAGE}
+    image = images.get(f"image-{old}")
+    if image is None or any(host_of(r) == old for r in resources_of(state) if r is not image):
+        return
+    urn = str(image["urn"])
+    renamed = urn.removesuffix(f"::image-{old}") + f"::image-{new}"
+    if f"image-{new}" in images:
+        state["resources"].remove(image)
+    else:
+        _follow(image, old, new)
+    state["resources"] = _with(state["resources"], urn, renamed)
+
+
+def _with(value: Any, old: str, new: str) -> Any:
+    """The same with one text in place of another, wherever it stands by itself."""
+    if isinstance(value, dict):
+        return {key: _with(inner, old, new) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [_with(inner, old, new) for inner in value]
+    return new if value == old else value

@@ -1,0 +1,226 @@
+"""Pulumi's processes: each run is a session of its own, so that what outlives it can be ended by id.
+
+Killing the CLI leaves its plugins running, and they go on changing things (measured).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from proxmox_swarm.common import interrupts
+from proxmox_swarm.common.command_error import CommandError
+
+if TYPE_CHECKING:
+    from proxmox_swarm.runner.stack import Stack
+
+GENTLE_SECONDS = 3.0
+#: The longest silence while Pulumi runs. A log has no other sign that the run is alive.
+HEARTBEAT = 25.0
+#: The options of :func:`run` that keep what a command prints.
+CAPTURED: Mapping[str, Any] = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+
+
+def remember_session(record: Path, pid: int) -> None:
+    """Write down the session that process ``pid`` leads, whole or not at all."""
+    temporary = record.with_name(record.name + ".new")
+    temporary.write_text(f"{pid} {start_time(pid)} {_boot()}")
+    temporary.replace(record)
+
+
+@contextlib.contextmanager
+def session(record: Path, command: Sequence[str], stack: Stack, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
+    """A command in a session of its own, which ``record`` names while it lives; what it leaves running is ended."""
+    with interrupts.held() as release:
+        process = subprocess.Popen(
+            command,
+            cwd=stack.project,
+            stdin=subprocess.DEVNULL,
+            start_new_session=True,
+            **{"env": stack.environment, **options},
+        )
+        try:
+            remember_session(record, process.pid)
+            release()
+            yield process
+        except interrupts.Terminated:
+            _cancel(process)
+            raise
+        except KeyboardInterrupt:
+            # In a session of its own the CLI does not see the terminal's Ctrl-C. The first lets running operations end.
+            print("ending: what has begun is finished first. Ctrl-C again ends it at once", file=sys.stderr, flush=True)
+            process.send_signal(signal.SIGINT)
+            process.wait()
+            raise
+        finally:
+            end_session(record)
+
+
+def run(
+    command: Sequence[str], folder: Path, environment: Mapping[str, str], **options: Any
+) -> subprocess.CompletedProcess[str]:
+    """Run a command that changes no machine, in the caller's terminal. An interrupt ends it and its plugins."""
+    with interrupts.held() as release:
+        with subprocess.Popen(command, cwd=folder, env=environment, text=True, **options) as process:
+            try:
+                release()
+                output, errors = process.communicate()
+            except KeyboardInterrupt:
+                _cancel(process)
+                end_orphans(folder)
+                raise
+        return subprocess.CompletedProcess(command, process.returncode, output, errors)
+
+
+def _cancel(process: subprocess.Popen[Any]) -> None:
+    """End the CLI within seconds: SIGINT, then SIGKILL if an operation keeps it running.
+
+    It is killed before its plugins, so that the state keeps that operation as pending and the next run cleans up after it.
+    """
+    try:
+        process.send_signal(signal.SIGINT)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(GENTLE_SECONDS)
+    finally:
+        process.kill()
+        process.wait()
+
+
+def run_recorded(stack: Stack, record: Path, *words: str, tick: Callable[[], None] = lambda: None) -> None:
+    """Run a subcommand that changes the stack's state as a session of its own. Raises CommandError with what it said.
+
+    ``tick`` is called every ``HEARTBEAT`` seconds while it runs.
+    """
+    with tempfile.TemporaryFile() as output:
+        with session(record, stack.command(*words), stack, stdout=output, stderr=subprocess.STDOUT) as process:
+            while process.returncode is None:
+                try:
+                    process.wait(HEARTBEAT)
+                except subprocess.TimeoutExpired:
+                    tick()
+        if process.returncode != 0:
+            output.seek(0)
+            raise stack.failed(words[0], output.read().decode(errors="replace"))
+
+
+def end_session(record: Path) -> None:
+    """End what still runs of the session that ``record`` names, then forget it."""
+    if not record.exists():
+        return
+    session, started, boot, *_ = [*record.read_text().split(), "", "", ""]
+    # Ids begin anew at each boot: a record of an earlier one would name somebody else's processes.
+    if session and boot == _boot():
+        _end_all(lambda: session_members(int(session), started))
+    record.unlink()
+
+
+def end_orphans(project: Path) -> list[int]:
+    """End what a CLI that was killed left working in the project's folder; returns the ids of those processes."""
+    return _end_all(lambda: orphans(project))
+
+
+def orphans(project: Path) -> list[int]:
+    """Pulumi's plugins at work in the project's folder whose CLI is dead: nobody writes down what they do any more.
+
+    The CLI starts its plugins there, each with the address of its own engine, 127.0.0.1:port (measured with 3.259.0).
+    """
+    found = []
+    for entry in Path("/proc").iterdir():
+        if not entry.name.isdigit():
+            continue
+        try:
+            words = (entry / "cmdline").read_bytes().decode(errors="replace").split("\0")
+            here = _is_plugin(words) and (entry / "cwd").readlink() == project.resolve()
+        except OSError:  # it ended, or is somebody else's
+            continue
+        if here and not _below_cli(int(entry.name)):
+            found.append(int(entry.name))
+    return found
+
+
+def _is_plugin(words: list[str]) -> bool:
+    names = {word.rpartition("/")[2] for word in words[:4]}
+    ours = any(name.startswith(("pulumi-resource-", "pulumi-language-")) or name == "pulumi.dynamic" for name in names)
+    return ours and any(word.startswith("127.0.0.1:") for word in words)
+
+
+def _below_cli(pid: int) -> bool:
+    """Whether a living CLI is among a process's ancestors."""
+    while pid > 1:
+        if alive(pid) and Path(f"/proc/{pid}/comm").read_text() == "pulumi\n":
+            return True
+        try:
+            pid = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
+        except OSError:
+            return False
+    return False
+
+
+def _end_all(living: Callable[[], list[int]]) -> list[int]:
+    """End the processes that ``living`` names, gently first; returns their ids. Raises CommandError when some do not end."""
+    first = members = living()
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        for pid in members:
+            _signal(pid, number)
+        limit = time.monotonic() + GENTLE_SECONDS
+        while (members := living() if members else []) and time.monotonic() < limit:
+            time.sleep(0.05)
+    if members:
+        raise CommandError(f"processes of an earlier run do not end: {members}. End them, then run this again")
+    return first
+
+
+def session_members(session: int, started: str) -> list[int]:
+    """The living processes of the session whose leader began at ``started`` (clock ticks since boot).
+
+    The kernel gives a session's id to nobody else while one of its processes lives; a leader that began at another moment
+    shows that the id was given out anew.
+    """
+    found = []
+    for entry in Path("/proc").iterdir():
+        if not entry.name.isdigit():
+            continue
+        try:
+            fields = (entry / "stat").read_text().rpartition(")")[2].split()
+        except OSError:
+            continue
+        if int(entry.name) == session and fields[19] != started:
+            return []
+        if int(fields[3]) == session and int(fields[19]) >= int(started) and fields[0] != "Z":
+            found.append(int(entry.name))
+    return found
+
+
+def start_time(pid: int) -> str:
+    """When a process started, in clock ticks since boot (proc_pid_stat(5), field 22)."""
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]
+
+
+def alive(pid: int) -> bool:
+    """Whether the Pulumi that had this id still has it: ids are given out anew, most of all after a reboot.
+
+    A dead process whose parent has not asked for its end yet is still listed (a zombie); that may last for ever where
+    nobody adopts orphans.
+    """
+    try:
+        name, _, rest = Path(f"/proc/{pid}/stat").read_text().partition("(")[2].rpartition(")")
+    except OSError:
+        return False
+    return name.startswith("pulumi") and rest.split()[0] not in "ZX"
+
+
+def _boot() -> str:
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+
+
+def _signal(pid: int, number: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, number)

@@ -1,0 +1,210 @@
+"""Running the Pulumi CLI on one stack, and reading what it leaves behind."""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.proxmox.api.advice import advice
+from proxmox_swarm.runner import lock, sessions
+from proxmox_swarm.runner.backend_url import without_password
+from proxmox_swarm.runner.lock import Lock
+from proxmox_swarm.settings.run_options import with_lenient_rules
+
+STACKS = ".pulumi/stacks"
+LOCKS = ".pulumi/locks/organization"
+#: The version of a backend's files that is read without the CLI.
+CHECKPOINT = 3
+#: The type of the resource that has a stack's outputs, and what marks a secret in a state.
+ROOT = "pulumi:pulumi:Stack"
+SIGNATURE = "4dabf18193072939515e22adb298388d"
+
+
+class Stack:
+    """One stack of the project in the current folder, in the backend and with the passphrase that the environment names."""
+
+    def __init__(self, name: str, project: Path, environment: Mapping[str, str]) -> None:
+        self.name = name
+        self.project = project
+        self.environment = dict(environment)
+
+    def with_lenient_rules(self) -> Stack:
+        """The same for a run that may start the program and puts nothing new into the swarm."""
+        return Stack(self.name, self.project, with_lenient_rules(self.environment))
+
+    def command(self, *words: str) -> list[str]:
+        """The command line for a subcommand on this stack, whichever stack is selected."""
+        return ["pulumi", *words, "--stack", self.name, "--non-interactive"]
+
+    def run(self, *words: str) -> str:
+        """Run a subcommand to its end and return what it printed. Raises CommandError with what it said."""
+        done = sessions.run(self.command(*words), self.project, self.environment, **sessions.CAPTURED)
+        if done.returncode != 0:
+            raise self.failed(words[0], done.stderr + done.stdout)
+        return done.stdout
+
+    def _ask(self, *words: str, folder: str | None = None) -> subprocess.CompletedProcess[str]:
+        """A subcommand that names no stack by an option; ``folder`` is where it runs, else in the project."""
+        command = ["pulumi", *words, "--non-interactive"]
+        return sessions.run(command, Path(folder or self.project), self.environment, **sessions.CAPTURED)
+
+    def failed(self, word: str, said: str) -> CommandError:
+        """The error for a subcommand that failed and said this."""
+        if locks := lock.told_in(said):
+            return lock.refusal(self.name, locks[0])
+        return CommandError(f"`pulumi {word}` failed on stack {self.name}", _errors(said))
+
+    def exists(self) -> bool:
+        """Whether the backend has this stack."""
+        if (state := self.state_folder()) is not None:
+            return (state / STACKS / _project_name(self.project) / f"{self.name}.json").exists()
+        listed = self._ask("stack", "ls", "--json")
+        if listed.returncode != 0:
+            raise CommandError("the stacks could not be listed", listed.stderr)
+        return any(entry["name"] == self.name for entry in json.loads(listed.stdout or "[]"))
+
+    def create(self) -> None:
+        """Make the stack. The salt of its encryption goes into its settings file, unless the CLI takes it from the state."""
+        if "PULUMI_FALLBACK_TO_STATE_SECRETS_MANAGER" in self.environment:
+            self.create_without_salt()
+            return
+        done = self._ask("stack", "init", self.name)
+        if done.returncode != 0:
+            raise CommandError(f"stack {self.name} could not be made", done.stderr + done.stdout)
+
+    def create_without_salt(self) -> None:
+        """Make the stack without touching its settings file.
+
+        ``stack init`` writes the salt into that file, which is a tracked one. Made from a folder that holds Pulumi.yaml
+        alone, the salt is thrown away there; the state keeps its own copy, which the CLI uses when
+        PULUMI_FALLBACK_TO_STATE_SECRETS_MANAGER is set (measured with 3.259.0).
+        """
+        done = self._init_elsewhere()
+        if done.returncode != 0:
+            raise CommandError(f"stack {self.name} could not be made", done.stderr + done.stdout)
+        self.run("stack", "select")  # the folder it was made from is gone, and with it the selection
+
+    def _init_elsewhere(self) -> subprocess.CompletedProcess[str]:
+        with tempfile.TemporaryDirectory() as folder:
+            shutil.copy(self.project / "Pulumi.yaml", folder)
+            return self._ask("stack", "init", self.name, folder=folder)
+
+    def outputs(self, *, secrets: bool = False) -> dict[str, Any]:
+        """The stack's outputs; of secret ones the values only where ``secrets`` are asked for."""
+        if not secrets and (state := self._state_in_file()) is not None:
+            root: dict[str, Any] = next((r for r in state.get("resources") or [] if r["type"] == ROOT), {})
+            return {name: _without_secrets(value) for name, value in root.get("outputs", {}).items()}
+        found: dict[str, Any] = json.loads(self.run("stack", "output", "--json", *["--show-secrets"] * secrets))
+        return found
+
+    def deployment(self) -> dict[str, Any]:
+        """The stack's state, secrets encrypted."""
+        if (in_file := self._state_in_file()) is not None:
+            return in_file
+        exported: dict[str, Any] = json.loads(self.run("stack", "export"))
+        state: dict[str, Any] = exported.get("deployment") or {}
+        return state
+
+    def _state_in_file(self) -> dict[str, Any] | None:
+        """The state out of a backend of files: the CLI takes two seconds to tell the same. None where it has to be asked."""
+        if "PULUMI_BACKEND_URL" not in self.environment or (folder := self.state_folder()) is None:
+            return None
+        try:
+            kept = json.loads((folder / STACKS / _project_name(self.project) / f"{self.name}.json").read_bytes())
+        except (OSError, ValueError):  # compressed, say
+            return None
+        if kept.get("version") != CHECKPOINT or "checkpoint" not in kept:
+            return None
+        state: dict[str, Any] = kept["checkpoint"].get("latest") or {}
+        return state
+
+    def edit(self, change: Callable[[dict[str, Any]], bool], *, keep: Path | None = None) -> bool:
+        """Change the stack's state; ``change`` says whether it did. The CLI refuses that while the stack is locked.
+
+        ``keep`` is a file that gets the state as it was, for its owner's eyes, before anything is changed.
+        """
+        text = self.run("stack", "export")
+        exported: dict[str, Any] = json.loads(text)
+        changed = change(exported.get("deployment") or {})
+        if changed:
+            if keep is not None:
+                keep.touch(mode=0o600)
+                keep.write_text(text)
+            self.replace_state(exported)
+        return changed
+
+    def replace_state(self, exported: dict[str, Any]) -> None:
+        """Put a state, as ``stack export`` tells it, in place of the stack's own."""
+        with tempfile.TemporaryDirectory() as folder:
+            file = Path(folder) / "state.json"
+            file.touch(mode=0o600)
+            file.write_text(json.dumps(exported))
+            self.run("stack", "import", "--file", str(file))
+
+    def backend(self) -> str:
+        """Where the state is, as a URL without password: said by the environment, else by Pulumi.yaml or the last login."""
+        if url := self.environment.get("PULUMI_BACKEND_URL"):
+            return without_password(url)[0]
+        done = self._ask("whoami", "--json")
+        if done.returncode != 0:
+            raise CommandError("it is not known where the state is: set PULUMI_BACKEND_URL, or log in", done.stderr)
+        return without_password(str(json.loads(done.stdout)["url"]))[0]
+
+    def state_folder(self) -> Path | None:
+        """The folder of a backend of files; None for any other backend."""
+        scheme, _, place = self.backend().partition("://")
+        if scheme != "file":
+            return None
+        place = place.partition("?")[0]
+        if place == "~" or place.startswith("~/"):
+            place = pwd.getpwuid(os.getuid()).pw_dir + place[1:]  # the account's, whatever HOME says
+        return self.project / place
+
+    def tells_locks(self) -> bool:
+        """Whether it can be seen who works on the stack: not in Pulumi Cloud."""
+        return not self.backend().startswith(("http://", "https://"))
+
+    def locks(self) -> list[Lock]:
+        """Who holds the lock of a stack that exists; nobody where that cannot be seen. Raises CommandError."""
+        if (state := self.state_folder()) is not None:
+            folder = state / LOCKS / _project_name(self.project) / self.name
+            return [Lock.of(json.loads(file.read_text())) for file in folder.glob("*.json")] if folder.is_dir() else []
+        if not self.tells_locks():
+            return []
+        # The CLI lists no locks. What takes one names those of others, and to make a stack that exists changes nothing.
+        done = self._init_elsewhere()
+        if found := lock.told_in(done.stderr):
+            return found
+        if done.returncode != 0 and "already exists" not in done.stderr:
+            raise CommandError(f"it is not known who works on stack {self.name}", done.stderr)
+        return []
+
+
+def _errors(said: str) -> str:
+    """The lines of the CLI's output that say what went wrong, each once; all of it where none does, or on request."""
+    lines = [line.strip() for line in said.splitlines()]
+    errors = list(dict.fromkeys(line for line in lines if line.startswith(("error:", "* "))))
+    errors += dict.fromkeys(f"→ {what_to_do}" for line in errors if (what_to_do := advice(line)))
+    return said if os.environ.get("PROXMOX_SWARM_DEBUG") or not errors else "\n".join(errors)
+
+
+def _without_secrets(value: Any) -> Any:
+    """A value of the state as ``pulumi stack output`` tells it."""
+    if isinstance(value, dict):
+        return "[secret]" if SIGNATURE in value else {name: _without_secrets(inner) for name, inner in value.items()}
+    return [_without_secrets(inner) for inner in value] if isinstance(value, list) else value
+
+
+def _project_name(project: Path) -> str:
+    for line in (project / "Pulumi.yaml").read_text().splitlines():
+        if line.startswith("name:"):
+            return line.split(":", 1)[1].strip()
+    raise CommandError("Pulumi.yaml has no name", str(project))

@@ -1,0 +1,52 @@
+"""A stack's settings, read from its file without running Pulumi."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.settings import Settings, SettingsError, reader
+from proxmox_swarm.settings.yaml_file import Unreadable
+from proxmox_swarm.settings.yaml_values import read_yaml
+
+PROJECT = "swarm"
+
+
+def read_settings(project: Path, stack: str, file: Path | None = None) -> Settings:
+    """The settings in ``Pulumi.<stack>.yaml``, or in ``file``. Raises CommandError listing every problem."""
+    file = file or project / f"Pulumi.{stack}.yaml"
+    if not file.exists():
+        raise CommandError(f"there is no {file.name} in {project}: a stack is declared there, see docs/settings.md")
+    with refusing(file):
+        return reader.read_settings(file, project=PROJECT, stack=stack, base=project)
+
+
+def require_within_limits(project: Path, stack: str) -> None:
+    """Refuse settings that exceed a limit, before Pulumi reads them. Raises CommandError."""
+    file = project / f"Pulumi.{stack}.yaml"
+    if file.exists():
+        with refusing(file):
+            reader.check_limits(file, project=PROJECT, stack=stack, base=project)
+
+
+def top_level(file: Path) -> dict[str, Any]:
+    """The content of one of Pulumi's files, for its own keys such as ``backend``. Raises CommandError."""
+    with refusing(file):
+        content = read_yaml(file)
+    return content if isinstance(content, dict) else {}
+
+
+@contextmanager
+def refusing(file: Path) -> Iterator[None]:
+    """Turn the errors of reading a stack's file into a CommandError."""
+    try:
+        yield
+    except OSError as error:
+        raise CommandError(f"{file.name} cannot be read: {error.strerror}") from None
+    except Unreadable as error:
+        raise CommandError(f"{file.name}, {error}") from None
+    except SettingsError as error:
+        raise CommandError(f"{file.name} has settings that cannot be used", str(error)) from None

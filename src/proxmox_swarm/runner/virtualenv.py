@@ -1,0 +1,56 @@
+"""The virtual environment that Pulumi.yaml names, in which Pulumi runs the program and its providers."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import sys
+from importlib import metadata
+from pathlib import Path
+
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.stack_settings import top_level
+
+PACKAGE = "proxmox-swarm"
+
+
+def require_virtualenv(project: Path) -> None:
+    """Make sure that Pulumi runs the same proxmox-swarm as this command. Raises CommandError.
+
+    A missing environment becomes a link to ours. Pulumi would otherwise start pip in the middle of a preview.
+    """
+    folder = _named(project)
+    if folder is None:
+        return
+    if not folder.exists() and sys.prefix != sys.base_prefix:
+        with contextlib.suppress(OSError):  # read-only, or another command was faster: checked below
+            if folder.is_symlink():
+                folder.unlink()
+            folder.symlink_to(sys.prefix)
+    if folder.resolve() == Path(sys.prefix).resolve():
+        return
+    places = [str(path) for path in folder.glob("lib/python*/site-packages")]
+    theirs = next(iter(metadata.distributions(name=PACKAGE, path=places)), None)
+    if theirs is None or not (folder / "bin" / "python").exists():
+        raise CommandError(
+            f"Pulumi runs the program in {folder}, which has no working {PACKAGE}. Run `python3 -m venv {folder}` "
+            "and install the project's requirements there"
+        )
+    if _origin(theirs) != _origin(metadata.distribution(PACKAGE)):
+        raise CommandError(
+            f"Pulumi runs the program in {folder}, which has another {PACKAGE} than this command in {sys.prefix}. "
+            f"Run `{folder / 'bin' / PACKAGE}` instead"
+        )
+
+
+def _named(project: Path) -> Path | None:
+    file = project / "Pulumi.yaml"
+    runtime = top_level(file).get("runtime") if file.exists() else None
+    name = (runtime.get("options") or {}).get("virtualenv") if isinstance(runtime, dict) else None
+    return project / name if name else None
+
+
+def _origin(package: metadata.Distribution) -> tuple[str, object]:
+    """The version, and the commit or place it was installed from: all commits between two releases have one version."""
+    source = json.loads(package.read_text("direct_url.json") or "{}")
+    return package.version, source.get("vcs_info", {}).get("commit_id") or source.get("url")

@@ -1,0 +1,177 @@
+"""The throw-away Pulumi project: one private folder with its own settings, state, passphrase and known hosts."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import json
+import os
+import re
+import secrets
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
+from pathlib import Path
+
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.project import new_project
+from proxmox_swarm.runner import known_hosts, sessions, temp_folder
+from proxmox_swarm.runner.run import run_folder, state_home
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import PROJECT
+from proxmox_swarm.runner.state import FIRST_BOOT, resources_of
+from proxmox_swarm.selftest.plan import Config, Plan
+from proxmox_swarm.settings import run_options
+
+POLL = 0.2
+#: Seconds without output after which the command says that it still runs.
+HEARTBEAT = 120
+#: Variables of the user's stack that must not reach the test cluster.
+NOT_INHERITED = ("PULUMI_CONFIG_PASSPHRASE", "PULUMI_STACK", "PULUMI_CONFIG", run_options.VARIABLE, *run_options.EACH)
+#: Variables with a path, which may be relative to the user's project.
+PATHS = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "PROXMOX_SWARM_SSH_KEY")
+#: A line of ``cli.pulumi.progress``.
+PROGRESS = re.compile(r"[a-z]+ .* \d+ s")
+CAUSE_LINES = 30
+
+
+class Interrupted(BaseException):
+    """Ctrl-C or a signal. No KeyboardInterrupt, for which a session lets Pulumi finish: a first boot takes minutes."""
+
+
+class Project:
+    """The test cluster of one stack. Its folder exists from before the first VM until the last one is removed."""
+
+    def __init__(self, origin: Path, stack: str) -> None:
+        digest = hashlib.sha256(str(origin.resolve()).encode()).hexdigest()[:8]
+        self.origin = origin
+        self.folder = state_home() / "selftest" / f"{stack}-{digest}"
+        self.known_hosts = self.folder / "known_hosts"
+        #: Exists if the cluster was kept on purpose.
+        self.kept = self.folder / "kept"
+        self.passphrase = secrets.token_urlsafe(32)
+        self._plan = self.folder / "plan.json"
+        self._session = self.folder / "session"
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Lock the folder: a second test would remove the first one's cluster. Raises CommandError."""
+        self.folder.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        with self.folder.with_name(f"{self.folder.name}.lock").open("a") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise CommandError("another selftest of this stack runs on this machine. Wait for it to end") from None
+            yield
+
+    def plan(self) -> Plan | None:
+        """The plan of the test cluster that exists; None if there is none."""
+        return Plan(**json.loads(self._plan.read_text())) if self._plan.exists() else None
+
+    def create(self, plan: Plan) -> None:
+        """Make the folder a project of the installed package, as ``proxmox-swarm new`` does."""
+        shutil.rmtree(self.folder, ignore_errors=True)  # of a run that was killed before it wrote its plan
+        self.folder.mkdir(mode=0o700)
+        new_project.write(self.folder)
+        if not (self.folder / ".venv").exists():  # the package is not installed in a virtual environment
+            (self.folder / ".venv").symlink_to(self.origin.resolve() / ".venv")
+        (self.folder / "state").mkdir()
+        _write(self.folder / "passphrase", self.passphrase)
+        _write(self._plan, json.dumps(asdict(plan)))
+
+    def declare(self, name: str, config: Config) -> None:
+        """Write the stack's settings."""
+        prefixed = {f"{PROJECT}:{key}": value for key, value in config.items()}
+        _write(self.folder / f"Pulumi.{name}.yaml", json.dumps({"config": prefixed}, indent=2, ensure_ascii=False))
+
+    def stack(self, name: str) -> Stack:
+        """The stack, with the user's credentials for Proxmox VE and the nodes, and everything else in the folder."""
+        environment = {key: value for key, value in os.environ.items() if key not in NOT_INHERITED}
+        environment |= {key: str(Path(os.environ[key]).expanduser().absolute()) for key in PATHS if os.environ.get(key)}
+        environment |= {
+            "PULUMI_BACKEND_URL": f"file://{self.folder / 'state'}?metadata=skip",
+            "PULUMI_CONFIG_PASSPHRASE_FILE": str(self.folder / "passphrase"),
+            "PULUMI_FALLBACK_TO_STATE_SECRETS_MANAGER": "true",  # so that `declare` has no salt to keep
+            "PULUMI_HOME": str(self.folder / "pulumi"),
+            known_hosts.VARIABLE: str(self.known_hosts),
+            "PYTHONUNBUFFERED": "1",
+        }
+        return Stack(name, self.folder, environment)
+
+    def targets(self, plan: Plan) -> dict[str, Target]:
+        """The nodes that have a host key, whether or not they have booted."""
+        settings, stack = plan.settings(), self.stack(plan.name)
+        recorded = resources_of(stack.deployment()) if stack.exists() else []
+        keys = {r["outputs"]["node"]: r["outputs"]["host_public_key"] for r in recorded if r["type"] == FIRST_BOOT}
+        return {
+            name: Target(name, node.address, settings.access.user, keys[name])
+            for name, node in settings.nodes.items()
+            if name in keys
+        }
+
+    def run(self, name: str, command: str, *words: str, say: Callable[[str], None]) -> None:
+        """Run a ``proxmox-swarm`` command on the stack and show its progress. Raises CommandError, Interrupted."""
+        argv = [sys.executable, "-m", "proxmox_swarm.cli.main", command, "--stack", name, *words]
+        log = self.folder / "output"
+        with (
+            log.open("wb") as sink,
+            sessions.session(self._session, argv, self.stack(name), stdout=sink, stderr=subprocess.STDOUT) as process,
+        ):
+            try:
+                _follow(process, log, say)
+            except KeyboardInterrupt:
+                raise Interrupted from None
+        if process.returncode != 0:
+            raise CommandError(f"`{command}` failed", cause(log.read_text(errors="replace"), name))
+
+    def stop(self, name: str) -> None:
+        """End every process that still works on the stack, also those of a run that was killed."""
+        sessions.end_session(self._session)
+        pulumi = run_folder(self.stack(name)) / "session"
+        sessions.end_session(pulumi)
+        temp_folder.remove(pulumi)
+        sessions.end_orphans(self.folder)
+
+    def remove(self, name: str) -> None:
+        """Delete all that this machine has of the test cluster."""
+        shutil.rmtree(run_folder(self.stack(name)), ignore_errors=True)
+        shutil.rmtree(self.folder)
+
+
+def cause(output: str, stack: str) -> str:
+    """Why a command failed: its output from the first error on, without the advice to repeat it on this stack."""
+    lines = [line.rstrip() for line in output.splitlines() if line.strip() and not PROGRESS.fullmatch(line)]
+    first = next((number for number, line in enumerate(lines) if line.lstrip().startswith("error:")), None)
+    errors = lines[-CAUSE_LINES:] if first is None else lines[first : first + CAUSE_LINES]
+    return "\n".join([line for line in errors if f"--stack {stack}`" not in line or line is errors[0]])
+
+
+def _write(file: Path, text: str) -> None:
+    """Write a private file, whole or not at all."""
+    temporary = file.with_suffix(".new")
+    temporary.touch(0o600)
+    temporary.write_text(text)
+    temporary.replace(file)
+
+
+def _follow(process: subprocess.Popen[bytes], log: Path, say: Callable[[str], None]) -> None:
+    started = said = time.monotonic()
+    shown = 0
+    while True:
+        ended = process.poll() is not None
+        *lines, _ = log.read_text(errors="replace").split("\n")
+        for line in filter(PROGRESS.fullmatch, lines[shown:]):
+            say(line)
+            said = time.monotonic()
+        shown = len(lines)
+        if ended:
+            return
+        if time.monotonic() - said > HEARTBEAT:
+            said = time.monotonic()
+            say(f"still running after {(said - started) / 60:.0f} minutes")
+        time.sleep(POLL)

@@ -1,1 +1,0 @@
-"""Compose files written from what runs: the way back of :mod:`proxmox_swarm.swarm.stacks.compose`."""

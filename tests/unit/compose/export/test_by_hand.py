@@ -1,0 +1,78 @@
+"""Services by `docker service create`: in a stack's file they keep their name, and nothing starts them anew."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.compose import by_hand, recorder
+from proxmox_swarm.compose.compose import read_stack
+from proxmox_swarm.compose.export import compose_file, differences
+from proxmox_swarm.compose.export.running import Running
+from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.services.drift import live_fields
+from proxmox_swarm.swarm.services.labels import STACK
+from tests import golden
+
+Create = Callable[[str], dict[str, Any]]
+
+
+@pytest.fixture
+def create(tmp_path: Path, docker: Path) -> Create:
+    """`docker service create` with such words; what it asks of an engine."""
+
+    def run(words: str) -> dict[str, Any]:
+        socket = tmp_path / "engine"
+        with recorder.recording(socket) as recorded:
+            command = [str(docker), "--host", f"unix://{socket}", "--config", str(tmp_path), "service", "create"]
+            subprocess.run(
+                [*command, "--detach", "--no-resolve-image", *words.split()], check=True, capture_output=True
+            )
+        socket.unlink()
+        return live_fields(next(iter(recorded.made["services"].values())))
+
+    return run
+
+
+def test_services_made_by_hand_stay_as_they_are_but_for_what_compose_cannot_say(
+    create: Create, tmp_path: Path, docker: Path
+) -> None:
+    made = [
+        create(
+            "--name web --publish 8080:80 --mount source=data,target=/data --env PRICE=5$ --limit-memory 64m nginx:1.29"
+        ),
+        create("--name shop_api --network app --host db:10.0.0.3 --secret key --health-cmd true --group video nginx"),
+        create("--name shop_tool --network shop_default --mode global nginx"),
+    ]
+    running = Running({fields["name"]: fields for fields in made}, {})
+    file = tmp_path / "compose.yaml"
+    file.write_text(compose_file.text("shop", list(running.services), running))
+    spec = read_stack("shop", file, {}, docker)
+    spec = replace(spec, services=by_hand.as_made("shop", spec.services))
+    assert list(spec.services) == ["shop_api", "shop_tool", "web"]
+    found = {
+        (one.service, one.field): one.live
+        for one in differences.of_services("shop", [*running.services], spec, running)
+    }
+    assert found.pop(("shop_api", "groups")) == ["video"]
+    # On the stack's own network alone: an ordinary service of the stack, or it would lose that.
+    assert found.keys() == {("shop_tool", field) for field in ("container_labels", "networks", "privileges")}
+
+
+def test_names_say_which_stack_is_meant() -> None:
+    services: dict[str, dict[str, Any]] = {
+        name: {"name": name, "image": "nginx"} for name in ("web", "shop_api", "blog_app")
+    }
+    services["blog_app"]["labels"] = {STACK: "blog"}
+    running = Running(services, {})
+    assert running.stacks(["blog", "shop_api"]) == {"blog": ["blog_app"], "shop": ["shop_api"]}
+    assert running.stacks(["blog", "web", "web"], "all") == {"all": ["blog_app", "web"]}
+    with golden.raises(SwarmError, "web", "--as STACK"):
+        running.stacks(["web"])
+    with golden.raises(SwarmError, "blog", "shop_api, web"):
+        running.stacks(["shpo"])

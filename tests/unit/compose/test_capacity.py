@@ -1,0 +1,408 @@
+"""Stacks that can never run on the declared nodes are refused before there is a node, with the reason."""
+
+from __future__ import annotations
+
+import itertools
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from proxmox_swarm.compose.capacity import DeclaredNode, able, objections, risks, totals
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.compose.project_files import Content
+from tests import golden
+
+GIB = 1 << 30
+
+
+def node(name: str, memory: float = 8, role: Any = "worker", **labels: str) -> DeclaredNode:
+    return DeclaredNode(name, role, "active", labels, 4, memory, adopted=False)
+
+
+APPS = [node(f"docker-app-{n}", role="manager") for n in (1, 2, 3)]
+INFRAS = [node(f"docker-infra-{n}", storage="ssd") for n in (1, 2, 3)]
+MGMT = node("swarmpit-mgmt", memory=6, **{"portainer.data": "true"})
+#: The cluster of Pulumi.prod.yaml.
+CLUSTER = [*APPS, *INFRAS, MGMT]
+EVERY_NODE = ", ".join(n.name for n in CLUSTER)
+
+
+def service(
+    *constraints: str,
+    replicas: int | None = 1,
+    mode: dict[str, Any] | None = None,
+    most: int = 0,
+    cpu: float = 0,
+    memory: float = 0,
+    limit: float = 0,
+    ports: tuple[str, ...] = (),
+    accept: str | None = None,
+) -> dict[str, Any]:
+    """A spec as the CLI sends it; ``ports`` such as host:80/udp or ingress:80."""
+    published = []
+    for port in ports:
+        how, _, rest = port.partition(":")
+        number, _, protocol = rest.partition("/")
+        published.append({"TargetPort": 80, "PublishedPort": int(number), "PublishMode": how})
+        if protocol:
+            published[-1]["Protocol"] = protocol
+    return {
+        "Labels": {} if accept is None else {"proxmox-swarm.accept": accept},
+        "Mode": mode or {"Replicated": {} if replicas is None else {"Replicas": replicas}},
+        "TaskTemplate": {
+            "Placement": {"Constraints": list(constraints), "MaxReplicas": most},
+            "Resources": {
+                "Reservations": {"NanoCPUs": int(cpu * 1e9), "MemoryBytes": int(memory * GIB)},
+                "Limits": {"MemoryBytes": int(limit * GIB)},
+            },
+        },
+        "EndpointSpec": {"Ports": published},
+    }
+
+
+def everywhere(*constraints: str, **more: Any) -> dict[str, Any]:
+    return service(*constraints, mode={"Global": {}}, **more)
+
+
+def job(replicas: int, *constraints: str, **more: Any) -> dict[str, Any]:
+    mode = {"ReplicatedJob": {"MaxConcurrent": replicas, "TotalCompletions": replicas}}
+    return service(*constraints, mode=mode, **more)
+
+
+ON_1 = "node.hostname == docker-infra-1"
+
+
+@pytest.mark.parametrize(
+    ("constraints", "expected"),
+    [
+        ([], CLUSTER),
+        (["node.role == manager"], APPS),
+        (["node.role != manager"], [*INFRAS, MGMT]),
+        (["node.hostname==Docker-Infra-2"], [INFRAS[1]]),
+        (["node.labels.storage == ssd"], INFRAS),
+        (["node.labels.storage != ssd"], [*APPS, MGMT]),
+        (["node.labels.portainer.data == true"], [MGMT]),
+        (["node.role == manager", "node.labels.storage == ssd"], []),
+        (["node.labels.Storage == ssd"], []),
+        (["node.role = manager"], []),
+        (["node.rolle == manager"], []),
+        (
+            ["node.id == x", "node.ip == 10.0.0.0/8", "node.platform.arch != x86_64", "engine.labels.disk == nvme"],
+            CLUSTER,
+        ),
+    ],
+)
+def test_the_nodes_that_could_take_a_task(constraints: list[str], expected: list[DeclaredNode]) -> None:
+    assert able(service(*constraints), CLUSTER) == expected
+
+
+@pytest.mark.parametrize("availability", ["pause", "drain"])
+def test_a_node_out_of_use_takes_no_task_but_is_no_objection_to_the_stacks(availability: Any) -> None:
+    nodes = [*APPS, *INFRAS, replace(MGMT, availability=availability)]
+    pinned = service("node.labels.portainer.data == true")
+    assert able(pinned, nodes) == []
+    assert objections({"portainer_server": pinned}, nodes) == []
+
+
+def test_labels_that_nobody_declared_may_be_on_adopted_nodes() -> None:
+    nodes = [*APPS, *INFRAS, replace(MGMT, adopted=True)]
+    assert able(service("node.labels.disk == nvme"), nodes) == [nodes[-1]]
+    assert able(service("node.labels.portainer.data == no"), nodes) == []
+
+
+@pytest.mark.parametrize(
+    ("spec", "parts"),
+    [
+        (
+            service("node.labels.portainer.dat == true"),
+            ["node.labels.portainer.dat == true", EVERY_NODE, "portainer.data"],
+        ),
+        (
+            service("node.role == worker", "node.labels.storage == tape"),
+            [
+                "node.labels.storage == tape",
+                "docker-app-1, docker-app-2, docker-app-3, swarmpit-mgmt",
+                "docker-infra-1, docker-infra-2, docker-infra-3 have storage=ssd",
+            ],
+        ),
+        (
+            service("node.role == manager", "node.labels.storage == ssd"),
+            ["node.role == manager", "node.labels.storage == ssd", "docker-app-1, docker-app-2"],
+        ),
+        (
+            service("node.labels.portainer.data == true", "node.role == manager"),
+            ["node.labels.portainer.data == true", "node.role == manager", "swarmpit-mgmt"],
+        ),
+        (service("node.hostname == docker-infra-4"), ["node.hostname == docker-infra-4", "docker-infra-3"]),
+        (service("node.role = manager"), ["node.role = manager", "node.role"]),
+        (
+            service("node.labels.storage == ssd", replicas=4, most=1),
+            [
+                "4",
+                "docker-infra-1, docker-infra-2, docker-infra-3",
+                "3",
+                "max_replicas_per_node",
+                "1",
+                'proxmox-swarm.accept: "3"',
+            ],
+        ),
+        (
+            service(replicas=8, ports=("host:80",), cpu=0.5),
+            ["8", EVERY_NODE, "7", "80/tcp", 'proxmox-swarm.accept: "7"'],
+        ),
+        (service(memory=10, cpu=1), ["1", EVERY_NODE, "10 GiB"]),
+        (job(3, cpu=5), ["5"]),
+        (everywhere(memory=7), ["1", "swarmpit-mgmt", "7 GiB"]),
+        (service(accept="two"), ["proxmox-swarm.accept", "two"]),
+    ],
+)
+def test_a_service_that_fits_nowhere_is_refused_with_the_reason(spec: dict[str, Any], parts: list[str]) -> None:
+    (found,) = objections({"a_b": spec}, CLUSTER)
+    assert found.startswith("a_b: ")
+    golden.check(found, *parts)
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        service("node.hostname == elsewhere", replicas=0),
+        job(0, "node.hostname == elsewhere"),
+        service(replicas=None, most=1),
+        service("node.labels.storage == ssd", replicas=4, most=1, accept="3"),
+        everywhere(memory=7, accept="6"),
+        job(100, most=1, memory=4),
+        service("engine.labels.disk == nvme", replicas=7, most=1),
+        # nobody knows yet on which nodes these run
+        everywhere("engine.labels.disk == nvme", memory=7),
+    ],
+)
+def test_a_service_that_may_run_is_not_refused(spec: dict[str, Any]) -> None:
+    assert objections({"a_b": spec}, CLUSTER) == []
+
+
+INGRESS, HOST = "ingress", "host"
+
+
+@pytest.mark.parametrize(
+    ("a", "b", "parts"),
+    [
+        (service(ports=("ingress:80",)), service(ports=("ingress:80/tcp",)), [INGRESS]),
+        (service(ports=("ingress:80",), replicas=0), service(ON_1, ports=("host:80",)), [INGRESS]),
+        (service(ports=("ingress:80",)), service(ports=("ingress:80/udp",)), []),
+        (service(ports=("ingress:80",)), service(ports=("ingress:81",)), []),
+        (service(ports=("ingress:0",)), service(ports=("ingress:0",)), []),
+        (service(ports=("host:80",)), service(ports=("host:80",)), []),
+        (
+            service(ports=("host:80",)),
+            everywhere(ports=("host:80",)),
+            ["a, b", ", ".join(sorted(n.name for n in CLUSTER)), HOST],
+        ),
+        (
+            service(ON_1, ports=("host:80",)),
+            service(ON_1, ports=("host:80",)),
+            ["a, b", "docker-infra-1", HOST],
+        ),
+        (service(ON_1, ports=("host:80",)), everywhere("node.role == manager", ports=("host:80",)), []),
+        (service(ports=("host:80",)), everywhere("node.role == manager", ports=("host:80",)), []),
+        (everywhere(ports=("host:80",)), job(1, ports=("host:80",)), []),
+        (
+            service("node.labels.storage == ssd", ports=("host:80",), replicas=2),
+            service("node.labels.storage == ssd", ports=("host:80",), replicas=2),
+            ["a, b", "docker-infra-1, docker-infra-2, docker-infra-3", HOST],
+        ),
+    ],
+)
+def test_two_services_on_one_port(a: dict[str, Any], b: dict[str, Any], parts: list[str]) -> None:
+    found = objections({"a": a, "b": b}, CLUSTER)
+    assert len(found) == bool(parts)
+    for text in found:
+        golden.check(text, "80/tcp", *parts)
+
+
+@settings(deadline=None)
+@given(
+    st.integers(2, 4).flatmap(
+        lambda size: st.tuples(
+            st.just(size),
+            st.lists(
+                st.tuples(st.sets(st.integers(0, size - 1), min_size=1), st.integers(0, 3), st.booleans()),
+                min_size=2,
+                max_size=4,
+            ),
+        )
+    )
+)
+def test_a_port_in_mode_host_is_refused_exactly_when_no_placement_works(
+    case: tuple[int, list[tuple[set[int], int, bool]]],
+) -> None:
+    size, wishes = case
+    nodes = [node(f"n{n}") for n in range(size)]
+    services, choices = {}, []
+    for number, (places, replicas, is_global) in enumerate(wishes):
+        constraints = [f"node.hostname != n{n}" for n in range(size) if n not in places]
+        spec = everywhere(*constraints, ports=("host:80",))
+        services[f"s{number}"] = spec if is_global else service(*constraints, replicas=replicas, ports=("host:80",))
+        choices.append([places] if is_global else list(itertools.combinations(sorted(places), replicas)))
+    possible = any(
+        len({n for taken in placement for n in taken}) == sum(map(len, placement))
+        for placement in itertools.product(*choices)
+    )
+    assert (objections(services, nodes) == []) is possible
+
+
+def test_more_is_reserved_than_there_is() -> None:
+    services = {
+        "db": service(ON_1, memory=6),
+        "cache": service(ON_1, memory=3),
+        "web": service(replicas=20, memory=1.9),
+    }
+    (node_full,) = objections(services, CLUSTER)
+    golden.check(node_full, "docker-infra-1", "9 GiB", "7.83", "6", "db", "3", "cache")
+    services["web"] = service(replicas=24, memory=1.9)
+    _, cluster_full = objections(services, CLUSTER)
+    golden.check(cluster_full, EVERY_NODE, "54.6 GiB", "52.8")
+
+
+def test_global_services_crowd_every_node_and_one_is_named() -> None:
+    first = objections({"a": everywhere(cpu=3), "b": everywhere(cpu=1.5)}, CLUSTER)[0]
+    golden.check(first, "docker-app-1", "4.5", "3", "a", "1.5", "b")
+
+
+def test_totals_count_every_task_that_runs_at_once_on_nodes_that_take_any() -> None:
+    services = {
+        "web": service(replicas=3, cpu=0.5, memory=0.25, limit=1),
+        "agent": everywhere(memory=0.5),
+        "dump": service(mode={"ReplicatedJob": {"MaxConcurrent": 2, "TotalCompletions": 10}}, cpu=1),
+        "sweep": service("node.role == manager", mode={"GlobalJob": {}}, cpu=0.1),
+    }
+    assert totals(services, CLUSTER) == {
+        "cpu": {"total": 28, "reserved": 3.8, "limited": 0},
+        "memory": {"total": 54, "reserved": 4.25, "limited": 3},
+    }
+    assert totals(services, [replace(APPS[0], availability="drain"), *CLUSTER[1:]]) == {
+        "cpu": {"total": 24, "reserved": 3.7, "limited": 0},
+        "memory": {"total": 46, "reserved": 3.75, "limited": 3},
+    }
+
+
+def stack(**services: dict[str, Any]) -> StackSpec:
+    return StackSpec("shop", services=services)
+
+
+def first(spec: dict[str, Any], field: str = "UpdateConfig") -> dict[str, Any]:
+    """The same service, whose new tasks start before the old ones stop."""
+    return {**spec, field: {"Order": "start-first"}}
+
+
+@pytest.mark.parametrize(
+    ("spec", "parts"),
+    [
+        (
+            first(everywhere(ports=("host:80",))),
+            ["deploy.update_config.order", "80/tcp"],
+        ),
+        (first(everywhere(ports=("host:80",)), "RollbackConfig"), ["deploy.rollback_config.order", "start-first"]),
+        (first(service(ON_1, ports=("host:80",))), ["stop-first"]),
+        (first(service(replicas=7, most=1)), ["max_replicas_per_node", "1"]),
+        (first(service(ON_1, memory=5)), ["5 GiB"]),
+        (everywhere(most=1), ["max_replicas_per_node"]),
+    ],
+)
+def test_what_runs_but_cannot_be_updated_is_a_warning(spec: dict[str, Any], parts: list[str]) -> None:
+    assert objections({"a": spec}, CLUSTER) == []
+    (found,) = risks([stack(a=spec)], CLUSTER, None)
+    assert found.startswith("a: ")
+    golden.check(found, *parts)
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        everywhere(ports=("host:80",)),
+        first(everywhere()),
+        first(service(replicas=6, ports=("host:80",))),
+        first(service(ON_1, replicas=0, ports=("host:80",))),
+        first(service(replicas=7, ports=("ingress:80",))),
+        first(service(ON_1, memory=3.5)),
+        service(most=1),
+    ],
+)
+def test_an_update_with_room_is_no_risk(spec: dict[str, Any]) -> None:
+    assert risks([stack(a=spec)], CLUSTER, None) == []
+
+
+LOCAL = {"Type": "volume", "Source": "shop_data", "VolumeOptions": {"Labels": {"com.docker.stack.namespace": "shop"}}}
+NFS = {**LOCAL, "VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {"type": "nfs"}}}}
+MADE_BY_HAND = {"Type": "volume", "Source": "data", "Target": "/data"}
+
+
+def with_volume(spec: dict[str, Any], mount: dict[str, Any] = LOCAL, label: str = "") -> dict[str, Any]:
+    container = {"ContainerSpec": {"Mounts": [mount]}}
+    labels = {"proxmox-swarm.volumes": label} if label else {}
+    return {**spec, "Labels": labels, "TaskTemplate": {**spec["TaskTemplate"], **container}}
+
+
+def test_a_service_that_may_start_away_from_its_volume_is_a_warning_with_the_line_to_write() -> None:
+    (found,) = risks([stack(shop_db=with_volume(service("node.labels.storage == ssd")))], CLUSTER, None)
+    golden.check(found, "shop_db", "shop_data", "docker-infra-1, docker-infra-2, docker-infra-3")
+    assert "deploy.placement.constraints: [node.hostname == NODE]" in found
+    golden.check(found, "proxmox-swarm.volumes: anywhere")
+    for spec in (service(), service(replicas=2), service("node.platform.arch == x86_64"), service(f"{ON_1[:13]} != x")):
+        assert len(risks([stack(a=with_volume(spec))], CLUSTER, None)) == 1, spec
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        with_volume(service(ON_1)),
+        with_volume(service("node.labels.portainer.data == true")),
+        with_volume(everywhere()),
+        with_volume(job(1)),
+        with_volume(service(replicas=3, most=1)),
+        with_volume(service(), NFS),
+        with_volume(service(), MADE_BY_HAND),
+        with_volume(service(), label="anywhere"),
+        # nobody knows yet which node these mean
+        with_volume(service("node.id == x")),
+        with_volume(service("engine.labels.disk == nvme")),
+    ],
+)
+def test_a_service_that_stays_with_its_data_or_can_do_without_is_no_risk(spec: dict[str, Any]) -> None:
+    assert risks([stack(a=spec)], CLUSTER, None) == []
+
+
+def test_a_label_that_an_adopted_node_may_have_may_be_a_pin() -> None:
+    nodes = [replace(one, adopted=True) for one in CLUSTER]
+    assert risks([stack(a=with_volume(service("node.labels.db == true")))], nodes, None) == []
+    assert len(risks([stack(a=with_volume(service("node.role == worker")))], nodes, None)) == 1
+
+
+@pytest.mark.parametrize(
+    ("engine", "warned"),
+    [(None, True), ("29.0.4", False), ("29.1.0", True), ("29.4.3", True), ("29.5.0", False), ("29.10.0", False)],
+)
+def test_more_in_configs_than_some_engines_can_send(engine: str | None, warned: bool) -> None:
+    """All stacks together count, and only managers that join or were away are concerned."""
+    content = {f"c{n}": Content(b"x" * 1_000_000) for n in range(3)}
+    stacks = [StackSpec("a", configs=content), StackSpec("b", secrets=content)]
+    found = risks(stacks, CLUSTER, engine)
+    assert len(found) == warned
+    assert all("5.7 MiB" in text and "docker.version" in text for text in found)
+    assert risks(stacks[:1], CLUSTER, engine) == []
+
+
+@pytest.mark.parametrize("mode", [{"Global": {}}, {"GlobalJob": {}}])
+def test_a_global_service_that_no_node_matches_yet_is_a_warning(mode: dict[str, Any]) -> None:
+    services = {"shop_gpu": service("node.labels.gpu == yes", mode=mode, memory=1, ports=("host:80",))}
+    assert objections(services, CLUSTER) == []
+    (warning,) = risks([StackSpec("shop", services)], CLUSTER, "29.8.2")
+    assert golden.mentions(warning, "shop_gpu", "node.labels.gpu == yes")
+
+
+@pytest.mark.parametrize("constraint", ["node.label.gpu == yes", "node.role == master"])
+def test_a_global_service_that_no_node_can_ever_match_is_refused(constraint: str) -> None:
+    (objection,) = objections({"shop_gpu": everywhere(constraint)}, CLUSTER)
+    assert golden.mentions(objection, "shop_gpu", constraint)

@@ -1,0 +1,271 @@
+"""Compose files written for ``docker compose``, and variables: what becomes of them, or the line that is wrong."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.compose import instead
+from proxmox_swarm.compose.compose import StackSpec, read_stack
+from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from proxmox_swarm.swarm.services.service_spec import fields_of, spec_of
+from tests import golden
+from tests.unit.compose.conftest import Project
+
+
+def task(spec: StackSpec, service: str = "web") -> dict[str, Any]:
+    found: dict[str, Any] = spec.services[f"shop_{service}"]["TaskTemplate"]
+    return found
+
+
+def variables(spec: StackSpec) -> dict[str, str]:
+    return dict(entry.split("=", 1) for entry in task(spec)["ContainerSpec"]["Env"])
+
+
+def refused(project: Project, compose: str, **env: str) -> str:
+    with pytest.raises(StackUnreadable) as caught:
+        project.read(compose, **env)
+    return str(caught.value)
+
+
+def test_no_variable_comes_from_the_environment_of_the_cli(project: Project) -> None:
+    names = ("HOME", "DOCKER_HOST", "DOCKER_CONFIG", "PWD", "PATH", "USER")
+    listed = ", ".join(f"{name}: '${{{name}:-none}}'" for name in names)
+    spec = project.read(f"services: {{web: {{image: nginx, environment: {{{listed}}}}}}}")
+    assert variables(spec) == dict.fromkeys(names, "none")
+
+
+def test_declared_variables_may_be_named_as_those_that_steer_the_cli(project: Project) -> None:
+    spec = project.read(
+        "services: {web: {image: nginx, environment: [DOCKER_HOST, HOME]}}", DOCKER_HOST="tcp://proxy", HOME="/h"
+    )
+    assert variables(spec) == {"DOCKER_HOST": "tcp://proxy", "HOME": "/h"}
+
+
+def test_a_variable_of_a_container_without_a_value_comes_from_the_stack_s(project: Project) -> None:
+    project.put("stacks/shop/web.env", "FROM_FILE\nSET=1\n# comment\n")
+    compose = """
+        services:
+          web:
+            image: nginx
+            env_file: web.env
+            environment:
+              - TOKEN
+              - EMPTY=
+    """
+    given = {"TOKEN": "secret word", "FROM_FILE": "f"}
+    assert variables(project.read(compose, **given)) == {**given, "SET": "1", "EMPTY": ""}
+    unset = project.read(compose, TOKN="x", FROM_FILE="f")
+    assert "TOKEN" in task(unset)["ContainerSpec"]["Env"]  # without "=", as `docker stack deploy` sends it
+    golden.check(unset.warnings, "compose.yaml", "line 7", "TOKEN", "TOKN", "stacks.shop.env")
+    golden.check(project.read(compose, TOKEN="x").warnings, "web.env", "line 1", "FROM_FILE")
+    golden.check(project.read("services: {web: {image: nginx, environment: {A: }}}").warnings, "line 1", "A")
+
+
+def test_an_unset_variable_of_a_container_is_deployed_as_unset(project: Project) -> None:
+    spec = project.read("services: {web: {image: nginx, environment: [OPTIONAL, EMPTY=]}}")
+    sent = spec_of(fields_of(spec.services["shop_web"]))
+    assert sorted(sent["TaskTemplate"]["ContainerSpec"]["Env"]) == ["EMPTY=", "OPTIONAL"]
+
+
+@pytest.mark.parametrize(
+    "key", ["devices: ['/dev/dri:/dev/dri']", "privileged: true", "container_name: web", "pid: host", "build: ."]
+)
+def test_a_key_that_a_swarm_ignores_gets_one_warning_with_its_line(project: Project, key: str) -> None:
+    plain = project.read("services:\n  web:\n    image: a")
+    spec = project.read(f"services:\n  web:\n    image: a\n    {key}")
+    assert spec.services == plain.services
+    (warning,) = spec.warnings
+    assert golden.mentions(warning, "line 4", key.partition(":")[0])
+
+
+def test_a_variable_that_is_set_nowhere_is_named_with_its_line(project: Project) -> None:
+    text = refused(project, "services:\n  web:\n    image: nginx:${TAG}\n    user: $OWNER\n    tty: true", TGA="1")
+    golden.check(text, "compose.yaml", "line 3", "TAG", "line 4", "OWNER", "TGA")
+    text = refused(project, "services: {web: {image: 'nginx:${A:-${B}}'}}")
+    golden.check(text, "line 1", "A")
+
+
+def test_the_message_of_a_required_variable_is_never_its_value(project: Project) -> None:
+    compose = "services: {web: {image: a, environment: {A: '${A:?must-be-set}', B: '$${A?a-b} ${C:-x?y}'}}}"
+    assert variables(project.read(compose, A="1")) == {"A": "1", "B": "${A?a-b} x?y"}
+    assert golden.mentions(refused(project, compose), "A", "must-be-set")
+
+
+def test_what_docker_compose_alone_knows_is_said_in_the_swarm_s_words(project: Project) -> None:
+    spec = project.read(
+        """
+        name: my-shop
+        version: 3.8
+        services:
+          web:
+            image: nginx
+            restart: "no"
+            scale: "3"
+            mem_limit: 64m
+            cpus: 0.5
+            read_only: yes
+            user: 1000
+            develop: {watch: []}
+            ports: [{target: "80", published: "8080"}]
+            depends_on:
+              db: {condition: service_healthy}
+            environment: {condition: As It Is, DEBUG: true, COUNTRY: no, PORTS: 22:22, DAY: 2024-01-02, MODE: 0644, SIZE: 12}
+            env_file: [{path: gone.env, required: false}]
+            deploy: {x-note: a, labels: {x-mine: b}}
+            configs: [{source: hello, target: /hello}]
+          db: {image: postgres, restart: on-failure, deploy: {restart_policy: {condition: Any}}}
+        configs:
+          hello: {content: "price: 5 $$ in ${COUNTRY}"}
+        secrets:
+          key: {environment: KEY}
+        """,
+        COUNTRY="Österreich",
+        KEY="$${not filled in}",
+    )
+    web, body = task(spec), spec.services["shop_web"]
+    assert web["RestartPolicy"]["Condition"] == "none"
+    assert task(spec, "db")["RestartPolicy"]["Condition"] == "any"
+    assert body["Mode"]["Replicated"]["Replicas"] == 3
+    assert web["Resources"]["Limits"] == {"NanoCPUs": 500_000_000, "MemoryBytes": 64 * 1024**2}
+    assert (web["ContainerSpec"]["ReadOnly"], web["ContainerSpec"]["User"]) == (True, "1000")
+    assert body["EndpointSpec"]["Ports"][0]["PublishedPort"] == 8080
+    assert body["Labels"]["x-mine"] == "b"
+    assert variables(spec) == {
+        "condition": "As It Is",
+        "DEBUG": "true",
+        "COUNTRY": "no",
+        "PORTS": "22:22",
+        "DAY": "2024-01-02",
+        "SIZE": "12",
+        "MODE": "420",  # as `docker stack deploy` has it; said below
+    }
+    assert spec.configs["shop_hello"].data.decode() == "price: 5 $ in Österreich"
+    assert spec.secrets["shop_key"].data.decode() == "$${not filled in}"
+    assert (
+        spec.configs["shop_hello"].labels == spec.secrets["shop_key"].labels == {"com.docker.stack.namespace": "shop"}
+    )
+    golden.check([warning.partition("line ")[2] for warning in spec.warnings], "17")
+
+
+@pytest.mark.parametrize(
+    ("compose", "told"),
+    [
+        ("services:\n  web:\n    image: nginx\n    volums: []", ["line 4", "services.web", "volums"]),
+        ("services:\n  web:\n    image: nginx\n    ports: {a: 1}", ["line 4", "services.web.ports"]),
+        ("services:\n  web: {image: a, volums: []}", ["volums", "volumes"]),
+        (
+            "services:\n  web:\n    image: a\n    cpuset: '1'",
+            ["line 4", "cpuset", "{resources: {limits: {cpus: '0.5'}}}"],
+        ),
+        ("services:\n  web: {build: .}", ["line 2", "web"]),
+        ("services:\n  web: {image: nginx, deploy: {mode: Global}}", ["line 2", "web", "Global"]),
+        (
+            "services:\n  web:\n    image: nginx\n    deploy: {endpoint_mode: dnsrr.}",
+            ["line 4", "endpoint_mode", "'dnsrr.'", "vip, dnsrr"],
+        ),
+        ("services:\n  web: {image: nginx}\nvolume: {}", ["line 3", "volume"]),
+    ],
+)
+def test_what_cannot_be_deployed_is_refused_with_its_line(project: Project, compose: str, told: list[str]) -> None:
+    text = refused(project, compose)
+    golden.check(text, *told)
+    assert "stacks/shop/compose.yaml: line " in text
+
+
+def test_an_old_file_gets_no_new_warnings(project: Project) -> None:
+    spec = project.read(
+        """
+        version: "3.1"
+        services: {web: {image: nginx, networks: [a], secrets: [b], volumes: ['data:/c']}}
+        networks: {a: {external: {name: other-a}}}
+        secrets: {b: {external: {name: other-b}}}
+        volumes: {data: {external: {name: other-c}}}
+        """
+    )
+    assert (spec.external_networks, spec.external_secrets) == ({"other-a"}, {"other-b"})
+    assert task(spec)["ContainerSpec"]["Mounts"][0]["Source"] == "other-c"
+    assert spec.warnings == ()
+
+
+def test_services_with_a_profile_run_where_it_is_named(project: Project) -> None:
+    file = project.put(
+        "compose.yaml",
+        """
+        services:
+          web: {image: nginx}
+          debug: {image: 'a:${NOT_SET_HERE}', profiles: [debug, all]}
+          b: {image: b, profiles: []}
+        """,
+    )
+    assert read_stack("shop", file, {}, project.docker).services.keys() == {"shop_web", "shop_b"}
+    with_it = read_stack("shop", file, {"NOT_SET_HERE": "1"}, project.docker, profiles=["all"])
+    assert with_it.services.keys() == {"shop_web", "shop_b", "shop_debug"}
+
+
+def test_several_files_are_merged_by_the_cli_s_rules(project: Project) -> None:
+    """Relative paths begin at the folder of the first; a comma in a path is none between paths."""
+    project.put("a, b/site/index.html", "hello")
+    first = project.put(
+        "a, b/compose.yaml", "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./site:/srv']}}"
+    )
+    second = project.put(
+        "prod/more.yaml", "version: '3.2'\nservices: {web: {ports: ['443:443'], deploy: {replicas: 3}}}"
+    )
+    spec = read_stack("shop", first, {}, project.docker, over=[second])
+    body = spec.services["shop_web"]
+    assert [port["PublishedPort"] for port in body["EndpointSpec"]["Ports"]] == [80, 443]
+    assert body["Mode"]["Replicated"]["Replicas"] == 3
+    assert [config.data for config in spec.configs.values()] == [b"hello"]
+    second.write_text("services:\n  web:\n    prts: []")
+    with pytest.raises(StackUnreadable, match=r"prod/more\.yaml: line 3: services\.web Additional property prts"):
+        read_stack("shop", first, {}, project.docker, over=[second])
+
+
+def test_a_driver_of_a_secret_and_a_template_are_kept(project: Project) -> None:
+    project.put("stacks/shop/t", "{{ .Service.Name }}")
+    spec = project.read(
+        """
+        services: {web: {image: nginx, secrets: [a, b], configs: [made-by-hand]}}
+        secrets: {a: {driver: vault, driver_opts: {path: x}}, b: {file: t, template_driver: golang}}
+        configs: {made-by-hand: {external: true}}
+        """
+    )
+    assert spec.secret_drivers == {"shop_a": {"Name": "vault", "Options": {"path": "x"}}}
+    assert spec.secrets["shop_b"].templating == "golang"
+    assert spec.external_configs == {"made-by-hand"}
+
+
+def test_the_cli_is_understood_whatever_the_locale(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    run = subprocess.run
+
+    def in_latin(*arguments: Any, **options: Any) -> Any:
+        assert options["encoding"] == "utf-8"
+        assert all(isinstance(word, bytes) for word in options["env"].values())
+        return run(*arguments, **options)
+
+    monkeypatch.setattr(subprocess, "run", in_latin)
+    spec = project.read("services: {web: {image: nginx, environment: {A: 'ü${B}'}}}", B="é")
+    assert variables(spec) == {"A": "üé"}
+
+
+def test_a_missing_file_of_several_is_named(project: Project, tmp_path: Path) -> None:
+    first = project.put("compose.yaml", "services: {web: {image: nginx}}")
+    with pytest.raises(StackUnreadable, match=r"none\.yaml: No such file"):
+        read_stack("shop", first, {}, project.docker, over=[tmp_path / "none.yaml"])
+
+
+def test_what_is_told_to_write_instead_is_taken(project: Project) -> None:
+    """Each of the texts that is YAML, as it stands there."""
+    told = [*instead.REFUSED.values(), *instead.IGNORED.values()]
+    for text in {text for text in told if text.startswith(("deploy:", "user:", "volumes: ["))}:
+        project.read(f"services:\n  web:\n    image: a\n    {text.replace('BYTES', '1000')}\n")
+    spec = project.read(
+        "services: {web: {image: a, networks: [host], network_mode: host}}\nnetworks: {host: {external: true}}"
+    )
+    assert task(spec)["Networks"][0]["Target"] == "host"
+    assert len(spec.warnings) == 1
+    golden.check(spec.warnings[0], "line 1", "network_mode", "networks: [host]")

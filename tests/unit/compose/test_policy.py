@@ -1,0 +1,135 @@
+"""The rules of `policy`: what breaks each, what does not, and what is said of it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.compose.policy import judge
+from proxmox_swarm.settings import Settings, read_stack_file, resolve
+from proxmox_swarm.settings.schema import Policy
+from proxmox_swarm.settings.translate import aliases
+from tests import golden
+from tests.unit.components.graph import ROOT
+from tests.unit.compose.conftest import Project
+
+HEAD = "networks: {host: {external: true}}\nservices:\n  web:\n"
+LIMIT = "    deploy: {resources: {limits: {memory: 64M}}}\n"
+FINE = f"    image: nginx:1\n{LIMIT}"
+#: A rule, lines of a service that keep it, and such that break it, with the line and some of the words that tell so.
+SERVICES = [
+    ("imagesPinned", f"    image: me:5000/nginx:1\n{LIMIT}", f"{LIMIT}    image: me:5000/nginx\n", 5, []),
+    ("imagesPinned", f"    image: a@sha256:{'a' * 64}\n{LIMIT}", f"    image: a:latest\n{LIMIT}", 4, ['a:latest']),
+    ("privileged", f"{FINE}    cap_add: [CHOWN, NET_RAW]", f"{FINE}    cap_add: [CHOWN, SYS_ADMIN]", 6, ['SYS_ADMIN']),
+    ("privileged", f"{FINE}    cap_drop: [ALL]", f"{FINE}    cap_add: [ALL]", 6, ['ALL']),
+    ("hostNetwork", f"{FINE}    networks: [default]", f"{FINE}    networks: [host]", 6, ['overlay']),
+    ("dockerSocket", f"{FINE}    volumes: ['/var:/d']", f"{FINE}    volumes: ['/var/run/docker.sock:/s']", 6, []),
+    ("dockerSocket", f"{FINE}    volumes: ['/srv/run:/d']", f"{FINE}    volumes: ['/run/../run/:/s']", 6, ['/run/']),
+    ("dockerSocket", f"{FINE}    volumes: ['data:/']", f"{FINE}    volumes: ['/:/host:ro']", 6, ['volumes: /']),
+    ("limits", FINE, "    image: nginx:1", 3, []),
+    ("publishedPorts", f"{FINE}    ports: ['443:1']", f"{FINE}    ports: ['443:1', '8080:80']", 6, ['8080']),
+    ("publishedPorts", f"{FINE}    expose: [8080]", f"{FINE}    ports: ['80']", 6, []),
+]  # fmt: skip
+
+
+def settled(policy: dict[str, Any], **changes: Any) -> Settings:
+    good = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")
+    return resolve({**good, **changes, "policy": policy}, project="swarm", stack="prod")
+
+
+@pytest.mark.parametrize(("rule", "kept", "broken", "line", "words"), SERVICES)
+def test_a_service(project: Project, rule: str, kept: str, broken: str, line: int, words: list[str]) -> None:
+    volumes = "\nvolumes: {data: {}}\n"
+    good, bad = (project.read(f"{HEAD}{text}{volumes}") for text in (kept, broken))
+    assert judge(settled({rule: "refuse"}), {"shop": good}) == ([], [])
+    [refused], advised = judge(settled({rule: "refuse"}), {"shop": bad})
+    assert advised == []
+    assert refused.startswith("shop_web: ")
+    golden.check(refused, *words)
+    golden.check(refused, "shop", f"{project.folder}/stacks/shop/compose.yaml", f"line {line}")
+    exception = f"{{rule: {rule}, service: shop_web, reason: WHY}}"
+    golden.check(refused, f"policy.{rule}", "policy.exceptions", exception)
+    assert judge(settled({rule: "advise"}), {"shop": bad}) == ([], [refused])
+    assert judge(settled({rule: "off"}), {"shop": bad}) == ([], [])
+    exempt = {"rule": rule, "service": "shop_web", "reason": "it has to be"}
+    assert judge(settled({rule: "refuse", "exceptions": [exempt]}), {"shop": bad}) == ([], [])
+
+
+def test_every_rule_is_tried_here() -> None:
+    rules = {*aliases(Policy)} - {"exceptions"}
+    assert rules == {*(rule for rule, *_ in SERVICES), "managersSpread", "managersProtected"}
+
+
+def test_a_volume_may_be_the_socket_too(project: Project) -> None:
+    device = "{driver_opts: {type: none, o: bind, device: /run}}"
+    spec = project.read(f"services: {{web: {{image: a, volumes: ['sock:/s']}}}}\nvolumes: {{sock: {device}}}")
+    [refused], _ = judge(settled({"dockerSocket": "refuse"}), {"shop": spec})
+    golden.check(refused, "/run")
+
+
+def test_the_virtual_ip_s_port_is_a_way_in(project: Project) -> None:
+    spec = project.read("services: {web: {image: a, ports: ['8443:80']}}")
+    policy = {"publishedPorts": "refuse"}
+    assert judge(settled(policy), {"shop": spec})[0]
+    cluster = {"addressPool": "10.201.0.0/16", "virtualIp": {"address": "192.168.4.20", "port": 8443}}
+    assert judge(settled(policy, cluster=cluster), {"shop": spec}) == ([], [])
+
+
+def test_managers_are_spread_evenly() -> None:
+    policy, guards = {"managersSpread": "refuse"}, {"managersOnOneHost": True}
+    assert judge(settled(policy), {}) == ([], [])
+    nodes = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")["nodes"]
+    assert isinstance(nodes, dict)
+    nodes["docker-app-2"]["host"] = "pve01"
+    [refused], _ = judge(settled(policy, nodes=nodes, guards=guards), {})
+    golden.check(refused, "docker-app-2", "pve01", "docker-app-1")
+    assert (
+        "(nodes.docker-app-2.host)" in refused and "{rule: managersSpread, node: docker-app-2, reason: WHY}" in refused
+    )
+    policy["exceptions"] = [{"rule": "managersSpread", "node": "docker-app-2", "reason": "pve02 is full"}]  # type: ignore[assignment]
+    assert judge(settled(policy, nodes=nodes, guards=guards), {}) == ([], [])
+
+
+def test_managers_are_protected() -> None:
+    policy = {"managersProtected": "refuse"}
+    proxmox = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")["proxmox"]
+    assert isinstance(proxmox, dict)
+    assert judge(settled(policy, proxmox={**proxmox, "protect": True}), {}) == ([], [])
+    [refused], _ = judge(settled(policy, proxmox={**proxmox, "protect": False}), {})
+    assert "(proxmox.protect)" in refused and "{rule: managersProtected, reason: WHY}" in refused
+
+
+def test_an_exception_that_nothing_needs_is_said(project: Project) -> None:
+    spec = project.read("services: {web: {image: a}}")
+    exceptions = [
+        {"rule": "limits", "service": "shop_wbe", "reason": "misspelt"},
+        {"rule": "hostNetwork", "service": "shop_web", "reason": "it was there once"},
+        {"rule": "managersProtected", "reason": "it is on"},
+        {"rule": "managersSpread", "node": "docker-ap-1", "reason": "misspelt, and spread"},
+    ]
+    refused, advised = judge(settled({"limits": "refuse", "exceptions": exceptions}), {"shop": spec})
+    assert len(refused) == 1
+    golden.check(
+        advised,
+        "policy.exceptions[0]",
+        "limits",
+        "shop_wbe",
+        "shop_web",
+        "policy.exceptions[1]",
+        "hostNetwork",
+        "policy.exceptions[2]",
+        "managersProtected",
+        "policy.exceptions[3]",
+        "managersSpread",
+        "docker-ap-1",
+        "docker-app-1",
+    )
+
+
+def test_what_is_encrypted_is_not_shown(project: Project) -> None:
+    spec = project.read("services: {web: {image: 'nginx/${TOKEN}'}}", TOKEN="very-hidden")
+    spec = replace(spec, hidden=frozenset({"very-hidden"}))
+    [refused], _ = judge(settled({"imagesPinned": "refuse"}), {"shop": spec})
+    assert "nginx/[secret]" in refused and "very-hidden" not in refused

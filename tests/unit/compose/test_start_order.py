@@ -1,0 +1,38 @@
+"""Services that are deployed after others of their stack are healthy, or have ended."""
+
+from __future__ import annotations
+
+from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from tests import golden
+from tests.unit.compose.conftest import Project
+
+WEB = """
+services:
+  web:
+    image: nginx
+    depends_on:
+      db: {condition: service_healthy}
+      migrate: {condition: service_completed_successfully}
+      cache: {condition: service_started}
+      debug: {condition: service_healthy, required: false}
+  migrate: {image: nginx, depends_on: {db: {condition: service_healthy}}, deploy: {mode: replicated-job}}
+  db: {image: nginx, depends_on: [cache]}
+  cache: {image: nginx}
+  debug: {image: nginx, profiles: [debug]}
+"""
+
+
+def test_services_come_after_those_whose_health_or_end_they_wait_for(project: Project) -> None:
+    spec = project.read(WEB)
+    assert spec.after == {"shop_web": ("shop_db", "shop_migrate"), "shop_migrate": ("shop_db",)}
+    assert spec.warnings == ()
+
+
+def test_a_service_that_never_ends_cannot_be_waited_for(project: Project) -> None:
+    [warning] = project.read(WEB.replace("replicated-job", "replicated")).warnings
+    golden.check(warning, "line 7", "shop_migrate", "{mode: replicated-job}")
+
+
+def test_a_circle_is_refused(project: Project) -> None:
+    with golden.raises(StackUnreadable, "web → db", "db → web", volatile="web → db → web|db → web → db"):
+        project.read(WEB.replace("depends_on: [cache]", "depends_on: {web: {condition: service_healthy}}"))

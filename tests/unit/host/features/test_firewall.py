@@ -1,0 +1,190 @@
+"""The firewall's rules out of the settings, and a node that never keeps rules through which nobody can log in."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.common.errors import HostError, Unreachable
+from proxmox_swarm.host.features import firewall
+from proxmox_swarm.host.features.firewall_rules import rules
+from proxmox_swarm.host.remote import firewall as remote
+from proxmox_swarm.host.ssh.connection import Connection
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.settings.schema import Firewall
+from tests import golden
+
+DECLARED = {
+    "allow": [{"ports": [80, "53/udp"]}, {"ports": [9443], "from": ["192.168.0.0/16", "2001:db8::7"]}],
+    "ssh": ["192.168.2.0/24"],
+}
+V4 = """\
+# Managed by proxmox-swarm: change the settings, not this file.
+*mangle
+:PROXMOX-SWARM - [0:0]
+:PROXMOX-SWARM-NODES - [0:0]
+:PROXMOX-SWARM-OPEN - [0:0]
+-A PROXMOX-SWARM -i lo -j RETURN
+-A PROXMOX-SWARM -i docker+ -j RETURN
+-A PROXMOX-SWARM -i br-+ -j RETURN
+-A PROXMOX-SWARM -m conntrack --ctstate RELATED,ESTABLISHED -j RETURN
+-A PROXMOX-SWARM -s 10.0.4.30 -g PROXMOX-SWARM-NODES
+-A PROXMOX-SWARM -s 10.0.4.31 -g PROXMOX-SWARM-NODES
+-A PROXMOX-SWARM -m recent --name proxmox-swarm --rcheck --seconds 3600 -g PROXMOX-SWARM-NODES
+-A PROXMOX-SWARM-NODES -p icmp -j RETURN
+-A PROXMOX-SWARM-NODES -p esp -j RETURN
+-A PROXMOX-SWARM-NODES -p vrrp -j RETURN
+-A PROXMOX-SWARM-NODES -p tcp --dport 2377 -j RETURN
+-A PROXMOX-SWARM-NODES -p tcp --dport 7946 -j RETURN
+-A PROXMOX-SWARM-NODES -p udp --dport 7946 -j RETURN
+-A PROXMOX-SWARM-NODES -p udp --dport 7789 -j RETURN
+-A PROXMOX-SWARM-NODES -g PROXMOX-SWARM-OPEN
+-A PROXMOX-SWARM -g PROXMOX-SWARM-OPEN
+-A PROXMOX-SWARM-OPEN -s 192.168.2.0/24 -p tcp --dport 22 -j RETURN
+-A PROXMOX-SWARM-OPEN -s 0.0.0.0/0 -p udp --dport 53 -j RETURN
+-A PROXMOX-SWARM-OPEN -s 0.0.0.0/0 -p tcp --dport 80 -j RETURN
+-A PROXMOX-SWARM-OPEN -s 192.168.0.0/16 -p tcp --dport 9443 -j RETURN
+-A PROXMOX-SWARM-OPEN -s 192.168.2.0/24 -p icmp --icmp-type echo-request -j RETURN
+-A PROXMOX-SWARM-OPEN -m addrtype --dst-type LOCAL -m conntrack --ctstate NEW -m limit --limit 10/min \
+-j LOG --log-prefix "proxmox-swarm drops "
+-A PROXMOX-SWARM-OPEN -j DROP
+COMMIT
+"""
+TARGET = Target(node="app-1", address="10.0.4.30", user="ops", host_key="ssh-ed25519 AAAA")
+RULES = {"iptables": V4}
+
+
+def test_the_rules_say_what_the_settings_say() -> None:
+    opened = Firewall.model_validate(DECLARED).open
+    found = rules(opened, ["10.0.4.30", "10.0.4.31"], data_path_port=7789, shared_address=True)
+    assert found["iptables"] == V4
+    v6 = [line for line in found["ip6tables"].splitlines() if line.startswith("-A PROXMOX-SWARM-OPEN -s")]
+    assert v6 == [
+        "-A PROXMOX-SWARM-OPEN -s ::/0 -p udp --dport 53 -j RETURN",
+        "-A PROXMOX-SWARM-OPEN -s ::/0 -p tcp --dport 80 -j RETURN",
+        "-A PROXMOX-SWARM-OPEN -s 2001:db8::7/128 -p tcp --dport 9443 -j RETURN",
+    ]
+    turned = dict(reversed(opened.items()))
+    assert found == rules(turned, ["10.0.4.31", "10.0.4.30"], data_path_port=7789, shared_address=True)
+    files = rules(opened, ["10.0.4.30", "10.0.4.31"], data_path_port=7789, shared_address=True, files=True)["iptables"]
+    assert sorted({*files.splitlines()} - {*V4.splitlines()}) == [
+        f"-A PROXMOX-SWARM-NODES -p tcp --dport {ports} -j RETURN" for ports in ("24007:24008", "49152:49251")
+    ]
+    assert "vrrp" not in rules(opened, [], data_path_port=4789, shared_address=False)["iptables"]
+
+
+class Node:
+    """A node on which rules are tried, kept and taken back."""
+
+    def __init__(self) -> None:
+        self.did: list[str] = []
+
+    def run_script(self, _: Any, name: str, args: dict[str, Any], **__: Any) -> dict[str, Any]:
+        assert name == "firewall"
+        self.did.append(args["action"])
+        return {}
+
+
+@pytest.fixture
+def node(monkeypatch: pytest.MonkeyPatch) -> Node:
+    there = Node()
+    monkeypatch.setattr(firewall, "run_script", there.run_script)
+    return there
+
+
+def test_rules_stay_once_a_new_login_has_come_through_them(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(firewall, "log_in_anew", lambda *_: node.did.append("login"))
+    firewall.put(Connection(TARGET), RULES)
+    firewall.put(Connection(TARGET), RULES, guests=["10.0.4.32"])
+    assert node.did == ["try", "login", "keep", "try", "login", "keep", "admit"]
+
+
+def test_rules_that_lock_us_out_are_taken_back(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise Unreachable("connecting by SSH", cause="port 22 does not answer within 15 s")
+
+    monkeypatch.setattr(firewall, "log_in_anew", refuse)
+    with golden.raises(HostError, "app-1", "port 22 does not answer", "os.firewall.ssh"):
+        firewall.put(Connection(TARGET), RULES)
+    assert node.did == ["try", "undo"]
+
+
+class System:
+    """The programs that the node's own one calls."""
+
+    def __init__(self) -> None:
+        self.ran: list[str] = []
+        self.failing = ""
+        self.interface = "ens18"
+
+    def run(self, *argv: str) -> subprocess.CompletedProcess[str]:
+        words = " ".join(Path(word).name if word.startswith("/") else word for word in argv)
+        self.ran.append(words)
+        listed = f'[{{"ifname": "{self.interface}", "addr_info": [{{"local": "10.0.4.30"}}]}}]'
+        failed = bool(self.failing) and words.startswith(self.failing)
+        return subprocess.CompletedProcess(argv, int(failed), listed if argv[0] == "ip" else "", "no such match\n")
+
+
+@pytest.fixture
+def system(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> System:
+    there = System()
+    monkeypatch.setattr(remote, "run", there.run)
+    for name, file in (("LOADER", "load"), ("RULES", "kept"), ("TRIAL", "trial"), ("UNIT", "boot.service")):
+        monkeypatch.setattr(remote, name, tmp_path / file)
+    return there
+
+
+TRY = {"action": "try", "rules": RULES, "loader": "#!/bin/sh\n", "address": "10.0.4.30", "patience": 60}
+
+
+def test_the_node_takes_rules_back_by_itself(system: System) -> None:
+    remote.main(TRY)
+    timer, trial = system.ran[-2:]
+    assert "--on-active=60" in timer and timer.endswith("load kept") and trial == "load trial"
+    assert not remote.RULES.exists(), "nothing is kept yet"
+
+
+def test_rules_that_the_kernel_does_not_take_change_nothing(system: System) -> None:
+    system.failing = "load trial"
+    with golden.raises(SystemExit, "no such match"):
+        remote.main(TRY)
+    assert system.ran[-2:] == ["systemctl stop proxmox-swarm-firewall-undo.timer", "load kept"]
+
+
+def test_without_a_way_back_nothing_is_tried(system: System) -> None:
+    system.failing = "systemd-run"
+    with golden.raises(SystemExit):
+        remote.main(TRY)
+    assert "load trial" not in system.ran
+
+
+def test_a_node_whose_own_interface_counts_as_docker_s_is_refused(system: System) -> None:
+    system.interface = "br-lan"
+    with pytest.raises(SystemExit, match="br-lan"):
+        remote.main(TRY)
+
+
+def test_what_is_kept_comes_back_at_boot_and_all_of_it_goes(system: System, tmp_path: Path) -> None:
+    remote.main(TRY)
+    remote.main({"action": "keep", "unit": "[Unit]\n"})
+    assert remote.read(remote.RULES) == RULES and "systemctl enable boot.service" in system.ran
+    remote.main({"action": "remove"})
+    assert "load kept" in system.ran and list(tmp_path.iterdir()) == []
+
+
+def test_the_kernel_s_rules_are_compared_as_iptables_writes_them(system: System, monkeypatch: Any) -> None:
+    remote.main(TRY)
+    remote.main({"action": "keep", "unit": "[Unit]\n"})
+    look = {"action": "look", "rules": RULES}
+    assert remote.main(look) == {"in_force": True}
+    assert remote.main({**look, "rules": {"iptables": "other"}}) == {"in_force": False}
+
+    def run(*argv: str) -> subprocess.CompletedProcess[str]:
+        there = "-A PREROUTING -j PROXMOX-SWARM\n" if argv[0] == "unshare" else ":PREROUTING ACCEPT [5:300]\n"
+        return subprocess.CompletedProcess(argv, 0, there, "")
+
+    monkeypatch.setattr(remote, "run", run)
+    assert remote.main(look) == {"in_force": False}, "flushed by hand"

@@ -1,0 +1,151 @@
+"""Previews of a running cluster, each with one thing changed in its settings: `python -m tests.unit.plan.record`.
+
+The real CLI makes them, out of the state that tests/upgrade keeps; no lab is needed. Then run `make golden`.
+"""
+
+from __future__ import annotations
+
+import copy
+import gzip
+import json
+import os
+import subprocess
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from proxmox_swarm import toolchain
+
+HERE = Path(__file__).parent
+ROOT = HERE.parents[2]
+KEPT = ROOT / "tests" / "upgrade" / "record"
+PREVIEWS = HERE / "previews.json.gz"
+GOLDEN = HERE / "golden"
+Config = dict[str, Any]
+
+
+def nodes(**changes: dict[str, Any] | None) -> Callable[[Config], None]:
+    """Change keys of nodes, make new ones, or take them out."""
+
+    def change(config: Config) -> None:
+        for name, keys in changes.items():
+            name = name.replace("_", "-")
+            if keys is None:
+                config["swarm:nodes"].pop(name)
+            else:
+                config["swarm:nodes"].setdefault(name, {}).update(keys)
+
+    return change
+
+
+def under(*path: str, **keys: Any) -> Callable[[Config], None]:
+    """Set keys below a place in the settings."""
+
+    def change(config: Config) -> None:
+        for name in path:
+            config = config.setdefault(name, {})
+        config.update(keys)
+
+    return change
+
+
+FEWER = under("swarm:guards", fewerManagers=True)
+SCENARIOS: dict[str, list[Callable[[Config], object]]] = {
+    "nothing": [],
+    "node added": [nodes(docker_infra_4={"pool": "infra", "host": "pve01", "id": 4203, "ip": 43, "data": 50})],
+    "node rebuilt": [nodes(docker_infra_1={"ip": 44})],
+    "node removed": [nodes(docker_infra_3=None)],
+    "one manager left": [nodes(docker_app_3=None, docker_app_2={"role": "worker"}), FEWER],
+    "roles swapped": [nodes(docker_app_3={"role": "worker"}, docker_infra_3={"role": "manager"})],
+    "too many managers demoted": [nodes(docker_app_1={"role": "worker"}, docker_app_3={"role": "worker"})],
+    "labels": [nodes(docker_infra_1={"labels": {"storage": "a|b <b>`c`"}}, swarmpit_mgmt={"availability": "drain"})],
+    "processors": [under("swarm:pools", "default", cpu=6)],
+    "engine settings": [under("swarm:docker", "daemon", **{"default-shm-size": "96M"})],
+    "rotation": [under("swarm:cluster", rotate={"worker": 2, "ca": 2})],
+    "secret changed": [under("swarm:secrets", "lemp_db_password", generate=2)],
+    "network changed": [under("swarm:overlays", "lemp-overlay", attachable=True)],
+    "Compose line": [under("swarm:stacks", "edge", env={"HTTP_PORT": "8080"})],
+    "stack removed": [lambda config: config["swarm:stacks"].pop("edge")],
+}
+
+
+def state() -> dict[str, Any]:
+    """The state that the previews are made from."""
+    found: dict[str, Any] = json.loads(gzip.decompress((KEPT / "state.json.gz").read_bytes()))
+    return found
+
+
+def record() -> dict[str, Any]:
+    """Have the CLI preview each of them."""
+    with tempfile.TemporaryDirectory() as name:
+        project = Path(name) / "project"
+        (project / ".lab").mkdir(parents=True)
+        for entry in ROOT.iterdir():
+            if entry.name not in (".git", ".lab", "Pulumi.lab.yaml"):
+                (project / entry.name).symlink_to(entry)
+        (project / ".lab" / "settings.yaml").symlink_to(KEPT / "settings" / "settings.yaml")
+        tools = toolchain.ensure(print)
+        tools.link_plugins(Path(name) / "home")
+        (Path(name) / "state").mkdir()
+        environment = {
+            **os.environ,
+            **tools.env(),
+            "PULUMI_HOME": str(Path(name) / "home"),
+            "PULUMI_BACKEND_URL": f"file://{name}/state",
+            "PULUMI_CONFIG_PASSPHRASE": "only for this",
+            "PULUMI_FALLBACK_TO_STATE_SECRETS_MANAGER": "true",
+            "PROXMOX_VE_API_TOKEN": "a@b!c=d",
+        }
+
+        def pulumi(*words: str) -> str:
+            argv = ["pulumi", *words, "--stack", "lab", "--non-interactive"]
+            return subprocess.run(
+                argv, cwd=project, env=environment, stdout=subprocess.PIPE, text=True, check=False
+            ).stdout
+
+        file = yaml.safe_load((ROOT / "Pulumi.lab.yaml").read_text())
+        # As the state was recorded: names of other people's machines are not in it.
+        file["config"]["swarm:os"]["aptCache"]["url"] = "http://apt-cacher.example.org:3142"
+        (project / "Pulumi.lab.yaml").write_text(yaml.safe_dump(file))
+        subprocess.run(["pulumi", "stack", "init", "lab"], cwd=project, env=environment, check=True)
+        wanted = state()
+        wanted["deployment"]["secrets_providers"] = json.loads(pulumi("stack", "export"))["deployment"][
+            "secrets_providers"
+        ]
+        (Path(name) / "state.json").write_text(json.dumps(wanted))
+        pulumi("stack", "import", "--file", f"{name}/state.json")
+        found = {}
+        for scenario, changes in SCENARIOS.items():
+            changed = copy.deepcopy(file)
+            for change in changes:
+                change(changed["config"])
+            (project / "Pulumi.lab.yaml").write_text(yaml.safe_dump(changed))
+            found[scenario] = _without_noise(json.loads(pulumi("preview", "--json")))
+            print(scenario, found[scenario]["changeSummary"], flush=True)
+        return {scenario: _without_upgrade(preview, found["nothing"]) for scenario, preview in found.items()}
+
+
+def _without_upgrade(preview: dict[str, Any], unchanged: dict[str, Any]) -> dict[str, Any]:
+    """The state is a release's, so each preview also has the steps of the upgrade."""
+    steps = [step for step in preview["steps"] if step["op"] == "same" or step not in unchanged["steps"]]
+    said = [entry for entry in preview.get("diagnostics", []) if entry not in unchanged.get("diagnostics", [])]
+    return {"steps": steps, "diagnostics": said}
+
+
+def _without_noise(preview: dict[str, Any]) -> dict[str, Any]:
+    """What is another one each time, or read by nobody, would only make the file longer."""
+    for step in preview["steps"]:
+        for side in ("oldState", "newState"):
+            kept = ("urn", "custom", "type", "inputs", "parent")
+            step[side] = {key: value for key, value in (step.get(side) or {}).items() if key in kept}
+            if step[side].get("type", "").startswith("proxmoxve:"):
+                step[side]["inputs"] = {}
+    return {key: preview[key] for key in ("steps", "diagnostics", "changeSummary") if key in preview}
+
+
+if __name__ == "__main__":
+    recorded = record()
+    PREVIEWS.write_bytes(gzip.compress(json.dumps(recorded).encode(), mtime=0))

@@ -1,0 +1,283 @@
+"""What a reviewer is told of a change. The previews are the real CLI's: record.py."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import re
+from typing import Any
+
+import pytest
+from markdown_it import MarkdownIt
+from pulumi.runtime import rpc
+
+from proxmox_swarm.plan.fields import UNKNOWN
+from proxmox_swarm.plan.model import Change, Field, Impact, Plan
+from proxmox_swarm.plan.nodes import (
+    FILE_SERVER,
+    FIREWALL,
+    FIREWALL_PEER,
+    HA,
+    HOOKS,
+    HOST_STATE,
+    LDAP,
+    MOUNT,
+    VIRTUAL_IP,
+    VM_FIREWALL,
+    Step,
+    of_node,
+)
+from proxmox_swarm.plan.others import SILENT, SWARM, VOLUME
+from proxmox_swarm.plan.read import read
+from proxmox_swarm.plan.render import LIMIT, as_json, as_markdown, as_text
+from proxmox_swarm.plan.services import SERVICE, USED
+from proxmox_swarm.runner.state import CLUSTER, MEMBER, OURS, VM
+from tests import golden
+from tests.unit.plan.record import GOLDEN, PREVIEWS, ROOT, SCENARIOS, state
+
+RECORDED: dict[str, Any] = json.loads(gzip.decompress(PREVIEWS.read_bytes()))
+STATE = state()["deployment"]
+HOSTILE = "a|b `c` <img src=x> @admin #1 [x](http://y) **z**\n| d \x1b[2J"
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_the_comment_on_a_pull_request(scenario: str) -> None:
+    golden.check_file(GOLDEN / f"{scenario}.md", as_markdown(read("lab", RECORDED[scenario], STATE)))
+
+
+def test_the_worst_comes_first_and_what_is_the_same_for_many_is_told_once() -> None:
+    plan = read("lab", RECORDED["one manager left"], STATE)
+    assert [change.impact for change in plan.changes] == sorted(change.impact for change in plan.changes)
+    assert (plan.changes[0].impact, plan.changes[0].names) == (Impact.DATA, ("docker-app-3",))
+    everywhere = read("lab", RECORDED["processors"], STATE).changes
+    assert sum(len(change.names) for change in everywhere) == 7 > len(everywhere)
+
+
+def test_what_runs_on_one_node_alone_is_named_where_that_node_goes_down() -> None:
+    [rebuilt] = read("lab", RECORDED["node rebuilt"], STATE).changes
+    assert rebuilt.impact == Impact.DOWN and "storage_db" in rebuilt.words
+
+
+def test_a_new_secret_restarts_its_users_and_its_value_is_not_told() -> None:
+    plan = read("lab", RECORDED["secret changed"], STATE)
+    restarted = {name for change in plan.changes if change.impact == Impact.RESTART for name in change.names}
+    assert restarted == {"storage_db", "storage_dump", "core_php-fpm"}
+    assert not any(change.fields for change in plan.changes)
+
+
+def test_a_service_with_another_secret_value_is_not_left_out() -> None:
+    """Pulumi shows old and new alike: that there is an update is all that can be seen."""
+    service = {"urn": "urn::a::b::shop_web", "type": SERVICE, "custom": True, "inputs": {"env": {"TOKEN": "[secret]"}}}
+    step = {"op": "update", "oldState": service, "newState": service, "diffReasons": ["env"]}
+    [change] = read("lab", {"steps": [step]}, {}).changes
+    assert (change.impact, change.names) == (Impact.RESTART, ("shop_web",))
+    golden.check(change.words)
+
+
+def updated(kind: str, old: dict[str, Any], new: dict[str, Any], keys: list[str]) -> Change:
+    about = {"urn": "urn::a::b::app-1", "type": kind, "custom": True}
+    sides = {"oldState": {**about, "inputs": old}, "newState": {**about, "inputs": new}}
+    [change] = read("lab", {"steps": [{"op": "update", **sides, "diffReasons": keys}]}, {}).changes
+    return change
+
+
+@pytest.mark.parametrize(
+    ("new", "keys", "impact"),
+    [
+        ({"env": {"A": UNKNOWN}}, ["env"], Impact.RESTART),
+        ({"replicas": 2}, ["env", "replicas"], Impact.RESTART),
+        ({"auth": UNKNOWN}, ["auth"], Impact.CHANGE),
+        ({}, ["auth"], Impact.CHANGE),
+        ({}, [], Impact.CHANGE),
+    ],
+)
+def test_a_service_restarts_for_hidden_and_unknown_values_but_not_for_a_login(
+    new: dict[str, Any], keys: list[str], impact: Impact
+) -> None:
+    old = {"env": {"A": "[secret]"}, "auth": "[secret]", "replicas": 1}
+    change = updated(SERVICE, old, {**old, **new}, keys)
+    assert change.impact == impact
+    assert UNKNOWN not in as_text(Plan("lab", (change,)))
+
+
+def test_a_larger_data_disk_is_listed() -> None:
+    old, new = ({"node": "app-1", "disk": {"size": size, "mount": "/data"}} for size in (10, 12))
+    assert updated(HOST_STATE, old, new, ["disk"]).fields == (Field("data", "10", "12"),)
+
+
+@pytest.mark.parametrize("kind", [FIREWALL, FILE_SERVER, MOUNT, LDAP, VIRTUAL_IP, VM])
+def test_an_update_without_words_of_its_own_names_the_input(kind: str) -> None:
+    inputs = {"node": "app-1", "path": "/mnt/a"}
+    assert "in_force" in updated(kind, inputs, inputs, ["in_force"]).words
+
+
+def test_a_node_that_does_not_answer_is_down_and_told_once() -> None:
+    member = {"urn": "urn::a::b::app-1", "type": MEMBER, "custom": True, "inputs": {"node": "app-1"}}
+    said = {"severity": "info#err", "message": "app-1: unreachable (no route to host): refused until it answers\n"}
+    steps = [{"op": "update", "oldState": member, "newState": member}]
+    text = as_text(read("lab", {"steps": steps, "diagnostics": [said, said]}, {}))
+    assert text.count("no route to host") == 1
+    golden.check(text, "lab", "down", "app-1")
+
+
+def test_an_engine_upgrade_is_a_restart_in_words() -> None:
+    host = {"urn": "urn::a::b::app-1", "type": HOST_STATE, "custom": True, "inputs": {"node": "app-1"}}
+    said = {"severity": "info#err", "message": "app-1: engine 29.8.2 -> 29.9.0, drained for it\n"}
+    preview = {"steps": [{"op": "update", "oldState": host, "newState": host}], "diagnostics": [said]}
+    [change] = read("lab", preview, {}).changes
+    assert (change.impact, change.words) == (Impact.RESTART, "engine 29.8.2 -> 29.9.0, drained for it")
+
+
+def test_a_virtual_ip_is_told_with_the_managers_that_may_hold_it() -> None:
+    def step(operation: str, **sides: dict[str, Any]) -> dict[str, Any]:
+        shared = {"urn": "urn::a::b::app-1", "type": VIRTUAL_IP, "custom": True}
+        return {"op": operation, **{side: {**shared, "inputs": {"node": "app-1", **i}} for side, i in sides.items()}}
+
+    def told(entry: dict[str, Any]) -> list[str]:
+        return as_text(read("lab", {"steps": [entry]}, {})).splitlines()[1:]
+
+    golden.check(told(step("create", newState={"virtual": "10.0.4.9"})), "change", "app-1")
+    changed = told(step("update", oldState={"virtual": "10.0.4.9"}, newState={"virtual": "10.0.4.8"}))
+    golden.check(changed, "change", "app-1", "virtual: 10.0.4.9 → 10.0.4.8")
+
+
+def test_what_a_firewall_leaves_open_is_told_in_its_provider_s_words() -> None:
+    def told(operation: str, side: str, *said: str) -> list[str]:
+        wall = {"urn": "urn::a::b::app-1", "type": FIREWALL, "custom": True, "inputs": {"node": "app-1"}}
+        diagnostics = [{"severity": "info#err", "message": f"app-1: {words}\n"} for words in said]
+        steps = [{"op": operation, side: wall}]
+        return as_text(read("lab", {"steps": steps, "diagnostics": diagnostics}, {})).splitlines()[1:]
+
+    golden.check(told("create", "newState", "firewall: 80/tcp"), "change", "app-1", "firewall", "80/tcp")
+    golden.check(told("delete", "oldState"), "change", "app-1")
+
+
+@pytest.mark.parametrize("operation", ["create", "update", "delete"])
+def test_a_machine_under_ha_is_told_with_its_node(operation: str) -> None:
+    parent = "urn:pulumi:lab::swarm::swarm:index:SwarmCluster$swarm:index:VirtualMachine::app-1"
+    resource = {"urn": "urn::a::b::app-1", "type": HA, "custom": True, "parent": parent, "inputs": {}}
+    step = {"op": operation, "oldState": resource, "newState": resource}
+    golden.check(as_text(read("lab", {"steps": [step]}, {})).splitlines()[1:], "change", "app-1")
+
+
+def test_people_from_a_directory_are_told_without_their_password() -> None:
+    def told(old: dict[str, Any] | None, new: dict[str, Any] | None) -> list[str]:
+        about = {"urn": "urn::a::b::app-1", "type": LDAP, "custom": True}
+        sides = {"oldState": old, "newState": new}
+        entry = {key: {**about, "inputs": {"node": "app-1", **side}} for key, side in sides.items() if side is not None}
+        operation = "update" if old and new else "create" if new else "delete"
+        return as_text(read("lab", {"steps": [{"op": operation, **entry}]}, {})).splitlines()[1:]
+
+    before = {"directory": {"base": "dc=a"}, "password": "canary", "differing": ["sssd.service"]}
+    golden.check(told(None, before), "change", "app-1", "LDAP", without=["canary"])
+    golden.check(told(before, None), "change", "app-1", "LDAP", without=["canary"])
+    golden.check(
+        told(before, {"directory": {"base": "dc=b"}, "password": "other canary", "differing": []}),
+        "app-1",
+        'differing: ["sssd.service"] → []',
+        "directory.base: dc=a → dc=b",
+        without=["canary"],
+    )
+
+
+def test_a_mount_is_told_with_its_folder() -> None:
+    def told(operation: str, **sides: dict[str, Any]) -> list[str]:
+        about = {"urn": "urn::a::b::app-1:/mnt/a", "type": MOUNT, "custom": True}
+        both = {side: {**about, "inputs": {"node": "app-1", "path": "/mnt/a", **new}} for side, new in sides.items()}
+        return as_text(read("lab", {"steps": [{"op": operation, **both}]}, {})).splitlines()[1:]
+
+    old, new = {"source": "nas:/a", "in_force": False}, {"source": "nas:/b", "in_force": True}
+    golden.check(told("create", newState=new), "change", "app-1", "nas:/b", "/mnt/a")
+    golden.check(told("delete", oldState=old), "change", "app-1", "/mnt/a")
+    golden.check(told("update", oldState=old, newState=new), "app-1", "/mnt/a source: nas:/a → nas:/b")
+
+
+def test_what_is_not_known_yet_is_known_as_pulumi_has_it() -> None:
+    assert UNKNOWN == rpc.UNKNOWN
+
+
+def test_a_plugin_that_answers_late_at_the_end_refuses_nothing() -> None:
+    text = "Detected that x exited prematurely.\n  we have dumped the STDOUT and STDERR streams of the plugin:\n"
+    assert read("lab", {"diagnostics": [{"severity": "error", "message": text}]}, {}).refused == ()
+
+
+def test_a_refused_change_says_why_and_nothing_else() -> None:
+    plan = read("lab", RECORDED["too many managers demoted"], STATE)
+    assert len(plan.refused) == 1
+    golden.check(plan.refused[0], "2", "3")
+    golden.check(json.loads(as_json(plan))["headline"])
+
+
+def test_what_the_program_refuses_is_told_one_by_one() -> None:
+    said = {"severity": "error", "message": "error: shop_web: no limit\n  more\nshop_db: no limit"}
+    assert read("lab", {"diagnostics": [said]}, {}).refused == ("shop_web: no limit\n  more", "shop_db: no limit")
+
+
+def test_a_start_order_is_told_as_it_is_declared() -> None:
+    step = Step("update", VM, "app-1", {}, {"startup": {"order": 2, "upDelay": 30, "downDelay": -1}})
+    change = of_node("app-1", [step], (), ())
+    assert change is not None and [field.path for field in change.fields] == ["startup.order", "startup.up"]
+
+
+def test_nothing_that_changes_is_left_out() -> None:
+    """Each provider's resources are told as part of a node, as a service or what it uses, or by themselves."""
+    kinds = {
+        name_of.rpartition(":")[2]
+        for name_of in (
+            *SILENT,
+            *SWARM,
+            *USED,
+            CLUSTER,
+            SERVICE,
+            MEMBER,
+            HOST_STATE,
+            VIRTUAL_IP,
+            FIREWALL,
+            FIREWALL_PEER,
+            VM_FIREWALL,
+            LDAP,
+            MOUNT,
+            FILE_SERVER,
+            VOLUME,
+            *HOOKS,
+        )
+    }
+    files = (ROOT / "providers").rglob("*.py")
+    assert kinds == {name for file in files for name in re.findall(r'module="swarm", name="(\w+)"', file.read_text())}
+    theirs = {"urn": "urn::a::b::dns", "type": "cloudflare:index:Record", "custom": True}
+    settings = {"urn": "urn::a::b::managers", "type": f"{OURS}ClusterSettings", "custom": True}
+    steps = [
+        {"op": "replace", "oldState": theirs, "newState": theirs},
+        {
+            "op": "update",
+            "oldState": {**settings, "inputs": {"fields": {"snapshotInterval": 5000}, "managers": [1]}},
+            "newState": {**settings, "inputs": {"fields": {"snapshotInterval": 6000}, "managers": [2]}},
+        },
+    ]
+    golden.check(
+        as_text(read("lab", {"steps": steps}, {})).splitlines(),
+        "down      cloudflare:index:Record dns",
+        "fields.snapshotInterval: 5000 → 6000",
+    )
+
+
+def test_text_of_users_stays_text() -> None:
+    change = Change(Impact.RESTART, "service", (HOSTILE,), HOSTILE, (Field(HOSTILE, None, HOSTILE),))
+    plan = Plan("lab", (change,), (HOSTILE,), (HOSTILE,))
+    page = MarkdownIt().enable("table").render(as_markdown(plan))
+    assert page.count("<tr>") == 2 and page.count("<li>") == 1
+    assert not re.search(r"<(img|a|strong|em)\b|\x1b", page)
+    outside = re.sub(r"<code>.*?</code>", "", page)
+    assert outside.count("**z**") == 4 and not re.search(r"@admin|#1", outside)
+    assert "\x1b" not in as_text(plan) and len(as_text(plan).splitlines()) == 5
+
+
+def test_a_comment_is_no_longer_than_it_may_be() -> None:
+    changes = tuple(
+        Change(Impact.RESTART, "service", (f"s{n}",), "restarts", (Field("env.A", "a" * 200, "b" * 200),))
+        for n in range(400)
+    )
+    text = as_markdown(Plan("lab", changes))
+    assert len(text) <= LIMIT
+    assert all(f"`s{n}`" in text for n in range(400)), "details are left out first"
+    golden.check(text.splitlines()[-1], "proxmox-swarm plan --stack", volatile=r"\d+")

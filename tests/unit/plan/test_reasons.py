@@ -1,0 +1,71 @@
+"""A plan gives only reasons that the preview shows."""
+
+import pytest
+
+from proxmox_swarm.plan.model import Field, Impact
+from proxmox_swarm.plan.read import read
+from proxmox_swarm.plan.services import NETWORK, SERVICE
+from proxmox_swarm.runner.state import MEMBER
+from tests.unit.plan.test_plan import updated
+
+WEB = {"image": "nginx", "mode": "replicated", "replicas": 2, "env": {"A": "1"}}
+
+
+@pytest.mark.parametrize("keys", [["env"], ["written"], ["trouble", "image"]])
+def test_no_secret_is_blamed_where_there_is_none(keys):
+    change = updated(SERVICE, WEB, WEB, keys)
+    assert change.impact == Impact.CHANGE and "secret" not in change.words
+
+
+def test_a_job_is_not_restarted_task_by_task():
+    job = {"image": "a", "mode": "replicated-job"}
+    words = updated(SERVICE, job, {**job, "image": "b"}, ["image"]).words
+    assert "job" in words and "task" not in words
+
+
+def test_nothing_restarts_at_no_replicas():
+    idle = {**WEB, "replicas": 0}
+    assert updated(SERVICE, idle, {**idle, "image": "b"}, ["image"]).impact == Impact.CHANGE
+
+
+def test_no_value_is_shown_as_nothing_at_all():
+    assert updated(SERVICE, WEB, {**WEB, "env": {"A": ""}}, ["env"]).fields == (Field("env.A", "1", '""'),)
+    old, new = ({"subnets": {subnet: ""}} for subnet in ("10.77.0.0/29", "10.77.0.0/24"))
+    assert updated(NETWORK, old, new, ["subnets"]).fields == (Field("subnets", "10.77.0.0/29", "10.77.0.0/24"),)
+
+
+def test_a_renamed_manager_is_one_change_and_no_additional_manager():
+    def member(name):
+        inputs = {"node": name, "role": "manager"}
+        return {"urn": f"urn::a::b::{name}", "type": MEMBER, "custom": True, "inputs": inputs}
+
+    steps = [{"op": "update", "oldState": member("boss"), "newState": member("boss")}]
+    [change] = read("lab", {"steps": steps}, {"resources": [member("m1")]}, {"m1": "boss"}).changes
+    assert (change.impact, change.names) == (Impact.CHANGE, ("boss",)) and "m1" in change.words
+
+
+def test_a_traceback_on_standard_error_is_no_change():
+    text = "Traceback (most recent call last):\n  File 'x', line 1\nBrokenPipeError: [Errno 32] Broken pipe\n"
+    plan = read("lab", {"diagnostics": [{"severity": "info#err", "message": text}]}, {})
+    assert plan.changes == () and "BrokenPipeError" in plan.warnings[0]
+
+
+def test_a_service_that_is_deleted_for_a_replacement_that_never_comes_is_removed():
+    def step(operation, name):
+        resource = {"urn": f"urn::a::b::{name}", "type": SERVICE, "custom": True, "inputs": WEB}
+        return {"op": operation, "oldState": resource, **({} if "delete" in operation else {"newState": resource})}
+
+    steps = [step(operation, "stays") for operation in ("delete-replaced", "replace", "create-replacement")]
+    changes = read("lab", {"steps": [*steps, step("delete-replaced", "old")]}, {}).changes
+    assert sorted((change.names, change.words[:7]) for change in changes) == [
+        (("old",), "removed"),
+        (("stays",), "recreat"),
+    ]
+
+
+def test_a_new_placement_alone_restarts_no_task_that_may_stay():
+    """See IsTaskDirty in swarmkit's manager/orchestrator/task.go."""
+    pinned = {**WEB, "constraints": ["node.hostname==a"]}
+    assert "restarted" not in updated(SERVICE, WEB, pinned, ["constraints"]).words
+    assert "restarted" in updated(SERVICE, WEB, {**pinned, "image": "b"}, ["constraints", "image"]).words
+    assert updated(SERVICE, WEB, {**WEB, "max_replicas_per_node": 1}, ["max_replicas_per_node"]).impact == Impact.CHANGE

@@ -1,0 +1,95 @@
+"""A preview leaves out what is away, and touches nothing."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from proxmox_swarm.proxmox.api.client import ProxmoxError
+from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
+from proxmox_swarm.runner.operations.preview import preview
+from proxmox_swarm.runner.scope import exclusions
+from proxmox_swarm.settings.run_options import RunOptions
+from tests import golden
+from tests.unit.cli.fake_pulumi import FakePulumi
+from tests.unit.cli.states import VM, find, of_node, references
+
+NODES = {
+    "docker-app-1": "pve01", "docker-app-2": "pve02", "docker-app-3": "pve03", "docker-infra-1": "pve01",
+    "docker-infra-2": "pve02", "docker-infra-3": "pve03", "swarmpit-mgmt": "pve01",
+}  # fmt: skip
+
+
+@pytest.fixture
+def hosts(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """The hosts that are away, for tests to change."""
+    gone = {"pve02": "is offline"}
+    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(exclusions, "absent", lambda *_: gone)
+    return gone
+
+
+@pytest.fixture
+def pulumi(tmp_path: Path, hosts: dict[str, str]) -> FakePulumi:
+    fake = FakePulumi(tmp_path)
+    resources, before = [], None
+    for name, host in NODES.items():
+        resources += of_node(name, host, after=before)
+        before = name
+    fake.state = {"resources": resources}
+    return fake
+
+
+def test_what_is_away_is_excluded_in_a_copy_of_the_state(pulumi: FakePulumi) -> None:
+    before, said = pulumi.state, []
+    pulumi.codes = {"preview": 7}
+    assert preview(pulumi.stack, said.append, options=["--json"]) == 7
+    golden.check(said, "pve02", "docker-app-2, docker-infra-2")
+    (call,) = [call for call in pulumi.calls if call["words"][0] == "preview"]
+    assert call["words"][-1] == "--json" and "**::swarm:index:SwarmCluster$**::docker-infra-2" in call["words"]
+    assert not [urn for urn in references(find(call["state"]["deployment"], VM, "docker-infra-2")) if "infra-1" in urn]
+    assert pulumi.state == before
+    copy = call["environment"]["PULUMI_BACKEND_URL"].removeprefix("file://")
+    assert copy != str(pulumi.backend) and not Path(copy).exists()
+    assert "encryptionsalt" not in (pulumi.project / "Pulumi.prod.yaml").read_text()
+
+
+def test_with_every_host_there_the_state_is_not_even_read(pulumi: FakePulumi, hosts: dict[str, str]) -> None:
+    hosts.clear()
+    assert preview(pulumi.stack, print, options=["--diff"]) == 0
+    assert [call["words"] for call in pulumi.calls] == [["preview", "--stack", "prod", "--diff"]]
+
+
+def test_a_node_is_excluded_on_request(pulumi: FakePulumi, hosts: dict[str, str]) -> None:
+    hosts.clear()
+    said: list[str] = []
+    preview(pulumi.stack, said.append, exclude=["docker-infra-1"])
+    golden.check(said, "docker-infra-1")
+
+
+def test_the_program_is_told_what_is_excluded(pulumi):
+    preview(pulumi.stack, print)
+    (call,) = [call for call in pulumi.calls if call["words"][0] == "preview"]
+    assert RunOptions.of(call["environment"]).excluded == ("docker-app-2", "docker-infra-2")
+
+
+def test_without_credentials_nobody_is_asked_and_the_provider_gets_a_placeholder(pulumi: FakePulumi) -> None:
+    del pulumi.environment["PROXMOX_VE_API_TOKEN"]
+    preview(pulumi.stack, print)
+    (call,) = pulumi.calls
+    assert call["environment"]["PROXMOX_VE_API_TOKEN"] == PLACEHOLDER_TOKEN
+
+
+def test_a_proxmox_that_does_not_answer_is_told_and_no_obstacle(
+    pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise ProxmoxError("no endpoint answered")
+
+    monkeypatch.setattr(exclusions, "Client", refuse)
+    said: list[str] = []
+    assert preview(pulumi.stack, said.append) == 0
+    assert "no endpoint answered" in said[0] and json.dumps(pulumi.did()).count("--exclude") == 0

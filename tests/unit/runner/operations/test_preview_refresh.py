@@ -1,0 +1,72 @@
+"""A plan's preview refreshes where it can, and else gives the reason."""
+
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.proxmox.api.client import ProxmoxError
+from proxmox_swarm.runner import can_refresh
+from proxmox_swarm.runner.operations import preview as module
+from proxmox_swarm.runner.operations.preview import Refresh, preview
+from proxmox_swarm.runner.scope import exclusions
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.settings.run_options import RunOptions
+from tests.unit.cli.fake_pulumi import FakePulumi
+from tests.unit.cli.states import of_node
+
+KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl"
+
+
+@pytest.fixture
+def pulumi(tmp_path, monkeypatch):
+    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(exclusions, "absent", lambda *_: {})
+    monkeypatch.setattr(can_refresh, "unreachable", lambda _: [])
+    monkeypatch.setattr(module, "booted", lambda _: [Target(name, "127.0.0.1", "u", KEY) for name in "ab"])
+    fake = FakePulumi(tmp_path)
+    fake.state = {"resources": of_node("docker-app-1", "pve01")}
+    return fake
+
+
+def outcome(pulumi, stack=None):
+    refresh, before = Refresh(), pulumi.state
+    assert preview(stack or pulumi.stack, print, refresh=refresh) == 0
+    assert pulumi.state == before and not [call for call in pulumi.calls if call["words"][0] == "refresh"]
+    [call] = [call for call in pulumi.calls if call["words"][0] == "preview"]
+    return "--refresh" in call["words"], refresh.obstacle
+
+
+def test_it_refreshes_in_memory(pulumi):
+    assert outcome(pulumi) == (True, "")
+
+
+def test_not_without_credentials(pulumi):
+    bare = {key: value for key, value in pulumi.stack.environment.items() if not key.startswith("PROXMOX_VE")}
+    assert outcome(pulumi, Stack("prod", pulumi.project, bare)) == (False, can_refresh.NO_CREDENTIALS)
+
+
+def test_not_without_proxmox(pulumi, monkeypatch):
+    def fail(*_):
+        raise ProxmoxError("no route")
+
+    monkeypatch.setattr(exclusions, "absent", fail)
+    assert outcome(pulumi) == (False, can_refresh.NO_PROXMOX)
+
+
+def test_not_without_a_login(pulumi, monkeypatch):
+    monkeypatch.setattr(can_refresh, "unreachable", lambda nodes: [node.node for node in nodes])
+    assert outcome(pulumi) == (False, can_refresh.NO_LOGIN)
+
+
+def test_a_node_that_is_down_comes_first_as_in_up(pulumi, monkeypatch):
+    monkeypatch.setattr(can_refresh, "unreachable", lambda _: ["b"])
+    assert outcome(pulumi) == (True, "")
+    assert RunOptions.of(pulumi.calls[-1]["environment"]).first == ("b",)
+
+
+def test_a_closed_port_is_no_login():
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        assert can_refresh.unreachable([Target("a", "127.0.0.1", "u", KEY, closed.getsockname()[1])]) == ["a"]

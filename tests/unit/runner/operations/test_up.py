@@ -1,0 +1,325 @@
+from __future__ import annotations
+
+import importlib
+import json
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.proxmox.api.client import Guest
+from proxmox_swarm.runner.operations import up as module
+from proxmox_swarm.runner.progress import Progress
+from proxmox_swarm.runner.run import Run
+from proxmox_swarm.runner.scope import exclusions
+from proxmox_swarm.runner.scope.exclusions import Exclusions
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.settings import Settings, load, read_stack_file
+from proxmox_swarm.settings.run_options import RunOptions
+from tests import golden
+from tests.unit.cli.fake_pulumi import FakePulumi
+from tests.unit.cli.states import VM, find, of_node, references
+
+ROOT = Path(__file__).parents[4]
+MEMBER = "pulumi-python:dynamic/swarm:Member"
+NOTHING = Exclusions()
+
+
+@pytest.fixture(scope="module")
+def settings() -> Settings:
+    file = ROOT / "Pulumi.prod.yaml"
+    return load(read_stack_file(file, "swarm"), project="swarm", stack="prod", base=ROOT)
+
+
+# -- which nodes come first --------------------------------------------------------------------------------------------
+
+
+def member(node: str, **outputs: str) -> dict[str, Any]:
+    return {"type": MEMBER, "urn": f"urn::{MEMBER}::{node}", "outputs": {"node": node, **outputs}}
+
+
+def test_members_whose_recorded_verdict_is_not_ok_come_first() -> None:
+    resources = [
+        member("app-1", verdict="ok"),
+        member("app-2", verdict="unreachable"),
+        {"type": "swarm:index:SwarmCluster", "urn": "urn"},
+        member("app-3", verdict="left"),
+        member("app-4"),
+        {"type": MEMBER, "urn": "being made"},
+    ]
+    assert module._not_well({"resources": resources}) == ["app-2", "app-3"]
+    assert module._not_well({}) == []
+
+
+def test_those_that_are_drifted_come_after_those_that_are_dead() -> None:
+    """A run that ended between draining a manager and demoting it leaves it drifted: taking it out first would be refused."""
+    resources = [member("app-1", verdict="drifted"), member("app-2", verdict="left"), member("app-3", verdict="ok")]
+    assert module._not_well({"resources": resources}) == ["app-2", "app-1"]
+
+
+def test_a_state_without_a_swarm_gets_the_shape_of_bring_up_whatever_its_outputs_say(tmp_path: Path) -> None:
+    machine = {"type": "proxmoxve:index/vmLegacy:VmLegacy", "urn": "urn"}
+    swarm = {"type": "pulumi-python:dynamic/swarm:Cluster", "urn": "urn"}
+    stack = Stack("prod", tmp_path, {"PROXMOX_SWARM_FIRST": "app-9"})
+    assert module._run_options(stack, {}, Exclusions()).established is False
+    assert module._run_options(stack, {"resources": [machine]}, Exclusions()).established is False
+    found = module._run_options(stack, {"resources": [machine, swarm, member("app-1", verdict="left")]}, Exclusions())
+    assert (found.established, found.first) == (None, ("app-9", "app-1"))
+
+
+# -- following the CLI -------------------------------------------------------------------------------------------------
+
+#: Writes what it is given, piece by piece, as slowly as a reader can stand, then ends as it is told.
+CLI = """
+import json, os, sys, time
+_, pieces, code, *words = sys.argv
+log = words[words.index("--event-log") + 1]
+with open(log, "ab", buffering=0) as out:
+    for piece in eval(pieces):
+        out.write(piece)
+        time.sleep(0.05)
+print("first:", *json.loads(os.environ["PROXMOX_SWARM_RUN"])["first"], "debug:", os.environ["PULUMI_DEBUG_COMMANDS"])
+if int(code) < 0:
+    os.kill(os.getpid(), -int(code))
+sys.exit(int(code))
+"""
+
+
+class Scripted(Stack):
+    """A stack whose CLI writes these pieces of an event log and ends with this code."""
+
+    def __init__(self, folder: Path, pieces: list[bytes], code: int = 0) -> None:
+        super().__init__("lab", folder, {})
+        self._pieces, self._code = pieces, code
+
+    def command(self, *words: str) -> list[str]:
+        return [sys.executable, "-c", CLI, repr(self._pieces), str(self._code), *words]
+
+
+def up(
+    stack: Stack, settings: Settings, folder: Path, first: list[str] | None = None, left: Exclusions = NOTHING
+) -> tuple[Progress, list[str]]:
+    said: list[str] = []
+    progress = Progress(settings, said.append)
+    environment = RunOptions(first=tuple(first or [])).added_to(stack.environment)
+    stack.environment = environment
+    module._pulumi_up(Run(stack, folder / "session", {}, said.append), progress, left, [])
+    return progress, said
+
+
+def error(text: str, node: str, operation: str = "create") -> bytes:
+    urn = f"urn:pulumi:lab::swarm::{MEMBER}::{node}"
+    events = [
+        {"diagnosticEvent": {"severity": "error", "message": text, "urn": urn}},
+        {"resOpFailedEvent": {"metadata": {"op": operation, "urn": urn, "type": MEMBER}}},
+    ]
+    return "".join(json.dumps(event, ensure_ascii=False) + "\n" for event in events).encode()
+
+
+def test_events_are_read_whole_however_they_are_written(
+    settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "POLL", 0.01)
+    data = error("2377/tcp app-2 → app-1: closed", "docker-app-2")
+    arrow = data.index("→".encode()) + 1
+    pieces = [data[:10], data[10:arrow], data[arrow : arrow + 30], data[arrow + 30 :]]
+    progress, said = up(Scripted(tmp_path, pieces), settings, tmp_path)
+    assert said == ["error: docker-app-2: 2377/tcp app-2 → app-1: closed"]
+    assert len(progress.failed) == 1
+
+
+def test_a_failure_names_what_failed_and_says_it_once(settings: Settings, tmp_path: Path) -> None:
+    stack = Scripted(tmp_path, [error("cannot", "docker-app-2"), error("no", "docker-app-1")], code=255)
+    with pytest.raises(CommandError) as failed:
+        up(stack, settings, tmp_path)
+    assert "`make up`" in str(failed.value)
+    golden.check(failed.value, "docker-app-1, docker-app-2")
+
+
+def test_a_node_that_was_there_can_be_left_alone_meanwhile(settings: Settings, tmp_path: Path) -> None:
+    stack = Scripted(tmp_path, [error("no", "docker-app-2"), error("No route", "docker-app-1", "update")], code=255)
+    with pytest.raises(CommandError, match='`make up EXCLUDE="docker-infra-2 docker-app-1"`'):
+        up(stack, settings, tmp_path, left=Exclusions(requested=("docker-infra-2",)))
+
+
+def test_the_clis_own_words_are_told_when_nothing_else_was(settings: Settings, tmp_path: Path) -> None:
+    with pytest.raises(CommandError) as failed:
+        up(Scripted(tmp_path, [], code=1), settings, tmp_path, first=["app-2", "app-3"])
+    golden.check(failed.value, "pulumi up")
+    assert failed.value.detail == "first: app-2 app-3 debug: 1"
+
+
+def test_a_killed_cli_is_told_as_such(settings: Settings, tmp_path: Path) -> None:
+    with golden.raises(CommandError, "9", "make up"):
+        up(Scripted(tmp_path, [], code=-9), settings, tmp_path)
+
+
+def test_nothing_of_a_run_outlives_it(settings: Settings, tmp_path: Path) -> None:
+    class Forking(Scripted):
+        """Leaves a child behind, as a killed CLI leaves its plugins."""
+
+        def command(self, *words: str) -> list[str]:
+            return ["sh", "-c", f"sleep 60 & echo $! >{tmp_path}/child"]
+
+    up(Forking(tmp_path, []), settings, tmp_path)
+    child = (tmp_path / "child").read_text().strip()
+    stat = Path(f"/proc/{child}/stat")
+    assert not stat.exists() or stat.read_text().rpartition(")")[2].split()[0] == "Z"
+    assert not (tmp_path / "session").exists()
+
+
+# -- the whole of it, for a stack that is not the lab's ------------------------------------------------------------------
+
+
+@pytest.fixture
+def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
+    """Stack prod as it stands, all of its hosts there."""
+    fake = FakePulumi(tmp_path)
+    resources = [*of_node("docker-app-1", "pve01"), *of_node("docker-app-2", "pve02", after="docker-app-1")]
+    for name, vm_id in (("docker-app-1", 4100), ("docker-app-2", 4101)):
+        find({"resources": resources}, VM, name)["inputs"]["vmId"] = vm_id
+    fake.state = {"resources": resources}
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(exclusions, "absent", lambda *_: {})
+    monkeypatch.setattr(exclusions, "require_excludable", lambda *_: None)
+    monkeypatch.setattr(importlib.import_module(module.TABLE), "print_cluster", lambda *_: print("the table"))
+    return fake
+
+
+def test_state_is_refreshed_first_and_keys_are_pinned_and_nodes_printed_last(
+    pulumi: FakePulumi, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    said: list[str] = []
+    module.up(pulumi.stack, said.append, options=["--target", "this"])
+    refreshed, changed = pulumi.did()
+    assert refreshed.startswith("refresh --yes --skip-preview --clear-pending-creates")
+    assert changed.startswith("up --yes --skip-preview") and "--target this --stack prod" in changed
+    assert [line.split()[0] for line in said] == ["refresh", "up"]
+    golden.check(said[1])
+    assert "192.168.4.30" in (tmp_path / ".ssh" / "known_hosts").read_text()
+    assert capsys.readouterr().out == "the table\n"
+    assert not list(tmp_path.glob("**/session")), "nobody has to be ended by the next run"
+
+
+def test_after_a_failure_the_keys_of_the_nodes_that_are_there_are_pinned_too(
+    pulumi: FakePulumi, tmp_path: Path
+) -> None:
+    inputs = {"node": "docker-app-1", "address": "192.168.4.30", "user": "ops", "host_key": "ssh-ed25519 NEW"}
+    booted = {"type": "pulumi-python:dynamic/swarm:HostState", "urn": "urn:x::docker-app-1", "inputs": inputs}
+    pulumi.state = {"resources": [booted]}
+    pulumi.codes = {"up": 255}
+    with golden.raises(CommandError, "pulumi up"):
+        module.up(pulumi.stack, print)
+    assert (tmp_path / ".ssh" / "known_hosts").read_text() == "192.168.4.30 ssh-ed25519 NEW\n"
+
+
+def test_a_backend_that_is_gone_hides_no_reason(pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch) -> None:
+    def gone(*_: object) -> None:
+        raise CommandError("the backend does not answer")
+
+    def fail(*_: object) -> None:
+        monkeypatch.setattr(Stack, "deployment", gone)
+        raise CommandError("pulumi up failed at docker-app-1")
+
+    monkeypatch.setattr(module, "_pulumi_up", fail)
+    with pytest.raises(CommandError, match="pulumi up failed at docker-app-1"):
+        module.up(pulumi.stack, print)
+
+
+def test_the_owner_of_a_data_disk_that_a_backup_has_started_is_not_found_running(
+    pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It is never on: taken for running, it would be stopped, which the backup refuses."""
+    nodes = [("docker-infra-1", "pve01"), ("docker-infra-2", "pve02")]
+    pulumi.state = {"resources": [resource for node in nodes for resource in of_node(*node, data=True)]}
+    owners = [
+        Guest(vm_id, "", "pve01", "qemu", "running", (), lock=lock)
+        for vm_id, lock in ((4700, "backup"), (4701, ""), (4100, "backup"))
+    ]
+    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=lambda: owners))
+    said: list[str] = []
+    module.up(pulumi.stack, said.append)
+    refreshed, changed = pulumi.did("refresh", "up")
+    assert refreshed.count("--exclude") == 1 and "**::docker-infra-1-data" in refreshed
+    assert "--exclude" not in changed
+    golden.check(said[0], "docker-infra-1-data")
+
+
+def test_a_stack_that_is_not_there_is_made_and_the_salt_of_its_secrets_kept(pulumi: FakePulumi) -> None:
+    pulumi._file.unlink()
+    module.up(pulumi.stack, print)
+    (made,) = [call for call in pulumi.calls if call["words"][:2] == ["stack", "init"]]
+    assert made["cwd"] == str(pulumi.project), "where its file is: the salt goes there"
+    assert [line.split()[0] for line in pulumi.did()] == ["up"]
+
+
+def test_a_person_sees_the_preview_before_anything_is_changed(pulumi: FakePulumi) -> None:
+    def refuse(question: str) -> None:
+        assert "prod" in question
+        assert [line.split()[0] for line in pulumi.did()] == ["refresh", "preview"]
+        raise CommandError("no")
+
+    with pytest.raises(CommandError, match="no"):
+        module.up(pulumi.stack, print, options=["--yes", "--target", "this"], confirm=refuse)
+    assert pulumi.did("preview") == ["preview --stack prod --target this"]
+    assert not pulumi.did("up")
+
+
+def test_a_preview_that_fails_ends_it(pulumi: FakePulumi) -> None:
+    pulumi.codes = {"preview": 255}
+    with golden.raises(CommandError):
+        module.up(pulumi.stack, print, confirm=lambda _: pytest.fail("asked"))
+
+
+def test_somebody_who_began_after_we_had_looked_is_named(pulumi: FakePulumi) -> None:
+    pulumi.codes = {"up": 255}
+    pulumi.says = {"up": "error: locked\n  s3://a/b.json: created by anna@desk (pid 4711) at 2026-12-23T01:03:24Z"}
+    with golden.raises(CommandError, "anna", "desk", "4711"):
+        module.up(pulumi.stack, print)
+
+
+def test_what_is_away_is_excluded_and_its_order_taken_out_of_the_state(
+    pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exclusions, "absent", lambda *_: {"pve02": "is offline"})
+    said: list[str] = []
+    module.up(pulumi.stack, said.append)
+    golden.check(said[0], "pve02", "docker-app-2")
+    assert "`proxmox-swarm up --stack prod`" in said[-1] and "forget-host" in said[-1]
+    for line in pulumi.did("refresh", "up"):
+        assert "--exclude **::swarm:index:SwarmCluster$**::docker-app-2" in line
+    assert not [urn for urn in references(find(pulumi.state, VM, "docker-app-2")) if "docker-app-1" in urn]
+
+
+def test_a_node_that_does_not_answer_is_named_before_it_is_waited_for(pulumi: FakePulumi) -> None:
+    silent = member("docker-app-2", verdict="unreachable")
+    pulumi.state = {"resources": [*(r for r in pulumi.state["resources"] if r["type"] != MEMBER), silent]}
+    said: list[str] = []
+    module.up(pulumi.stack, said.append)
+    without = "`proxmox-swarm up --stack prod --exclude docker-app-2`"
+    golden.check(said[1], "docker-app-2", without)
+    module.up(pulumi.stack, said.append, exclude=["docker-app-2"])
+    assert len([line for line in said if without in line]) == 1
+
+
+def test_workers_that_answer_are_not_called_silent_and_the_only_manager_cannot_be_excluded(pulumi):
+    manager = member("docker-app-1", verdict="unreachable")
+    worker = member("docker-infra-1", verdict="unreachable")
+    manager["outputs"] |= {"role": "manager"}
+    worker["outputs"] |= {"role": "worker", "leaderless": True}
+    pulumi.state = {"resources": [*(r for r in pulumi.state["resources"] if r["type"] != MEMBER), manager, worker]}
+    said = []
+    module.up(pulumi.stack, said.append)
+    golden.check(said[1], "docker-app-1", without=["docker-infra-1", "--exclude"])
+
+
+def test_a_run_that_deletes_a_vm_does_not_start_if_its_preview_fails(pulumi):
+    pulumi.state = {"resources": of_node("docker-infra-9", "pve01")}
+    pulumi.codes = {"preview": 255}
+    with pytest.raises(CommandError):
+        module.up(pulumi.stack, print)
+    assert [line.split()[0] for line in pulumi.did()] == ["refresh", "preview"]

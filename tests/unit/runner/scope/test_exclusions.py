@@ -1,0 +1,299 @@
+"""Which resources are excluded while a Proxmox VE host is away, and what is refused meanwhile."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.proxmox.api.client import Guest
+from proxmox_swarm.runner.scope import exclusions
+from proxmox_swarm.runner.scope.exclusions import (
+    Exclusions,
+    on_hosts,
+    require_clearable,
+    require_excludable,
+    with_requested,
+    without_order,
+)
+from proxmox_swarm.runner.state import MOUNT
+from proxmox_swarm.settings import Settings, load, read_stack_file, schema
+from tests import golden
+from tests.unit.cli.states import IMAGE, PREFIX, VM, Json, dangling, find, image, of_node, references, urn
+
+ROOT = Path(__file__).parents[4]
+OFFLINE = {"pve02": "is offline"}
+
+
+@pytest.fixture(scope="module")
+def declared() -> Callable[..., Settings]:
+    """Settings of production with some nodes changed; None takes one out."""
+    raw = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")
+
+    def change(**nodes: Json | None) -> Settings:
+        changed = copy.deepcopy(dict(raw))
+        for name, node in nodes.items():
+            key = name.replace("_", "-")
+            if node is None:
+                del changed["nodes"][key]
+            else:
+                changed["nodes"][key] = {**changed["nodes"].get(key, {}), **node}
+        return load(changed, project="swarm", stack="prod", base=ROOT)
+
+    return change
+
+
+@pytest.fixture
+def state(declared: Callable[..., Settings]) -> Json:
+    """Production as recorded after a rolling run: each node after the one before."""
+    resources = [image(host) for host in ("pve01", "pve02", "pve03")]
+    before = None
+    for node in declared().nodes.values():
+        resources += of_node(node.name, node.host, after=before, data=node.data is not None)
+        before = node.name
+    return {"resources": resources}
+
+
+def excluded(left: Exclusions, state: Json) -> set[tuple[str, str]]:
+    """Type and name of what the options name, taken as the CLI takes them: ``**`` is anything."""
+    patterns = [word.replace("**", "*") for word in left.options if word != "--exclude"]
+    found = [r for r in state["resources"] if any(fnmatchcase(r["urn"], pattern) for pattern in patterns)]
+    return {(r["type"].rpartition(":")[2], r["urn"].rpartition("::")[2]) for r in found}
+
+
+def test_all_of_the_nodes_there_and_the_image_are_left_alone_and_nothing_else(state: Json) -> None:
+    left = on_hosts(state, OFFLINE)
+    assert left.nodes == {"docker-app-2": "pve02", "docker-infra-2": "pve02"}
+    of_each = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
+    nodes = {(kind, name) for kind in of_each for name in ("docker-app-2", "docker-infra-2")}
+    assert excluded(left, state) == nodes | {("VmLegacy", "docker-infra-2-data"), ("File", "image-pve02")}
+    golden.check(str(left), "pve02", "docker-app-2, docker-infra-2")
+
+
+def test_any_node_is_left_alone_by_wish_with_all_that_is_its_own(
+    declared: Callable[..., Settings], state: Json
+) -> None:
+    left = with_requested(declared(), state, on_hosts(state, {}), ["docker-infra-2"])
+    of_each = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
+    assert excluded(left, state) == {
+        *((kind, "docker-infra-2") for kind in of_each),
+        ("VmLegacy", "docker-infra-2-data"),
+    }
+    assert left
+    golden.check(str(left), "docker-infra-2")
+    assert without_order(state, left)
+    assert "docker-infra-1" not in str(find(state, VM, "docker-infra-2")["dependencies"])
+    both = with_requested(declared(), state, on_hosts(state, OFFLINE), ["docker-infra-2", "docker-app-1"])
+    golden.check(str(both), "pve02", "docker-app-2, docker-infra-2", "docker-app-1")
+
+
+def test_network_mounts_wait_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
+    for name in ("docker-app-1", "docker-app-2"):
+        there = {"urn": urn(MOUNT, f"{name}:/mnt/old"), "type": MOUNT, "inputs": {"node": name}}
+        state["resources"].append(there)
+    left = on_hosts(state, OFFLINE)
+    assert ("Mount", "docker-app-2:/mnt/old") in excluded(left, state)
+    assert "docker-app-1:/mnt/old" not in left.names
+    settings = declared()
+    new = schema.NetworkMount(source="nas:/new", path="/mnt/new")
+    settings = replace(settings, os=settings.os.model_copy(update={"mounts": [new]}))
+    names = with_requested(settings, state, left, ["docker-app-1"]).names
+    assert {"docker-app-1:/mnt/old", "docker-app-1:/mnt/new", "docker-app-2:/mnt/new"} <= set(names)
+
+
+def test_what_else_has_the_nodes_name_is_worked_on(state: Json) -> None:
+    stack = f"{PREFIX.replace('SwarmCluster', 'Workloads')}$swarm:index:Stack::docker-infra-2"
+    state["resources"].append({"urn": stack, "type": "swarm:index:Stack"})
+    left = on_hosts(state, OFFLINE)
+    assert ("Stack", "docker-infra-2") not in excluded(left, state)
+    assert not left.covers(state["resources"][-1])
+
+
+def test_a_data_disk_declared_meanwhile_waits_with_its_node(declared: Callable[..., Settings], state: Json) -> None:
+    settings = declared(docker_app_1={"data": 20})
+    assert "docker-app-1-data" in with_requested(settings, state, Exclusions(), ["docker-app-1"]).names
+
+
+@pytest.mark.parametrize("node", ["gone", "docker-new"])
+def test_what_is_not_there_cannot_be_on_hosts(declared: Callable[..., Settings], state: Json, node: str) -> None:
+    settings = declared(docker_new={"pool": "infra", "host": "pve02", "id": 4999, "ip": 99})
+    with golden.raises(CommandError, node, "docker-infra-2"):
+        with_requested(settings, state, Exclusions(), [node])
+
+
+def test_a_name_that_only_ends_alike_is_not_on_hosts(state: Json) -> None:
+    state["resources"] += of_node("my-docker-app-2", "pve01")
+    assert not any(name.startswith("my-") for _, name in excluded(on_hosts(state, OFFLINE), state))
+
+
+def test_hosts_without_anything_of_ours_are_not_spoken_of(state: Json) -> None:
+    left = on_hosts(state, {"pve02": "is offline", "pve09": "is offline"})
+    assert "pve09" not in str(left)
+    nothing = on_hosts(state, {"pve09": "is offline"})
+    assert (nothing.nodes, nothing.options, str(nothing)) == ({}, [], "")
+
+
+def test_a_machine_that_only_waits_to_be_deleted_is_not_the_nodes(state: Json) -> None:
+    """Replaced on another host, the old one not deleted yet: the node is where the new one is."""
+    old = copy.deepcopy(find(state, VM, "docker-app-3"))
+    old.update(delete=True, inputs={"nodeName": "pve02"})
+    state["resources"].append(old)
+    assert "docker-app-3" not in on_hosts(state, OFFLINE).nodes
+
+
+# -- what is refused ---------------------------------------------------------------------------------------------------
+
+
+def refusal(settings: Settings, state: Json) -> str:
+    with pytest.raises(CommandError) as refused:
+        require_excludable(settings, state, on_hosts(state, OFFLINE))
+    return str(refused.value)
+
+
+def test_changes_elsewhere_are_possible(declared: Callable[..., Settings], state: Json) -> None:
+    left = on_hosts(state, OFFLINE)
+    new = {"pool": "infra", "host": "pve03", "id": 4205, "ip": 45}
+    for change in (
+        {},
+        {"swarmpit_mgmt": {"labels": {"a": "b"}}},
+        {"docker_infra_1": None},
+        {"docker_infra_9": new},
+        {"docker_infra_1": {"generation": 2}, "docker_infra_2": {"generation": 2}},
+    ):
+        require_excludable(declared(**change), state, left)
+
+
+@pytest.mark.parametrize("kind", ["Member", "FirstBoot"])
+def test_around_a_node_that_has_not_joined_nothing_can_be_done(
+    declared: Callable[..., Settings], state: Json, kind: str
+) -> None:
+    """The engine would record services as dependent on what is not there, and refuse that state for ever."""
+    state["resources"] = [r for r in state["resources"] if not r["urn"].endswith(f"{kind}::docker-infra-2")]
+    said = refusal(declared(), state)
+    golden.check(said, "docker-infra-2", "pve02")
+    with golden.raises(CommandError, "docker-infra-2"):
+        require_excludable(declared(), state, with_requested(declared(), state, Exclusions(), ["docker-infra-2"]))
+
+
+def test_a_node_that_is_left_alone_does_not_change_its_role(declared: Callable[..., Settings], state: Json) -> None:
+    """Another one would be demoted in exchange for it."""
+    changed = declared(docker_infra_2={"role": "manager"}, docker_app_2={"role": "worker"})
+    for left in (on_hosts(state, OFFLINE), with_requested(changed, state, Exclusions(), ["docker-infra-2"])):
+        with golden.raises(CommandError, "docker-infra-2", "worker", "manager"):
+            require_excludable(changed, state, left)
+
+
+def test_what_a_killed_run_left_half_made_there_is_not_forgotten(state: Json) -> None:
+    made = {"urn": urn(VM, "docker-infra-9"), "type": VM, "inputs": {"nodeName": "pve02"}}
+    state["pending_operations"] = [{"type": "creating", "resource": made}]
+    require_clearable("prod", state, on_hosts(state, {"pve03": "is offline"}))
+    with golden.raises(CommandError, "docker-infra-9", "pve02"):
+        require_clearable("prod", state, on_hosts(state, OFFLINE))
+    state["pending_operations"] = [{"type": "updating", "resource": made}]
+    require_clearable("prod", state, on_hosts(state, OFFLINE))
+
+
+# -- order between nodes -----------------------------------------------------------------------------------------------
+
+
+def test_what_is_left_alone_hangs_on_no_other_node_afterwards(state: Json) -> None:
+    """Or the engine would keep a node that is declared no more, because one that is left alone came after it."""
+    before = copy.deepcopy(state)
+    assert "docker-infra-1" in str(find(state, VM, "docker-infra-2")["dependencies"])
+    left = on_hosts(state, OFFLINE)
+
+    assert without_order(state, left)
+
+    for resource in state["resources"]:
+        was = next(r for r in before["resources"] if r["urn"] == resource["urn"])
+        if not left.covers(resource):
+            assert resource == was
+            continue
+        names = {each.rpartition("::")[2] for each in references(resource)}
+        assert names <= {"docker-app-2", "docker-infra-2", "docker-infra-2-data", "image-pve02"}
+        assert (resource.get("inputs"), resource.get("outputs")) == (was.get("inputs"), was.get("outputs"))
+    assert find(state, VM, "docker-infra-2")["propertyDependencies"]["disks"] == [
+        find(state, IMAGE, "image-pve02")["urn"],
+        find(state, VM, "docker-infra-2-data")["urn"],
+    ]
+    assert dangling(state) == set()
+    assert not without_order(state, left), "once is enough"
+
+
+def test_nor_on_another_that_is_on_hosts(state: Json) -> None:
+    """Their order changes, too: what was ill at last comes first."""
+    state["resources"] += of_node("docker-infra-9", "pve02", after="docker-infra-2")
+    without_order(state, on_hosts(state, OFFLINE))
+    assert "docker-infra-2" not in str(find(state, VM, "docker-infra-9")["dependencies"])
+
+
+# -- moved by others ---------------------------------------------------------------------------------------------------
+
+
+def guests(settings: Settings, **elsewhere: str) -> Callable[[], list[Guest]]:
+    """What Proxmox VE lists: the stack's machines, some of them on other hosts than declared."""
+    return lambda: [
+        Guest(node.vm_id, name, elsewhere.get(name.replace("-", "_"), node.host), "qemu", "running", (settings.marker,))
+        for name, node in settings.nodes.items()
+    ]
+
+
+@pytest.mark.parametrize("refreshed", [False, True])
+@pytest.mark.parametrize("offline", [None, "pve02", "pve07"])
+def test_a_migrated_node_is_excluded_only_while_its_old_or_new_host_is_offline(
+    declared, state, monkeypatch, offline, refreshed
+):
+    client = SimpleNamespace(guests=guests(declared(), docker_infra_2="pve07"))
+    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: client)
+    monkeypatch.setattr(exclusions, "absent", lambda _, hosts: {offline: "is offline"} if offline in hosts else {})
+    if refreshed:
+        find(state, VM, "docker-infra-2")["inputs"]["nodeName"] = "pve07"
+    left = exclusions.find(declared(), state)
+    assert left.nodes.get("docker-infra-2") == offline
+    assert ("docker-infra-2-data" in left.names) == (offline is not None)
+
+
+def test_a_node_that_is_declared_elsewhere_now_is_moved_there(
+    declared: Callable[..., Settings], state: Json, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = SimpleNamespace(guests=guests(declared()))
+    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: client)
+    monkeypatch.setattr(exclusions, "absent", lambda *_: {})
+    assert not exclusions.find(declared(docker_infra_2={"host": "pve03"}), state)
+
+
+# -- who is asked ------------------------------------------------------------------------------------------------------
+
+
+def test_the_hosts_declared_and_recorded_are_asked_about(
+    declared: Callable[..., Settings], state: Json, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked: list[set[str]] = []
+
+    def answer(_: object, hosts: set[str]) -> dict[str, str]:
+        asked.append(set(hosts))
+        return OFFLINE
+
+    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(exclusions, "absent", answer)
+    state["resources"] += of_node("gone", "pve07")
+    assert exclusions.find(declared(), state).hosts == OFFLINE
+    exclusions.find(declared(), {"resources": []}, declared=False)
+    assert asked == [{"pve01", "pve02", "pve03", "pve07"}]
+
+
+def test_without_anything_recorded_nobody_is_asked(
+    declared: Callable[..., Settings], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def client(*_: Any, **__: Any) -> None:
+        raise AssertionError("not needed")
+
+    monkeypatch.setattr(exclusions, "Client", client)
+    assert exclusions.find(declared(), {}, declared=False) == Exclusions()

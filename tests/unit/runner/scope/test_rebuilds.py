@@ -1,0 +1,73 @@
+"""Rebuilds in the state of a release: which settings ask for one, and what is left of one that failed."""
+
+import copy
+
+import pytest
+
+from proxmox_swarm.runner.scope import rebuilds
+from proxmox_swarm.runner.state import FIRST_BOOT, HOST_STATE, SNIPPET, VM, name_of
+from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared
+from tests.upgrade.compare import recorded
+
+
+@pytest.fixture
+def state():
+    return recorded("state.json.gz")["deployment"]
+
+
+def find(state, kind):
+    return next(r for r in state["resources"] if r["type"] == kind and name_of(r) == PLAIN)
+
+
+def fail_rebuild(state):
+    """As Pulumi leaves it when the VM's turn fails: the new file is recorded, and the old one awaits deletion."""
+    state = copy.deepcopy(state)
+    first_boot, new = find(state, FIRST_BOOT), find(state, SNIPPET)
+    old = {**copy.deepcopy(new), "delete": True}
+    state["resources"].append(old)
+    new["id"] = new["outputs"]["id"] = old["id"].replace(first_boot["outputs"]["digest"], "0" * 12)
+    first_boot["inputs"]["generation"] = 2
+    first_boot["outputs"].update(generation=2, digest="0" * 12, user_data="rendered again")
+    return state, new["id"]
+
+
+@pytest.mark.parametrize("generation", [1, 3])
+def test_a_failed_rebuild_is_rolled_back_when_its_settings_change(state, generation):
+    (failed, new), unused = fail_rebuild(state), []
+    assert rebuilds.roll_back(declared({PLAIN: {"generation": generation}}), failed, (), unused)
+    assert failed == state
+    assert unused == [("pve01", new)]
+
+
+def test_the_ssh_keys_of_the_first_boot_are_rolled_back_with_its_user_data(state):
+    find(state, HOST_STATE)["inputs"]["first_keys"] = find(state, FIRST_BOOT)["outputs"]["keys"]
+    failed, _ = fail_rebuild(state)
+    find(failed, FIRST_BOOT)["outputs"]["keys"] = ["ssh-ed25519 AAAA declared with the rebuild"]
+    assert rebuilds.roll_back(declared(), failed, (), [])
+    assert failed == state
+
+
+def test_a_rebuild_that_goes_on_or_is_excluded_stays(state):
+    failed, _ = fail_rebuild(state)
+    assert not rebuilds.roll_back(declared({PLAIN: {"generation": 2}}), failed, (), [])
+    assert not rebuilds.roll_back(declared(), failed, [PLAIN], [])
+    assert not rebuilds.roll_back(declared({PLAIN: {"generation": 2}}), state, (), [])
+
+
+@pytest.mark.parametrize(
+    ("change", "deletes"),
+    [
+        ({}, False),
+        ({"memory": 2}, False),
+        (None, True),
+        ({"data": 0}, True),
+        ({"generation": 2}, True),
+        ({"id": 4290}, True),
+    ],
+)
+def test_which_changes_delete_a_vm(state, change, deletes):
+    settings = declared({WITH_DISK: change})
+    assert rebuilds.would_delete_vm(settings, state, ()) is deletes
+    assert rebuilds.would_delete_vm(settings, state, [WITH_DISK]) is (change is None)
+    find(state, VM)["pendingReplacement"] = True
+    assert not rebuilds.would_delete_vm(settings, state, ())

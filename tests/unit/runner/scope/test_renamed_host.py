@@ -1,0 +1,97 @@
+"""A host that Proxmox VE knows by another name now: told before anything is changed, then followed."""
+
+from __future__ import annotations
+
+import copy
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.proxmox.api.client import Guest
+from proxmox_swarm.proxmox.hosts import NO_MEMBER
+from proxmox_swarm.runner.scope import exclusions, renamed_host
+from proxmox_swarm.runner.scope.renamed_host import follow, followers
+from proxmox_swarm.runner.state import machines
+from proxmox_swarm.settings import Settings, load, read_stack_file
+from tests import golden
+from tests.unit.cli.states import IMAGE, VM, Json, dangling, find, image, of_node
+
+ROOT = Path(__file__).parents[4]
+OLD, NEW = "pve02", "rack-2"
+THERE = ("docker-app-2", "docker-infra-2")
+
+
+def declared(**hosts: str) -> Settings:
+    """Production with some hosts called otherwise."""
+    raw = copy.deepcopy(dict(read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")))
+    raw["proxmox"]["hosts"] = {hosts.get(name, name): host for name, host in raw["proxmox"]["hosts"].items()}
+    for node in raw["nodes"].values():
+        node["host"] = hosts.get(node["host"], node["host"])
+    return load(raw, project="swarm", stack="prod", base=ROOT)
+
+
+@pytest.fixture
+def state() -> Json:
+    """Production as it was recorded before the host was renamed."""
+    resources = [image(host) for host in ("pve01", "pve02", "pve03")]
+    for node in declared().nodes.values():
+        resources += of_node(node.name, node.host, data=node.data is not None)
+    for machine in (resource for resource in resources if resource["type"] == VM):
+        machine["replacementTrigger"] = f"image 1 generation 1 host {machine['inputs']['nodeName']} nics 2"
+    return {"resources": resources}
+
+
+@pytest.fixture
+def proxmox(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """Proxmox VE knows the new name alone, and all machines of the old one are there."""
+    nodes = declared(pve02=NEW).nodes
+    client = SimpleNamespace(
+        guests=lambda: [Guest(node.vm_id, name, node.host, "qemu", "running", ()) for name, node in nodes.items()],
+        hosts=lambda: dict.fromkeys(("pve01", NEW, "pve03"), "online"),
+    )
+    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: client)
+    monkeypatch.setattr(renamed_host, "Client", lambda *_, **__: client)
+    monkeypatch.setattr(exclusions, "absent", lambda _, hosts: {OLD: NO_MEMBER} if OLD in hosts else {})
+    return client
+
+
+def test_the_state_follows_after_a_refresh_has_recorded_the_new_name_of_the_vms(proxmox, state):
+    for name in THERE:
+        find(state, VM, name)["inputs"]["nodeName"] = NEW
+    assert followers(declared(pve02=NEW), state) == dict.fromkeys(THERE, (OLD, NEW))
+
+
+def test_a_dead_host_whose_machines_run_elsewhere_is_no_renamed_one(
+    proxmox: Any, state: Json, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exclusions, "absent", lambda *_: {OLD: "is offline"})
+    left = exclusions.find(declared(), state)
+    golden.check(str(left), "pve02", "docker-app-2", "rack-2", "docker-infra-2")
+
+
+def test_the_state_follows_settings_with_the_new_name(proxmox: Any, state: Json) -> None:
+    settings = declared(pve02=NEW)
+    found = followers(settings, state)
+    assert found == dict.fromkeys(THERE, (OLD, NEW))
+    assert follow(state, found)
+    assert machines(state) == {name: node.host for name, node in settings.nodes.items()}
+    assert f'"{OLD}"' not in str(state).replace("'", '"') and f"host {OLD}" not in str(state)
+    assert find(state, IMAGE, f"image-{NEW}")["inputs"]["nodeName"] == NEW
+    assert not dangling(state)
+    assert not followers(settings, state) and not exclusions.find(settings, state)
+
+
+def test_an_image_that_the_other_host_has_already_is_the_one(proxmox: Any, state: Json) -> None:
+    """As where high availability has started machines on a host that has others."""
+    follow(state, dict.fromkeys(THERE, (OLD, "pve03")))
+    names = [r["urn"].rpartition("::")[2] for r in state["resources"] if r["type"] == IMAGE]
+    assert sorted(names) == ["image-pve01", "image-pve03"]
+    assert not dangling(state)
+
+
+def test_a_node_that_moves_to_another_host_by_settings_is_made_there(proxmox: Any, state: Json) -> None:
+    """Its machine is where it was."""
+    settings = declared(pve01="pve03", pve03="pve01")
+    assert set(followers(settings, state)) == set()

@@ -1,0 +1,46 @@
+"""The address of a backend: no password in it once the environment is complete."""
+
+from __future__ import annotations
+
+import pytest
+
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner.backend_url import prepare
+from tests import golden
+
+
+@pytest.mark.parametrize(
+    ("url", "kept", "password"),
+    [
+        (
+            "postgres://me:s%23cret@db:5432/pulumi?sslmode=disable",
+            "postgres://me@db:5432/pulumi?sslmode=disable",
+            "s#cret",
+        ),
+        ("postgresql://me:secret@db/pulumi", "postgres://me@db/pulumi", "secret"),
+        ("postgres://db/pulumi?user=me&password=secret", "postgres://db/pulumi?user=me", "secret"),
+        ("postgres://me@db/pulumi", "postgres://me@db/pulumi", "of the environment"),
+        ("file:///srv/a:b@c", "file:///srv/a:b@c?metadata=skip", "of the environment"),
+        ("file://~?metadata=skip&a=b", "file://~?metadata=skip&a=b", "of the environment"),
+    ],
+)
+def test_a_password_moves_to_where_nothing_prints_it(url: str, kept: str, password: str) -> None:
+    environment = {"PULUMI_BACKEND_URL": url, "PGPASSWORD": "of the environment"}
+    prepare(environment)
+    assert environment == {"PULUMI_BACKEND_URL": kept, "PGPASSWORD": password}
+
+
+@pytest.mark.parametrize("password", ["se#cret", "se/cret", "12/cret", "se?cret", "12#cret"])
+def test_an_address_that_its_password_breaks_is_not_repeated(password: str) -> None:
+    with golden.raises(CommandError, "PGPASSWORD") as refused:
+        prepare({"PULUMI_BACKEND_URL": f"postgres://me:{password}@db/pulumi"})
+    assert "cret" not in str(refused.value)
+
+
+def test_a_store_of_ones_own_is_not_looked_for_at_a_cloud() -> None:
+    own = {"PULUMI_BACKEND_URL": "s3://state?endpoint=https://nas:9000"}
+    prepare(own)
+    assert own["AWS_EC2_METADATA_DISABLED"] == "true"
+    amazon = {"PULUMI_BACKEND_URL": "s3://state"}
+    prepare(amazon)
+    assert amazon == {"PULUMI_BACKEND_URL": "s3://state"}

@@ -1,0 +1,140 @@
+"""What a stack's environment file adds to a shell, and where Pulumi comes from."""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from proxmox_swarm import toolchain
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner import environment as module
+from proxmox_swarm.runner.environment import keep, use_environment, use_tools
+from tests import golden
+
+
+@pytest.fixture
+def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    made = tmp_path / "proxmox-swarm" / "prod.env"
+    made.parent.mkdir()
+    made.touch(mode=0o600)
+    return made
+
+
+def used(file: Path, text: str, **shell: str) -> dict[str, str]:
+    file.write_text(text)
+    use_environment("prod", shell)
+    return shell
+
+
+def test_the_shell_goes_before_the_file(file: Path) -> None:
+    text = "# state\nexport PULUMI_BACKEND_URL='file:///there?metadata=skip'\nSSL_CERT_FILE=\"/a b\"\n\n"
+    assert used(file, text, SSL_CERT_FILE="/mine") == {
+        "PULUMI_BACKEND_URL": "file:///there?metadata=skip",
+        "SSL_CERT_FILE": "/mine",
+    }
+
+
+@pytest.mark.parametrize(
+    ("shell", "other"),
+    [
+        ("PULUMI_CONFIG_PASSPHRASE_FILE", "PULUMI_CONFIG_PASSPHRASE"),
+        ("PROXMOX_VE_USERNAME", "PROXMOX_VE_API_TOKEN"),
+    ],
+)
+def test_so_it_does_where_the_file_says_the_same_thing_otherwise(file: Path, shell: str, other: str) -> None:
+    """Pulumi and the provider would take what the file says before what the shell says."""
+    assert used(file, f"{other}=x\n", **{shell: "mine"}) == {shell: "mine"}
+
+
+@pytest.mark.parametrize("mode", [0o640, 0o604, 0o666])
+def test_a_file_that_others_can_read_is_refused(file: Path, mode: int) -> None:
+    file.chmod(mode)
+    with golden.raises(CommandError, f"chmod 600 {file}"):
+        used(file, "PROXMOX_VE_API_TOKEN=secret\n")
+
+
+def test_a_line_that_says_nothing_is_named_without_what_is_in_it(file: Path) -> None:
+    with pytest.raises(CommandError, match="line 2") as refused:
+        used(file, "A=1\nPROXMOX_VE_API_TOKEN s3cret\n")
+    assert "s3cret" not in str(refused.value)
+
+
+def test_other_stacks_and_the_lab_have_nothing_of_it(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file.write_text("A=1\n")
+    shell: dict[str, str] = {}
+    use_environment("staging", shell)
+    monkeypatch.setenv("PROXMOX_SWARM_LAB", "/lab")
+    monkeypatch.setenv("HOME", "/lab/home")
+    use_environment("prod", shell)
+    assert shell == {}
+
+
+class Tools:
+    def env(self) -> dict[str, str]:
+        return {"PATH": "/tools"}
+
+
+def test_tools_come_first_on_the_path_and_much_is_done_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(toolchain, "locate", lambda: Tools())
+    shell = {"PATH": "/bin"}
+    use_tools(shell)
+    assert shell == {"PATH": "/tools", "PULUMI_PARALLEL": "16"}
+    shell = {"PULUMI_PARALLEL": "4"}
+    use_tools(shell)
+    assert shell["PULUMI_PARALLEL"] == "4"
+
+
+def test_in_the_lab_the_path_is_the_labs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its own ssh is in front: it knows the nodes' keys."""
+    monkeypatch.setenv("PROXMOX_SWARM_LAB", "/lab")
+    monkeypatch.setenv("HOME", "/lab/home")
+    monkeypatch.setattr(toolchain, "locate", lambda: Tools())
+    shell = {"PATH": "/lab/bin:/bin"}
+    use_tools(shell)
+    assert shell["PATH"] == "/lab/bin:/bin"
+
+
+def test_without_tools_it_says_how_to_get_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(toolchain, "locate", lambda: None)
+    with pytest.raises(CommandError, match="make toolchain"):
+        use_tools({})
+
+
+class NoNetwork(socket.socket):
+    def connect(self, _: Any) -> None:
+        raise OSError(101, "Network is unreachable")
+
+
+def test_a_loopback_that_is_down_is_brought_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    ran: list[list[str]] = []
+
+    def run(words: list[str], **_: Any) -> subprocess.CompletedProcess[str]:
+        ran.append(words)
+        return subprocess.CompletedProcess(words, code, "", "not permitted")
+
+    monkeypatch.setattr(subprocess, "run", run)
+    module.ensure_loopback()
+    assert ran == [], "it is up"
+    monkeypatch.setattr(socket, "socket", NoNetwork)
+    code = 0
+    module.ensure_loopback()
+    assert ran == [["ip", "link", "set", "lo", "up"]]
+    code = 2
+    with golden.raises(CommandError, "ip link set lo up"):
+        module.ensure_loopback()
+
+
+def test_a_password_without_a_user_name_does_not_hide_the_token(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`setup` takes the password of its one login from there."""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    keep("prod", {"PROXMOX_VE_API_TOKEN": "swarm@pve!pulumi=1"})
+    shell = {"PROXMOX_VE_PASSWORD": "root's"}
+    use_environment("prod", shell)
+    assert shell["PROXMOX_VE_API_TOKEN"] == "swarm@pve!pulumi=1"

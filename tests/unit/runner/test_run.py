@@ -1,0 +1,135 @@
+"""What every run begins with: alone, after what a killed one left."""
+
+from __future__ import annotations
+
+import json
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.runner import run, sessions
+from proxmox_swarm.runner.operations import destroy, up
+from proxmox_swarm.runner.stack import Stack
+from tests import golden
+from tests.unit.cli.fake_pulumi import FakePulumi
+
+HOLD = """
+import sys, time
+from pathlib import Path
+from proxmox_swarm.runner.run import _alone
+from proxmox_swarm.runner.stack import Stack
+with _alone(Path(sys.argv[1]), Stack("prod", Path(), {})):
+    print("alone", flush=True)
+    time.sleep(60)
+"""
+
+
+@pytest.fixture
+def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    fake = FakePulumi(tmp_path)
+    fake.state = {"resources": []}
+    return fake
+
+
+def lock(pulumi: FakePulumi, hostname: str = "") -> int:
+    process = subprocess.Popen(["true"])
+    process.wait()
+    folder = pulumi.backend / ".pulumi" / "locks" / "organization" / "swarm" / "prod"
+    folder.mkdir(parents=True)
+    who = {
+        "pid": process.pid,
+        "username": "me",
+        "hostname": hostname or socket.gethostname(),
+        "timestamp": "2026-11-21T10:18:19.295236011Z",
+    }
+    (folder / "0.json").write_text(json.dumps(who))
+    return process.pid
+
+
+def test_a_second_run_beside_a_living_one_is_refused(pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch) -> None:
+    def ended(_: Path) -> None:
+        raise AssertionError("the processes of the living one were taken for leftovers")
+
+    monkeypatch.setattr(sessions, "end_session", ended)
+    folder = run.run_folder(pulumi.stack)
+    with subprocess.Popen([sys.executable, "-c", HOLD, str(folder)], stdout=subprocess.PIPE) as holder:
+        try:
+            assert holder.stdout is not None
+            assert holder.stdout.readline() == b"alone\n"
+            for command in (up.up, destroy.destroy):
+                with golden.raises(CommandError, "prod"):
+                    command(pulumi.stack, print)
+        finally:
+            holder.kill()
+    began = time.monotonic()
+    with run._alone(folder, pulumi.stack):
+        assert time.monotonic() - began < 5, "a dead one holds nobody up"
+    assert folder.stat().st_mode & 0o777 == 0o700
+
+
+def test_stacks_of_the_same_name_in_two_projects_go_side_by_side(tmp_path: Path) -> None:
+    folders = {run.run_folder(Stack("prod", tmp_path / name, {})) for name in ("one", "two")}
+    assert len(folders) == 2
+
+
+def test_the_lab_keeps_the_record_of_its_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PROXMOX_SWARM_LAB", str(tmp_path))
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    assert run.run_folder(Stack("lab", tmp_path, {})) == tmp_path / "run"
+    assert run.run_folder(Stack("second", tmp_path, {})) == tmp_path / "run" / "second"
+    monkeypatch.setenv("HOME", "/home/me")
+    assert run.run_folder(Stack("prod", tmp_path, {})).is_relative_to("/home/me")
+
+
+def test_the_lock_of_a_dead_run_is_released(pulumi: FakePulumi) -> None:
+    lock(pulumi)
+    said: list[str] = []
+    with run.begin(pulumi.stack, said.append) as begun:
+        assert begun is not None
+    assert pulumi.did() == ["cancel --yes --stack prod --non-interactive"]
+    assert said[0].startswith("lock")
+
+
+def test_the_lock_of_another_machine_is_not_and_who_holds_it_is_told(pulumi: FakePulumi) -> None:
+    pid = lock(pulumi, "elsewhere")
+    names = ["me", "elsewhere", "proxmox-swarm exec --stack prod -- pulumi cancel"]
+    refused = golden.raises(CommandError, *names, volatile=rf"\b{pid}\b")
+    with refused, run.begin(pulumi.stack, print):
+        pass
+    assert pulumi.did() == []
+
+
+def test_where_nobody_can_see_whether_a_run_lives_a_person_has_to_say(
+    pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its machines are half made because it is making them."""
+    pulumi.state = {"pending_operations": [{"type": "creating", "resource": {"urn": "a::b", "type": "c"}}]}
+    monkeypatch.setattr(Stack, "exists", lambda _: True)
+    monkeypatch.setattr(Stack, "state_folder", lambda _: None)
+    monkeypatch.setattr(Stack, "backend", lambda _: "https://api.pulumi.com")
+    names = ["Pulumi Cloud", "pulumi cancel", "proxmox-swarm repair --cancelled --stack prod"]
+    with golden.raises(CommandError, *names), run.begin(pulumi.stack, print):
+        pass
+    with run.begin(pulumi.stack, print, cancelled=True) as begun:
+        assert begun is not None
+
+
+def test_a_refresh_is_a_session_that_the_next_run_can_end(tmp_path: Path) -> None:
+    """Killing what started it leaves it at work, with the stack's lock: the next `up` must know of it."""
+    record = tmp_path / "session"
+
+    class Refreshing(Stack):
+        def command(self, *words: str) -> list[str]:
+            told = f"cp {record} {tmp_path}/told; ps -o sid= $$ > {tmp_path}/sid; echo error: no; exit 3"
+            return ["sh", "-c", f"while [ ! -e {record} ]; do sleep 0.01; done; {told}"]
+
+    with golden.raises(CommandError, "pulumi refresh", "lab", "error: no"):
+        sessions.run_recorded(Refreshing("lab", tmp_path, {}), record, "refresh", "--yes")
+    assert (tmp_path / "told").read_text().split()[0] == (tmp_path / "sid").read_text().strip()
+    assert not record.exists()
