@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import backend_url, lock
 from proxmox_swarm.runner.move import move
 from proxmox_swarm.runner.run import begin

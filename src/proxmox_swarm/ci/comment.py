@@ -12,7 +12,7 @@ from typing import Any
 import requests
 
 from proxmox_swarm.ci.scripts import CA
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.plan.render import LIMIT
 from proxmox_swarm.proxmox.api.transport import bundle
 

@@ -14,7 +14,7 @@ import typer
 from typer.core import TyperGroup
 
 from proxmox_swarm.common import interrupts
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.shell import remove_exported
 
 #: The module of each command in ``proxmox_swarm.cli.commands``, in the order of the help.

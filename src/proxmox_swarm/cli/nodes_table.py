@@ -9,8 +9,8 @@ from rich.console import Console
 from rich.table import Table
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.common.deadline import SYSTEM_CLOCK, Clock
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project import deployed as record
 from proxmox_swarm.project.declaration import Declaration
 from proxmox_swarm.runner.stack import Stack

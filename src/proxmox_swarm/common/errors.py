@@ -1,11 +1,23 @@
-"""What can go wrong between us and a host. Every error says what was tried, where, what came back, what to do now."""
+"""Error classes. Each message says what was tried, where, what came back and what to do now."""
 
 from __future__ import annotations
 
 from proxmox_swarm.common.redact import redact
 
 
-class OperationError(Exception):
+class ReportedError(Exception):
+    """Base class of errors that the command line prints as a message, without a traceback."""
+
+
+class CommandError(ReportedError):
+    """A command failed. The first line says what failed and what to do; ``detail`` is the output that came back."""
+
+    def __init__(self, text: str, detail: str = "") -> None:
+        self.detail = detail.strip()
+        super().__init__(text + (f":\n{self.detail}" if self.detail else ""))
+
+
+class OperationError(ReportedError):
     """An action that failed. The first line alone is enough to act on.
 
     ``action`` was tried on ``target`` (node and address); ``cause`` came back; ``hint`` is what to do now. Further lines of

@@ -10,7 +10,7 @@ from urllib.parse import urldefrag, urlsplit
 
 import requests
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.notices import alertmanager, webhook
 from proxmox_swarm.notices.notice import Notice
 from proxmox_swarm.proxmox.api.transport import bundle

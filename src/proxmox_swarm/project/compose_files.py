@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.compose.compose import StackSpec, read_declared
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.swarm.engine.errors import StackUnreadable

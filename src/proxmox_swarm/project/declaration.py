@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project import deployed as record
 from proxmox_swarm.project.compose_files import read_compose_files

@@ -12,7 +12,7 @@ from pathlib import Path
 import typer
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.environment import (
     config_home,
     environment_file,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import MutableMapping
 from urllib.parse import parse_qsl, unquote, urlencode, urlsplit, urlunsplit
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 
 URL = "PULUMI_BACKEND_URL"
 #: Read by Pulumi's PostgreSQL client where the address has no password.

@@ -15,7 +15,7 @@ from typing import IO, Any
 
 import yaml
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from proxmox_swarm.runner import sessions
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home

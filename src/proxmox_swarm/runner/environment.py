@@ -17,7 +17,7 @@ from dotenv.parser import parse_stream
 
 from proxmox_swarm import toolchain
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import backend_url
 from proxmox_swarm.runner.stack import Stack
 

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 
 #: How the CLI tells of each lock (measured with 3.259.0).
 _TOLD = re.compile(r": created by (?P<username>.*)@(?P<hostname>\S+) \(pid (?P<pid>\d+)\) at (?P<timestamp>\S+)$", re.M)

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import backend_url
 from proxmox_swarm.runner.environment import environment_file, keep
 from proxmox_swarm.runner.killed_run import unfinished

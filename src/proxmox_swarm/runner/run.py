@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.common import hints, interrupts
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import killed_run, recorded, sessions, temp_folder
 from proxmox_swarm.runner.progress import line
 from proxmox_swarm.runner.scope import exclusions

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.common import interrupts
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 
 if TYPE_CHECKING:
     from proxmox_swarm.runner.stack import Stack

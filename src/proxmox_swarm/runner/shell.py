@@ -7,7 +7,7 @@ import re
 import shlex
 from collections.abc import Mapping, MutableMapping
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 
 #: Lists what ``env`` has added to a shell, as NAME:DIGEST. The digest shows whether the user has changed it since.
 EXPORTED = "PROXMOX_SWARM_EXPORTED"

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.settings import Settings, SettingsError, reader
 from proxmox_swarm.settings.yaml_file import Unreadable
 from proxmox_swarm.settings.yaml_values import read_yaml

@@ -14,7 +14,7 @@ from itertools import chain, count, islice
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Ask
 from proxmox_swarm.proxmox.ownership import answering
 from proxmox_swarm.proxmox.shell import Shell, SshError

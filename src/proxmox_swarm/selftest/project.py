@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project import new_project
 from proxmox_swarm.runner import known_hosts, sessions, temp_folder

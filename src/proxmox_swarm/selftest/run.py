@@ -12,8 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
-from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.runner.stack_settings import read_settings

@@ -7,9 +7,8 @@ import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from proxmox_swarm.common.command_error import CommandError
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.common.errors import HostError
+from proxmox_swarm.common.errors import CommandError, HostError
 from proxmox_swarm.host.ssh.connection import Connection, wait_for_ssh
 from proxmox_swarm.proxmox.api.client import GIB, Client, Guest
 from proxmox_swarm.proxmox.finding import Finding

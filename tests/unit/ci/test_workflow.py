@@ -9,7 +9,7 @@ import yaml
 from typer.testing import CliRunner
 
 from proxmox_swarm.cli.main import app
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from tests import golden
 from tests.forge import KINDS
 

@@ -3,7 +3,7 @@
 import pytest
 
 from proxmox_swarm.cli.setup.answers import Answers
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from tests import golden
 
 

@@ -13,7 +13,7 @@ from proxmox_swarm.cli import nodes_table
 from proxmox_swarm.cli.commands import status as status_command
 from proxmox_swarm.cli.commands.stacks import status as stacks_command
 from proxmox_swarm.cli.main import app
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.project import declaration
 from proxmox_swarm.runner.stack import ROOT, SIGNATURE

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.known_hosts import known_hosts_file, write_known_hosts
 from proxmox_swarm.runner.stack import Stack
 

@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 from proxmox_swarm.cli import main
 from proxmox_swarm.cli.lab import bring_up
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.lab.image import ImageError
 from proxmox_swarm.lab.namespace import LabError
 from proxmox_swarm.lab.prerequisites import PrerequisiteError

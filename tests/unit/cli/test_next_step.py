@@ -16,7 +16,7 @@ from proxmox_swarm.cli.commands.nodes.connect import ssh_command
 from proxmox_swarm.cli.main import app
 from proxmox_swarm.cli.next_step import next_step
 from proxmox_swarm.cli.nodes_table import verdict_line
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.facts import Disk
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project.stack_nodes import of_outputs

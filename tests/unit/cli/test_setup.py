@@ -15,7 +15,7 @@ import yaml
 from proxmox_swarm.cli.setup import credentials, ssh_access
 from proxmox_swarm.cli.setup.cloud_image import newest
 from proxmox_swarm.cli.setup.login import endpoint_of
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.proxmox.api.first_login import FirstLogin
 from tests import golden

@@ -12,7 +12,7 @@ import asyncssh
 import pytest
 
 from proxmox_swarm.cli.setup import credentials, ssh_access
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.lab.pve.faults import Fault
 from proxmox_swarm.lab.pve.rights import totp
 from proxmox_swarm.proxmox.api.connection import LoginRefused

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components.internal import rebuild
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.runner.scope import renamed_nodes

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.plan import base
 from proxmox_swarm.plan.read import read
 from proxmox_swarm.plan.render import as_json

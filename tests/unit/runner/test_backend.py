@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import typer
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import backend as module
 from proxmox_swarm.runner.backend import has_backend, require_backend
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.backend_url import prepare
 from tests import golden
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from proxmox_swarm.runner.empty_state import preview_from_nothing
 from proxmox_swarm.settings.run_options import RunOptions

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import environment as module
 from proxmox_swarm.runner.environment import keep, use_environment, use_tools
 from tests import golden

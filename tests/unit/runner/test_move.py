@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.move import move
 from tests import golden
 from tests.unit.cli.fake_pulumi import FakePulumi

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import run, sessions
 from proxmox_swarm.runner.operations import destroy, up
 from proxmox_swarm.runner.stack import Stack

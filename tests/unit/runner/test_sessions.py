@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import sessions
 from proxmox_swarm.runner.sessions import end_session, remember_session
 from proxmox_swarm.runner.stack import Stack

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.new_project import FILES
 from proxmox_swarm.runner.virtualenv import require_virtualenv
 

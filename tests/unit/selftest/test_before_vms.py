@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.lab.pve.faults import Fault
 from proxmox_swarm.lab.pve.state import HOSTS
 from proxmox_swarm.runner.environment import use_environment

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import plan as module
 from proxmox_swarm.selftest.plan import Wishes, choose

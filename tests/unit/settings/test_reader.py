@@ -8,7 +8,7 @@ import pulumi
 import pytest
 
 from proxmox_swarm.cli import reach
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components import stack_config
 from proxmox_swarm.runner import stack_settings
 from tests import golden

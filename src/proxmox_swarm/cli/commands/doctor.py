@@ -13,7 +13,7 @@ from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.findings import lines
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.runner.backend import require_backend

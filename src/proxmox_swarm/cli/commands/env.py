@@ -12,7 +12,7 @@ import typer
 from proxmox_swarm.cli.commands.options import StackOption, say, say_aside
 from proxmox_swarm.cli.reach import reach_with_pulumi
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import shell
 from proxmox_swarm.runner.backend import has_state
 

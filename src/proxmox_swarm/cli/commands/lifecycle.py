@@ -26,7 +26,7 @@ from proxmox_swarm.cli.commands.options import (
 )
 from proxmox_swarm.cli.reach import reach, reach_to_run
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.plan.render import NO_STATE
 from proxmox_swarm.runner.backend import has_backend, has_state

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 
 StackOption = Annotated[str, typer.Option("--stack", "-s", help="The stack, as in Pulumi.<stack>.yaml.")]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]

@@ -20,7 +20,7 @@ from proxmox_swarm.cli.commands.lifecycle import preview_stack
 from proxmox_swarm.cli.commands.options import ExcludeOption, StackOption, say_aside
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.notices import notice, receivers
 from proxmox_swarm.plan import render
 from proxmox_swarm.plan.base import plan_of, without_known

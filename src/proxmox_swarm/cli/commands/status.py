@@ -17,7 +17,7 @@ from proxmox_swarm.cli.next_step import next_step
 from proxmox_swarm.cli.nodes_table import console, nodes_table, verdict_line
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.swarm.engine.parallel import answers_within

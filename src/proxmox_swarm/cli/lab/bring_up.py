@@ -7,7 +7,7 @@ from pathlib import Path
 
 from proxmox_swarm import toolchain
 from proxmox_swarm.cli.lab.images import fill_registry
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.hints import LAB
 from proxmox_swarm.lab import Lab, image, prerequisites
 from proxmox_swarm.lab.pve.schema import data as schema_data

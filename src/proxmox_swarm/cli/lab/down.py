@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.cli.lab.enter import run_inside
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.hints import LAB
 from proxmox_swarm.lab import Lab
 

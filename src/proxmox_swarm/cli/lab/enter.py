@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from proxmox_swarm.common import hints, interrupts
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.lab import Lab
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import typer
 import yaml
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.settings.checks.values import IMPLAUSIBLE_MEMORY, gib
 from proxmox_swarm.settings.errors import did_you_mean, key_name, show
 from proxmox_swarm.settings.yaml_file import Unreadable, read_document

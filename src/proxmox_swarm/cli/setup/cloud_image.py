@@ -13,7 +13,7 @@ import yaml
 from proxmox_swarm.cli.commands.options import say
 from proxmox_swarm.cli.setup.answers import Answers
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 
 FOLDER = "https://cloud.debian.org/images/cloud/trixie/"
 TIMEOUT = 15.0

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from proxmox_swarm.cli.commands.options import say
 from proxmox_swarm.cli.setup.answers import Answers
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api import first_login
 from proxmox_swarm.proxmox.api.connection import LoginRefused, ProxmoxError
 from proxmox_swarm.proxmox.api.first_login import FirstLogin

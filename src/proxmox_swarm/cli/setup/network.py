@@ -10,7 +10,7 @@ from itertools import chain
 
 from proxmox_swarm.cli.commands.options import say
 from proxmox_swarm.cli.setup.answers import Answers
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox import name_servers
 from proxmox_swarm.proxmox.bridges import check_vlans
 from proxmox_swarm.proxmox.ownership import answering

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.doctor import IMAGE
 from proxmox_swarm.proxmox.storage_types import OF_FILES, ON_FILE_SERVERS, can_hold
 from proxmox_swarm.proxmox.survey import Host, Storage

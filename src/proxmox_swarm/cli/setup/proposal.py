@@ -12,7 +12,7 @@ import yaml
 
 from proxmox_swarm.cli.setup.network import Network
 from proxmox_swarm.cli.setup.placement import Layout, Place, worker_hosts
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.survey import Survey, bracketed
 from proxmox_swarm.settings.derive import HOLDER_OFFSET
 

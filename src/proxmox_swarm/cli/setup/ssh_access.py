@@ -12,7 +12,7 @@ from pathlib import Path
 
 from proxmox_swarm.cli.commands.options import say
 from proxmox_swarm.cli.setup.answers import Answers
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.ssh.credentials import known_hosts
 from proxmox_swarm.proxmox.shell import KeyRefused, Login, Shell, SshError
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.proxmox.hosts import absent
 from proxmox_swarm.runner import killed_run, recorded, sessions

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.run import Say, begin, refresh_state, say_excluded
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack

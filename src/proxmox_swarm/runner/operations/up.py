@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.proxmox.doctor import examine

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.state import Json, name_of, node_of, resources_of
 from proxmox_swarm.settings.derive import holder_name

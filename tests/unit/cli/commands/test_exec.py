@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from proxmox_swarm.cli import main
 from proxmox_swarm.cli.commands import exec as module
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.stack import Stack
 from tests import golden
 

@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.cli.lab import bring_up as module
 from proxmox_swarm.cli.lab.bring_up import bring_up
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.cli.lab import down as module
 from proxmox_swarm.cli.lab.down import down
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from tests import golden
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError
 from proxmox_swarm.proxmox.ownership import Marker

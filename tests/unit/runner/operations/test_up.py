@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.runner.operations import up as module
 from proxmox_swarm.runner.progress import Progress

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.operations import up as module
 from proxmox_swarm.runner.scope import failed_workloads
 from proxmox_swarm.runner.state import MEMBER

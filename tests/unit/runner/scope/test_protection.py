@@ -6,7 +6,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.operations import preview as previews
 from proxmox_swarm.runner.operations import up
 from proxmox_swarm.runner.scope import exclusions, protection

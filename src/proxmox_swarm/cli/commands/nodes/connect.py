@@ -14,7 +14,7 @@ import typer
 from proxmox_swarm.cli.commands.options import StackOption, say
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.ssh.credentials import JUMP_VARIABLE, KEY_VARIABLE
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project.declaration import read_declaration

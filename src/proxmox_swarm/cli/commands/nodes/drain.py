@@ -11,7 +11,7 @@ import typer
 from proxmox_swarm.cli.commands.options import StackOption, say
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.swarm.membership import manual_drain
 

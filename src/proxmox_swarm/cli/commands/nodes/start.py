@@ -15,7 +15,7 @@ from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Client, Guest, ProxmoxError
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings

@@ -14,8 +14,7 @@ from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
-from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.host import files
 from proxmox_swarm.host.first_boot import HOST_KEY
 from proxmox_swarm.host.ssh.connection import connect

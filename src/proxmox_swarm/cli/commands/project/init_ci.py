@@ -13,7 +13,7 @@ import typer
 from proxmox_swarm.ci import workflow
 from proxmox_swarm.ci.spec import Deploy, Forge, Layout, Spec
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 
 app = typer.Typer()
 #: What Pulumi allows. Such a name needs no quotes in a script.

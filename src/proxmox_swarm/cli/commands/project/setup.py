@@ -17,7 +17,7 @@ from proxmox_swarm.cli.setup import cloud_image, credentials, endpoints, network
 from proxmox_swarm.cli.setup.answers import Answers
 from proxmox_swarm.cli.setup.login import log_in
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.proxmox.api import first_login
 from proxmox_swarm.proxmox.doctor import check_version

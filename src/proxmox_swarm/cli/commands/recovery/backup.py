@@ -13,7 +13,7 @@ from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.swarm.recovery import backup
 from proxmox_swarm.swarm.recovery.backup_file import write_backup

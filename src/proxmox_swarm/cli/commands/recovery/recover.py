@@ -16,7 +16,7 @@ from proxmox_swarm.cli.commands.recovery.backup import default_file, told
 from proxmox_swarm.cli.commands.recovery.unlock import KEYS
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.proxmox.power import power_of

@@ -13,7 +13,7 @@ from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.reach import reach_to_run
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.run import Say, begin, refresh_state, say_excluded
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack

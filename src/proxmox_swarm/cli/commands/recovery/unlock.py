@@ -9,7 +9,7 @@ import typer
 from proxmox_swarm.cli.commands.options import KeyOption, StackOption, key_from_stdin, say
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.stack_nodes import of_outputs
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack_settings import read_settings

@@ -23,7 +23,7 @@ from proxmox_swarm.cli.commands.stacks.status import JsonOption, status_command
 from proxmox_swarm.cli.commands.stacks.update import update_command
 from proxmox_swarm.cli.reach import reach, reach_to_run
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.runner.operations.destroy import destroy

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.settings import Settings
 
 NamesArgument = Annotated[list[str] | None, typer.Argument(metavar="NAME", help="Stacks as declared; by default all.")]

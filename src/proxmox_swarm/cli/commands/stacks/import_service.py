@@ -17,7 +17,7 @@ from proxmox_swarm.cli.commands.options import StackOption
 from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.compose.compose import StackSpec, read_stack
 from proxmox_swarm.compose.export import compose_file, credentials, differences, running
 from proxmox_swarm.compose.export.differences import Difference

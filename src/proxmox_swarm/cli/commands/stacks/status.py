@@ -17,8 +17,7 @@ from proxmox_swarm.cli.commands.stacks.choice import NamesArgument, choose
 from proxmox_swarm.cli.nodes_table import console
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
-from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.project.declaration import read_declaration
 from proxmox_swarm.swarm.services import overview
 from proxmox_swarm.swarm.services.overview import ServiceOverview

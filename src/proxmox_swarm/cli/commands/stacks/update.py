@@ -18,7 +18,7 @@ from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.commands.stacks.choice import NamesArgument, choose
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.progress import line

@@ -9,8 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from proxmox_swarm.cli.commands.nodes import update
-from proxmox_swarm.common.command_error import CommandError
-from proxmox_swarm.common.errors import Unreachable
+from proxmox_swarm.common.errors import CommandError, Unreachable
 from proxmox_swarm.host.system_update import Updated
 from proxmox_swarm.host.target import Target
 

@@ -13,7 +13,7 @@ import pytest
 
 from proxmox_swarm.cli.commands.recovery import forget_host as module
 from proxmox_swarm.cli.commands.recovery.forget_host import forget_host
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.swarm.engine.errors import NoManager, QuorumAtRisk

@@ -14,8 +14,7 @@ from proxmox_swarm.cli.commands import options
 from proxmox_swarm.cli.commands.recovery import backup as backup_command
 from proxmox_swarm.cli.commands.recovery import recover as module
 from proxmox_swarm.cli.commands.recovery.recover import Choices
-from proxmox_swarm.common.command_error import CommandError
-from proxmox_swarm.common.errors import HostError
+from proxmox_swarm.common.errors import CommandError, HostError
 from proxmox_swarm.swarm.engine import lock
 from proxmox_swarm.swarm.engine.errors import NoManager, RecoveryRefused, SwarmError
 from proxmox_swarm.swarm.recovery.backup_file import read_backup

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.cli.commands.recovery.repair import repair
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.runner import killed_run, sessions

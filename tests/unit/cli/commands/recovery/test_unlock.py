@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.cli.commands.recovery import unlock as module
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.swarm.cluster import autolock
 from tests import golden

@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands.stacks import app as stacks
 from proxmox_swarm.cli.commands.stacks import status as stack_status
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import RunOptions

@@ -11,7 +11,7 @@ import yaml
 
 from proxmox_swarm.cli.commands.stacks import import_service
 from proxmox_swarm.cli.commands.stacks.import_service import Options
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.swarm.services.labels import STACK
 from tests import golden

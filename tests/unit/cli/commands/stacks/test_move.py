@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.cli.commands.stacks import move as command
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.objects.volume_data import Measured
 from proxmox_swarm.swarm.objects.volume_move import Moved

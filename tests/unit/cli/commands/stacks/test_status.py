@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands.stacks import app as stacks
 from proxmox_swarm.cli.commands.stacks import status as stack_status
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.services.overview import Failure, ServiceOverview
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus

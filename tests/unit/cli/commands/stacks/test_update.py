@@ -11,7 +11,7 @@ import pytest
 
 from proxmox_swarm.cli.commands.stacks import update as command
 from proxmox_swarm.cli.commands.stacks.update import SERVICE
-from proxmox_swarm.common.command_error import CommandError
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.services.image_update import Found
 from proxmox_swarm.swarm.services.of_stack import StackService
