@@ -1,29 +1,69 @@
-"""What all our dynamic providers share: plain numbers, diffs by declared inputs, unknowns, short errors."""
+"""The base class of the dynamic providers: typed properties, a diff of the watched inputs, and one-line errors.
+
+A resource declares its inputs once, as a ``TypedDict`` that is generic in ``S``. The resource's constructor takes it with
+``S = Input[str]``. The provider gets it with ``S = str``, extended by the outputs. See docs/contributing.md.
+"""
 
 from __future__ import annotations
 
+import functools
 import os
 import sys
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, ClassVar
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypedDict, TypeVar, cast
 
 from pulumi import Input
-from pulumi.dynamic import ConfigureRequest, DiffResult, ResourceProvider
+from pulumi.dynamic import (
+    CheckResult,
+    ConfigureRequest,
+    CreateResult,
+    DiffResult,
+    ReadResult,
+    ResourceProvider,
+    UpdateResult,
+)
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers import state_paths
 from proxmox_swarm.providers.workarounds import changed_keys, slow_exit, thread_limit, unknown_outputs
-from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.providers.workarounds.wire_values import Properties, is_unknown, plain
 
 Props = Mapping[str, Any]
 #: How a node is reached, as resources are given it: ``node``, ``address``, ``user``, ``host_key``.
 Address = Mapping[str, Input[str]]
 #: The same of several. Another project knows it as an output of the whole.
 Addresses = Input[Sequence[Address]]
+#: A string that may be another resource's output. In ``check`` and ``diff`` it may be unknown: test with ``is_unknown``.
+S = TypeVar("S")
+if TYPE_CHECKING:
+    import typing_extensions
+
+    P = typing_extensions.TypeVar("P", bound=Props, default=Any)
+    # Pulumi annotates all properties as dict[str, Any], which no TypedDict may override.
+    _Base = Any
+else:
+    P = TypeVar("P")
+    _Base = ResourceProvider
 
 
-class Provider(ResourceProvider):
-    """Base of every dynamic provider here.
+class OnNode(TypedDict, Generic[S]):
+    """The inputs that locate a node."""
+
+    node: S
+    address: S
+    user: S
+    host_key: S
+
+
+class InSwarm(TypedDict, Generic[S]):
+    """The inputs that locate a swarm."""
+
+    managers: Sequence[Mapping[str, S]]
+    cluster_id: S
+
+
+class Provider(_Base, Generic[P]):  # type: ignore[misc]
+    """Base of every dynamic provider here. ``P`` is the ``TypedDict`` of the resource's inputs and outputs.
 
     Instances carry no state: they are pickled by reference, so that state holds the class's dotted path and nothing else,
     and one instance serves many threads at once.
@@ -37,9 +77,28 @@ class Provider(ResourceProvider):
     replacing: ClassVar[tuple[str, ...]] = ()
     #: Names and addresses are fixed: the new one can only come where the old one was.
     delete_before_replace: ClassVar[bool] = True
+    #: What a property reads as when it is missing: it is optional, or the state was written by an earlier release.
+    defaults: ClassVar[Props] = {}
 
     def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
         cls.__module__ = state_paths.in_state(cls.__module__)
+        for name in ("check", "diff", "create", "read", "update", "delete"):
+            if name in vars(cls):
+                setattr(cls, name, _loading(vars(cls)[name]))
+
+    @classmethod
+    def load(cls, values: Props) -> P:
+        """Read raw properties as ``P``. The arguments of Pulumi's six calls have passed through this already."""
+        return cast(P, Properties(values, cls.defaults))
+
+    if TYPE_CHECKING:  # Pulumi's methods, with P for dict[str, Any]
+
+        def check(self, olds: P, news: P, /) -> CheckResult: ...  # noqa: D102
+        def create(self, props: P, /) -> CreateResult: ...  # noqa: D102
+        def read(self, id_: str, props: P, /) -> ReadResult: ...  # noqa: D102
+        def update(self, id_: str, olds: P, news: P, /) -> UpdateResult: ...  # noqa: D102
+        def delete(self, id_: str, props: P, /) -> None: ...  # noqa: D102
 
     def configure(self, req: ConfigureRequest) -> None:
         """One readable line an error (with PROXMOX_SWARM_DEBUG a traceback), threads for those that wait, a quick end."""
@@ -49,27 +108,38 @@ class Provider(ResourceProvider):
         if not os.environ.get("PROXMOX_SWARM_DEBUG"):
             sys.tracebacklimit = 0
 
-    def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
+    def diff(self, _id: str, olds: P, news: P, /) -> DiffResult:
         """Compare the watched inputs with what was last recorded.
 
         An input that is unknown in a preview counts as changed, so that the preview lists all that ``up`` may change. For
         the exceptions see :mod:`proxmox_swarm.providers.workarounds.unknown_outputs`.
         """
-        changed = [key for key in self.watching(_olds, _news) if self._differs(key, _olds, _news)]
+        olds, news = self.load(olds), self.load(news)
+        changed = [key for key in self.watching(olds, news) if self._differs(key, olds, news)]
         replaces = changed_keys.Replaces((key for key in changed if key in self.replacing), changed=changed)
         return DiffResult(changes=bool(changed), replaces=replaces, delete_before_replace=self.delete_before_replace)
 
-    def watching(self, _olds: Props, _news: Props) -> Iterable[str]:
-        """The inputs that are watched, for a provider that knows them by looking only."""
+    def watching(self, olds: P, news: P, /) -> Iterable[str]:
+        """The watched inputs. Override it where they depend on the properties."""
         return self.watched
 
-    def _differs(self, key: str, olds: Props, news: Props) -> bool:
+    def _differs(self, key: str, olds: P, news: P) -> bool:
         old, new = plain(olds.get(key)), plain(news.get(key))
         if key == "recreated" and is_unknown(new):
             return news["node"] in unknown_outputs.changing("recreated")
         if key == "managers" and isinstance(old, list) and isinstance(new, list):
             new = _with_kept_host_keys(old, new)
         return bool(old != new)
+
+
+def _loading(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap one of Pulumi's calls, so that it gets its properties from :meth:`Provider.load`."""
+
+    @functools.wraps(method)
+    def call(self: Provider, *args: Any) -> Any:
+        return method(self, *(self.load(arg) if isinstance(arg, Mapping) else arg for arg in args))
+
+    return call
 
 
 def _with_kept_host_keys(old: Sequence[Props], new: Sequence[Props]) -> list[Props]:
@@ -92,6 +162,11 @@ def target(props: Props) -> Target:
 def targets(entries: Iterable[Props]) -> list[Target]:
     """The managers' SSH addresses out of resource properties."""
     return [target(entry) for entry in entries]
+
+
+def inputs_of(outputs: Props, declaration: type) -> dict[str, Any]:
+    """The outputs that the ``TypedDict`` ``declaration`` lists as inputs, for the result of a refresh."""
+    return {key: outputs[key] for key in declaration.__annotations__ if key in outputs}
 
 
 def say(node: str, text: str) -> None:

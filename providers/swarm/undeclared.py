@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, ClassVar, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, Provider, say, targets
+from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, inputs_of, say, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 
 if TYPE_CHECKING:
@@ -16,20 +16,36 @@ if TYPE_CHECKING:
 else:
     undeclared = Lazy("proxmox_swarm.swarm.membership.undeclared")
 
-INPUTS = ("managers", "cluster_id", "addresses", "members", "policy", "deadlines", "removing")
 REMOVE = "remove"
 
 
-class UndeclaredProvider(Provider):
+class Inputs(InSwarm[S], Generic[S]):
+    """``addresses`` and ``members`` (node ids) identify the declared nodes."""
+
+    addresses: list[str]
+    members: list[S]
+    policy: str
+    deadlines: dict[str, int]
+
+
+class State(Inputs[str]):
+    """``removing`` has the ids of the ``nodes`` that the policy removes."""
+
+    nodes: list[dict[str, str]]
+    removing: list[str]
+
+
+class UndeclaredProvider(Provider[State]):
     """Removes only what an earlier look has found and a preview could name: ``nodes`` of the recorded outputs."""
 
     watched = ("policy", "removing", "addresses")
+    defaults: ClassVar[Props] = {"nodes": []}
 
-    def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
+    def diff(self, _id: str, _olds: State, _news: State) -> DiffResult:
         """A change where something is there to be removed, or where the policy is another one."""
         found = super().diff(_id, _olds, _news)
         if found.changes and _news.get("policy") == REMOVE:
-            for node in _olds.get("nodes") or []:
+            for node in _olds["nodes"]:
                 demote = "demote, " if node["role"] == "manager" else ""
                 say(
                     node["hostname"],
@@ -37,30 +53,30 @@ class UndeclaredProvider(Provider):
                 )
         return found
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Look; nothing is removed that no preview has named."""
         return CreateResult("undeclared", {**props, "nodes": _look(props) or []})
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """Look again; what was recorded stays where no manager answers."""
         nodes = _look(props)
         if nodes is None:
-            nodes = props.get("nodes") or []
+            nodes = props["nodes"]
         removing = [node["id"] for node in nodes] if props["policy"] == REMOVE else []
         outputs = {**props, "nodes": nodes, "removing": removing}
-        return ReadResult(id_, outputs, inputs={key: outputs[key] for key in INPUTS})
+        return ReadResult(id_, outputs, inputs={**inputs_of(outputs, Inputs), "removing": removing})
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, _olds: State, _news: State) -> UpdateResult:
         """Remove what was recorded, if the policy is to remove, and look again."""
         if _news["policy"] == REMOVE:
             removed = undeclared.remove(
                 targets(_news["managers"]),
                 _news["cluster_id"],
-                [node["id"] for node in _olds.get("nodes") or []],
+                [node["id"] for node in _olds["nodes"]],
                 _news["addresses"],
                 _news["members"],
-                drain_timeout=float(_news["deadlines"]["drain"]),
-                role_timeout=float(_news["deadlines"]["role"]),
+                drain_timeout=_news["deadlines"]["drain"],
+                role_timeout=_news["deadlines"]["role"],
             )
             for name in removed:
                 say("removed", name)
@@ -69,7 +85,7 @@ class UndeclaredProvider(Provider):
         return UpdateResult({**_news, "nodes": _look(_news, leaving) or []})
 
 
-def _look(props: Props, more: Sequence[str] = ()) -> list[dict[str, str]] | None:
+def _look(props: State, more: Sequence[str] = ()) -> list[dict[str, str]] | None:
     addresses = [*props["addresses"], *more]
     return undeclared.find(targets(props["managers"]), props["cluster_id"], addresses, props["members"])
 
@@ -80,29 +96,6 @@ class Undeclared(Resource, module="swarm", name="Undeclared"):
     nodes: pulumi.Output[list[dict[str, str]]]
 
     def __init__(
-        self,
-        name: str,
-        *,
-        managers: list[dict[str, pulumi.Input[str]]],
-        cluster_id: pulumi.Input[str],
-        addresses: list[str],
-        members: list[pulumi.Input[str]],
-        policy: str,
-        deadlines: dict[str, int],
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs[pulumi.Input[str]]]
     ) -> None:
-        super().__init__(
-            UndeclaredProvider(),
-            name,
-            {
-                "managers": managers,
-                "cluster_id": cluster_id,
-                "addresses": addresses,
-                "members": members,
-                "policy": policy,
-                "deadlines": deadlines,
-                "removing": [],
-                "nodes": None,
-            },
-            opts,
-        )
+        super().__init__(UndeclaredProvider(), name, {**inputs, "removing": [], "nodes": None}, opts)

@@ -18,6 +18,7 @@ _managers: Mapping[str, str] | None = None
 _away: set[str] = set()
 _members: set[str] = set()
 _networks: set[str] = set()
+_features: set[tuple[str, str, str]] = set()
 #: Of each declared node, whether the settings give its VM a start order.
 _startup: dict[str, bool] = {}
 #: Of each secret or config, by kind and name: its versions, and how many former ones are to be kept.
@@ -66,6 +67,16 @@ def declare_member(node: str) -> None:
 def stays(node: str) -> bool:
     """Whether a node is neither removed nor rebuilt: what goes for a rebuild is deleted before its member is checked."""
     return node in _members
+
+
+def declare_feature(feature: str, node: str, instance: str = "") -> None:
+    """Record that a node is declared with a host feature. ``instance`` tells several apart, such as a mount's path."""
+    _features.add((feature, node, instance))
+
+
+def has_feature(feature: str, node: str, instance: str = "") -> bool:
+    """Whether a node is declared with a host feature, so that deleting it is part of a replacement."""
+    return (feature, node, instance) in _features
 
 
 def declare_network(name: str) -> None:

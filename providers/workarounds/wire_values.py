@@ -15,6 +15,30 @@ from pulumi.runtime.rpc import UNKNOWN
 _PICKLED = "__provider"
 
 
+class Properties(dict[str, Any]):
+    """A resource's properties, with whole numbers as ``int`` and a default for each key that may be missing.
+
+    Only ``props[key]`` returns a default. Copies, ``in`` and ``get`` do not, so defaults never reach the state or a diff.
+    """
+
+    def __init__(self, values: Mapping[str, Any], defaults: Mapping[str, Any]) -> None:
+        super().__init__(values if isinstance(values, Properties) else _with_integers(values))
+        self._defaults = defaults
+
+    def __getitem__(self, key: str) -> Any:
+        if key in self._defaults and self.get(key) is None:
+            return self._defaults[key]
+        return super().__getitem__(key)
+
+
+def _with_integers(value: Any) -> Any:
+    if isinstance(value, float) and value.is_integer():
+        return int(value)
+    if isinstance(value, dict):
+        return {k: _with_integers(v) for k, v in value.items()}
+    return [_with_integers(v) for v in value] if isinstance(value, list) else value
+
+
 def is_unknown(value: object) -> bool:
     """Whether a value, or anything in it, is not known yet in this preview."""
     if isinstance(value, Unknown) or value == UNKNOWN:

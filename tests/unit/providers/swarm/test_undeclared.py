@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.providers.swarm.undeclared import INPUTS, UndeclaredProvider
+from proxmox_swarm.providers.swarm.undeclared import Inputs, UndeclaredProvider
 from proxmox_swarm.swarm.membership import undeclared
 from tests import golden
 from tests.unit.providers.props import DEADLINES, MANAGERS
@@ -53,7 +53,7 @@ def domain(monkeypatch: pytest.MonkeyPatch) -> Domain:
 
 def after_refresh(props: dict[str, Any]) -> dict[str, Any]:
     result = PROVIDER.read("undeclared", props)
-    assert result.inputs == {key: (result.outs or {})[key] for key in INPUTS}
+    assert result.inputs == {key: (result.outs or {})[key] for key in (*Inputs.__annotations__, "removing")}
     return dict(result.outs or {})
 
 
