@@ -38,7 +38,7 @@ def test_the_table_names_nothing_that_is_gone():
     ("changed", "modules"),
     [
         ("docs/lab.md", set()),
-        ("src/proxmox_swarm/host/remote/ldap_check.py", {"test_ldap"}),
+        ("src/proxmox_swarm/host/remote/features/ldap_check.py", {"test_ldap"}),
         ("stacks/traefik/compose.yaml", {"test_traefik"}),
         ("tests/lab/nodes/test_hooks.py", {"test_hooks"}),
         ("tests/lab/nodes/test_deleted_meanwhile.py", set()),

@@ -35,9 +35,7 @@ def ensure(
 
     def place(*, may_stop: bool) -> bool:
         args = {"disk": disk, "former": former, "timeout": timeout, "may_stop": may_stop}
-        result = run_script(
-            conn, "filesystems/data_disk", args, what=what, timeout=timeout + (COPYING if may_stop else 330)
-        )
+        result = run_script(conn, "data_disk", args, what=what, timeout=timeout + (COPYING if may_stop else 330))
         if absent := result.get("absent"):
             raise DiskAbsent(
                 what,
@@ -59,4 +57,4 @@ def ensure(
 def rescue(conn: Connection) -> bool:
     """Start dockerd if it is down only because a host upgrade renamed the data disk; whether it was. Raises HostError."""
     what = "mounting the data disk under its new name"
-    return bool(run_script(conn, "filesystems/data_disk", {"rescue": True}, what=what, timeout=330)["rescued"])
+    return bool(run_script(conn, "data_disk", {"rescue": True}, what=what, timeout=330)["rescued"])

@@ -69,8 +69,8 @@ def root() -> Iterator[Path]:
         tree = Path(folder) / "root"
         build.bootstrap(tree, ("dnf", "rpm", "createrepo-c", "gpg", "gpg-agent"), (), print)
         inside(tree, Path(__file__).with_name("rpm_packages.sh").read_text(), copy=False)
-        for name in ("docker_install", "system_update", "virtual_ip"):
-            (tree / f"{name}.py").write_text(definitions(name))
+        for name in ("docker_install", "system_update", "features/virtual_ip"):
+            (tree / f"{Path(name).name}.py").write_text(definitions(name))
         yield tree
 
 

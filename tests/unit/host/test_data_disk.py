@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.remote.filesystems import data_disk
+from proxmox_swarm.host.remote import data_disk
 from tests import golden
 
 SERIAL = "data-1"

@@ -13,7 +13,7 @@ import pytest
 from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import glusterfs
-from proxmox_swarm.host.remote.filesystems import gluster_server, gluster_volume
+from proxmox_swarm.host.remote.features import gluster_server, gluster_volume
 from proxmox_swarm.host.target import Target
 from tests import golden
 

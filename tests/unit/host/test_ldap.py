@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm.host.features import ldap
-from proxmox_swarm.host.remote import ldap as remote
+from proxmox_swarm.host.remote.features import ldap as remote
 from proxmox_swarm.host.remote.shared import manager, packages
 from tests import golden
 

@@ -12,7 +12,7 @@ import pytest
 
 from proxmox_swarm.host.features import mount as host_mount
 from proxmox_swarm.host.features.mount import Mount, units
-from proxmox_swarm.host.remote.filesystems import mount as remote
+from proxmox_swarm.host.remote.features import mount as remote
 from tests import golden
 
 MEDIA = "nas:/export/media"
@@ -70,7 +70,7 @@ class Node:
 
     def run_script(self, _conn: Any, name: str, args: dict[str, Any], **_: Any) -> dict[str, Any]:
         """As it arrives there: JSON."""
-        assert name == "filesystems/mount"
+        assert name == "features/mount"
         return remote.main(json.loads(json.dumps(args)))
 
     def systemctl(self, verb: str, *names: str) -> tuple[int, str]:

@@ -94,5 +94,7 @@ def admit(conn: Connection, guests: Sequence[str]) -> None:
 
 
 def _do(conn: Connection, action: str, what: str, **args: Any) -> dict[str, Any]:
-    found: dict[str, Any] = run_script(conn, "firewall", {"action": action, **args}, what=what, timeout=TIMEOUT)
+    found: dict[str, Any] = run_script(
+        conn, "features/firewall", {"action": action, **args}, what=what, timeout=TIMEOUT
+    )
     return found

@@ -76,7 +76,7 @@ def serve(conn: Connection, server: Server, *, install_timeout: float) -> list[s
     """
     args = {**_args(server), "action": "put", "timeout": install_timeout}
     what = "serving GlusterFS"
-    found = run_script(conn, "filesystems/gluster_server", args, what=what, timeout=install_timeout + TIMEOUT)
+    found = run_script(conn, "features/gluster_server", args, what=what, timeout=install_timeout + TIMEOUT)
     return list(found["renewed"])
 
 
@@ -84,14 +84,14 @@ def serves(conn: Connection, server: Server) -> bool:
     """Whether it does, with this set-up. Raises HostError."""
     args = {**_args(server), "action": "look"}
     return bool(
-        run_script(conn, "filesystems/gluster_server", args, what="looking at GlusterFS", timeout=LOOK)["in_force"]
+        run_script(conn, "features/gluster_server", args, what="looking at GlusterFS", timeout=LOOK)["in_force"]
     )
 
 
 def stop_serving(conn: Connection, server: Server) -> None:
     """Stop it; the copies stay in their folder. Raises HostError."""
     args = {**_args(server), "action": "remove"}
-    run_script(conn, "filesystems/gluster_server", args, what="stopping GlusterFS", timeout=TIMEOUT)
+    run_script(conn, "features/gluster_server", args, what="stopping GlusterFS", timeout=TIMEOUT)
 
 
 def start(conn: Connection, volume: Volume, folders: Sequence[str]) -> int:
@@ -143,13 +143,13 @@ def await_copies(target: Target, timeout: float, say: Callable[[str], None]) -> 
 def _copying(conn: Connection) -> tuple[list[str], int]:
     """The copies that are away, and how many files are still to be copied."""
     asked = {"action": "copying"}
-    found = run_script(conn, "filesystems/gluster_volume", asked, what="looking at GlusterFS's copies", timeout=TIMEOUT)
+    found = run_script(conn, "features/gluster_volume", asked, what="looking at GlusterFS's copies", timeout=TIMEOUT)
     return found["away"], found["files"]
 
 
 def _volume(conn: Connection, action: str, what: str, volume: Volume, timeout: float, **more: Any) -> dict[str, Any]:
     args = {**more, "action": action, "name": volume.name, "bricks": sorted(volume.bricks), "options": volume.options}
-    found: dict[str, Any] = run_script(conn, "filesystems/gluster_volume", args, what=what, timeout=timeout)
+    found: dict[str, Any] = run_script(conn, "features/gluster_volume", args, what=what, timeout=timeout)
     return found
 
 

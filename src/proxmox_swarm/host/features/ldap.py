@@ -132,7 +132,7 @@ def admit(conn: Connection, directory: Directory, *, install_timeout: float) -> 
         "password": directory.password,
         "groups": list(directory.login),
     }
-    found = run_script(conn, "ldap_check", asked, what="asking the LDAP directory", timeout=TIMEOUT)
+    found = run_script(conn, "features/ldap_check", asked, what="asking the LDAP directory", timeout=TIMEOUT)
     _run(conn, "installing SSSD", {"do": "install", "timeout": install_timeout}, install_timeout + TIMEOUT)
     args = {"do": "admit", "files": files(directory, conn.target.user), "groups": list(directory.login)}
     _run(conn, "setting up logins from the LDAP directory", args, TIMEOUT)
@@ -157,4 +157,4 @@ def dismiss(conn: Connection) -> None:
 
 
 def _run(conn: Connection, what: str, args: dict[str, Any], timeout: float) -> Any:
-    return run_script(conn, "ldap", args, what=what, timeout=timeout)
+    return run_script(conn, "features/ldap", args, what=what, timeout=timeout)

@@ -138,5 +138,5 @@ def _literal(text: str) -> str:
 
 def _run(conn: Connection, action: str, what: str, path: str, args: dict[str, Any], timeout: float) -> dict[str, Any]:
     asked = {"action": action, "path": path, **args}
-    found: dict[str, Any] = run_script(conn, "filesystems/mount", asked, what=f"{what} {path}", timeout=timeout)
+    found: dict[str, Any] = run_script(conn, "features/mount", asked, what=f"{what} {path}", timeout=timeout)
     return found

@@ -65,14 +65,14 @@ def check(own: str, port: int | None) -> str:
 def hold(conn: Connection, own: str, texts: tuple[str, str], *, install_timeout: float) -> None:
     """Have keepalived run with this configuration and check, installed where it is absent. Raises HostError."""
     args = {"change": True, "address": own, "config": texts[0], "check": texts[1], "timeout": install_timeout}
-    run_script(conn, "virtual_ip", args, what="holding the virtual IP", timeout=install_timeout + TIMEOUT)
+    run_script(conn, "features/virtual_ip", args, what="holding the virtual IP", timeout=install_timeout + TIMEOUT)
 
 
 def holds(conn: Connection, own: str, texts: tuple[str, str]) -> bool:
     """Whether keepalived runs with this configuration and check. Raises HostError."""
     args = {"change": False, "address": own}
     found: dict[str, Any] = run_script(
-        conn, "virtual_ip", args, what="reading the virtual IP's set-up", timeout=TIMEOUT
+        conn, "features/virtual_ip", args, what="reading the virtual IP's set-up", timeout=TIMEOUT
     )
     return bool(found["running"]) and (found["config"], found["check"]) == texts
 
@@ -80,4 +80,4 @@ def holds(conn: Connection, own: str, texts: tuple[str, str]) -> bool:
 def release(conn: Connection, own: str) -> None:
     """Leave the address to others, for good. Raises HostError."""
     args = {"change": True, "address": own, "config": None, "check": None, "timeout": TIMEOUT}
-    run_script(conn, "virtual_ip", args, what="releasing the virtual IP", timeout=2 * TIMEOUT)
+    run_script(conn, "features/virtual_ip", args, what="releasing the virtual IP", timeout=2 * TIMEOUT)

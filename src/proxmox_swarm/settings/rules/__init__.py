@@ -8,7 +8,7 @@ from proxmox_swarm.settings import daemon, schema
 from proxmox_swarm.settings.derive import IMAGE_FORMATS, image_ending
 from proxmox_swarm.settings.errors import Path, Problem, show
 from proxmox_swarm.settings.parse import Draft
-from proxmox_swarm.settings.rules import glusterfs, mounts, networks, nodes, people, workloads
+from proxmox_swarm.settings.rules import glusterfs, ldap, mount, networks, nodes, workloads
 
 
 def check(draft: Draft) -> Iterator[Problem]:
@@ -21,8 +21,8 @@ def check(draft: Draft) -> Iterator[Problem]:
         yield from daemon.check(draft.docker.daemon)
     yield from _cluster(draft)
     yield from workloads.check(draft)
-    yield from people.check(draft)
-    yield from mounts.check(draft)
+    yield from ldap.check(draft)
+    yield from mount.check(draft)
     yield from glusterfs.check(draft)
     yield from _lists(draft)
 

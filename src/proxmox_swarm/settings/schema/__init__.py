@@ -4,6 +4,11 @@ A key is declared here and nowhere else: its type, default and limits, and the t
 docs/settings.md is made from. The rest of the program reads these models, see :mod:`proxmox_swarm.settings.model`.
 """
 
+from proxmox_swarm.settings.schema.access import Access
+from proxmox_swarm.settings.schema.firewall import Allow, Firewall
+from proxmox_swarm.settings.schema.glusterfs import SharedVolume
+from proxmox_swarm.settings.schema.hook import Hooks
+from proxmox_swarm.settings.schema.ldap import Ldap
 from proxmox_swarm.settings.schema.machines import (
     Ha,
     Image,
@@ -14,8 +19,7 @@ from proxmox_swarm.settings.schema.machines import (
     Proxmox,
     ProxmoxHost,
 )
-from proxmox_swarm.settings.schema.own_hooks import Hooks
-from proxmox_swarm.settings.schema.people import Access, Ldap
+from proxmox_swarm.settings.schema.mount import NetworkMount
 from proxmox_swarm.settings.schema.policy import Exempt, Policy
 from proxmox_swarm.settings.schema.swarm import (
     AptCache,
@@ -29,9 +33,6 @@ from proxmox_swarm.settings.schema.swarm import (
     Rolling,
     Rotate,
 )
-from proxmox_swarm.settings.schema.swarm_firewall import Allow, Firewall
-from proxmox_swarm.settings.schema.swarm_glusterfs import SharedVolume
-from proxmox_swarm.settings.schema.swarm_mounts import NetworkMount
 from proxmox_swarm.settings.schema.workloads import Generate, Overlay, Registry, Stack
 
 __all__ = [

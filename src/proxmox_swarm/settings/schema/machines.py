@@ -7,7 +7,7 @@ from typing import Literal
 from pydantic import field_validator
 
 from proxmox_swarm.settings.derive import HOLDER_OFFSET, image_ending, natural
-from proxmox_swarm.settings.schema.own_hooks import Hooks
+from proxmox_swarm.settings.schema.hook import Hooks
 from proxmox_swarm.settings.schema.types import (
     DATASTORE,
     LABELS,

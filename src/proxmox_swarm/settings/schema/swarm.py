@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from proxmox_swarm.settings.daemon import merged
-from proxmox_swarm.settings.schema.own_hooks import Hooks
-from proxmox_swarm.settings.schema.swarm_firewall import Firewall
-from proxmox_swarm.settings.schema.swarm_mounts import NetworkMount
+from proxmox_swarm.settings.schema.firewall import Firewall
+from proxmox_swarm.settings.schema.hook import Hooks
+from proxmox_swarm.settings.schema.mount import NetworkMount
 from proxmox_swarm.settings.schema.types import (
     DURATION,
     LABELS,
     Address,
-    Address4,
     CertificateExpiry,
     Deadline,
     Domain,
@@ -33,6 +32,7 @@ from proxmox_swarm.settings.schema.types import (
     Url,
     key,
 )
+from proxmox_swarm.settings.schema.virtual_ip import VirtualIp
 
 ROTATION = "a whole number, 1 or more"
 
@@ -185,25 +185,6 @@ class Rotate(Keys):
         default=1,
         example="2",
         ge=1,
-    )
-
-
-class VirtualIp(Keys):
-    """`cluster.virtualIp`: one address for everybody outside, held by a manager that works, by keepalived (VRRP)."""
-
-    address: Address4 = key(
-        "The address. If its manager fails, another takes it within seconds.",
-        "a free address on the managers' first network",
-        example="192.168.4.20",
-    )
-    port: Maybe[int] = key(
-        "The port that must answer on a manager for it to hold the address, such as your proxy's.",
-        "a whole number, 1 to 65535",
-        default=None,
-        example="443",
-        otherwise="Docker alone",
-        ge=1,
-        le=65535,
     )
 
 

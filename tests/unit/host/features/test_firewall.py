@@ -11,7 +11,7 @@ import pytest
 from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import firewall
 from proxmox_swarm.host.features.firewall_rules import rules
-from proxmox_swarm.host.remote import firewall as remote
+from proxmox_swarm.host.remote.features import firewall as remote
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.settings.schema import Firewall
@@ -83,7 +83,7 @@ class Node:
         self.did: list[str] = []
 
     def run_script(self, _: Any, name: str, args: dict[str, Any], **__: Any) -> dict[str, Any]:
-        assert name == "firewall"
+        assert name == "features/firewall"
         self.did.append(args["action"])
         return {}
 

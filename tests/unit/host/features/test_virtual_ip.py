@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.host.features import virtual_ip
-from proxmox_swarm.host.remote import virtual_ip as remote
+from proxmox_swarm.host.remote.features import virtual_ip as remote
 from tests import golden
 
 OWN, OTHERS = "10.0.4.31", ["10.0.4.30", "10.0.4.31", "10.0.4.32"]

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.host.remote import ldap_check
-from proxmox_swarm.host.remote.ldap_check import ENTRY, SEQUENCE, TEXT, encoded
+from proxmox_swarm.host.remote.features import ldap_check
+from proxmox_swarm.host.remote.features.ldap_check import ENTRY, SEQUENCE, TEXT, encoded
 from tests import golden
 
 DONE = 0x65

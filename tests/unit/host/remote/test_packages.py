@@ -11,8 +11,8 @@ import pytest
 
 from proxmox_swarm.host.docker_install import FINGERPRINTS, source
 from proxmox_swarm.host.features.mount import PROGRAMS
-from proxmox_swarm.host.remote import docker_install, guest_agent, ldap, system_update
-from proxmox_swarm.host.remote.filesystems import gluster_server
+from proxmox_swarm.host.remote import docker_install, guest_agent, system_update
+from proxmox_swarm.host.remote.features import gluster_server, ldap
 from proxmox_swarm.host.remote.shared import apt, dnf, manager, packages
 from tests import golden
 from tests.unit.host.remote.test_remote_programs import FINGERPRINT, KEY

@@ -369,7 +369,7 @@ def test_facts_have_systemds_word_for_dockerd(server: Server, systemctl: str, wo
 def test_a_program_that_fails_tells_its_last_line_first(server: Server) -> None:
     host = connect(server.target(), 10)
     with pytest.raises(CommandFailed) as failed:
-        run_script(host, "filesystems/data_disk", {"serial": "none", "timeout": 0}, what="mounting", timeout=20)
+        run_script(host, "data_disk", {"serial": "none", "timeout": 0}, what="mounting", timeout=20)
     golden.check(str(failed.value).splitlines()[0], "mounting", "n1 (127.0.0.1)", "KeyError: 'disk'")
 
 

@@ -1,0 +1,1 @@
+"""The part of each host feature that runs on the node."""

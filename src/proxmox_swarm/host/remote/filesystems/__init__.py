@@ -1,1 +1,0 @@
-"""Programs for what a node mounts: its data disk, network file systems, GlusterFS."""

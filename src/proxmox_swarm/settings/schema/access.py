@@ -1,0 +1,36 @@
+"""Who logs in to the nodes."""
+
+from __future__ import annotations
+
+from proxmox_swarm.settings.schema.ldap import Ldap
+from proxmox_swarm.settings.schema.types import (
+    Keys,
+    Maybe,
+    SshKey,
+    User,
+    key,
+)
+
+
+class Access(Keys):
+    """`access`: who may log in to the nodes."""
+
+    user: User = key(
+        "The account on every node: no password login, passwordless sudo.",
+        "a Linux user name other than root: lower-case letters, digits, `_`, `-`, up to 32 characters",
+        default="ansible",
+        example="ansible",
+    )
+    keys: list[SshKey] = key(
+        "SSH public keys that may log in. `up` adds and revokes them on running nodes.",
+        "a list of OpenSSH public keys, at least one: ssh-ed25519, ecdsa, sk- keys, ssh-rsa of 2048 bits or more",
+        example="['ssh-ed25519 AAAAC3… me@desk']",
+        min_length=1,
+    )
+    ldap: Maybe[Ldap] = key(
+        "Accounts from LDAP.",
+        "a mapping with uris, base, login and ssh",
+        default=None,
+        example="{uris: ['ldaps://ldap.example.org'], base: 'dc=example,dc=org', login: [admins], ssh: [publickey]}",
+        otherwise="none",
+    )
