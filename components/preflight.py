@@ -13,9 +13,10 @@ from collections.abc import Iterator
 import pulumi
 import pulumi.runtime
 
-from proxmox_swarm.components.internal import early_checks, handover, identities, rebuild, workload_checks
-from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.internal.workloads import early_checks, handover, workload_checks
+from proxmox_swarm.components.internal.workloads.planned import Planned
+from proxmox_swarm.components.machines.proxmox import identities, rebuild
 from proxmox_swarm.proxmox.endpoint import has_credentials
 from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
@@ -37,7 +38,7 @@ async def check(
     # A renamed node looks like a removed one and a new one, so its advice comes alone.
     problems = list(_renamed_nodes(settings, recorded))
     if not problems and has_credentials():
-        from proxmox_swarm.components.internal import host_checks  # loads the HTTP libraries
+        from proxmox_swarm.components.machines.proxmox import host_checks  # loads the HTTP libraries
 
         problems, warnings = await asyncio.to_thread(
             host_checks.examine, settings, recorded, run.excluded, endpoint, preview=pulumi.runtime.is_dry_run()

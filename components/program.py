@@ -8,11 +8,13 @@ import pulumi
 import pulumi.runtime
 
 from proxmox_swarm.components import preflight
-from proxmox_swarm.components.internal import engine_upgrade, handover, rebuild, shared_files, ssh_keys, stale_uploads
-from proxmox_swarm.components.internal.planned import plan
+from proxmox_swarm.components.internal import engine_upgrade, shared_files, ssh_keys
 from proxmox_swarm.components.internal.recorded import read
-from proxmox_swarm.components.internal.volumes import StackChange
+from proxmox_swarm.components.internal.workloads import handover
+from proxmox_swarm.components.internal.workloads.planned import plan
+from proxmox_swarm.components.internal.workloads.volumes import StackChange
 from proxmox_swarm.components.last_up import last_up
+from proxmox_swarm.components.machines.proxmox import rebuild, stale_uploads
 from proxmox_swarm.components.outputs import outputs
 from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster

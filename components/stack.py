@@ -15,9 +15,9 @@ import pulumi
 from pulumi.runtime.stack import ResourceRegistrationFailed
 
 from proxmox_swarm.components import login
-from proxmox_swarm.components.internal import service_fields
-from proxmox_swarm.components.internal.contents import Value, make_configs, make_secrets
-from proxmox_swarm.components.internal.shared import Shared, SharedNetwork
+from proxmox_swarm.components.internal.workloads import service_fields
+from proxmox_swarm.components.internal.workloads.contents import Value, make_configs, make_secrets
+from proxmox_swarm.components.internal.workloads.shared_objects import Shared, SharedNetwork
 from proxmox_swarm.components.service import Service
 from proxmox_swarm.components.swarm_ref import Named, SwarmRef
 from proxmox_swarm.compose import capacity

@@ -7,22 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
-from proxmox_swarm.components.internal import (
-    high_availability,
-    inputs,
-    node_firewall,
-    node_hooks,
-    node_mounts,
-    order,
-    rebuild,
-    shared_files,
-)
+from proxmox_swarm.components.internal import inputs, node_firewall, node_hooks, node_mounts, order, shared_files
 from proxmox_swarm.components.internal.directory import admit_people
-from proxmox_swarm.components.internal.images import HostImages
+from proxmox_swarm.components.machines.proxmox import high_availability, rebuild
+from proxmox_swarm.components.machines.proxmox.images import HostImages
+from proxmox_swarm.components.machines.proxmox.virtual_machine import VirtualMachine, VirtualMachineArgs
 from proxmox_swarm.components.manager_quorum import ManagerQuorum
 from proxmox_swarm.components.node_ref import NodeRef, UnknownNode
 from proxmox_swarm.components.swarm_ref import SwarmRef
-from proxmox_swarm.components.virtual_machine import VirtualMachine, VirtualMachineArgs
 from proxmox_swarm.components.worker_pool import WorkerPool
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.providers.nodes.first_boot import FirstBoot
@@ -77,7 +69,7 @@ class SwarmCluster(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         if settings.os.firewall is not None and settings.os.firewall.proxmox:
-            from proxmox_swarm.components.internal import proxmox_firewall
+            from proxmox_swarm.components.machines.proxmox import firewall as proxmox_firewall
 
             proxmox_firewall.require_own_cards(settings)
         super().__init__("swarm:index:SwarmCluster", name, None, opts)
@@ -410,7 +402,7 @@ class SwarmCluster(pulumi.ComponentResource):
             )
             after = [*after, firewall]
             if settings.os.firewall.proxmox:
-                from proxmox_swarm.components.internal import proxmox_firewall
+                from proxmox_swarm.components.machines.proxmox import firewall as proxmox_firewall
 
                 # After the node's own, which refuses rules that would lock us out.
                 tried = pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=[firewall]))

@@ -9,12 +9,12 @@ from typing import Any
 import pulumi
 from pydantic import SecretStr
 
-from proxmox_swarm.components.internal.contents import Value, make_secrets
-from proxmox_swarm.components.internal.handover import Handover
-from proxmox_swarm.components.internal.planned import Planned, plan
 from proxmox_swarm.components.internal.recorded import Recorded
-from proxmox_swarm.components.internal.shared import Shared
-from proxmox_swarm.components.internal.volumes import StackChange
+from proxmox_swarm.components.internal.workloads.contents import Value, make_secrets
+from proxmox_swarm.components.internal.workloads.handover import Handover
+from proxmox_swarm.components.internal.workloads.planned import Planned, plan
+from proxmox_swarm.components.internal.workloads.shared_objects import Shared
+from proxmox_swarm.components.internal.workloads.volumes import StackChange
 from proxmox_swarm.components.login import Login
 from proxmox_swarm.components.stack import Stack, StackArgs
 from proxmox_swarm.components.swarm_cluster import SwarmCluster

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pulumi
 
-from proxmox_swarm.components.virtual_machine import VirtualMachine
+from proxmox_swarm.components.machines.proxmox.virtual_machine import VirtualMachine
 from proxmox_swarm.providers.nodes.ldap import Ldap
 from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.settings.model import Node, Settings

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from proxmox_swarm.components.internal.recorded import Recorded
-from proxmox_swarm.components.internal.volumes import as_recorded
+from proxmox_swarm.components.internal.workloads.volumes import as_recorded
 from proxmox_swarm.compose.volume_changes import DELETED, LEFT, Notice
 from proxmox_swarm.plan.model import Change, Impact
 from proxmox_swarm.runner.state import HOST_STATE, OURS, Json, name_of, resources_of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from proxmox_swarm.components.internal.rebuild import built_for
+from proxmox_swarm.components.machines.proxmox.rebuild import built_for
 from proxmox_swarm.host.target import Target
 
 VM = "proxmoxve:index/vmLegacy:VmLegacy"

@@ -8,7 +8,7 @@ from typing import Any
 import pulumi_proxmoxve as pve
 import pytest
 
-from proxmox_swarm.components.internal.adopted_machine import AS_FOUND
+from proxmox_swarm.components.machines.proxmox.imported_vm import AS_FOUND
 from proxmox_swarm.settings import Settings
 from tests.unit.components.graph import Graph, bring_up, build, prod, rolling
 

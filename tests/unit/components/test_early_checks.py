@@ -11,8 +11,8 @@ import pytest
 from pydantic import SecretStr
 
 from proxmox_swarm.components import preflight
-from proxmox_swarm.components.internal import handover, planned
 from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.internal.workloads import handover, planned
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.services import image_check

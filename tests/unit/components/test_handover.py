@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from proxmox_swarm.components.internal import handover
 from proxmox_swarm.components.internal.recorded import OURS, Recorded
+from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.plan.handover import with_handovers
 from proxmox_swarm.plan.model import Impact

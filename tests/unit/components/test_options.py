@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 from google.protobuf.json_format import MessageToDict
 
-from proxmox_swarm.components.internal import rebuild, shared_files
+from proxmox_swarm.components.internal import shared_files
+from proxmox_swarm.components.machines.proxmox import rebuild
+from proxmox_swarm.components.machines.proxmox.virtual_machine import BY_HAND
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
-from proxmox_swarm.components.virtual_machine import BY_HAND
 from proxmox_swarm.settings import Settings
 from tests.unit.components.graph import PRIVATE, SECRET, Graph, bring_up, build, prod, rolling, run
 

@@ -6,8 +6,8 @@ import json
 import pytest
 
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.components.internal import rebuild
 from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.runner.scope import renamed_nodes
 from proxmox_swarm.runner.state import name_of, node_of
 from tests.unit.components.test_preflight import PLAIN, UP, WITH_DISK, declared, names, offline

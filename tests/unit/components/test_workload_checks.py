@@ -7,8 +7,8 @@ import pulumi
 import pytest
 
 from proxmox_swarm.components import preflight
-from proxmox_swarm.components.internal import planned, workload_checks
 from proxmox_swarm.components.internal.recorded import OURS, Recorded
+from proxmox_swarm.components.internal.workloads import planned, workload_checks
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions

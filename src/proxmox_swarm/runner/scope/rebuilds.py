@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from proxmox_swarm.components.internal import rebuild
+from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.runner.state import (
     FIRST_BOOT,
     HOST_STATE,

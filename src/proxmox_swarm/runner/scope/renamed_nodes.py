@@ -10,7 +10,7 @@ from typing import Any
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.components.internal import identities
+from proxmox_swarm.components.machines.proxmox import identities
 from proxmox_swarm.runner.state import OURS, Json, machines, name_of, node_of, resources_of
 from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings

@@ -9,8 +9,8 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import OURS, Outputs, Recorded
+from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, notices, removed_stacks

@@ -10,8 +10,8 @@ import pulumi.runtime
 from pydantic import SecretStr
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import Outputs, Recorded
+from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.compose.capacity import start_first, subnets
 from proxmox_swarm.compose.capacity.subnets import INGRESS, Range, Use
 from proxmox_swarm.compose.compose import StackSpec

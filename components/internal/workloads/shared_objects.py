@@ -8,7 +8,7 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.components.internal.handover import Handover
+from proxmox_swarm.components.internal.workloads.handover import Handover
 from proxmox_swarm.components.swarm_ref import Named
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.swarm.objects import network_spec

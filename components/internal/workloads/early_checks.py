@@ -13,9 +13,9 @@ from pydantic import SecretStr
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.components import login
-from proxmox_swarm.components.internal.handover import Handover
-from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.internal.workloads.handover import Handover
+from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.succession import networks_of
 from proxmox_swarm.providers.support.base import targets

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pulumi
 import pulumi_proxmoxve as pve
 
-from proxmox_swarm.components.internal import rebuild
+from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.providers.nodes.claim import Claim
 from proxmox_swarm.settings.model import Node
 from proxmox_swarm.settings.run_options import RunOptions

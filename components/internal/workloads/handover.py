@@ -12,8 +12,8 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.components.internal.planned import Planned
 from proxmox_swarm.components.internal.recorded import OURS, Outputs, Recorded
+from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose import succession
 from proxmox_swarm.providers.support.base import targets

@@ -1,0 +1,1 @@
+"""Parts of ``Workloads``, ``Stack`` and ``Service``: the plan, its checks, and objects that stacks share."""

@@ -1,0 +1,360 @@
+"""``VirtualMachine``: one machine on Proxmox VE, from its claim to the moment it can be logged in to."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import pulumi
+import pulumi_proxmoxve as pve
+
+from proxmox_swarm.components.machines.proxmox import high_availability, rebuild
+from proxmox_swarm.components.machines.proxmox.imported_vm import adopted_vm
+from proxmox_swarm.providers.nodes.claim import Claim
+from proxmox_swarm.providers.nodes.first_boot import FirstBoot
+from proxmox_swarm.settings.derive import keys_file_name
+from proxmox_swarm.settings.model import DataDisk, Node, Settings
+
+BOOT_DISK = "scsi0"
+DATA_DISK = "scsi1"
+#: What people give a machine in Proxmox VE itself, and settings know nothing of: it stays. To take some of it away is more
+#: than the token may, and each run would fail on it. The names are the provider's (pulumi-proxmoxve, VmLegacy).
+BY_HAND = (
+    "audioDevice",
+    "cpu.affinity",
+    "cpu.limit",
+    "cpu.units",
+    "description",  # its notes: beside the claim's word, which stays, there is room for others
+    "hookScriptFileId",
+    "hostpcis",
+    "protection",
+    "rngs",
+    "startup",  # unless it is declared
+    "tags",  # ours is there from the start, and the claim sees that it stays
+    "usbs",
+    "vga",
+    "virtiofs",
+    "watchdog",
+)
+#: A refresh records the host that a VM was migrated to, and the provider would replace the VM to bring it back. The
+#: declared host is part of the replacement trigger instead.
+HOST = "nodeName"
+#: Where a machine's own disks are: its boot disk, and the drive with its first-boot file.
+OWN_DISKS = ("disks[0].datastoreId", "initialization.datastoreId")
+#: The provider's default is the host's own drive, which takes a right of its own and is tried first at boot.
+NO_CDROM = {"file_id": "none"}
+#: Whether a delete also searches all storages for disks with the VM's id. Proxmox VE does that after it has freed the VM's
+#: disks, and fails at the first storage that is offline, which leaves a VM without disks.
+UNREFERENCED_DISKS = False
+
+
+@dataclass(frozen=True)
+class VirtualMachineArgs:
+    """What a machine is made of."""
+
+    settings: Settings
+    node: Node
+    #: None, as the image, for a machine that is adopted: it has booted long ago
+    first_boot: FirstBoot | None
+    provider: pve.Provider
+    #: the image on the node's host, ready to be imported
+    image: pve.download.File | None
+    #: machines (bring-up) or members (later runs) that come before this one
+    after: Sequence[pulumi.Resource]
+    #: Whether it is declared on the datastore of the last ``up``. If its disks are elsewhere, people have moved them.
+    same_datastore: bool = False
+    #: what comes before every part of the machine, its first-boot file too
+    first: Sequence[pulumi.Resource] = ()
+    #: Whether the SSH keys have changed since its first-boot file was rendered.
+    rekeyed: bool = False
+    #: the end of its first-boot file's name
+    file_ending: str = rebuild.ENDING
+    #: the node's name in that of the file, if it is not its current one
+    file_stem: str | None = None
+
+
+class VirtualMachine(pulumi.ComponentResource):
+    """A machine: its claim, its frozen first boot, the VM, and a data disk that outlives it.
+
+    Output: ``machine``, the VM's id, unknown in preview exactly when the VM is being replaced.
+    A new image, another id, address, host or datastore, a data disk less or a higher ``generation`` replaces the VM; nothing
+    else does. An adopted machine is claimed and imported instead, and only a higher ``generation`` replaces it.
+    """
+
+    machine: pulumi.Output[str]
+    #: Where the data disk is, in words. Every preview knows it, and yet it is the output of the VM that owns the disk: before
+    #: Pulumi replaces that one, it asks whatever has it as an input, with the input unknown. That is where it is refused.
+    data_disk: pulumi.Output[str] | None = None
+    #: its place in Proxmox VE's high availability, where it has one
+    ha: pve.Haresource | None = None
+
+    def __init__(self, name: str, args: VirtualMachineArgs, opts: pulumi.ResourceOptions | None = None) -> None:
+        super().__init__("swarm:index:VirtualMachine", name, None, opts)
+        node = args.node
+        claim = self._claim(name, args)
+        self._holders: dict[str, pve.VmLegacy] = {}
+        if args.first_boot is None or args.image is None:
+            self.vm = adopted_vm(name, node, claim, args.provider, self, args.after)
+        else:
+            self.vm = self._make(name, args, claim, args.first_boot, args.image)
+        if node.ha:
+            machines = {name: self.vm, **self._holders}
+            self.ha = high_availability.keep(args.settings, node, node.ha, machines, args.provider, self)
+        self.machine = self.vm.id
+        self.register_outputs({"machine": self.machine})
+
+    def _claim(self, name: str, args: VirtualMachineArgs) -> Claim:
+        settings, node = args.settings, args.node
+        return Claim(
+            name,
+            node=node.name,
+            vm_ids=[node.vm_id, *([node.data.holder_id] if node.data else [])],
+            addresses=[nic.address for nic in node.nics],
+            endpoints=list(settings.proxmox.endpoints),
+            insecure=settings.proxmox.insecure,
+            adopted=_description(settings, node) if node.adopted else None,
+            rebuilt=node.generation > 1,
+            discard=list(node.discard),
+            data_size=node.data.size if node.data else None,
+            startup=node.startup is not None,
+            # The claim is never replaced, so protecting it refuses destroy and removal, and still lets the VM be rebuilt.
+            opts=pulumi.ResourceOptions(parent=self, depends_on=list(args.first), protect=settings.proxmox.protect),
+        )
+
+    def _make(
+        self, name: str, args: VirtualMachineArgs, claim: Claim, first_boot: FirstBoot, image: pve.download.File
+    ) -> pve.VmLegacy:
+        settings, node = args.settings, args.node
+        stem = args.file_stem or node.name
+        file_name = pulumi.Output.concat(f"{settings.marker}-{stem}-", first_boot.digest, args.file_ending)
+        snippet = pve.FileLegacy(
+            name,
+            content_type="snippets",
+            datastore_id=settings.proxmox.hosts[node.host].snippets,
+            node_name=node.host,
+            source_raw={"data": first_boot.user_data, "file_name": file_name},
+            opts=pulumi.ResourceOptions(parent=self, provider=args.provider, depends_on=[claim]),
+        )
+        before = [claim, *args.after]
+        filtered = settings.os.firewall is not None and settings.os.firewall.proxmox
+        if filtered:
+            from proxmox_swarm.components.machines.proxmox import firewall as proxmox_firewall
+
+            before.append(
+                proxmox_firewall.peer(settings, node, pulumi.ResourceOptions(parent=self, depends_on=[claim]))
+            )
+        rekeyed = [self._rekey(args, first_boot, snippet, file_name)] if args.rekeyed else []
+        disks = [_boot_disk(node, image.id)]
+        if node.data:
+            holder = self._holder(name, args, node.data, claim.marker, before)
+            self._holders[node.data.holder_name] = holder
+            disks.append(_attached(node.data, holder))
+            place = f"{node.data.datastore} on {node.host}, VM {node.data.holder_id}"
+            self.data_disk = holder.urn.apply(lambda _: place)
+        return pve.VmLegacy(
+            name,
+            name=node.name,
+            description=_notes(settings, claim.marker),
+            node_name=node.host,
+            vm_id=node.vm_id,
+            tags=[settings.marker],
+            pool_id=settings.proxmox.resource_pool,
+            on_boot=True,
+            startup=_startup(node),
+            started=True,
+            stop_on_destroy=True,
+            delete_unreferenced_disks_on_destroy=UNREFERENCED_DISKS,
+            reboot_after_update=False,  # the provider would power-cycle all at once; the member does it in rolling order
+            scsi_hardware="virtio-scsi-single",
+            # Readiness is awaited where a node is first logged in to; the provider's wait would hold the lane meanwhile.
+            agent={"enabled": True, "trim": True, "wait_for_ip": {"disabled": True}},
+            cpu={"cores": node.cpu, "type": node.cpu_type},
+            memory={"dedicated": round(node.memory * 1024)},
+            operating_system={"type": "l26"},
+            serial_devices=[{}],
+            boot_orders=[BOOT_DISK],
+            cdrom=NO_CDROM,
+            disks=disks,
+            network_devices=[
+                {
+                    "bridge": nic.bridge,
+                    "vlan_id": nic.vlan,
+                    "mac_address": nic.mac,
+                    "mtu": nic.mtu,
+                    "firewall": filtered or None,
+                }
+                for nic in node.nics
+            ],
+            initialization={
+                "datastore_id": node.datastore,
+                "user_data_file_id": snippet.id,
+                "dns": _dns(settings),
+                "ip_configs": [
+                    {"ipv4": {"address": f"{nic.address}/{nic.prefix}", "gateway": nic.gateway}} for nic in node.nics
+                ],
+            },
+            opts=pulumi.ResourceOptions(
+                parent=self,
+                provider=args.provider,
+                depends_on=[image, *before, *rekeyed],
+                delete_before_replace=True,
+                replacement_trigger=rebuild.trigger(settings, node),
+                # Proxmox VE takes a disk from a machine that runs, and the provider switches one off to move its disk; a
+                # rebuild drains the node first.
+                replace_on_changes=["disks[0].datastoreId", *([] if node.data else ["disks[1]"])],
+                ignore_changes=[
+                    HOST,
+                    *(option for option in BY_HAND if option != "startup" or node.startup is None),
+                    # For the first boot only; HostState applies later changes. A change here would give cloud-init a new
+                    # instance id, so it would run again at the next start.
+                    "initialization.dns",
+                    *(OWN_DISKS if args.same_datastore else ()),  # a machine that is made anew is made as declared
+                    *(f"disks[{index}].speed" for index in range(len(disks))),  # pulumi-proxmoxve issue 664
+                    *(
+                        ["disks[1].size"] if node.data else []
+                    ),  # the holder resizes it; the provider refuses to do it here
+                ],
+            ),
+        )
+
+    def _rekey(
+        self, args: VirtualMachineArgs, first_boot: FirstBoot, snippet: pve.FileLegacy, file_name: pulumi.Output[str]
+    ) -> pve.FileLegacy:
+        """Overwrite the first-boot file with the declared SSH keys, for every later run of cloud-init and every rebuild.
+
+        A change of ``snippet`` itself would replace the VM. The file stays that resource's to delete.
+        """
+        from proxmox_swarm.host.first_boot import with_keys
+
+        settings, node = args.settings, args.node
+        data = first_boot.user_data.apply(lambda text: with_keys(text, settings.access.keys))
+        return pve.FileLegacy(
+            keys_file_name(node.name),
+            content_type="snippets",
+            datastore_id=settings.proxmox.hosts[node.host].snippets,
+            node_name=node.host,
+            overwrite=True,
+            source_raw={"data": data, "file_name": file_name},
+            opts=pulumi.ResourceOptions(
+                parent=self, provider=args.provider, depends_on=[snippet], retain_on_delete=True
+            ),
+        )
+
+    def _holder(
+        self,
+        name: str,
+        args: VirtualMachineArgs,
+        data: DataDisk,
+        marker: pulumi.Output[str],
+        before: Sequence[pulumi.Resource],
+    ) -> pve.VmLegacy:
+        """The VM that owns the data disk and is never started: Proxmox VE removes a disk only with the VM that owns it."""
+        settings, node = args.settings, args.node
+        return pve.VmLegacy(
+            data.holder_name,
+            name=data.holder_name,
+            description=_notes(settings, marker),
+            node_name=node.host,
+            vm_id=data.holder_id,
+            tags=[settings.marker],
+            pool_id=settings.proxmox.resource_pool,
+            on_boot=False,
+            started=False,
+            delete_unreferenced_disks_on_destroy=UNREFERENCED_DISKS,
+            scsi_hardware="virtio-scsi-single",
+            cpu={"cores": 1},
+            memory={"dedicated": 64},
+            operating_system={"type": "l26"},
+            cdrom=NO_CDROM,
+            disks=[
+                {
+                    "interface": BOOT_DISK,
+                    "datastore_id": data.datastore,
+                    "size": data.size,
+                    "discard": "on",
+                    # The node's backup has the disk. This VM's would read it a second time, while the node writes to it.
+                    "backup": False,
+                }
+            ],
+            opts=pulumi.ResourceOptions(
+                parent=self,
+                provider=args.provider,
+                depends_on=list(before),
+                protect=settings.proxmox.protect,
+                delete_before_replace=True,
+                # To the provider it is switched off, so it would move the disk from under the machine that writes to it.
+                # As a replacement it is refused: see `VirtualMachine.data_disk`.
+                replace_on_changes=["disks[0].datastoreId"],
+                replacement_trigger=f"on host {node.host} only",
+                # An existing disk keeps its backup flag: a backup job may cover this VM and not the node.
+                ignore_changes=[HOST, *BY_HAND, "disks[0].speed", "disks[0].backup"],
+            ),
+        )
+
+
+def _notes(settings: Settings, marker: pulumi.Output[str]) -> pulumi.Output[str]:
+    """All on the marker's line: what stands on others is people's."""
+    if settings.proxmox.link is None:
+        return marker
+    link = settings.proxmox.link.replace(">", "%3E")  # notes are Markdown
+    return pulumi.Output.concat(marker, f" <{link}>")
+
+
+def _description(settings: Settings, node: Node) -> dict[str, Any]:
+    """By what the claim knows a machine that was there before."""
+    return {
+        "cpu": node.cpu,
+        "memory": round(node.memory * 1024),
+        "tag": settings.marker,
+        "nics": [
+            {
+                "bridge": nic.bridge,
+                "vlan": nic.vlan,
+                "address": nic.address,
+                "mac": nic.mac if nic.declared_mac else None,
+            }
+            for nic in node.nics
+        ],
+    }
+
+
+def _dns(settings: Settings) -> dict[str, Any] | None:
+    """Without these, Proxmox VE gives the guest its host's name servers, which the guest may not be able to reach."""
+    dns = settings.os.dns
+    if dns is None:
+        return None
+    search = {"domain": " ".join(dns.search)} if dns.search else {}
+    return {"servers": [str(server) for server in dns.servers], **search}
+
+
+def _startup(node: Node) -> dict[str, Any] | None:
+    if node.startup is None:
+        return None
+    given = {"order": node.startup.order, "up_delay": node.startup.up, "down_delay": node.startup.down}
+    # -1 is the provider's "not set": a delay that is merely left out keeps its last value (measured).
+    return {key: -1 if value is None else value for key, value in given.items()}
+
+
+def _boot_disk(node: Node, image_id: pulumi.Input[str]) -> dict[str, Any]:
+    return {
+        "interface": BOOT_DISK,
+        "datastore_id": node.datastore,
+        "import_from": image_id,
+        "size": node.boot,
+        "discard": "on",
+        "iothread": True,
+    }
+
+
+def _attached(data: DataDisk, holder: pve.VmLegacy) -> dict[str, Any]:
+    return {
+        "interface": DATA_DISK,
+        "datastore_id": data.datastore,
+        "path_in_datastore": holder.disks.apply(lambda disks: disks[0]["path_in_datastore"]),
+        "file_format": holder.disks.apply(lambda disks: disks[0]["file_format"]),
+        "size": data.size,
+        "serial": data.serial,
+        "discard": "on",
+        "iothread": True,
+    }
