@@ -1,26 +1,31 @@
-"""``ManagerQuorum``: the managers, which join one after the other, and the swarm they keep."""
+"""``ManagerQuorum``: the managers, and the swarm that they run."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pulumi
 
+from proxmox_swarm.components.internal.member_group import QUORUM_TYPE, MemberGroup, Order
+from proxmox_swarm.components.machines.base import Resources
+from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.providers.swarm.autolock import Autolock
+from proxmox_swarm.providers.swarm.ca_rotation import CaRotation
 from proxmox_swarm.providers.swarm.cluster import Cluster
 from proxmox_swarm.providers.swarm.cluster_settings import INIT_ONLY, ClusterSettings
+from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.swarm.token_rotation import TokenRotation
+from proxmox_swarm.providers.swarm.undeclared import Undeclared
 from proxmox_swarm.settings.model import Settings
 
-NOT_OF_THE_ENGINE = ("undeclared", "autolock", "rotate", "keep_old_versions", "virtual_ip", "hooks")
+NOT_ENGINE_SETTINGS = ("undeclared", "autolock", "rotate", "keep_old_versions", "virtual_ip", "hooks")
 
 
-class ManagerQuorum(pulumi.ComponentResource):
-    """Finds or initialises the swarm once its managers can be reached, and holds the managers' memberships."""
+class ManagerQuorum(MemberGroup):
+    """Finds or initialises the swarm once ``ready`` is done, and owns the managers' memberships."""
 
-    cluster: Cluster
-    #: unlocks managers that wait for their key: whatever takes a quorum comes after it
+    #: Unlocks locked managers, so everything that needs a quorum depends on it.
     autolock: Autolock
     settings: ClusterSettings
     cluster_id: pulumi.Output[str]
@@ -30,10 +35,12 @@ class ManagerQuorum(pulumi.ComponentResource):
         name: str,
         settings: Settings,
         managers: list[dict[str, pulumi.Input[str]]],
-        ready: Sequence[pulumi.Resource],
+        ready: Resources,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
-        super().__init__("swarm:index:ManagerQuorum", name, None, opts)
+        super().__init__(QUORUM_TYPE, name, opts)
+        self._declared, self._managers = settings, managers
+        protect = any(machine_for(settings, node).protected for node in settings.managers)
         wanted = settings.cluster
         declared = wanted.plain()
         self.cluster = Cluster(
@@ -44,7 +51,7 @@ class ManagerQuorum(pulumi.ComponentResource):
             data_path_port=wanted.data_path_port,
             data_path={node.name: at for node in settings.managers if (at := node.data_path_address(wanted.data_path))},
             join_timeout=settings.deadlines.join,
-            opts=pulumi.ResourceOptions(parent=self, depends_on=list(ready), protect=settings.proxmox.protect),
+            opts=pulumi.ResourceOptions(parent=self, depends_on=list(ready), protect=protect),
         )
         self.cluster_id = self.cluster.cluster_id
         self.autolock = Autolock(
@@ -75,9 +82,41 @@ class ManagerQuorum(pulumi.ComponentResource):
                 number=number,
                 opts=after_unlock,
             )
+        #: No node is changed before these: the settings resource checks that the whole plan keeps the quorum.
+        self.checks: Resources = [self.autolock, self.settings]
         self.register_outputs({"clusterId": self.cluster_id})
+
+    @staticmethod
+    def rolling_order(managers: Sequence[str], after: tuple[str, ...] = ()) -> Order:
+        """Order the managers one by one, new ones too: parallel joins are not safe (measured)."""
+        return {name: (managers[index - 1],) if index else after for index, name in enumerate(managers)}
+
+    def find_undeclared(self, members: Mapping[str, Member], parent: pulumi.Resource) -> Undeclared:
+        """Look for nodes that are not declared. It waits for all members, so no manager goes before its successor is in."""
+        settings = self._declared
+        return Undeclared(
+            "undeclared",
+            managers=self._managers,
+            cluster_id=self.cluster_id,
+            addresses=[node.address for node in settings.nodes.values()],
+            members=[member.node_id for member in members.values()],
+            policy=settings.cluster.undeclared,
+            deadlines=settings.deadlines.plain(),
+            opts=pulumi.ResourceOptions(parent=parent, deleted_with=self.cluster),
+        )
+
+    def rotate_ca(self, after: Resources) -> CaRotation:
+        """Declare the CA rotation. It must come last: it needs every node, and one that is down would block it."""
+        return CaRotation(
+            "ca",
+            managers=self._managers,
+            cluster_id=self.cluster_id,
+            number=self._declared.cluster.rotate.ca,
+            timeout=self._declared.deadlines.rotation,
+            opts=pulumi.ResourceOptions(parent=self, depends_on=list(after), deleted_with=self.cluster),
+        )
 
 
 def _engine_fields(declared: dict[str, Any]) -> dict[str, Any]:
-    skipped = {*INIT_ONLY, *NOT_OF_THE_ENGINE}
+    skipped = {*INIT_ONLY, *NOT_ENGINE_SETTINGS}
     return {key: value for key, value in declared.items() if key not in skipped and value is not None}

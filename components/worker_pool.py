@@ -1,16 +1,46 @@
-"""``WorkerPool``: the workers of one pool, which join side by side once the quorum stands."""
+"""``WorkerPool``: the workers of one pool."""
 
 from __future__ import annotations
 
+from collections.abc import Container, Sequence
+
 import pulumi
 
+from proxmox_swarm.components.internal.member_group import POOL_TYPE, MemberGroup, Order
+from proxmox_swarm.components.machines.base import Lane, Machine
 from proxmox_swarm.providers.swarm.cluster import Cluster
 
 
-class WorkerPool(pulumi.ComponentResource):
-    """What the memberships of one pool's workers hang under."""
+class WorkerPool(MemberGroup):
+    """Owns the memberships of one pool's workers."""
 
     def __init__(self, name: str, cluster: Cluster, opts: pulumi.ResourceOptions | None = None) -> None:
-        super().__init__("swarm:index:WorkerPool", name, None, opts)
+        super().__init__(POOL_TYPE, name, opts)
         self.cluster = cluster
         self.register_outputs({})
+
+    @staticmethod
+    def rolling_order(workers: Sequence[Machine], unavailable: int, existing: Container[str] | None) -> Order:
+        """Order the workers of all pools: ``rolling.maxUnavailable`` limits the whole swarm.
+
+        Each waits for the worker ``unavailable`` places before it, and for the one a lane's width before it in its
+        lane. Adding a node then changes what few others wait for. A new worker, one that is not among the ``existing``
+        nodes, takes no capacity from the swarm: it waits only in its lane, after the others.
+        """
+        new = {machine.node.name for machine in workers if existing is not None and machine.node.name not in existing}
+        order: Order = {}
+        running: list[str] = []
+        lanes: dict[Lane, list[str]] = {}
+        for machine in sorted(workers, key=lambda machine: machine.node.name in new):
+            name, lane = machine.node.name, lanes.setdefault(machine.lane, [])
+            waits_for = _places_back(lane, machine.lane.width)
+            if name not in new:
+                waits_for += _places_back(running, unavailable)
+                running.append(name)
+            lane.append(name)
+            order[name] = tuple(dict.fromkeys(waits_for))
+        return order
+
+
+def _places_back(line: Sequence[str], places: int) -> list[str]:
+    return [line[-places]] if len(line) >= places else []

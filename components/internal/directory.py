@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pulumi
 
-from proxmox_swarm.components.machines.proxmox.virtual_machine import VirtualMachine
+from proxmox_swarm.components.machines.base import Machine
 from proxmox_swarm.providers.nodes.ldap import Ldap
 from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.settings.model import Node, Settings
@@ -16,7 +16,7 @@ from proxmox_swarm.settings.model import Node, Settings
 def admit_people(
     settings: Settings,
     address: Callable[[Node], Address],
-    machines: Mapping[str, VirtualMachine],
+    machines: Mapping[str, Machine],
     after: Mapping[str, Sequence[pulumi.Resource]],
     parent: pulumi.Resource,
 ) -> None:
@@ -34,12 +34,12 @@ def admit_people(
         Ldap(
             name,
             at=address(node),
-            machine=machines[name].machine,
+            machine=machines[name].id,
             directory=directory,
             password=settings.typed_secret(ldap.password),
             install_timeout=settings.deadlines.boot,
             opts=pulumi.ResourceOptions(
-                parent=parent, depends_on=after[name], deleted_with=machines[name].vm, delete_before_replace=True
+                parent=parent, depends_on=after[name], deleted_with=machines[name].resource, delete_before_replace=True
             ),
         )
 

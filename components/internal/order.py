@@ -1,97 +1,60 @@
-"""In which order machines are made and touched. Pure functions over names: no Pulumi in here.
+"""The order in which the nodes of a whole cluster are created and changed. Registers no resource.
 
-Bring-up: machines in parallel lanes, never more than ``parallel`` at once on one Proxmox VE host (Pulumi has no such knob,
-so a lane is a chain of ``depends_on`` edges). Later runs: a machine is touched once the members before it in its lane are
-back; that edge alone makes a replacement of every machine a rolling one (measured). Managers are one lane.
+Pulumi has no limit on parallelism for a part of the graph, so a limit is a chain of ``depends_on`` edges. A machine that
+depends on the member before it is enough to make the replacement of all machines a rolling one (measured).
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Sequence
+from itertools import pairwise
 
-from proxmox_swarm.settings.model import Node
+from proxmox_swarm.components.internal.member_group import Order
+from proxmox_swarm.components.machines.base import Lane, Machine
+from proxmox_swarm.components.manager_quorum import ManagerQuorum
+from proxmox_swarm.components.worker_pool import WorkerPool
 
 
-def lanes(nodes: Iterable[Node], parallel: int) -> Mapping[str, str | None]:
-    """For each node the node before it in its lane, or None at the head of a lane.
+def lanes(machines: Iterable[Machine]) -> dict[str, str | None]:
+    """For the first ``up``: the node whose machine is created before each node's, if any. Predecessors come first.
 
-    A host's managers come first, for the workers wait for them anyway; among equals a hash of the name decides, so that
-    adding a node moves few others. A node's predecessor always precedes it in the returned mapping.
+    Managers lead their lane, because workers wait for them anyway. A hash of the name orders the rest, so that adding a
+    node moves few others.
     """
     before: dict[str, str | None] = {}
-    last: dict[str, list[str]] = {}
-    for node in sorted(nodes, key=lambda n: (n.host, n.role != "manager", hashlib.sha256(n.name.encode()).digest())):
-        line = last.setdefault(node.host, [])
-        before[node.name] = line[-parallel] if len(line) >= parallel else None
-        line.append(node.name)
+    lines: dict[Lane, list[str]] = {}
+    for machine in sorted(
+        machines, key=lambda m: (m.lane, m.node.role != "manager", hashlib.sha256(m.node.name.encode()).digest())
+    ):
+        line, width = lines.setdefault(machine.lane, []), machine.lane.width
+        before[machine.node.name] = line[-width] if len(line) >= width else None
+        line.append(machine.node.name)
     return before
 
 
 def rolling(
-    nodes: Iterable[Node],
+    machines: Iterable[Machine],
     *,
     unavailable: int = 1,
-    parallel: int = 1,
-    preferred: Sequence[str] = (),
-    there: Container[str] | None = None,
+    first: Sequence[str] = (),
+    existing: Container[str] | None = None,
     last: Sequence[str] = (),
-    copies: Container[str] = (),
-) -> Mapping[str, tuple[str, ...]]:
-    """For each node those whose members must be back before it is touched, in the order of later runs.
+    file_servers: Container[str] = (),
+) -> Order:
+    """For later runs: managers, then workers, then the managers in ``last`` (the order of an engine upgrade).
 
-    Managers come first, one after the other. Workers follow, at most ``unavailable`` at the same moment and at most
-    ``parallel`` of one host: each waits for the one so many places before it, among all workers and among those of its
-    host. That leaves no more chains than that, and a node that is added changes only what so many others wait for.
-
-    ``there`` names the nodes that are in the swarm already, None all of them. A worker that is not takes nothing away from
-    it: it comes after the others of its host, and waits for no turn. A new manager does: raft takes in one at a time.
-
-    Within each role the ``preferred`` names are first, the rest as declared: that is how a caller who knows puts the
-    members that are not well in front. Rebuilding those first costs no quorum, rebuilding a healthy manager while
-    another is down would. A node always comes after those it waits for.
-
-    Managers that are ``last`` come after all workers, in that order: engines are upgraded so. Nodes with ``copies`` of the
-    same files wait for each other, whatever else they are.
+    The nodes in ``first`` lead their role: rebuilding an unhealthy manager costs no quorum, but rebuilding a healthy one
+    while another is down would. ``file_servers`` keep copies of the same files, and also wait for each other.
     """
-    listed = list(nodes)
-    rank = {name: index for index, name in enumerate(preferred)}
-    listed.sort(key=lambda node: rank.get(node.name, len(rank)))
-    managers = [node.name for node in listed if node.role == "manager" and node.name not in last]
-    before: dict[str, tuple[str, ...]] = {
-        name: tuple(managers[max(index - 1, 0) : index]) for index, name in enumerate(managers)
-    }
-    line: list[str] = []
-    on_host: dict[str, list[str]] = {}
-    workers = [node for node in listed if node.role == "worker"]
-    for node in sorted(workers, key=lambda node: _is_new(node, there)):
-        neighbours = on_host.setdefault(node.host, [])
-        waits_for = list(_so_many_before(neighbours, parallel))
-        if not _is_new(node, there):
-            waits_for += _so_many_before(line, unavailable)
-            line.append(node.name)
-        neighbours.append(node.name)
-        before[node.name] = tuple(dict.fromkeys(waits_for or managers[-1:]))
-    waited_for = {name for names in before.values() for name in names}
-    ends = tuple(name for name in before if name not in waited_for)
-    for name in last:
-        before[name], ends = ends, (name,)
-    return _one_by_one(before, copies)
-
-
-def _one_by_one(before: Mapping[str, tuple[str, ...]], names: Container[str]) -> Mapping[str, tuple[str, ...]]:
-    """The same order, in which each of these also waits for the one of them before it."""
-    line = [name for name in before if name in names]
-    previous = dict(zip(line[1:], line, strict=False))
-    return {
-        name: tuple(dict.fromkeys([*waits_for, previous[name]])) if name in previous else waits_for
-        for name, waits_for in before.items()
-    }
-
-
-def _is_new(node: Node, there: Container[str] | None) -> bool:
-    return there is not None and node.name not in there
-
-
-def _so_many_before(line: Sequence[str], places: int) -> Sequence[str]:
-    return line[-places:][:1] if len(line) >= places else ()
+    rank = {name: index for index, name in enumerate(first)}
+    listed = sorted(machines, key=lambda machine: rank.get(machine.node.name, len(rank)))
+    managers = [m.node.name for m in listed if m.node.role == "manager" and m.node.name not in last]
+    workers = WorkerPool.rolling_order([m for m in listed if m.node.role == "worker"], unavailable, existing)
+    order = ManagerQuorum.rolling_order(managers)
+    order |= {name: waits_for or tuple(managers[-1:]) for name, waits_for in workers.items()}
+    awaited = {name for names in order.values() for name in names}
+    order |= ManagerQuorum.rolling_order(last, after=tuple(name for name in order if name not in awaited))
+    for previous, name in pairwise([name for name in order if name in file_servers]):
+        order[name] = tuple(dict.fromkeys([*order[name], previous]))
+    return order

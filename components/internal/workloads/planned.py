@@ -14,10 +14,12 @@ from typing import Any
 import pulumi
 
 from proxmox_swarm.components.internal import node_firewall
+from proxmox_swarm.components.machines.base import Machine
+from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.stack_config import encrypted_env
 from proxmox_swarm.compose import capacity, policy
 from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
-from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import network_spec
@@ -45,7 +47,7 @@ def plan(settings: Settings) -> Planned:
 
     See :mod:`proxmox_swarm.compose.capacity` and :mod:`proxmox_swarm.compose.policy`.
     """
-    nodes = [_declared(node) for node in settings.nodes.values()]
+    nodes = [_declared(machine_for(settings, node)) for node in settings.nodes.values()]
     specs = _read(settings, nodes)
     services = {name: body for spec in specs.values() for name, body in spec.services.items()}
     refused, advised = policy.judge(settings, specs)
@@ -89,13 +91,14 @@ def _require_encryption(settings: Settings, specs: Mapping[str, StackSpec]) -> N
         )
 
 
-def _declared(node: Node) -> capacity.DeclaredNode:
+def _declared(machine: Machine) -> capacity.DeclaredNode:
+    node = machine.node
     return capacity.DeclaredNode(
         name=node.name,
         role=node.role,
         availability=node.availability,
         labels=node.labels,
-        cpu=node.cpu,
-        memory=node.memory,
-        adopted=node.adopted,
+        cpu=machine.capacity.cpu,
+        memory=machine.capacity.memory,
+        adopted=machine.adopted,
     )

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
-from proxmox_swarm.components.internal import inputs
 from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.proxmox import failover, ownership
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.proxmox.api.connection import user
@@ -142,7 +142,8 @@ def _restart_elsewhere(settings: Settings, node: Node, host: str, recorded: Reco
     if member is None or (first_boot is not None and first_boot["generation"] != node.generation):
         return  # it is rebuilt on its own host
     disk = recorded.of("HostState").get(node.name, {}).get("disk") or {}
-    if member.get("hardware") == inputs.hardware(node) and (node.data is None or disk.get("size") == node.data.size):
+    same_hardware = member.get("hardware") == machine_for(settings, node).hardware
+    if same_hardware and (node.data is None or disk.get("size") == node.data.size):
         return
     if lacking := failover.left_behind(settings, node, client.read):
         yield (

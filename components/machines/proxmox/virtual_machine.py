@@ -139,11 +139,9 @@ class VirtualMachine(pulumi.ComponentResource):
         before = [claim, *args.after]
         filtered = settings.os.firewall is not None and settings.os.firewall.proxmox
         if filtered:
-            from proxmox_swarm.components.machines.proxmox import firewall as proxmox_firewall
+            from proxmox_swarm.components.machines.proxmox import firewall
 
-            before.append(
-                proxmox_firewall.peer(settings, node, pulumi.ResourceOptions(parent=self, depends_on=[claim]))
-            )
+            before.append(firewall.peer(settings, node, pulumi.ResourceOptions(parent=self, depends_on=[claim])))
         rekeyed = [self._rekey(args, first_boot, snippet, file_name)] if args.rekeyed else []
         disks = [_boot_disk(node, image.id)]
         if node.data:

@@ -1,4 +1,5 @@
 from collections import Counter
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 
@@ -6,19 +7,27 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from proxmox_swarm.components.internal.order import lanes, rolling
+from proxmox_swarm.components.internal import order
+from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.settings import load, read_stack_file
 from proxmox_swarm.settings.model import Node
 
 ROOT = Path(__file__).parents[3]
+SETTINGS = load(read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm"), project="swarm", stack="prod", base=ROOT)
+NODES = list(SETTINGS.nodes.values())
 
 
-def prod_nodes() -> list[Node]:
-    file = ROOT / "Pulumi.prod.yaml"
-    return list(load(read_stack_file(file, "swarm"), project="swarm", stack="prod", base=ROOT).nodes.values())
+def machines(nodes, parallel):
+    settings = replace(SETTINGS, proxmox=SETTINGS.proxmox.model_copy(update={"parallel": parallel}))
+    return [machine_for(settings, node) for node in nodes]
 
 
-NODES = prod_nodes()
+def lanes(nodes, parallel):
+    return order.lanes(machines(nodes, parallel))
+
+
+def rolling(nodes, parallel=1, **options):
+    return order.rolling(machines(nodes, parallel), **options)
 
 
 def clones(hosts: list[str]) -> list[Node]:
@@ -61,7 +70,7 @@ def test_managers_are_first_in_their_lanes() -> None:
 @pytest.mark.parametrize("last", [["docker-app-3", "docker-app-1", "docker-app-2"], ["docker-app-3", "docker-app-1"]])
 def test_engines_are_upgraded_on_workers_first_and_on_the_leader_last(last: list[str], unavailable: int) -> None:
     """A manager that is in trouble is not among the last, and comes before all."""
-    turns = rolling(NODES, preferred=["docker-app-1"], last=last, unavailable=unavailable, parallel=unavailable)
+    turns = rolling(NODES, first=["docker-app-1"], last=last, unavailable=unavailable, parallel=unavailable)
     assert sorted(turns) == sorted(node.name for node in NODES)
     assert list(turns)[-len(last) :] == last
     assert all(turns[after] == (before,) for before, after in pairwise(last))
@@ -85,7 +94,7 @@ def test_engines_are_upgraded_on_workers_first_and_on_the_leader_last(last: list
 def test_rolling_takes_managers_first_and_the_preferred_before_the_healthy(
     preferred: list[str], expected: list[str]
 ) -> None:
-    turns = rolling(NODES, preferred=preferred)
+    turns = rolling(NODES, first=preferred)
     ordered = list(turns)
     assert ordered[:3] == expected
     assert sorted(ordered) == sorted(node.name for node in NODES)
@@ -112,7 +121,7 @@ def test_whatever_is_back_first_never_more_are_out_than_may_be(
     """Nodes are touched as early as they may be, and come back in any order. Those that are new were never in."""
     named = {node.name: node for node in nodes}
     new = data.draw(st.sets(st.sampled_from(sorted(named))))
-    turns = rolling(nodes, unavailable=unavailable, parallel=parallel, there=set(named) - new)
+    turns = rolling(nodes, unavailable=unavailable, parallel=parallel, existing=set(named) - new)
     back: set[str] = set()
     while len(back) < len(nodes):
         out = [name for name, before in turns.items() if name not in back and back.issuperset(before)]
@@ -139,7 +148,7 @@ def test_a_node_that_is_added_moves_few_others(
 
 def test_a_node_always_comes_after_those_it_waits_for() -> None:
     seen: set[str] = set()
-    for name, waits_for in rolling(NODES, unavailable=2, parallel=2, preferred=["swarmpit-mgmt"]).items():
+    for name, waits_for in rolling(NODES, unavailable=2, parallel=2, first=["swarmpit-mgmt"]).items():
         assert seen.issuperset(waits_for)
         seen.add(name)
 
@@ -151,7 +160,7 @@ def test_of_nodes_with_copies_of_the_same_files_one_is_out(
     copies = data.draw(st.sets(st.sampled_from([node.name for node in nodes]), max_size=3))
     new = data.draw(st.sets(st.sampled_from([node.name for node in nodes])))
     there = {node.name for node in nodes} - new
-    turns = rolling(nodes, unavailable=unavailable, parallel=3, there=there, copies=copies)
+    turns = rolling(nodes, unavailable=unavailable, parallel=3, existing=there, file_servers=copies)
     back: set[str] = set()
     while len(back) < len(nodes):
         out = [name for name, before in turns.items() if name not in back and back.issuperset(before)]
@@ -161,7 +170,7 @@ def test_of_nodes_with_copies_of_the_same_files_one_is_out(
 
 def test_new_workers_wait_for_managers_and_their_host_alone() -> None:
     nodes = fleet(["a", "b", "c", "a"], managers=1)
-    turns = rolling(nodes, unavailable=1, parallel=1, there={"m0", "w0"})
+    turns = rolling(nodes, unavailable=1, parallel=1, existing={"m0", "w0"})
     assert turns == {"m0": (), "w0": ("m0",), "w1": ("m0",), "w2": ("m0",), "w3": ("w0",)}
 
 

@@ -1,0 +1,39 @@
+"""``MemberGroup``: the base of ``ManagerQuorum`` and ``WorkerPool``."""
+
+from __future__ import annotations
+
+import pulumi
+
+from proxmox_swarm.components.machines.base import Resources
+from proxmox_swarm.components.node import SwarmNode
+from proxmox_swarm.providers.swarm.cluster import Cluster
+from proxmox_swarm.providers.swarm.member import Member
+
+QUORUM_TYPE, POOL_TYPE = "swarm:index:ManagerQuorum", "swarm:index:WorkerPool"
+#: For each node, the nodes that must be back in the swarm before it is changed. A node comes after those it waits for.
+Order = dict[str, tuple[str, ...]]
+
+
+class MemberGroup(pulumi.ComponentResource):
+    """The parent of some of a swarm's members."""
+
+    cluster: Cluster
+
+    def __init__(self, kind: str, name: str, opts: pulumi.ResourceOptions | None) -> None:
+        super().__init__(kind, name, None, opts)
+        self.members: dict[str, Member] = {}
+        self._other_kind = POOL_TYPE if kind == QUORUM_TYPE else QUORUM_TYPE
+
+    def add(self, node: SwarmNode, after: Resources) -> Member:
+        """Declare a node's membership."""
+        # A URN contains the parent's type, so a node that changes its role needs an alias.
+        prefix = f"urn:pulumi:{pulumi.get_stack()}::{pulumi.get_project()}::swarm:index:SwarmCluster"
+        opts = pulumi.ResourceOptions(
+            parent=self,
+            depends_on=list(after),
+            deleted_with=self.cluster,  # destroying the cluster skips the drain; removing one node does not
+            delete_before_replace=True,
+            aliases=[pulumi.Alias(parent=f"{prefix}${self._other_kind}::any")],
+        )
+        self.members[node.name] = node.join(self.cluster.cluster_id, opts)
+        return self.members[node.name]

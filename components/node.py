@@ -1,0 +1,166 @@
+"""``SwarmNode``: the resources of one node, from its machine to its membership."""
+
+from __future__ import annotations
+
+import pulumi
+
+from proxmox_swarm.components.internal import node_firewall, node_hooks, node_mounts, shared_files
+from proxmox_swarm.components.machines.base import Machine, Resources
+from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
+from proxmox_swarm.providers.nodes.host_state import HostState
+from proxmox_swarm.providers.swarm.member import Member
+from proxmox_swarm.providers.swarm.restored_state import RestoredState
+from proxmox_swarm.providers.swarm.saved_state import SavedState
+
+
+class SwarmNode:
+    """Declares a node in four steps: ``declare_machine``, ``configure_host``, ``prepare`` and ``join``.
+
+    The caller decides what each step waits for. This is a plain class, because a component would change every URN.
+    A swarm's only manager has the swarm's state saved before its machine changes, and restored before it joins.
+    """
+
+    host: HostState
+    member: Member
+
+    def __init__(
+        self,
+        machine: Machine,
+        parent: pulumi.Resource,
+        managers: list[dict[str, pulumi.Input[str]]],
+        *,
+        established: bool,
+        replaced_engine: str | None = None,
+    ) -> None:
+        self.machine = machine
+        self.settings, self.spec, self.name = machine.settings, machine.node, machine.node.name
+        self.address = machine.address
+        self.parent = parent
+        self.managers = managers
+        self.established = established
+        self.is_only_manager = self.spec.role == "manager" and len(managers) == 1
+        #: Resources that may install packages after the join. apt serves one caller at a time.
+        self.installing: list[pulumi.Resource] = []
+        self.file_server: GlusterServer | None = None
+        self._replaced_engine = replaced_engine
+        self._data_path = self.spec.data_path_address(self.settings.cluster.data_path)
+        self._saved: SavedState | None = None
+
+    @property
+    def at(self) -> dict[str, pulumi.Input[str]]:
+        """The address for host features. It changes when the machine was recreated, so that they are applied again."""
+        return {**self.address, "recreated": self.host.recreated}
+
+    def declare_machine(self, after: Resources) -> None:
+        """Declare the machine."""
+        if self.is_only_manager:
+            self._saved = SavedState(
+                self.name,
+                at=self.address,
+                data_path=self._data_path,
+                rebuilt_for=self.machine.replace_trigger,
+                established=self.established,
+                proxmox=self.machine.control,
+                opts=pulumi.ResourceOptions(parent=self.parent),
+            )
+        self.machine.declare(after, first=[self._saved] if self._saved else [])
+
+    def configure_host(self, after: Resources) -> None:
+        """Declare the host's state: SSH keys, data disk, Docker Engine and system settings."""
+        settings, machine = self.settings, self.machine
+        dns, apt_cache, docker = settings.os.dns, settings.os.apt_cache, settings.docker
+        self.host = HostState(
+            self.name,
+            node=self.name,
+            address=self.spec.address,
+            user=settings.access.user,
+            host_key=machine.host_key,
+            managers=self.managers,
+            machine=machine.id,
+            wanted={
+                "daemon": docker.daemon if machine.adopted else docker.daemon_json,
+                "dns_servers": dns.servers if dns else [],
+                "dns_search": dns.search if dns else [],
+                "apt_cache": apt_cache.url if apt_cache else None,
+                "prune": docker.prune,
+                "sysctl": settings.os.sysctl or None,
+                "modules": settings.os.modules or None,
+            },
+            disk=machine.data_disk,
+            docker=docker.version,
+            repository=docker.repository.plain() if docker.repository else None,
+            deadlines=settings.deadlines.plain(),
+            proxmox=machine.control,
+            adopted=machine.adopted,
+            replaced_engine=self._replaced_engine,
+            keys=settings.access.keys,
+            first_keys=machine.first_keys,
+            opts=pulumi.ResourceOptions(parent=machine.parent, depends_on=list(after), delete_before_replace=True),
+        )
+
+    def prepare(self, after: Resources) -> Resources:
+        """Declare what the node needs before it runs tasks. Returns everything that its membership waits for."""
+        after = self._before_join([self.host, *after])
+        if self._saved is None:
+            return after
+        # Last, because the swarm starts its tasks as soon as it has its state.
+        restored = RestoredState(
+            self.name,
+            at=self.address,
+            machine=self.machine.id,
+            copy_id=self._saved.copy_id,
+            deadlines=self.settings.deadlines.plain(),
+            proxmox=self.machine.control,
+            opts=pulumi.ResourceOptions(parent=self.parent, depends_on=list(after), delete_before_replace=True),
+        )
+        return [*after, restored]
+
+    def join(self, cluster_id: pulumi.Input[str], opts: pulumi.ResourceOptions) -> Member:
+        """Declare the membership, and the features that follow it. Called by the node's ``MemberGroup``."""
+        settings, spec, machine = self.settings, self.spec, self.machine
+        self.member = Member(
+            self.name,
+            node=self.name,
+            address=spec.address,
+            user=settings.access.user,
+            host_key=machine.host_key,
+            managers=self.managers,
+            cluster_id=cluster_id,
+            role=spec.role,
+            availability=spec.availability,
+            labels=spec.labels,
+            machine=machine.id,
+            hardware=machine.hardware,
+            data_path_port=settings.cluster.data_path_port,
+            data_path=self._data_path,
+            deadlines=settings.deadlines.plain(),
+            proxmox=machine.control,
+            adopted=machine.adopted,
+            opts=opts,
+        )
+        self._after_join()
+        return self.member
+
+    def _before_join(self, after: Resources) -> Resources:
+        settings, spec, machine = self.settings, self.spec, self.machine
+        on_machine = pulumi.ResourceOptions(
+            parent=self.parent, depends_on=list(after), deleted_with=machine.resource, delete_before_replace=True
+        )
+        if settings.os.firewall is not None:
+            managers = self.managers if self.established else []
+            own = node_firewall.make(settings, settings.os.firewall, spec, self.at, machine.id, managers, on_machine)
+            # The node's own firewall comes first: it refuses rules that would lock this run out.
+            after = [*after, own, *machine.firewall([*after, own])]
+        if self.name in settings.file_servers:
+            opts = pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=list(after)))
+            self.file_server = shared_files.serve(settings, spec, self.at, machine.id, opts)
+            # Both install packages, and a mount is removed before its server.
+            on_machine = pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=[self.file_server]))
+            after = [*after, self.file_server]
+        after = [*after, *node_mounts.make(settings, spec, self.at, machine.id, on_machine)]
+        opts = pulumi.ResourceOptions(parent=self.parent, depends_on=list(after), delete_before_replace=True)
+        return [*after, *node_hooks.before_join(settings, spec, self.at, machine.id, opts)]
+
+    def _after_join(self) -> None:
+        opts = pulumi.ResourceOptions(parent=self.parent, depends_on=[self.member], delete_before_replace=True)
+        self.installing += node_hooks.in_swarm(self.settings, self.spec, self.at, self.machine.id, opts)
