@@ -40,11 +40,12 @@ async def find(settings: Settings) -> Upgrade | None:
     if not asked or not cluster_id:
         return None
     # Most runs can do without it, and start sooner.
+    from proxmox_swarm.swarm.engine.managers import Swarm
     from proxmox_swarm.swarm.membership.engine_upgrade import plan
 
     managers = [target(hosts[node.name]) for node in settings.managers if node.name in hosts]
     try:
-        upgrade = await asyncio.to_thread(plan, asked, managers, str(cluster_id), version)
+        upgrade = await asyncio.to_thread(plan, Swarm(managers, str(cluster_id)), asked, version)
     except OperationError as error:
         raise pulumi.RunError(str(error).partition("\n")[0]) from None
     for words in upgrade.warnings:

@@ -27,6 +27,7 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers import state_paths
 from proxmox_swarm.providers.workarounds import changed_keys, slow_exit, thread_limit, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import Properties, is_unknown, plain
+from proxmox_swarm.swarm.engine.managers import Swarm
 
 Props = Mapping[str, Any]
 #: How a node is reached, as resources are given it: ``node``, ``address``, ``user``, ``host_key``.
@@ -162,6 +163,11 @@ def target(props: Props) -> Target:
 def targets(entries: Iterable[Props]) -> list[Target]:
     """The managers' SSH addresses out of resource properties."""
     return [target(entry) for entry in entries]
+
+
+def swarm_of(props: Props) -> Swarm:
+    """The swarm that a resource's properties locate."""
+    return Swarm(targets(props["managers"]), props["cluster_id"])
 
 
 def inputs_of(outputs: Props, declaration: type) -> dict[str, Any]:

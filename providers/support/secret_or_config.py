@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, Provider, say, targets
+from proxmox_swarm.providers.support.base import Props, Provider, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
@@ -61,7 +61,7 @@ class SecretOrConfigProvider(Provider):
 
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
         """What was recorded, unless the swarm says that it has no such version any more."""
-        there = secrets_configs.exists(targets(props["managers"]), props["cluster_id"], self.kind, id_)
+        there = secrets_configs.exists(swarm_of(props), self.kind, id_)
         return ReadResult(None if there is False else id_, dict(props))
 
     def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
@@ -79,12 +79,7 @@ class SecretOrConfigProvider(Provider):
         name = props[self.name]
         wanted = declared_now.versions(self.kind, name)
         left = secrets_configs.collect(
-            targets(props["managers"]),
-            props["cluster_id"],
-            self.kind,
-            name,
-            besides=wanted,
-            keep=max(wanted.values(), default=0),
+            swarm_of(props), self.kind, name, besides=wanted, keep=max(wanted.values(), default=0)
         )
         for version, reason in left.items():
             say(name, f"{version} is left until the next change: {reason}")
@@ -103,5 +98,5 @@ class SecretOrConfigProvider(Provider):
             labels=dict(props["labels"]),
             templating=props.get("templating") or "",
         )
-        secrets_configs.put(targets(props["managers"]), props["cluster_id"], version)
+        secrets_configs.put(swarm_of(props), version)
         return {key: value for key, value in props.items() if key != self.content}

@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, say, targets
+from proxmox_swarm.providers.support.base import Props, say, swarm_of, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.rotating import Rotating, rises
+from proxmox_swarm.swarm.engine.managers import Swarm
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import autolock
@@ -45,9 +46,9 @@ class AutolockProvider(Rotating):
         """Lock the managers. Where that is not declared, a swarm whose managers are locked is refused."""
         where = targets(props["managers"])
         if not props["enabled"]:
-            autolock.require_off(where, props["cluster_id"])
+            autolock.require_off(Swarm(where, props["cluster_id"]))
             return CreateResult("autolock", _outputs(props))
-        lock = autolock.apply(where, props["cluster_id"], enabled=True, timeout=float(props["timeout"]))
+        lock = autolock.apply(Swarm(where, props["cluster_id"]), enabled=True, timeout=float(props["timeout"]))
         say("swarm", "autolock is on")
         return CreateResult("autolock", _outputs(props, key=lock.key))
 
@@ -56,7 +57,7 @@ class AutolockProvider(Rotating):
 
         Managers that are off will be locked when they have started, so that counts as ``locked`` too.
         """
-        seen = autolock.observe(targets(props["managers"]), props["cluster_id"])
+        seen = autolock.observe(swarm_of(props))
         if seen.locked:
             say("swarm", f"locked: {', '.join(seen.locked)}")
         locked = seen.locked or (seen.lock is None and props["enabled"])
@@ -76,16 +77,12 @@ class AutolockProvider(Rotating):
         where, cluster_id = targets(_news["managers"]), _news["cluster_id"]
         timeout = float(_news["timeout"])
         unlocked = autolock.unlock_to_a_quorum(
-            where, cluster_id, [_olds["key"], _olds["previous_key"]], timeout=timeout
+            Swarm(where, cluster_id), [_olds["key"], _olds["previous_key"]], timeout=timeout
         )
         if unlocked:
             say("swarm", f"unlocked: {', '.join(unlocked)}")
         lock = autolock.apply(
-            where,
-            cluster_id,
-            enabled=bool(_news["enabled"]),
-            rotate=rises(_olds, _news),
-            timeout=timeout,
+            Swarm(where, cluster_id), enabled=bool(_news["enabled"]), rotate=rises(_olds, _news), timeout=timeout
         )
         if lock.key != _olds["key"]:
             before = "unlock key rotated" if _olds["key"] else "autolock is on"

@@ -8,9 +8,10 @@ import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support.base import Props, say, targets
+from proxmox_swarm.providers.support.base import Props, say, swarm_of, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.rotating import Rotating, rises
+from proxmox_swarm.swarm.engine.managers import Swarm
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import rotation
@@ -39,13 +40,13 @@ class CaRotationProvider(Rotating):
 
     def create(self, props: dict[str, Any]) -> CreateResult:
         """Remember the number and the CA that is there. Nothing is rotated."""
-        digest = rotation.ca_digest(targets(props["managers"]), props["cluster_id"])
+        digest = rotation.ca_digest(swarm_of(props))
         return CreateResult("ca", _outputs(props, digest))
 
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
         """The CA that is there; the recorded one where no manager answers."""
         try:
-            digest = rotation.ca_digest(targets(props["managers"]), props["cluster_id"], patience=PATIENCE)
+            digest = rotation.ca_digest(swarm_of(props), patience=PATIENCE)
         except OperationError as error:
             say("swarm", f"root CA not read: {str(error).splitlines()[0]}")
             digest = props["ca_digest"]
@@ -55,8 +56,8 @@ class CaRotationProvider(Rotating):
         """Rotate once, however much higher the number is; a rotation that is under way is taken to its end."""
         managers, cluster_id = targets(_news["managers"]), _news["cluster_id"]
         if not rises(_olds, _news):
-            return UpdateResult(_outputs(_news, rotation.ca_digest(managers, cluster_id)))
-        digest = rotation.rotate_ca(managers, cluster_id, timeout=float(_news["timeout"]), told=say)
+            return UpdateResult(_outputs(_news, rotation.ca_digest(Swarm(managers, cluster_id))))
+        digest = rotation.rotate_ca(Swarm(managers, cluster_id), timeout=float(_news["timeout"]), told=say)
         say("swarm", f"root CA rotated, both join tokens with it: {digest[:8]}…")
         return UpdateResult(_outputs(_news, digest))
 

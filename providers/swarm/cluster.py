@@ -11,6 +11,7 @@ from proxmox_swarm.providers.nodes import lost_mount
 from proxmox_swarm.providers.support.base import Props, Provider, say, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds.wire_values import plain
+from proxmox_swarm.swarm.engine.managers import Swarm
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import bootstrap
@@ -36,15 +37,15 @@ class ClusterProvider(Provider):
 
         Locked ones are no verdict on the swarm: it is ``Autolock``, which comes after it, that unlocks them.
         """
-        view = bootstrap.read_cluster(targets(props["managers"]), id_)
+        view = bootstrap.read_cluster(Swarm(targets(props["managers"]), id_))
         return ReadResult(id_, _outputs(props, id_, "ok" if view.verdict == "locked" else view.verdict))
 
     def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
         """Remember the managers that are declared now; the swarm must be the same one, or wait for ``Autolock``."""
         managers = targets(_news["managers"])
-        view = bootstrap.read_cluster(managers, _id)
+        view = bootstrap.read_cluster(Swarm(managers, _id))
         if view.verdict == "unreachable" and lost_mount.rescue(managers):
-            view = bootstrap.read_cluster(managers, _id)
+            view = bootstrap.read_cluster(Swarm(managers, _id))
         if view.verdict != "locked":
             view.require()
         return UpdateResult(_outputs(_news, _id, "ok"))

@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, Provider, targets
+from proxmox_swarm.providers.support.base import Props, Provider, swarm_of, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.swarm.engine.managers import Swarm
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import cluster_settings
@@ -63,11 +64,11 @@ class ClusterSettingsProvider(Provider):
         The managers that are out of reach are recorded as ``away``, for what a preview says of the quorum.
         """
         managers, cluster_id = targets(props["managers"]), props["cluster_id"]
-        actual = cluster_settings.observe(managers, cluster_id, plain(props["fields"]))
+        actual = cluster_settings.observe(Swarm(managers, cluster_id), plain(props["fields"]))
         outputs = {key: value for key, value in props.items() if key != "away"}
         if actual is not None:
             outputs["fields"] = actual
-            if away := inventory.out_of_reach(managers, cluster_id):
+            if away := inventory.out_of_reach(Swarm(managers, cluster_id)):
                 outputs["away"] = away
         return ReadResult(id_, outputs, inputs=outputs)
 
@@ -96,7 +97,7 @@ def _addresses(props: Props) -> dict[str, str]:
 
 
 def _apply(props: Props) -> dict[str, Any]:
-    fields = cluster_settings.apply(targets(props["managers"]), props["cluster_id"], plain(props["fields"]))
+    fields = cluster_settings.apply(swarm_of(props), plain(props["fields"]))
     return {**props, "fields": fields}
 
 

@@ -8,7 +8,7 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support import only_manager, plan_words
-from proxmox_swarm.providers.support.base import Props, Provider, say, target, targets
+from proxmox_swarm.providers.support.base import Props, Provider, say, swarm_of, target, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import (
     is_pending,
@@ -19,6 +19,7 @@ from proxmox_swarm.providers.support.power_cycle import (
 )
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 
 if TYPE_CHECKING:
@@ -88,11 +89,7 @@ class MemberProvider(Provider):
     def create(self, props: dict[str, Any]) -> CreateResult:
         """Join with a token fetched at this moment, or adopt a node that is in this swarm already."""
         state = lifecycle.reconcile(
-            _spec(props),
-            targets(props["managers"]),
-            props["cluster_id"],
-            join_timeout=_deadline(props, "join"),
-            role_timeout=_deadline(props, "role"),
+            swarm_of(props), _spec(props), join_timeout=_deadline(props, "join"), role_timeout=_deadline(props, "role")
         )
         say(props["node"], f"{state.role} {state.availability}")
         return CreateResult(props["node"], _declared(props, state))
@@ -100,9 +97,7 @@ class MemberProvider(Provider):
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
         """A verdict on the member. A host that does not answer is a verdict too, and never 'gone'."""
         spec = _spec({**props, **(props.get("declared") or {})})
-        state = lifecycle.observe(
-            spec, targets(props["managers"]), props["cluster_id"], props["node_id"], last=_state(props)
-        )
+        state = lifecycle.observe(swarm_of(props), spec, props["node_id"], last=_state(props))
         outputs = _outputs(props, state)
         return ReadResult(id_, outputs, inputs={key: outputs[key] for key in INPUTS if key in outputs})
 
@@ -124,18 +119,16 @@ class MemberProvider(Provider):
             wait_until_free(_news)
             say(spec.target.node, "power cycle: drain, off, on, activate")
             maintenance.with_node_drained(
+                Swarm(managers, _news["cluster_id"]),
                 spec.target,
-                managers,
-                _news["cluster_id"],
                 lambda: power_cycle(_news),
                 drain_timeout=_deadline(_news, "drain"),
                 back_timeout=_deadline(_news, "boot"),
                 retiring=leaving,
             )
         state = lifecycle.reconcile(
+            Swarm(managers, _news["cluster_id"]),
             spec,
-            managers,
-            _news["cluster_id"],
             _state(_olds),
             join_timeout=_deadline(_news, "join"),
             role_timeout=_deadline(_news, "role"),
@@ -157,9 +150,8 @@ class MemberProvider(Provider):
             return
         say(_props["node"], "drain, leave")
         lifecycle.remove(
+            swarm_of(_props),
             _spec(_props),
-            targets(_props["managers"]),
-            _props["cluster_id"],
             _props["node_id"],
             drain_timeout=_deadline(_props, "drain"),
             role_timeout=_deadline(_props, "role"),

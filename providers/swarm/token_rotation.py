@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, say, targets
+from proxmox_swarm.providers.support.base import Props, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.rotating import Rotating, rises
 
@@ -35,7 +35,7 @@ class TokenRotationProvider(Rotating):
     def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
         """Rotate once, however much higher the number is."""
         if rises(_olds, _news):
-            rotation.rotate_token(targets(_news["managers"]), _news["cluster_id"], _news["role"])
+            rotation.rotate_token(swarm_of(_news), _news["role"])
             say("swarm", f"join token of {_news['role']}s rotated")
         return UpdateResult(dict(_news))
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Generic, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, inputs_of, say, targets
+from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, inputs_of, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
 
 if TYPE_CHECKING:
@@ -70,8 +70,7 @@ class UndeclaredProvider(Provider[State]):
         """Remove what was recorded, if the policy is to remove, and look again."""
         if _news["policy"] == REMOVE:
             removed = undeclared.remove(
-                targets(_news["managers"]),
-                _news["cluster_id"],
+                swarm_of(_news),
                 [node["id"] for node in _olds["nodes"]],
                 _news["addresses"],
                 _news["members"],
@@ -87,7 +86,7 @@ class UndeclaredProvider(Provider[State]):
 
 def _look(props: State, more: Sequence[str] = ()) -> list[dict[str, str]] | None:
     addresses = [*props["addresses"], *more]
-    return undeclared.find(targets(props["managers"]), props["cluster_id"], addresses, props["members"])
+    return undeclared.find(swarm_of(props), addresses, props["members"])
 
 
 class Undeclared(Resource, module="swarm", name="Undeclared"):

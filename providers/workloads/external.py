@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, targets
+from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.swarm.objects import external_use
@@ -54,7 +54,7 @@ class ExternalProvider(Provider):
 
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
         """Look again; what was recorded stays where no manager answers."""
-        gone = external.missing(targets(props["managers"]), props["cluster_id"], props["used"])
+        gone = external.missing(swarm_of(props), props["used"])
         outputs = {**props, "missing": (props.get("missing") or []) if gone is None else gone}
         return ReadResult(id_, outputs, inputs={key: outputs[key] for key in INPUTS})
 
@@ -67,7 +67,7 @@ class ExternalProvider(Provider):
 
 
 def _found(props: Props) -> dict[str, Any]:
-    external.require(targets(props["managers"]), props["cluster_id"], props["stack"], props["used"])
+    external.require(swarm_of(props), props["stack"], props["used"])
     return {**props, "missing": []}
 
 

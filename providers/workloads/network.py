@@ -9,10 +9,11 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support import predecessors
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, targets
+from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, swarm_of, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import plain
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, network_fields
 from proxmox_swarm.swarm.services.labels import STACK
 
@@ -49,7 +50,7 @@ class NetworkProvider(Provider):
 
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
         """The network as it is; what was recorded where no manager answers."""
-        found = networks.observe(targets(props["managers"]), props["cluster_id"], props["network_name"], _fields(props))
+        found = networks.observe(swarm_of(props), props["network_name"], _fields(props))
         if found is None:
             return ReadResult(id_, dict(props))
         network_id, fields = found
@@ -76,9 +77,7 @@ class NetworkProvider(Provider):
         else:
             # Pulumi deletes a service on two replaced networks before the first, but does not wait for that at the second.
             replaced = declared_now.has_network(_props["network_name"])
-            networks.remove(
-                targets(_props["managers"]), _props["cluster_id"], _props["network_id"], wait_for_services=replaced
-            )
+            networks.remove(swarm_of(_props), _props["network_id"], wait_for_services=replaced)
 
 
 def _fields(props: Props) -> dict[str, Any]:
@@ -88,8 +87,8 @@ def _fields(props: Props) -> dict[str, Any]:
 def _made(props: Props) -> dict[str, Any]:
     managers, name = targets(props["managers"]), props["network_name"]
     if olds := plain(props.get(predecessors.KEY)):
-        handover.to_network(managers, props["cluster_id"], name, olds, predecessors.report)
-    network_id = networks.make(managers, props["cluster_id"], name, _fields(props))
+        handover.to_network(Swarm(managers, props["cluster_id"]), name, olds, predecessors.report)
+    network_id = networks.make(Swarm(managers, props["cluster_id"]), name, _fields(props))
     return {**predecessors.without(props), "ipam_driver": props.get("ipam_driver") or IPAM, "network_id": network_id}
 
 

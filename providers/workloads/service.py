@@ -13,7 +13,7 @@ from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support import predecessors
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, targets
+from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, swarm_of, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import init_failed
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
@@ -85,8 +85,7 @@ class ServiceProvider(Provider):
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
         """The service as it is, field by field; what was recorded where no manager answers."""
         found = deploy.observe(
-            targets(props["managers"]),
-            props["cluster_id"],
+            swarm_of(props),
             _fields(props),
             plain(props.get("written")) or {},
             accept=plain(props.get("accept")),
@@ -115,7 +114,7 @@ class ServiceProvider(Provider):
 
     def delete(self, _id: str, _props: dict[str, Any]) -> None:
         """Remove it. Its volumes belong to the stack: a replacement begins with this, too."""
-        deploy.remove(targets(_props["managers"]), _props["cluster_id"], _id)
+        deploy.remove(swarm_of(_props), _id)
 
 
 def _fields(props: Props) -> dict[str, Any]:
@@ -145,11 +144,7 @@ def _unavailable(olds: Props, news: Props, *, replaced: bool) -> str:
     fields = {key: known[key] for key in ("name", "image", "constraints") if key in news and key in known}
     try:
         image_check.check(
-            targets(known["managers"]),
-            known["cluster_id"],
-            plain(fields),
-            auth=news.get("auth") or "",
-            hosts=targets(known.get("nodes") or ()),
+            swarm_of(known), plain(fields), auth=news.get("auth") or "", hosts=targets(known.get("nodes") or ())
         )
     except image_check.ImageUnavailable as error:
         if replaced or error.kind != "unreachable":
@@ -166,9 +161,9 @@ def _unavailable(olds: Props, news: Props, *, replaced: bool) -> str:
 def _take_over(props: Props) -> None:
     """Free the ports and data that other services hold, unless the new one could not start for lack of its image."""
     if taken := plain(props.get(predecessors.KEY)):
-        where = targets(props["managers"]), props["cluster_id"]
-        image_check.check(*where, _fields(props), auth=props.get("auth") or "", hosts=targets(props.get("nodes") or ()))
-        handover.to_service(*where, props["name"], taken, predecessors.report)
+        swarm = swarm_of(props)
+        image_check.check(swarm, _fields(props), auth=props.get("auth") or "", hosts=targets(props.get("nodes") or ()))
+        handover.to_service(swarm, props["name"], taken, predecessors.report)
 
 
 def _apply(props: Props, *, renew: bool, repair: bool = False, long_running: bool = False) -> dict[str, Any]:
@@ -176,8 +171,7 @@ def _apply(props: Props, *, renew: bool, repair: bool = False, long_running: boo
     _take_over(props)
     props = predecessors.without(props)
     written, waiting = deploy.write(
-        targets(props["managers"]),
-        props["cluster_id"],
+        swarm_of(props),
         _fields(props),
         limit=Deadline.after(float(props["timeout"])),
         accept=plain(props.get("accept")),

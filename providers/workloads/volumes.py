@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, targets
+from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, swarm_of, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
+from proxmox_swarm.swarm.engine.managers import Swarm
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.services import deploy, own_volumes
@@ -49,7 +50,7 @@ class VolumesProvider(Provider):
         """Record the volumes; or remove them, if their stack was removed before it had this resource."""
         if services := props.get("removed_services"):
             for service in services:
-                deploy.remove(targets(props["managers"]), props["cluster_id"], service)
+                deploy.remove(swarm_of(props), service)
             _remove(props, props.get("kept") or ())
         return CreateResult(props["stack"], props)
 
@@ -66,7 +67,7 @@ class VolumesProvider(Provider):
 
 def _remove(props: Props, kept: Iterable[str]) -> None:
     managers, nodes = targets(props["managers"]), targets(props["nodes"])
-    for node in own_volumes.remove(managers, props["cluster_id"], props.get("owned") or {}, kept, nodes):
+    for node in own_volumes.remove(Swarm(managers, props["cluster_id"]), props.get("owned") or {}, kept, nodes):
         say(props["stack"], f"{node} did not answer: its volumes are still there")
 
 

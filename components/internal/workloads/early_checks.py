@@ -23,6 +23,7 @@ from proxmox_swarm.providers.workloads.config import ConfigProvider
 from proxmox_swarm.providers.workloads.secret import SecretProvider
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import labels, service_spec
 
 
@@ -68,7 +69,7 @@ def _missing_images(settings: Settings, stack: StackSpec, recorded: Recorded, ha
         if (auth := _auth(settings, recorded, fields["image"])) is None:
             continue
         try:
-            image_check.check(managers, cluster_id, fields, auth=auth, hosts=targets(members))
+            image_check.check(Swarm(managers, cluster_id), fields, auth=auth, hosts=targets(members))
         except image_check.ImageUnavailable as error:
             yield f"{name}: {error.cause}. {error.hint}"
         except OperationError as error:

@@ -21,6 +21,7 @@ from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.network import Network, NetworkProvider
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services import service_spec
 
@@ -145,7 +146,6 @@ def obstacles(handover: Handover, recorded: Recorded) -> list[str]:
     from proxmox_swarm.common.deadline import Deadline
     from proxmox_swarm.common.errors import OperationError
     from proxmox_swarm.swarm.engine.access import SSH
-    from proxmox_swarm.swarm.engine.managers import find_manager
     from proxmox_swarm.swarm.objects import network_users
 
     members = [member for member in recorded.of("Member").values() if member.get("host_key")]
@@ -155,7 +155,7 @@ def obstacles(handover: Handover, recorded: Recorded) -> list[str]:
     every = {_name(urn): entry["outputs"] for urn, entry in recorded.resources.items() if f"{OURS}Service::" in urn}
     found = []
     try:
-        engine = find_manager(SSH, managers, cluster_id, Deadline.after(MANAGER_TIMEOUT, SSH.clock)).engine
+        engine = Swarm(managers, cluster_id).manager(Deadline.after(MANAGER_TIMEOUT, SSH.clock)).engine
         for name, held in sorted(handover.stopping.items()):
             dependent = [one for one, outputs in every.items() if held["id"] in (outputs.get("network_ids") or ())]
             allowed = {name: {**held, "services": [*held["services"], *dependent]}}

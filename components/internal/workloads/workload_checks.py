@@ -22,6 +22,7 @@ from proxmox_swarm.settings.daemon import address_pools
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.rules.networks import DEFAULT_ADDRESS_POOL
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import network_spec, secret_text, versioned_names
 from proxmox_swarm.swarm.objects.network_spec import Fields
 from proxmox_swarm.swarm.services import service_spec
@@ -138,7 +139,7 @@ def _chosen(recorded: Recorded, networks: Mapping[str, Fields], before: Collecti
     from proxmox_swarm.swarm.objects.live_subnets import live_subnets  # loads the Docker and SSH libraries
 
     try:
-        live = live_subnets(targets(cluster["managers"]), cluster["cluster_id"])
+        live = live_subnets(Swarm(targets(cluster["managers"]), cluster["cluster_id"]))
     except OperationError:
         return None
     return [
@@ -160,7 +161,7 @@ def _live(old: Outputs) -> Outputs | None:
     from proxmox_swarm.swarm.services import drift  # loads the Docker and SSH libraries
 
     written, accept = plain(old.get("written")) or {}, plain(old.get("accept"))
-    found = drift.observe(targets(old["managers"]), old["cluster_id"], _fields(old), written, accept=accept)
+    found = drift.observe(Swarm(targets(old["managers"]), old["cluster_id"]), _fields(old), written, accept=accept)
     if found is None:
         return None
     return {**found.fields, "trouble": found.trouble} if found.fields else {}

@@ -22,7 +22,7 @@ from proxmox_swarm.swarm.recovery import force_new_cluster as steps
 from proxmox_swarm.swarm.recovery import restore as restoring
 from proxmox_swarm.swarm.recovery.backup_file import Manifest, write_backup
 from tests.unit.swarm.fake.lost import Disks
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World, in_world
 
 ROOT = Path(__file__).parents[3]
 FIRST, SECOND, THIRD = MANAGERS = ("docker-app-1", "docker-app-2", "docker-app-3")
@@ -38,7 +38,7 @@ class Lost:
         for node in self.settings.nodes.values():
             self.world.add(node.name, node.address)
         self.disks = Disks(self.world)
-        self.swarm: Swarm = self.world.build(MANAGERS, ["docker-infra-1"])
+        self.swarm: FakeSwarm = self.world.build(MANAGERS, ["docker-infra-1"])
         for name in (FIRST, SECOND):
             self.world[name].on = False
         self.power = dict.fromkeys(VM_ID.values(), "stopped")
@@ -111,7 +111,7 @@ def lost_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Lost:
         lambda machines, *_, **__: {name: lost.power.get(vm_id, "absent") for name, vm_id in machines.items()},
     )
     here = {"access": lost.world, "files": lost.disks}
-    monkeypatch.setattr(module, "survey", functools.partial(module.survey, **here))
+    monkeypatch.setattr(module, "survey", in_world(functools.partial(module.survey, files=lost.disks), lost.world))
     monkeypatch.setattr(restoring, "put", functools.partial(restoring.put, **here))
     for name in ("force", "finish"):
         monkeypatch.setattr(steps, name, functools.partial(getattr(steps, name), **here))

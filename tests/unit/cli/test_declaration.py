@@ -21,7 +21,7 @@ from proxmox_swarm.runner.state import OURS
 from proxmox_swarm.swarm.services import overview
 from proxmox_swarm.swarm.status import collect
 from tests import golden
-from tests.unit.swarm.fake.world import World
+from tests.unit.swarm.fake.world import World, in_world
 
 STACK = "urn:pulumi:prod::p::swarm:index:Workloads$swarm:index:Stack::web"
 
@@ -78,7 +78,7 @@ class Site:
             monkeypatch.setattr(module, "reach", lambda _: None)
         for module in (status_command, nodes_table):
             monkeypatch.setattr(module, "look", partial(collect.look, access=world))
-        monkeypatch.setattr(overview, "look", partial(overview.look, access=world))
+        monkeypatch.setattr(overview, "look", in_world(overview.look, world))
 
     def read(self, what, content):
         if what in self.broken:

@@ -15,6 +15,7 @@ from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads import handover, planned
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import image_check
 from tests.unit.components.test_workload_checks import SETTINGS, recorded, stack, warnings  # noqa: F401
 from tests.unit.swarm.fake.world import World
@@ -30,9 +31,9 @@ def asked(monkeypatch):
     swarm = world.build(["a"], [])
     world.refusals = {"nginx:2": UNKNOWN_TAG}
 
-    def check(_managers, _cluster_id, fields, *, auth, hosts):
+    def check(_swarm, fields, *, auth, hosts):
         logins.append(auth)
-        real(world.targets("a"), swarm.id, fields, auth=auth, access=world)
+        real(Swarm(world.targets("a"), swarm.id, world), fields, auth=auth)
 
     monkeypatch.setattr(image_check, "check", check)
     monkeypatch.setattr(handover, "obstacles", lambda *_: [])

@@ -53,8 +53,8 @@ class Swarm:
         assert token == "pulumi:pulumi:readStackResourceOutputs" and set(args) == {"stackName"}
         return {"outputs": self.state}
 
-    def plan(self, hosts: Any, managers: Any, cluster_id: str, version: str) -> Upgrade:
-        self.asked.append(([host.node for host in hosts], [host.node for host in managers], cluster_id, version))
+    def plan(self, handle: Any, hosts: Any, version: str) -> Upgrade:
+        self.asked.append(([host.node for host in hosts], [host.node for host in handle.managers], handle.id, version))
         if isinstance(self.answer, SwarmError):
             raise self.answer
         return self.answer

@@ -13,6 +13,7 @@ from proxmox_swarm.cli.commands.options import say as say_line
 from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
 from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import rebalance as domain
 
 
@@ -29,7 +30,7 @@ def rebalance(
     OperationError.
     """
     nodes = stack_nodes(stack, project)
-    plans = domain.plan(nodes.managers, nodes.cluster_id, services)
+    plans = domain.plan(Swarm(nodes.managers, nodes.cluster_id), services)
     touched = 0
     for plan in plans:
         if plan.untouched:
@@ -40,7 +41,7 @@ def rebalance(
         say(f"{plan.name}: uneven{_listed(plan.spread)}; {would} all {plan.tasks} tasks, {plan.policy}")
         if dry_run:
             continue
-        done = domain.even_out(nodes.managers, nodes.cluster_id, plan, timeout=timeout)
+        done = domain.even_out(Swarm(nodes.managers, nodes.cluster_id), plan, timeout=timeout)
         rest = (
             "" if done.even else "; STILL UNEVEN: the scheduler passes over a node, or tasks start before others stop"
         )

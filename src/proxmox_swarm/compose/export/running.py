@@ -7,12 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services.drift import live_fields
@@ -50,10 +47,10 @@ class Running:
         return {stack: sorted(services) for stack, services in found.items()}
 
 
-def look(managers: Sequence[Target], cluster_id: str, *, access: Access = SSH) -> Running:
+def look(swarm: Swarm) -> Running:
     """All that runs. Raises NoManager, EngineError."""
-    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(limit).engine
     return persist(lambda: _running(engine), limit)
 
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.runner.state import CLUSTER, MEMBER, OURS, Json, name_of, resources_of
+from proxmox_swarm.swarm.engine.managers import Swarm
 
 WORKLOADS = "swarm:index:Workloads"
 SERVICE = f"{OURS}Service"
@@ -67,7 +68,7 @@ def down(before: Json, after: Json, steps: Mapping[str, str], failed: Collection
     if not (touched or others) or "cluster_id" not in cluster:
         return []
     try:
-        return handover.down(_managers(after), cluster["cluster_id"], touched, missing=others)
+        return handover.down(Swarm(_managers(after), cluster["cluster_id"]), touched, missing=others)
     except OperationError:
         return sorted(halfway)
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
+from proxmox_swarm.swarm.engine.access import Access, get_local_swarm_info
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import (
     EngineError,
@@ -20,7 +20,7 @@ from proxmox_swarm.swarm.engine.errors import (
     SwarmLocked,
 )
 from proxmox_swarm.swarm.engine.lock import cluster_lock
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import all_answers
 from proxmox_swarm.swarm.engine.retry import persist
 
@@ -54,47 +54,39 @@ class Seen:
     lock: Lock | None
 
 
-def observe(managers: Sequence[Target], cluster_id: str, *, access: Access = SSH) -> Seen:
+def observe(swarm: Swarm) -> Seen:
     """What is there. Raises nothing that a host or an engine can cause."""
-    limit = Deadline.after(PATIENCE, access.clock)
+    limit = swarm.deadline(PATIENCE)
     lock: Lock | None = None
     try:
-        engine = find_manager(access, managers, cluster_id, limit).engine
+        engine = swarm.manager(limit).engine
         enabled = _enabled(persist(engine.swarm_inspect, limit))
         lock = Lock(enabled, persist(engine.swarm_unlock_key, limit) if enabled else "")
     except OperationError:
         pass
-    return Seen(tuple(target.node for target in _locked(access, managers)), lock)
+    return Seen(tuple(target.node for target in _locked(swarm.access, swarm.managers)), lock)
 
 
-def apply(
-    managers: Sequence[Target],
-    cluster_id: str,
-    *,
-    enabled: bool,
-    rotate: bool = False,
-    timeout: float = TIMEOUT,
-    access: Access = SSH,
-) -> Lock:
+def apply(swarm: Swarm, *, enabled: bool, rotate: bool = False, timeout: float = TIMEOUT) -> Lock:
     """Turn locking on or off, or keep it on with another key, and return the key as it is then.
 
     Whoever holds no copy of the key while all managers restart has lost the swarm: it must be kept before anything else
     is done. Raises NoManager, EngineError, LockBusy, RotationFailed.
     """
-    with cluster_lock(cluster_id, "enabling autolock" if enabled else "disabling autolock", access.clock):
-        limit = Deadline.after(timeout, access.clock)
-        manager = find_manager(access, managers, cluster_id, limit)
+    with cluster_lock(swarm.id, "enabling autolock" if enabled else "disabling autolock", swarm.clock):
+        limit = swarm.deadline(timeout)
+        manager = swarm.manager(limit)
         engine = manager.engine
         before = persist(engine.swarm_unlock_key, limit)
 
         def once() -> None:
-            swarm = engine.swarm_inspect()
-            spec = copy.deepcopy(swarm["Spec"])
+            inspected = engine.swarm_inspect()
+            spec = copy.deepcopy(inspected["Spec"])
             spec["EncryptionConfig"] = {**(spec.get("EncryptionConfig") or {}), "AutoLockManagers": enabled}
             # The first key is new by itself; and a request that ended with an error may have been taken all the same.
             again = rotate and enabled and bool(before) and engine.swarm_unlock_key() == before
-            if again or _enabled(swarm) != enabled:
-                engine.swarm_update(swarm["Version"]["Index"], spec, rotateManagerUnlockKey=again)
+            if again or _enabled(inspected) != enabled:
+                engine.swarm_update(inspected["Version"]["Index"], spec, rotateManagerUnlockKey=again)
 
         persist(once, limit)
         key = persist(engine.swarm_unlock_key, limit) if enabled else ""
@@ -108,10 +100,10 @@ def apply(
         return Lock(enabled, key)
 
 
-def require_off(managers: Sequence[Target], cluster_id: str, *, access: Access = SSH) -> None:
+def require_off(swarm: Swarm) -> None:
     """Raise SwarmError where autolock is on and not declared: it is not turned off in passing."""
-    limit = Deadline.after(TIMEOUT, access.clock)
-    manager = find_manager(access, managers, cluster_id, limit)
+    limit = swarm.deadline(TIMEOUT)
+    manager = swarm.manager(limit)
     if _enabled(persist(manager.engine.swarm_inspect, limit)):
         raise SwarmError(
             "taking over the swarm",
@@ -121,49 +113,45 @@ def require_off(managers: Sequence[Target], cluster_id: str, *, access: Access =
         )
 
 
-def unlock_managers(
-    managers: Sequence[Target], cluster_id: str, keys: Iterable[str], *, access: Access = SSH
-) -> list[str]:
+def unlock_managers(swarm: Swarm, keys: Iterable[str]) -> list[str]:
     """Unlock every declared manager of this swarm that is locked, all at once; the names of those that were.
 
     At once, because an engine that got its key has nothing to say until a majority is there. The key that the swarm has
     now, where a manager can be asked, is tried before ``keys``. Raises SwarmLocked naming those that no key fits, after
     the others are unlocked.
     """
-    opened, refused = _unlock_all(managers, cluster_id, keys, access)
+    opened, refused = _unlock_all(swarm, keys)
     if refused is not None:
         raise refused
     return opened
 
 
-def unlock_to_a_quorum(
-    managers: Sequence[Target], cluster_id: str, keys: Sequence[str], *, timeout: float, access: Access = SSH
-) -> list[str]:
+def unlock_to_a_quorum(swarm: Swarm, keys: Sequence[str], *, timeout: float) -> list[str]:
     """As :func:`unlock_managers`, again and again until a manager works: machines may still be on their way.
 
     One that no key fits stays locked where the others work without it: what becomes of it is its member's own matter, which
     may be to be rebuilt. Raises SwarmLocked or NoManager when none works after ``timeout`` seconds.
     """
-    limit = Deadline.after(timeout, access.clock)
+    limit = swarm.deadline(timeout)
     names: list[str] = []
     while True:
-        opened, refused = _unlock_all(managers, cluster_id, keys, access)
+        opened, refused = _unlock_all(swarm, keys)
         names += opened
         try:
-            find_manager(access, managers, cluster_id, Deadline.after(min(PATIENCE, limit.left), access.clock))
+            swarm.manager(swarm.deadline(min(PATIENCE, limit.left)))
         except NoManager as error:
             if limit.over:
                 raise (refused or error) from error
-            access.clock.sleep(1)
+            swarm.clock.sleep(1)
         else:
             return names
 
 
-def live_key(access: Access, managers: Sequence[Target], cluster_id: str) -> str:
+def live_key(swarm: Swarm) -> str:
     """The current key, from any working manager; "" without such a manager or without a key."""
     try:
-        limit = Deadline.after(PATIENCE, access.clock)
-        return persist(find_manager(access, managers, cluster_id, limit).engine.swarm_unlock_key, limit)
+        limit = swarm.deadline(PATIENCE)
+        return persist(swarm.manager(limit).engine.swarm_unlock_key, limit)
     except OperationError:
         return ""
 
@@ -175,15 +163,13 @@ def unlock(access: Access, target: Target, key: str) -> None:
         raise _no_key_fits([target], known)
 
 
-def _unlock_all(
-    managers: Sequence[Target], cluster_id: str, keys: Iterable[str], access: Access
-) -> tuple[list[str], SwarmLocked | None]:
+def _unlock_all(swarm: Swarm, keys: Iterable[str]) -> tuple[list[str], SwarmLocked | None]:
     """The names of those that are unlocked now, and an error that names those that no key fits, where there are any."""
-    waiting = [target for target in _locked(access, managers) if _in_swarm(access, target, cluster_id)]
+    waiting = [target for target in _locked(swarm.access, swarm.managers) if _in_swarm(swarm, target)]
     if not waiting:
         return [], None
-    known = _distinct([live_key(access, managers, cluster_id), *keys])
-    answers = all_answers(lambda target: _unlocks(access, target, known), waiting)
+    known = _distinct([live_key(swarm), *keys])
+    answers = all_answers(lambda target: _unlocks(swarm.access, target, known), waiting)
     shut = [target for target, is_open in zip(waiting, answers, strict=True) if not is_open]
     opened = [target.node for target in waiting if target not in shut]
     return opened, _no_key_fits(shut, known) if shut else None
@@ -231,14 +217,14 @@ def _locked(access: Access, managers: Sequence[Target]) -> list[Target]:
     ]
 
 
-def _in_swarm(access: Access, target: Target, cluster_id: str) -> bool:
+def _in_swarm(swarm: Swarm, target: Target) -> bool:
     """A locked engine does not tell which swarm it is in; its certificate, which is not encrypted, does."""
-    local = get_local_swarm_info(access, target)
+    local = get_local_swarm_info(swarm.access, target)
     try:
-        return local is not None and access.cluster_on_disk(target, local.root) == cluster_id
+        return local is not None and swarm.access.cluster_on_disk(target, local.root) == swarm.id
     except OperationError:
         return False
 
 
-def _enabled(swarm: Json) -> bool:
-    return bool((swarm["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers"))
+def _enabled(inspected: Json) -> bool:
+    return bool((inspected["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers"))

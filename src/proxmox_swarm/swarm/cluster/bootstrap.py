@@ -23,7 +23,7 @@ from proxmox_swarm.swarm.engine.errors import (
 )
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm, with_port
 from proxmox_swarm.swarm.engine.lock import cluster_lock
-from proxmox_swarm.swarm.engine.managers import find_manager, remember
+from proxmox_swarm.swarm.engine.managers import Swarm, remember
 from proxmox_swarm.swarm.engine.parallel import all_answers
 from proxmox_swarm.swarm.engine.ports import MANAGEMENT
 from proxmox_swarm.swarm.engine.retry import ELECTION, persist
@@ -133,14 +133,14 @@ def find_or_init(
         return _facts(made, created=True, deadline=limit)
 
 
-def read_cluster(managers: Sequence[Target], cluster_id: str, *, access: Access = SSH) -> ClusterView:
+def read_cluster(swarm: Swarm) -> ClusterView:
     """The swarm as any of its managers reports it. No answer is a verdict too, with its reason in ``detail``."""
-    limit = Deadline.after(ELECTION, access.clock)
+    limit = swarm.deadline(ELECTION)
     try:
-        manager = find_manager(access, managers, cluster_id, limit)
+        manager = swarm.manager(limit)
         facts = _read_facts(manager.engine, manager.target, created=False, deadline=limit)
     except OperationError as error:
-        places = all_answers(lambda target: get_local_swarm_info(access, target), list(managers))
+        places = all_answers(lambda target: get_local_swarm_info(swarm.access, target), list(swarm.managers))
         locked = any(place is not None and place.state == "locked" for place in places)
         return ClusterView("locked" if locked else "unreachable", str(error).partition("\n")[0], "", None, error)
     return ClusterView("ok", "", facts.ca_digest, facts)

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.errors import OperationError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 
 TIMEOUT = 90.0
@@ -28,38 +25,34 @@ FIELDS: dict[str, tuple[tuple[str, ...], int]] = {
 }
 
 
-def apply(
-    managers: Sequence[Target], cluster_id: str, wanted: Mapping[str, Any], *, access: Access = SSH
-) -> dict[str, Any]:
+def apply(swarm: Swarm, wanted: Mapping[str, Any]) -> dict[str, Any]:
     """Set the fields that are not None (durations in seconds, ``labels`` as a whole); returns them as they are afterwards.
 
     Raises NoManager, EngineError; ValueError for a field that is not one of FIELDS or ``labels``.
     """
     _check(wanted)
-    limit = Deadline.after(TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(limit).engine
 
     def once() -> dict[str, Any]:
-        swarm = engine.swarm_inspect()
-        spec = copy.deepcopy(swarm["Spec"])
+        inspected = engine.swarm_inspect()
+        spec = copy.deepcopy(inspected["Spec"])
         for name, value in wanted.items():
             if value is not None:
                 _put(spec, name, value)
-        if spec != swarm["Spec"]:
-            engine.swarm_update(swarm["Version"]["Index"], spec)
+        if spec != inspected["Spec"]:
+            engine.swarm_update(inspected["Version"]["Index"], spec)
         return _pick(spec, wanted)
 
     return persist(once, limit)
 
 
-def observe(
-    managers: Sequence[Target], cluster_id: str, wanted: Mapping[str, Any], *, access: Access = SSH
-) -> dict[str, Any] | None:
+def observe(swarm: Swarm, wanted: Mapping[str, Any]) -> dict[str, Any] | None:
     """The actual values of the declared fields; None when no manager answers."""
     _check(wanted)
-    limit = Deadline.after(20, access.clock)
+    limit = swarm.deadline(20)
     try:
-        engine = find_manager(access, managers, cluster_id, limit).engine
+        engine = swarm.manager(limit).engine
         return _pick(persist(engine.swarm_inspect, limit)["Spec"], wanted)
     except OperationError:
         return None

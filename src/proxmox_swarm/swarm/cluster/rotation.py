@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
 from proxmox_swarm.swarm.engine import heartbeat, nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
+from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, RotationFailed
 from proxmox_swarm.swarm.engine.lock import cluster_lock
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 
 TIMEOUT = 90.0
@@ -24,23 +23,23 @@ SETTLE_MARGIN = 12.0
 TOKENS = {"worker": ("Worker", "rotateWorkerToken"), "manager": ("Manager", "rotateManagerToken")}
 
 
-def rotate_token(managers: Sequence[Target], cluster_id: str, role: str, *, access: Access = SSH) -> None:
+def rotate_token(swarm: Swarm, role: str) -> None:
     """Give the swarm another join token for a role; the old one is refused from then on, members notice nothing.
 
     The token is seen by nobody. Raises NoManager, EngineError, LockBusy, RotationFailed where the engine kept the old one.
     """
     kind, flag = TOKENS[role]
-    with cluster_lock(cluster_id, f"rotating the join token of {role}s", access.clock):
-        limit = Deadline.after(TIMEOUT, access.clock)
-        manager = find_manager(access, managers, cluster_id, limit)
+    with cluster_lock(swarm.id, f"rotating the join token of {role}s", swarm.clock):
+        limit = swarm.deadline(TIMEOUT)
+        manager = swarm.manager(limit)
         engine = manager.engine
         before = _secret(persist(engine.swarm_inspect, limit), kind)
 
         def once() -> None:
-            swarm = engine.swarm_inspect()
+            inspected = engine.swarm_inspect()
             # A request that ended with an error may have been taken all the same.
-            if _secret(swarm, kind) == before:
-                engine.swarm_update(swarm["Version"]["Index"], swarm["Spec"], **{flag: True})
+            if _secret(inspected, kind) == before:
+                engine.swarm_update(inspected["Version"]["Index"], inspected["Spec"], **{flag: True})
 
         persist(once, limit)
         if _secret(persist(engine.swarm_inspect, limit), kind) == before:
@@ -52,69 +51,60 @@ def rotate_token(managers: Sequence[Target], cluster_id: str, role: str, *, acce
             )
 
 
-def ca_digest(managers: Sequence[Target], cluster_id: str, *, patience: float = TIMEOUT, access: Access = SSH) -> str:
+def ca_digest(swarm: Swarm, *, patience: float = TIMEOUT) -> str:
     """The digest of the swarm's root CA, as join tokens carry it. Raises NoManager, EngineError."""
-    limit = Deadline.after(patience, access.clock)
-    return _digest(persist(find_manager(access, managers, cluster_id, limit).engine.swarm_inspect, limit))
+    limit = swarm.deadline(patience)
+    return _digest(persist(swarm.manager(limit).engine.swarm_inspect, limit))
 
 
-def rotate_ca(
-    managers: Sequence[Target],
-    cluster_id: str,
-    *,
-    timeout: float,
-    told: Callable[[str, str], None],
-    access: Access = SSH,
-) -> str:
+def rotate_ca(swarm: Swarm, *, timeout: float, told: Callable[[str, str], None]) -> str:
     """Give the swarm a new root CA and wait until every node has a certificate of it; the new CA's digest.
 
     A rotation that is under way already, from a run that was killed or by hand, is waited for, not begun anew. Both join
     tokens change at its end. ``told`` gets the name of what it is about, a node or "swarm", and how far that is. While a
     node is down a rotation would not end: that is refused. Raises RotationFailed, NoManager, EngineError, LockBusy.
     """
-    with cluster_lock(cluster_id, "rotating the root CA", access.clock):
-        limit = Deadline.after(timeout, access.clock)
-        engine = find_manager(access, managers, cluster_id, limit).engine
-        _refuse_unless_all_are_up(engine, access)
+    with cluster_lock(swarm.id, "rotating the root CA", swarm.clock):
+        limit = swarm.deadline(timeout)
+        engine = swarm.manager(limit).engine
+        _refuse_unless_all_are_up(engine, swarm.access)
         before = persist(engine.swarm_inspect, limit)
         if before["RootRotationInProgress"]:
             told("swarm", "a rotation of the root CA is already in progress; waiting for its end")
         else:
             _begin(engine, _force_rotate(before), limit)
-        return _await_end(access, managers, cluster_id, limit, told)
+        return _await_end(swarm, limit, told)
 
 
 def _begin(engine: EngineApi, count: int, limit: Deadline) -> None:
     def once() -> None:
-        swarm = engine.swarm_inspect()
-        if swarm["RootRotationInProgress"] or _force_rotate(swarm) != count:
+        inspected = engine.swarm_inspect()
+        if inspected["RootRotationInProgress"] or _force_rotate(inspected) != count:
             return
-        spec = copy.deepcopy(swarm["Spec"])
+        spec = copy.deepcopy(inspected["Spec"])
         spec["CAConfig"] = {**(spec.get("CAConfig") or {}), "ForceRotate": count + 1}
-        engine.swarm_update(swarm["Version"]["Index"], spec)
+        engine.swarm_update(inspected["Version"]["Index"], spec)
 
     persist(once, limit)
 
 
-def _await_end(
-    access: Access, managers: Sequence[Target], cluster_id: str, limit: Deadline, told: Callable[[str, str], None]
-) -> str:
+def _await_end(swarm: Swarm, limit: Deadline, told: Callable[[str, str], None]) -> str:
     done: set[str] = set()
     missing: list[Json] = []
 
     def ended() -> str | None:
         try:
-            engine = find_manager(access, managers, cluster_id, Deadline.after(5, access.clock)).engine
-            swarm, everyone = engine.swarm_inspect(), engine.nodes()
+            engine = swarm.manager(swarm.deadline(5)).engine
+            inspected, everyone = engine.swarm_inspect(), engine.nodes()
         except OperationError:
             return None  # managers get new certificates too, and one of them may be lost meanwhile
-        issuer = swarm["TLSInfo"]["CertIssuerPublicKey"]
+        issuer = inspected["TLSInfo"]["CertIssuerPublicKey"]
         missing[:] = [node for node in everyone if _issuer(node) != issuer]
         for node in everyone:
             if node not in missing and node["ID"] not in done:
                 done.add(node["ID"])
                 told(nodes.hostname_of(node), "has its certificate of the new CA")
-        return None if swarm["RootRotationInProgress"] else _digest(swarm)
+        return None if inspected["RootRotationInProgress"] else _digest(inspected)
 
     digest = limit.poll(ended, 0.5)
     if digest is None:
@@ -146,16 +136,16 @@ def _refuse_unless_all_are_up(engine: EngineApi, access: Access) -> None:
         )
 
 
-def _secret(swarm: Json, kind: str) -> str:
-    return str(swarm["JoinTokens"][kind]).rpartition("-")[2]
+def _secret(inspected: Json, kind: str) -> str:
+    return str(inspected["JoinTokens"][kind]).rpartition("-")[2]
 
 
-def _digest(swarm: Json) -> str:
-    return ca_digest36(swarm["TLSInfo"]["TrustRoot"])
+def _digest(inspected: Json) -> str:
+    return ca_digest36(inspected["TLSInfo"]["TrustRoot"])
 
 
-def _force_rotate(swarm: Json) -> int:
-    return int((swarm["Spec"].get("CAConfig") or {}).get("ForceRotate") or 0)
+def _force_rotate(inspected: Json) -> int:
+    return int((inspected["Spec"].get("CAConfig") or {}).get("ForceRotate") or 0)
 
 
 def _issuer(node: Json) -> Any:

@@ -1,4 +1,4 @@
-"""Find a manager that can take a request for a given swarm, among those we know."""
+"""The handle of a swarm, and the search for a manager that can take a request for it."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import cast
 
-from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import Access
+from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
@@ -41,6 +41,42 @@ class Manager:
 
 
 @dataclass(frozen=True)
+class Swarm:
+    """A swarm and the way to reach it: the managers to ask, its cluster id, and the access to nodes."""
+
+    managers: Sequence[Target]
+    id: str
+    access: Access = SSH
+
+    @property
+    def clock(self) -> Clock:
+        """The clock of all deadlines."""
+        return self.access.clock
+
+    def deadline(self, seconds: float) -> Deadline:
+        """A deadline that starts now."""
+        return Deadline.after(seconds, self.clock)
+
+    def through(self, managers: Sequence[Target]) -> Swarm:
+        """The same swarm, reached through other nodes."""
+        return replace(self, managers=managers)
+
+    def manager(self, deadline: Deadline, *, avoid: str = "") -> Manager:
+        """Find a manager other than node ``avoid``. The one that answered last is asked first.
+
+        Waits for an election until the deadline. Also asks the managers that the swarm itself lists, if their host key is
+        known. Raises NoManager with each one's answer.
+        """
+        targets = list(dict.fromkeys(self.managers))
+
+        def another() -> EngineApi:
+            return _search(self.access, targets, self.id, self.deadline(FAILOVER), avoid).engine
+
+        found = _search(self.access, targets, self.id, deadline, avoid)
+        return replace(found, engine=cast(EngineApi, Relay(found.engine, another)))
+
+
+@dataclass(frozen=True)
 class _No:
     reason: str
     transient: bool = False
@@ -57,25 +93,8 @@ def remember(cluster_id: str, target: Target) -> None:
         _last[cluster_id] = target
 
 
-def find_manager(
-    access: Access, known: Sequence[Target], cluster_id: str, deadline: Deadline, *, avoid: str = ""
-) -> Manager:
-    """A manager of this swarm that is not node ``avoid``; the one that answered last is asked first.
-
-    An election is waited for until the deadline. Managers that the swarm itself names are asked too where their host key
-    is known. Raises NoManager with each one's answer.
-    """
-    targets = list(dict.fromkeys(known))
-
-    def another() -> EngineApi:
-        return _search(access, targets, cluster_id, Deadline.after(FAILOVER, access.clock), avoid).engine
-
-    found = _search(access, targets, cluster_id, deadline, avoid)
-    return replace(found, engine=cast(EngineApi, Relay(found.engine, another)))
-
-
 def _search(access: Access, targets: list[Target], cluster_id: str, deadline: Deadline, avoid: str) -> Manager:
-    """As :func:`find_manager`; further managers that it finds are added to ``targets``."""
+    """As :meth:`Swarm.manager`; further managers that it finds are added to ``targets``."""
     with _last_lock:
         last = _last.get(cluster_id)
     if last in targets:

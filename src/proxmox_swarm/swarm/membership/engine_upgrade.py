@@ -6,14 +6,12 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import CommandFailed, HostError
 from proxmox_swarm.host.docker_install import Engine
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import as_answered
 from proxmox_swarm.swarm.quorum import leadership
 
@@ -41,13 +39,7 @@ class Upgrade:
 
 
 def plan(
-    hosts: Sequence[Target],
-    managers: Sequence[Target],
-    cluster_id: str,
-    version: str,
-    *,
-    look: Callable[[Target, str], Engine] | None = None,
-    access: Access = SSH,
+    swarm: Swarm, hosts: Sequence[Target], version: str, *, look: Callable[[Target, str], Engine] | None = None
 ) -> Upgrade:
     """What becomes of the engines of these hosts where they are to have ``version``.
 
@@ -62,7 +54,7 @@ def plan(
     _refuse_absent(due, version)
     replaced = dict.fromkeys([host.node for host in hosts if host.node not in engines], UNKNOWN)
     replaced |= {node: engine.version or UNKNOWN for node, engine in due.items()}
-    turns = _in_turn(managers, cluster_id, access) if replaced else ()
+    turns = _in_turn(swarm) if replaced else ()
     kept = {node: engine for node, engine in engines.items() if node not in ours}
     return Upgrade(replaced, turns, [*_why_kept(kept, version), *_while_mixed(due, version)])
 
@@ -145,17 +137,17 @@ def _is_alone(version: str) -> bool:
     return any(first <= _numbers(version) <= last for first, last in ALONE)
 
 
-def _in_turn(managers: Sequence[Target], cluster_id: str, access: Access) -> Sequence[str]:
+def _in_turn(swarm: Swarm) -> Sequence[str]:
     """Those that are at work as managers now, the leader last: each election costs a moment in which nothing can be changed.
 
     Others keep their place before the workers: a manager that is in trouble is put right first, and a new one joins first.
     """
-    limit = Deadline.after(ELECTION, access.clock)
+    limit = swarm.deadline(ELECTION)
     try:
-        everyone = nodes.list_nodes(find_manager(access, managers, cluster_id, limit).engine, limit)
+        everyone = nodes.list_nodes(swarm.manager(limit).engine, limit)
     except OperationError:  # nothing is drained then, and a preview can do without
         return ()
     leader = leadership.leader_of(everyone)
     leads = {nodes.address_of(node): node["ID"] == leader for node in everyone if nodes.reachable(node)}
-    here = [manager for manager in managers if manager.address in leads]
+    here = [manager for manager in swarm.managers if manager.address in leads]
     return [manager.node for manager in sorted(here, key=lambda manager: leads[manager.address])]

@@ -26,7 +26,7 @@ from proxmox_swarm.swarm.engine.errors import (
     SwarmError,
 )
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm, with_port
-from proxmox_swarm.swarm.engine.managers import Manager, find_manager
+from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.ports import MANAGEMENT, PortSpec
 from proxmox_swarm.swarm.engine.retry import Retry, classify, persist
 from proxmox_swarm.swarm.membership.member import MemberSpec
@@ -39,26 +39,19 @@ LETTING_GO = 10.0
 HELD = os.strerror(errno.EADDRINUSE)
 
 
-def join(
-    access: Access,
-    spec: MemberSpec,
-    manager: Manager,
-    others: Sequence[Target],
-    cluster_id: str,
-    limit: Deadline,
-) -> tuple[Manager, LocalSwarm]:
-    """Join through this manager, or through one of ``others`` where it dies meanwhile: the engine itself asks only one.
+def join(swarm: Swarm, spec: MemberSpec, manager: Manager, limit: Deadline) -> tuple[Manager, LocalSwarm]:
+    """Join through this manager, or through another one if it dies meanwhile: the engine itself asks only one.
 
     Returns the manager and the engine's place. Raises PortsClosed, JoinFailed, NoManager, EngineError, HostError.
     """
-    engine = access.engine(spec.target)
+    engine = swarm.access.engine(spec.target)
     while True:
         try:
-            return manager, _join_through(access, engine, spec, manager, limit)
+            return manager, _join_through(swarm.access, engine, spec, manager, limit)
         except OperationError:
-            if limit.over or _answers(access, manager):
+            if limit.over or _answers(swarm.access, manager):
                 raise
-        manager = find_manager(access, others, cluster_id, limit)
+        manager = swarm.manager(limit)
 
 
 def _answers(access: Access, manager: Manager) -> bool:
@@ -207,25 +200,17 @@ def require_declared_address(spec: MemberSpec, local: LocalSwarm) -> None:
     raise _wrong_address("adopting a member of the swarm", spec, local, hint)
 
 
-def undo(
-    access: Access,
-    spec: MemberSpec,
-    manager: Manager,
-    others: Sequence[Target],
-    cluster_id: str,
-    local: LocalSwarm,
-    timeout: float,
-) -> JoinFailed:
+def undo(swarm: Swarm, spec: MemberSpec, manager: Manager, local: LocalSwarm, timeout: float) -> JoinFailed:
     """Undo the join of a node that advertises another address; the error for it, which says whether that worked.
 
     ``timeout`` is for its demotion, in seconds. What stays a member is refused by the next run, too.
     """
     undone = False
     with suppress(OperationError):
-        node = nodes.get(manager.engine, local.node_id, Deadline.after(timeout, access.clock))
+        node = nodes.get(manager.engine, local.node_id, swarm.deadline(timeout))
         if node is not None:
-            drop_node(access, others, node, cluster_id, timeout, surely_dead=False)
-        leave(access.engine(spec.target), spec.target, access.clock)
+            drop_node(swarm, node, timeout, surely_dead=False)
+        leave(swarm.access.engine(spec.target), spec.target, swarm.clock)
         undone = True
     left = "The join was undone" if undone else f"The node is still a member ({local.node_id}), and drained"
     hint = f"Check that the machine has that address, then run `up` again. {left}."

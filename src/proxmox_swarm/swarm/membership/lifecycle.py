@@ -12,11 +12,10 @@ from proxmox_swarm.common.errors import AuthenticationFailed, HostKeyMismatch
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster import autolock
 from proxmox_swarm.swarm.engine import heartbeat, nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import ForeignSwarm, HostError, OperationError, SwarmLocked
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
-from proxmox_swarm.swarm.engine.managers import Manager, find_manager
+from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.membership import hostname, join_request, labels
 from proxmox_swarm.swarm.membership.join import await_ready, join
@@ -32,17 +31,15 @@ PATIENCE = 5.0
 
 
 def reconcile(
+    swarm: Swarm,
     spec: MemberSpec,
-    managers: Sequence[Target],
-    cluster_id: str,
     last: MemberState | None = None,
     *,
     join_timeout: float,
     role_timeout: float,
     retiring: Sequence[Target] = (),
-    access: Access = SSH,
 ) -> MemberState:
-    """Bring a node into swarm ``cluster_id`` and to its declared role, labels, availability and host name.
+    """Bring a node into the swarm and to its declared role, labels, availability and host name.
 
     A member is changed in place. One that the swarm has forgotten leaves and joins again. One in another swarm is refused
     with that swarm's id. One that does not answer is an error; declared a worker, it leaves raft all the same. Node objects
@@ -53,46 +50,42 @@ def reconcile(
     Raises ForeignSwarm, SwarmLocked, PortsClosed, JoinFailed, NoManager, QuorumAtRisk, RoleTimeout, EngineError, HostError.
     """
     former_id = last.node_id if last is not None else ""
-    limit = Deadline.after(join_timeout, access.clock)
-    engine = access.engine(spec.target)
-    others = [target for target in managers if target.address != spec.target.address]
+    limit = swarm.deadline(join_timeout)
+    engine = swarm.access.engine(spec.target)
+    others = [target for target in swarm.managers if target.address != spec.target.address]
     try:
-        local = _await_engine(engine, limit, Deadline.after(min(PATIENCE, join_timeout), access.clock))
+        local = _await_engine(engine, limit, swarm.deadline(min(PATIENCE, join_timeout)))
     except HostError:
         if spec.role == "worker" and former_id:
             # That it does not answer is the news; what else is wrong the next run tells.
             with suppress(OperationError):
-                _demote_absent(access, spec, managers, cluster_id, former_id, role_timeout)
+                _demote_absent(swarm, spec, former_id, role_timeout)
         raise
-    if local.state == "locked" and _unlock(access, spec, others, cluster_id, former_id, local, limit):
-        local = _await_engine(engine, limit, Deadline.after(min(PATIENCE, join_timeout), access.clock))
+    if local.state == "locked" and _unlock(swarm.through(others), spec, former_id, local, limit):
+        local = _await_engine(engine, limit, swarm.deadline(min(PATIENCE, join_timeout)))
     if local.state != "inactive":
-        known = _find_own_node(access, spec, managers, cluster_id, local, former_id, limit)
+        known = _find_own_node(swarm, spec, local, former_id, limit)
         if known is not None:
             # A member that is on its way back gets the time it needs.
             if not local.irreparable:
                 local = _await_engine(engine, limit, limit)
             manager, node = known
-            if local.state == "active" and not half_demoted(manager, node, access.clock):
+            if local.state == "active" and not half_demoted(manager, node, swarm.clock):
                 join_request.require_declared_address(spec, local)
-                hostname.put_back(access, spec, local)
-                manager = _reconcile_role(
-                    access, spec, managers, manager, cluster_id, node, local, role_timeout, former_id, retiring
-                )
-                limit = Deadline.after(role_timeout, access.clock)
+                hostname.put_back(swarm.access, spec, local)
+                manager = _reconcile_role(swarm, spec, manager, node, local, role_timeout, former_id, retiring)
+                limit = swarm.deadline(role_timeout)
                 labels.apply(manager.engine, local.node_id, spec, limit)
                 if hostname.differs(spec, local.hostname) or hostname.differs(spec, nodes.hostname_of(node)):
-                    hostname.await_listed(access, spec, manager.engine, local.node_id)
-                    limit = Deadline.after(role_timeout, access.clock)
+                    hostname.await_listed(swarm.access, spec, manager.engine, local.node_id)
+                    limit = swarm.deadline(role_timeout)
                 return replace(
-                    await_ready(access, spec, manager, local, limit), hostname=spec.hostname or local.hostname
+                    await_ready(swarm.access, spec, manager, local, limit), hostname=spec.hostname or local.hostname
                 )
-            drop_node(access, others, node, cluster_id, role_timeout, surely_dead=False)
-        join_request.leave(engine, spec.target, access.clock)
-    hostname.put_back(access, spec, local)
-    state = join(
-        access, spec, others, cluster_id, former_id=former_id, join_timeout=join_timeout, role_timeout=role_timeout
-    )
+            drop_node(swarm.through(others), node, role_timeout, surely_dead=False)
+        join_request.leave(engine, spec.target, swarm.clock)
+    hostname.put_back(swarm.access, spec, local)
+    state = join(swarm.through(others), spec, former_id=former_id, join_timeout=join_timeout, role_timeout=role_timeout)
     return replace(state, hostname=spec.hostname or local.hostname)
 
 
@@ -118,29 +111,21 @@ def _await_engine(engine: EngineApi, limit: Deadline, patience: Deadline) -> Loc
     raise found
 
 
-def _unlock(
-    access: Access,
-    spec: MemberSpec,
-    others: Sequence[Target],
-    cluster_id: str,
-    former_id: str,
-    local: LocalSwarm,
-    limit: Deadline,
-) -> bool:
+def _unlock(swarm: Swarm, spec: MemberSpec, former_id: str, local: LocalSwarm, limit: Deadline) -> bool:
     """Unlock an engine with the key that another manager has; False, and nothing done, where it is no manager any more.
 
     Such a one was demoted and restarted before it had heard of it: unlocked, it would join raft once more. Raises
     ForeignSwarm, SwarmLocked, NoManager.
     """
-    _require_same_swarm(access, spec.target, cluster_id, local)
-    if not others:
+    _require_same_swarm(swarm, spec.target, local)
+    if not swarm.managers:
         raise SwarmLocked(
             "unlocking",
             target=str(spec.target),
             cause="it is the only manager, so no other one has the key",
             hint="Run `proxmox-swarm unlock --stack NAME`, then run this again.",
         )
-    manager = find_manager(access, others, cluster_id, limit)
+    manager = swarm.manager(limit)
     # A locked engine does not tell its node id.
     own = [
         node
@@ -149,40 +134,27 @@ def _unlock(
     ]
     if not any(nodes.role_of(node) == "manager" for node in own):
         return False
-    autolock.unlock(access, spec.target, persist(manager.engine.swarm_unlock_key, limit))
+    autolock.unlock(swarm.access, spec.target, persist(manager.engine.swarm_unlock_key, limit))
     return True
 
 
-def _demote_absent(
-    access: Access,
-    spec: MemberSpec,
-    managers: Sequence[Target],
-    cluster_id: str,
-    node_id: str,
-    timeout: float,
-) -> None:
+def _demote_absent(swarm: Swarm, spec: MemberSpec, node_id: str, timeout: float) -> None:
     """A node that is to be a manager no longer leaves raft although its host does not answer: it counts in every majority."""
-    manager = find_manager(access, managers, cluster_id, Deadline.after(PATIENCE, access.clock), avoid=node_id)
-    node = nodes.get(manager.engine, node_id, Deadline.after(PATIENCE, access.clock))
+    manager = swarm.manager(swarm.deadline(PATIENCE), avoid=node_id)
+    node = nodes.get(manager.engine, node_id, swarm.deadline(PATIENCE))
     if node is not None and (nodes.in_raft(node) or nodes.role_of(node) == "manager"):
-        demote(access, managers, node_id, cluster_id, timeout, where=str(spec.target))
+        demote(swarm, node_id, timeout, where=str(spec.target))
 
 
 def _find_own_node(
-    access: Access,
-    spec: MemberSpec,
-    managers: Sequence[Target],
-    cluster_id: str,
-    local: LocalSwarm,
-    former_id: str,
-    limit: Deadline,
+    swarm: Swarm, spec: MemberSpec, local: LocalSwarm, former_id: str, limit: Deadline
 ) -> tuple[Manager, Json] | None:
     """The node's object in the declared swarm; None when it has none there of its own. Raises ForeignSwarm.
 
     An engine whose part in the swarm fails to start does not say who it is: it is who it was.
     """
-    _require_same_swarm(access, spec.target, cluster_id, local)
-    manager = find_manager(access, managers, cluster_id, limit)
+    _require_same_swarm(swarm, spec.target, local)
+    manager = swarm.manager(limit)
     node_id = local.node_id or (former_id if local.state == "error" else "")
     if not node_id:
         return None
@@ -193,14 +165,14 @@ def _find_own_node(
     return (manager, node) if node is not None and own else None
 
 
-def _require_same_swarm(access: Access, target: Target, cluster_id: str, local: LocalSwarm) -> None:
+def _require_same_swarm(swarm: Swarm, target: Target, local: LocalSwarm) -> None:
     """Raise ForeignSwarm for a node that is in another swarm."""
-    theirs = local.cluster_id or access.cluster_on_disk(target, local.root)
-    if not theirs or theirs == cluster_id:
+    theirs = local.cluster_id or swarm.access.cluster_on_disk(target, local.root)
+    if not theirs or theirs == swarm.id:
         return
     at = f", whose managers are at {', '.join(local.managers)}" if local.managers else ""
     raise ForeignSwarm(
-        f"joining swarm {cluster_id}",
+        f"joining swarm {swarm.id}",
         target=str(target),
         cause=f"the node is already a {'manager' if local.control else 'worker'} of swarm {theirs}{at}",
         hint="Remove it from that swarm first, or from these settings. Nothing was changed.",
@@ -208,11 +180,9 @@ def _require_same_swarm(access: Access, target: Target, cluster_id: str, local: 
 
 
 def _reconcile_role(
-    access: Access,
+    swarm: Swarm,
     spec: MemberSpec,
-    managers: Sequence[Target],
     manager: Manager,
-    cluster_id: str,
     node: Json,
     local: LocalSwarm,
     timeout: float,
@@ -220,27 +190,25 @@ def _reconcile_role(
     retiring: Sequence[Target],
 ) -> Manager:
     """Promote or demote a member as declared, after what earlier machines left behind is gone; a manager to go on with."""
-    known = [*managers, spec.target]
-    everyone = nodes.list_nodes(manager.engine, Deadline.after(timeout, access.clock))
+    known = [*swarm.managers, spec.target]
+    everyone = nodes.list_nodes(manager.engine, swarm.deadline(timeout))
     stale = nodes.ghosts(everyone, local.node_id, spec.target.address)
     former = nodes.find(everyone, former_id) if former_id != local.node_id else None
     if former is not None and former not in stale:
         stale.append(former)
     for ghost in stale:
-        drop_node(access, known, ghost, cluster_id, timeout, surely_dead=True)
+        drop_node(swarm.through(known), ghost, timeout, surely_dead=True)
     if spec.role == "manager" and nodes.role_of(node) != "manager":
-        promote(access, manager, spec.target, local.node_id, cluster_id, timeout)
-    elif spec.role == "worker" and not is_worker(access, spec.target, node, local):
+        promote(swarm, manager, spec.target, local.node_id, timeout)
+    elif spec.role == "worker" and not is_worker(swarm.access, spec.target, node, local):
         demote(
-            access,
-            known,
+            swarm.through(known),
             local.node_id,
-            cluster_id,
             timeout,
             where=str(spec.target),
             target=spec.target,
             stays=True,
             retiring=retiring,
         )
-        return find_manager(access, known, cluster_id, Deadline.after(timeout, access.clock), avoid=local.node_id)
+        return swarm.through(known).manager(swarm.deadline(timeout), avoid=local.node_id)
     return manager

@@ -16,7 +16,7 @@ from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import MachineOff, OperationError, QuorumAtRisk, SwarmError
 from proxmox_swarm.swarm.engine.lock import cluster_lock
-from proxmox_swarm.swarm.engine.managers import Manager, find_manager
+from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.membership import labels
 from proxmox_swarm.swarm.membership.drain import drain
@@ -29,15 +29,13 @@ TURNS = 7
 
 
 def with_node_drained(
+    swarm: Swarm,
     target: Target,
-    managers: Sequence[Target],
-    cluster_id: str,
     action: Callable[[], None],
     *,
     drain_timeout: float,
     back_timeout: float,
     retiring: Sequence[Target] = (),
-    access: Access = SSH,
 ) -> None:
     """Drain the node, run ``action``, wait until the node is back and ready, restore its availability.
 
@@ -49,28 +47,28 @@ def with_node_drained(
     DrainTimeout, NoManager, RoleTimeout, EngineError, LockBusy, SwarmLocked, SwarmError when it does not come back.
     """
     turns = TURNS * (drain_timeout + 2 * back_timeout)
-    with _exclusive(access, target, cluster_id, turns):
-        limit = Deadline.after(back_timeout, access.clock)
-        manager = _manager(access, managers, target, cluster_id, limit)
+    with _exclusive(swarm, target, turns):
+        limit = swarm.deadline(back_timeout)
+        manager = _manager(swarm, target, limit)
         everyone = nodes.list_nodes(manager.engine, limit)
         # Read now: once the only manager is locked, no engine returns the key.
         key = persist(manager.engine.swarm_unlock_key, limit)
-        node = _find_node(access, target, everyone)
+        node = _find_node(swarm.access, target, everyone)
         if node is None:
             action()
             return
-        maintenance = _Maintenance(access, target, managers, cluster_id, node, key, back_timeout)
+        maintenance = _Maintenance(swarm.access, target, swarm.managers, swarm.id, node, key, back_timeout)
         if nodes.in_raft(node):
-            known = [*managers, *retiring]
-            retire_dead(access, known, node["ID"], cluster_id, back_timeout, str(target), retiring)
+            known = [*swarm.managers, *retiring]
+            retire_dead(swarm.through(known), node["ID"], back_timeout, str(target), retiring)
             maintenance.guard(manager)
         # The tasks of a single node have nowhere to go: it is not drained, only waited for.
         drains = nodes.availability_of(node) != "drain" and nodes.is_ready(node) and len(everyone) > 1
         leader = maintenance.drain(manager, drain_timeout if drains else None)
         leader = maintenance.run(action, leader)
         if nodes.in_raft(node):
-            manager = find_manager(access, managers, cluster_id, Deadline.after(back_timeout, access.clock))
-            leadership.settle(manager.engine, leader, access.clock)
+            manager = swarm.manager(swarm.deadline(back_timeout))
+            leadership.settle(manager.engine, leader, swarm.clock)
 
 
 def restart_engine(
@@ -97,14 +95,12 @@ def restart_engine(
         restart()
         return
     with_node_drained(
+        Swarm([*managers, target], local.cluster_id or access.cluster_on_disk(target, local.root), access),
         target,
-        [*managers, target],
-        local.cluster_id or access.cluster_on_disk(target, local.root),
         restart,
         drain_timeout=drain_timeout,
         back_timeout=back_timeout,
         retiring=retiring,
-        access=access,
     )
 
 
@@ -116,18 +112,18 @@ def _cluster_lock_of(access: Access, managers: Sequence[Target], purpose: str) -
 
 
 @contextlib.contextmanager
-def _exclusive(access: Access, target: Target, cluster_id: str, patience: float) -> Iterator[None]:
+def _exclusive(swarm: Swarm, target: Target, patience: float) -> Iterator[None]:
     """The locks under which this node may be out."""
     purpose = f"maintenance of {target}"
-    local = get_local_swarm_info(access, target)
+    local = get_local_swarm_info(swarm.access, target)
     # An engine that does not say what it is counts as a manager: exclusive is always right, only slower.
     if local is not None and local.state == "active" and not local.control:
-        with leadership.stays(access, cluster_id, purpose):
+        with leadership.stays(swarm, purpose):
             yield
     else:
         with (
-            cluster_lock(cluster_id, purpose, access.clock, patience),
-            leadership.may_change(access, cluster_id, purpose),
+            cluster_lock(swarm.id, purpose, swarm.clock, patience),
+            leadership.may_change(swarm, purpose),
         ):
             yield
 
@@ -183,7 +179,7 @@ class _Maintenance:
         steps_down = leader == self.node["ID"] and len(others) > 0
         try:
             if steps_down:
-                leader = leadership.step_down(self.access, self.target, others, self.cluster_id, leader)
+                leader = leadership.step_down(Swarm(others, self.cluster_id, self.access), self.target, leader)
             action()
         except MachineOff:  # it will not come back by itself
             raise
@@ -200,7 +196,7 @@ class _Maintenance:
     def _await_and_restore(self) -> None:
         try:
             _await_back(
-                self.access, self.managers, self.target, self.cluster_id, self.node["ID"], self.key, self._back()
+                Swarm(self.managers, self.cluster_id, self.access), self.target, self.node["ID"], self.key, self._back()
             )
         except OperationError:
             raise
@@ -212,7 +208,7 @@ class _Maintenance:
     def _restore_availability(self) -> None:
         if self.drained:
             back = self._back()
-            manager = find_manager(self.access, self.managers, self.cluster_id, back)
+            manager = Swarm(self.managers, self.cluster_id, self.access).manager(back)
             nodes.update(manager.engine, self.node["ID"], _availability(nodes.availability_of(self.node)), back)
 
     def _back(self) -> Deadline:
@@ -225,13 +221,13 @@ def _ignoring_errors(clean_up: Callable[[], None]) -> None:
         clean_up()
 
 
-def _manager(access: Access, managers: Sequence[Target], target: Target, cluster_id: str, limit: Deadline) -> Manager:
+def _manager(swarm: Swarm, target: Target, limit: Deadline) -> Manager:
     """A manager to work through: another one than the node itself where there is one."""
-    others = [manager for manager in managers if manager.address != target.address]
+    others = [manager for manager in swarm.managers if manager.address != target.address]
     try:
-        return find_manager(access, others, cluster_id, Deadline.after(min(5.0, limit.left), limit.clock))
+        return swarm.through(others).manager(Deadline.after(min(5.0, limit.left), limit.clock))
     except OperationError:
-        return find_manager(access, managers, cluster_id, limit)
+        return swarm.manager(limit)
 
 
 def _find_node(access: Access, target: Target, everyone: Sequence[Json]) -> Json | None:
@@ -241,18 +237,16 @@ def _find_node(access: Access, target: Target, everyone: Sequence[Json]) -> Json
     return next((node for node in everyone if nodes.address_of(node) == target.address), None)
 
 
-def _await_back(
-    access: Access, managers: Sequence[Target], target: Target, cluster_id: str, node_id: str, key: str, limit: Deadline
-) -> None:
+def _await_back(swarm: Swarm, target: Target, node_id: str, key: str, limit: Deadline) -> None:
     def back() -> bool | None:
-        local = get_local_swarm_info(access, target)
+        local = get_local_swarm_info(swarm.access, target)
         if local is not None and local.state == "locked":
-            autolock.unlock(access, target, key)
+            autolock.unlock(swarm.access, target, key)
             return None
         if local is None or local.state != "active" or local.error:
             return None
         try:
-            manager = find_manager(access, managers, cluster_id, Deadline.after(1, access.clock))
+            manager = swarm.manager(swarm.deadline(1))
             node = nodes.find(manager.engine.nodes(), node_id)
         except OperationError:
             return None

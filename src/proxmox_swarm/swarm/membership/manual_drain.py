@@ -8,13 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
+from proxmox_swarm.swarm.engine.access import get_local_swarm_info
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.engine.managers import Manager, find_manager
+from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership.drain import drain as drain_node
@@ -30,15 +29,13 @@ def reason_of(node: Json) -> str | None:
     return nodes.labels_of(node).get(LABEL)
 
 
-def volumes_left(
-    managers: Sequence[Target], cluster_id: str, target: Target, *, access: Access = SSH
-) -> dict[str, list[str]]:
+def volumes_left(swarm: Swarm, target: Target) -> dict[str, list[str]]:
     """The services at work on the node that will start on another one without their data, and the volumes it is in.
 
     Raises as :func:`drain` does, and EngineError.
     """
-    manager, node = _node(managers, cluster_id, target, access)
-    limit = Deadline.after(TIMEOUT, access.clock)
+    manager, node = _node(swarm, target)
+    limit = swarm.deadline(TIMEOUT)
     here = {task.get("ServiceID") for task in unfinished_tasks(manager.engine, node["ID"], limit)}
     others = [other for other in nodes.list_nodes(manager.engine, limit) if other["ID"] != node["ID"]]
     found = {}
@@ -49,30 +46,26 @@ def volumes_left(
     return {name: volumes for name, volumes in sorted(found.items()) if volumes}
 
 
-def drain(
-    managers: Sequence[Target], cluster_id: str, target: Target, reason: str, *, timeout: float, access: Access = SSH
-) -> None:
+def drain(swarm: Swarm, target: Target, reason: str, *, timeout: float) -> None:
     """Drain the node that the engine at ``target`` is, at once, and wait until its tasks have ended.
 
     Raises DrainTimeout, NoManager, and SwarmError where it cannot be told which node that is.
     """
-    manager, node = _node(managers, cluster_id, target, access)
+    manager, node = _node(swarm, target)
 
     def mark(node_spec: dict[str, Any]) -> None:
         node_spec["Labels"] = {**(node_spec.get("Labels") or {}), LABEL: reason}
         node_spec["Availability"] = "drain"
 
-    drain_node(access, manager.engine, node, target, cluster_id, timeout, mark, careful=False)
+    drain_node(swarm.access, manager.engine, node, target, swarm.id, timeout, mark, careful=False)
 
 
-def undrain(
-    managers: Sequence[Target], cluster_id: str, target: Target, availability: str, *, access: Access = SSH
-) -> str | None:
+def undrain(swarm: Swarm, target: Target, availability: str) -> str | None:
     """End a drain by hand: the node gets ``availability`` again. Returns the reason it had, None when there was none.
 
     Raises NoManager, and SwarmError where it cannot be told which node the engine at ``target`` is.
     """
-    manager, node = _node(managers, cluster_id, target, access)
+    manager, node = _node(swarm, target)
     reason = reason_of(node)
     if reason is None:
         return None
@@ -81,16 +74,16 @@ def undrain(
         node_spec["Labels"] = {k: v for k, v in (node_spec.get("Labels") or {}).items() if k != LABEL}
         node_spec["Availability"] = availability
 
-    nodes.update(manager.engine, node["ID"], clear, Deadline.after(TIMEOUT, access.clock))
+    nodes.update(manager.engine, node["ID"], clear, swarm.deadline(TIMEOUT))
     return reason
 
 
-def _node(managers: Sequence[Target], cluster_id: str, target: Target, access: Access) -> tuple[Manager, Json]:
-    limit = Deadline.after(TIMEOUT, access.clock)
-    manager = find_manager(access, managers, cluster_id, limit)
+def _node(swarm: Swarm, target: Target) -> tuple[Manager, Json]:
+    limit = swarm.deadline(TIMEOUT)
+    manager = swarm.manager(limit)
     everyone = nodes.list_nodes(manager.engine, limit)
     here = [node for node in everyone if nodes.address_of(node) == target.address]
-    local = get_local_swarm_info(access, target)
+    local = get_local_swarm_info(swarm.access, target)
     if local is not None and local.state in ("active", "inactive"):
         # What else is at its address an earlier machine has left behind: drained, it would change nothing.
         node = nodes.find(everyone, local.node_id)

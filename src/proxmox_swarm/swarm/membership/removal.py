@@ -9,12 +9,12 @@ from functools import partial
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
+from proxmox_swarm.swarm.engine.access import Access, get_local_swarm_info
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, QuorumAtRisk, SwarmError
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.lock import cluster_lock
-from proxmox_swarm.swarm.engine.managers import Manager, find_manager
+from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.membership.drain import drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.quorum import reachability
@@ -28,15 +28,13 @@ ELECTION = 30.0
 
 
 def remove(
+    swarm: Swarm,
     spec: MemberSpec,
-    managers: Sequence[Target],
-    cluster_id: str,
     node_id: str,
     *,
     drain_timeout: float,
     role_timeout: float = 120,
     retiring: Sequence[Target] = (),
-    access: Access = SSH,
 ) -> None:
     """Take the node out of the swarm. A node that is out already is a success; a host that does not answer is tolerated.
 
@@ -45,66 +43,64 @@ def remove(
     Raises QuorumAtRisk, NoManager, DrainTimeout, RoleTimeout, EngineError, HostError, LockBusy.
     """
     target = spec.target
-    local = _identify(access, target, node_id, cluster_id)
-    known = [*managers, target]
-    _require_other_manager(access, target, local, node_id, cluster_id)
-    patience = Deadline.after(min(role_timeout, ELECTION), access.clock)
-    manager = other_manager(access, known, node_id, cluster_id, patience, str(target))
+    local = _identify(swarm, target, node_id)
+    known = [*swarm.managers, target]
+    _require_other_manager(swarm, target, local, node_id)
+    patience = swarm.deadline(min(role_timeout, ELECTION))
+    manager = other_manager(swarm.through(known), node_id, patience, str(target))
     if local is not None and not _is_node(local, node_id):
         everyone = nodes.list_nodes(manager.engine, patience)
         if nodes.identity_owner(everyone, local, node_id, partial(heartbeat.missed_after, manager.engine)) is not None:
-            _leave(access, target, local.node_id, force=True)
+            _leave(swarm.access, target, local.node_id, force=True)
     node = nodes.get(manager.engine, node_id, patience)
     if node is None:
         # Removed before, by us or by hand; the engine does not notice that by itself and may take itself for a manager.
-        _leave_if_node(access, target, local, node_id, force=True)
+        _leave_if_node(swarm.access, target, local, node_id, force=True)
         return
     if nodes.role_of(node) == "manager" or nodes.in_raft(node):
         dead = _is_replaced(local, node_id)
-        with cluster_lock(cluster_id, f"removing {target}", access.clock):
-            retire_dead(access, known, node_id, cluster_id, role_timeout, str(target), retiring)
+        with cluster_lock(swarm.id, f"removing {target}", swarm.clock):
+            retire_dead(swarm.through(known), node_id, role_timeout, str(target), retiring)
             # Looked at again: while we waited for our turn another manager may have gone.
-            patience = Deadline.after(ELECTION, access.clock)
-            everyone = reachability.list_nodes(access, manager.engine, known, patience, besides=node_id)
+            patience = swarm.deadline(ELECTION)
+            everyone = reachability.list_nodes(swarm.access, manager.engine, known, patience, besides=node_id)
             node = nodes.find(everyone, node_id) or node
             if nodes.in_raft(node):
                 guard(everyone, node, str(target), surely_dead=dead)
-            _drain(access, manager, node, target, cluster_id, drain_timeout)
+            _drain(swarm, manager, node, target, drain_timeout)
             side = target if _is_node(local, node_id) else None
-            demote(access, known, node_id, cluster_id, role_timeout, where=str(target), target=side, surely_dead=dead)
+            demote(swarm.through(known), node_id, role_timeout, where=str(target), target=side, surely_dead=dead)
     else:
-        _drain(access, manager, node, target, cluster_id, drain_timeout)
-    _leave_if_node(access, target, local, node_id, force=local is not None and local.state == "locked")
-    _delete(access, manager.engine, node_id, target, gone=local is not None)
+        _drain(swarm, manager, node, target, drain_timeout)
+    _leave_if_node(swarm.access, target, local, node_id, force=local is not None and local.state == "locked")
+    _delete(swarm.access, manager.engine, node_id, target, gone=local is not None)
 
 
-def drop_node(
-    access: Access, known: Sequence[Target], node: Json, cluster_id: str, timeout: float, *, surely_dead: bool
-) -> None:
+def drop_node(swarm: Swarm, node: Json, timeout: float, *, surely_dead: bool) -> None:
     """Remove a node object whose machine is gone or is another one now. Raises as :func:`remove` does."""
     where = f"{nodes.hostname_of(node)} ({nodes.address_of(node)}, id {node['ID']})"
     # One that is no manager for the swarm and yet in raft (half_demoted) is not demoted again, but raft lets go of it here.
     if nodes.role_of(node) == "manager":
-        demote(access, known, node["ID"], cluster_id, timeout, where=where, surely_dead=surely_dead)
-    manager = find_manager(access, known, cluster_id, Deadline.after(timeout, access.clock))
-    nodes.remove(manager.engine, node["ID"], Deadline.after(ELECTION, access.clock))
+        demote(swarm, node["ID"], timeout, where=where, surely_dead=surely_dead)
+    manager = swarm.manager(swarm.deadline(timeout))
+    nodes.remove(manager.engine, node["ID"], swarm.deadline(ELECTION))
 
 
-def _drain(access: Access, manager: Manager, node: Json, target: Target, cluster_id: str, timeout: float) -> None:
-    current = nodes.get(manager.engine, node["ID"], Deadline.after(30, access.clock))
+def _drain(swarm: Swarm, manager: Manager, node: Json, target: Target, timeout: float) -> None:
+    current = nodes.get(manager.engine, node["ID"], swarm.deadline(30))
     # Tasks of a node that is down are moved by the swarm itself.
     if current is None or not nodes.is_ready(current):
         return
-    drain(access, manager.engine, current, target, cluster_id, timeout)
+    drain(swarm.access, manager.engine, current, target, swarm.id, timeout)
 
 
-def _identify(access: Access, target: Target, node_id: str, cluster_id: str) -> LocalSwarm | None:
+def _identify(swarm: Swarm, target: Target, node_id: str) -> LocalSwarm | None:
     """The engine's place in the swarm. Locked or in error, it does not know its node id; its certificate names its swarm."""
-    local = get_local_swarm_info(access, target)
+    local = get_local_swarm_info(swarm.access, target)
     if local is None or local.state not in ("locked", "error"):
         return local
     try:
-        ours = access.cluster_on_disk(target, local.root) == cluster_id
+        ours = swarm.access.cluster_on_disk(target, local.root) == swarm.id
     except OperationError:
         ours = False
     return replace(local, node_id=node_id) if ours else local
@@ -119,14 +115,12 @@ def _is_replaced(local: LocalSwarm | None, node_id: str) -> bool:
     return local is not None and not _is_node(local, node_id)
 
 
-def _require_other_manager(
-    access: Access, target: Target, local: LocalSwarm | None, node_id: str, cluster_id: str
-) -> None:
+def _require_other_manager(swarm: Swarm, target: Target, local: LocalSwarm | None, node_id: str) -> None:
     """Raise QuorumAtRisk for the last manager of a swarm: leaving deletes the swarm's state."""
-    if local is None or not local.control or local.cluster_id != cluster_id or not _is_node(local, node_id):
+    if local is None or not local.control or local.cluster_id != swarm.id or not _is_node(local, node_id):
         return
     try:
-        everyone = access.engine(target).nodes()
+        everyone = swarm.access.engine(target).nodes()
     except OperationError:
         return
     if sum(nodes.in_raft(node) for node in everyone) == 1:

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import OperationError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.membership.drain import drain
 from proxmox_swarm.swarm.membership.removal import drop_node
@@ -18,22 +15,15 @@ from proxmox_swarm.swarm.membership.removal import drop_node
 PATIENCE = 20.0
 
 
-def find(
-    managers: Sequence[Target],
-    cluster_id: str,
-    addresses: Collection[str],
-    members: Collection[str] = (),
-    *,
-    access: Access = SSH,
-) -> list[dict[str, str]] | None:
+def find(swarm: Swarm, addresses: Collection[str], members: Collection[str] = ()) -> list[dict[str, str]] | None:
     """The nodes at none of the declared ``addresses`` with none of the ids in ``members``; None when no manager answers.
 
     Each has ``id``, ``hostname``, ``address`` and ``role``. What an earlier machine left at a declared address is no part
     of it: that member's own verdict tells of it.
     """
-    limit = Deadline.after(PATIENCE, access.clock)
+    limit = swarm.deadline(PATIENCE)
     try:
-        engine = find_manager(access, managers, cluster_id, limit).engine
+        engine = swarm.manager(limit).engine
         everyone = persist(engine.nodes, limit)
     except OperationError:
         return None
@@ -51,15 +41,13 @@ def find(
 
 
 def remove(
-    managers: Sequence[Target],
-    cluster_id: str,
+    swarm: Swarm,
     ids: Iterable[str],
     addresses: Collection[str],
     members: Collection[str] = (),
     *,
     drain_timeout: float,
     role_timeout: float,
-    access: Access = SSH,
 ) -> list[str]:
     """Drain, demote and remove these nodes, one after the other, as far as they exist and are still not declared.
 
@@ -69,15 +57,15 @@ def remove(
     """
     removed = []
     for node_id in ids:
-        limit = Deadline.after(role_timeout, access.clock)
-        manager = find_manager(access, managers, cluster_id, limit, avoid=node_id)
+        limit = swarm.deadline(role_timeout)
+        manager = swarm.manager(limit, avoid=node_id)
         node = nodes.get(manager.engine, node_id, limit)
         if node is None or not _is_foreign(node, addresses, members):
             continue
         name = f"{nodes.hostname_of(node)} ({nodes.address_of(node)}, id {node_id})"
         if nodes.is_ready(node):
-            drain(access, manager.engine, node, name, cluster_id, drain_timeout)
-        drop_node(access, managers, node, cluster_id, role_timeout, surely_dead=False)
+            drain(swarm.access, manager.engine, node, name, swarm.id, drain_timeout)
+        drop_node(swarm, node, role_timeout, surely_dead=False)
         removed.append(name)
     return removed
 

@@ -9,13 +9,12 @@ from collections.abc import Callable, Sequence
 from typing import Literal, cast
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
+from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
-from proxmox_swarm.swarm.engine.managers import Manager, find_manager
+from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.parallel import all_answers
 from proxmox_swarm.swarm.membership import hostname, labels, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState, Verdict
@@ -27,15 +26,7 @@ SETTLE_MARGIN = 2.0
 PATIENCE = 5.0
 
 
-def observe(
-    spec: MemberSpec,
-    managers: Sequence[Target],
-    cluster_id: str,
-    node_id: str,
-    *,
-    last: MemberState | None = None,
-    access: Access = SSH,
-) -> MemberState:
+def observe(swarm: Swarm, spec: MemberSpec, node_id: str, *, last: MemberState | None = None) -> MemberState:
     """The member as it is, asked of its own engine and of a manager at the same time.
 
     ``node_id`` and ``last`` are as recorded. Where no manager answers, role, availability and labels are those of ``last``.
@@ -43,45 +34,38 @@ def observe(
     """
     limit: Deadline | None = None
     while True:
-        state = _observe_once(spec, managers, cluster_id, node_id, last, access)
+        state = _observe_once(swarm, spec, node_id, last)
         if state.verdict != "not_ready" or (limit is not None and limit.over):
             return state
-        limit = limit or Deadline.after(_missed_after(managers, cluster_id, access) + SETTLE_MARGIN, access.clock)
-        access.clock.sleep(0.5)
+        limit = limit or swarm.deadline(_missed_after(swarm) + SETTLE_MARGIN)
+        swarm.clock.sleep(0.5)
 
 
-def _missed_after(managers: Sequence[Target], cluster_id: str, access: Access) -> float:
+def _missed_after(swarm: Swarm) -> float:
     try:
-        manager = find_manager(access, managers, cluster_id, Deadline.after(PATIENCE, access.clock))
+        manager = swarm.manager(swarm.deadline(PATIENCE))
     except OperationError:
         return heartbeat.DEFAULT_MISSED_AFTER
     return heartbeat.missed_after(manager.engine)
 
 
-def _observe_once(
-    spec: MemberSpec,
-    managers: Sequence[Target],
-    cluster_id: str,
-    node_id: str,
-    last: MemberState | None,
-    access: Access,
-) -> MemberState:
+def _observe_once(swarm: Swarm, spec: MemberSpec, node_id: str, last: MemberState | None) -> MemberState:
     own: LocalSwarm | OperationError
     manager: Manager | OperationError
 
     def ask(side: str) -> LocalSwarm | Manager | OperationError:
         try:
             if side == "own":
-                return local_swarm(access.engine(spec.target).info())
-            return find_manager(access, managers, cluster_id, Deadline.after(PATIENCE, access.clock))
+                return local_swarm(swarm.access.engine(spec.target).info())
+            return swarm.manager(swarm.deadline(PATIENCE))
         except OperationError as error:
             return error
 
     own, manager = all_answers(ask, ["own", "manager"])  # type: ignore[assignment]
-    everyone, problem = _list_nodes(manager, access)
+    everyone, problem = _list_nodes(manager, swarm.access)
     other = None
     if isinstance(own, LocalSwarm):
-        other = nodes.identity_owner(everyone, own, node_id, lambda: _missed_after(managers, cluster_id, access))
+        other = nodes.identity_owner(everyone, own, node_id, lambda: _missed_after(swarm))
     # By the id its engine has now, else by the id recorded.
     current = own.node_id if isinstance(own, LocalSwarm) and own.state != "inactive" and other is None else ""
     node = nodes.find(everyone, current) or nodes.find(everyone, node_id)
@@ -90,11 +74,11 @@ def _observe_once(
         if other is not None
         else judge(
             spec,
-            cluster_id,
+            swarm.id,
             own,
             node,
             listed=problem is None,
-            cluster_on_disk=lambda root: access.cluster_on_disk(spec.target, root),
+            cluster_on_disk=lambda root: swarm.access.cluster_on_disk(spec.target, root),
             recorded_id=node_id,
             recorded_engine=last.engine_id if last is not None else "",
             ghosts=nodes.ghosts(everyone, node["ID"], spec.target.address) if node is not None else (),

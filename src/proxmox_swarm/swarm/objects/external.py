@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.objects.external_use import KINDS, Used, called, ways
 
 TIMEOUT = 90.0
 
 
-def require(managers: Sequence[Target], cluster_id: str, stack: str, used: Used, *, access: Access = SSH) -> None:
+def require(swarm: Swarm, stack: str, used: Used) -> None:
     """Raises SwarmError where the swarm lacks any of it, with who uses it and the ways to have it; NoManager, EngineError."""
-    limit = Deadline.after(TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(limit).engine
     if absent := persist(lambda: _absent(engine, used), limit):
         raise SwarmError(
             f"looking for what stack {stack} uses",
@@ -29,11 +24,11 @@ def require(managers: Sequence[Target], cluster_id: str, stack: str, used: Used,
         )
 
 
-def missing(managers: Sequence[Target], cluster_id: str, used: Used, *, access: Access = SSH) -> list[str] | None:
+def missing(swarm: Swarm, used: Used) -> list[str] | None:
     """What of it the swarm lacks (``network shared``); None when no manager answers."""
-    limit = Deadline.after(20, access.clock)
+    limit = swarm.deadline(20)
     try:
-        engine = find_manager(access, managers, cluster_id, limit).engine
+        engine = swarm.manager(limit).engine
         return [*persist(lambda: _absent(engine, used), limit)]
     except OperationError:
         return None

@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
+from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.engine.tasks import ENDED, state_of
 from proxmox_swarm.swarm.objects import network_spec, network_users
@@ -27,14 +27,14 @@ ENDING = 60.0
 DELETING = 300.0
 
 
-def make(managers: Sequence[Target], cluster_id: str, name: str, fields: Fields, *, access: Access = SSH) -> str:
+def make(swarm: Swarm, name: str, fields: Fields) -> str:
     """Have the network; its id. One that is there is taken over if it is as declared.
 
     Another one of that name is replaced if it is ours, or the ingress network, which every swarm is born with, and nobody
     uses it. Raises SwarmError where it is not, or where engines are too old to encrypt; NoManager, EngineError.
     """
-    limit = Deadline.after(TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(limit).engine
 
     def once() -> str:
         if fields["encrypted"]:
@@ -51,22 +51,20 @@ def make(managers: Sequence[Target], cluster_id: str, name: str, fields: Fields,
                     cause=f"one that this stack does not manage exists, with {difference}",
                     hint=f"Declare it as it is, or remove it with `docker network rm {name}`. Then run `up` again.",
                 )
-            _remove(engine, found, managers, access)
+            _remove(engine, found, swarm.managers, swarm.access)
         return engine.make("networks", network_spec.written(name, fields))
 
     return persist(once, limit)
 
 
-def observe(
-    managers: Sequence[Target], cluster_id: str, name: str, fields: Fields, *, access: Access = SSH
-) -> tuple[str, Fields] | None:
+def observe(swarm: Swarm, name: str, fields: Fields) -> tuple[str, Fields] | None:
     """Id and fields of the network, which the swarm has under this name; ("", fields) where it has none.
 
     None when no manager answers.
     """
-    limit = Deadline.after(20, access.clock)
+    limit = swarm.deadline(20)
     try:
-        engine = find_manager(access, managers, cluster_id, limit).engine
+        engine = swarm.manager(limit).engine
         found = persist(lambda: _find(engine, name), limit)
     except OperationError:
         return None
@@ -75,30 +73,23 @@ def observe(
     return str(found["Id"]), network_spec.as_declared(fields, network_spec.read(found))
 
 
-def remove(
-    managers: Sequence[Target],
-    cluster_id: str,
-    network_id: str,
-    *,
-    wait_for_services: bool = False,
-    access: Access = SSH,
-) -> None:
+def remove(swarm: Swarm, network_id: str, *, wait_for_services: bool = False) -> None:
     """Remove a network, once the tasks on it have ended that are about to.
 
     ``wait_for_services``: the services on it are being deleted. Raises SwarmError naming who uses it; NoManager, EngineError.
     """
-    limit = Deadline.after(TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(limit).engine
 
     def once() -> None:
         found = next((network for network in _of_swarm(engine) if network["Id"] == network_id), None)
         if found is not None:
             while wait_for_services and network_users.services_on(engine, found) and not limit.over:
                 limit.clock.sleep(1)
-            _remove(engine, found, managers, access)
+            _remove(engine, found, swarm.managers, swarm.access)
 
     if wait_for_services:
-        limit = Deadline.after(DELETING, access.clock)
+        limit = swarm.deadline(DELETING)
     persist(once, limit)
 
 

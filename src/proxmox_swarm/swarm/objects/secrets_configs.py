@@ -10,12 +10,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Literal
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
 
@@ -41,14 +38,14 @@ class SecretOrConfig:
         return {**body, "Templating": {"Name": self.templating}} if self.templating else body
 
 
-def put(managers: Sequence[Target], cluster_id: str, version: SecretOrConfig, *, access: Access = SSH) -> None:
+def put(swarm: Swarm, version: SecretOrConfig) -> None:
     """Have it in the swarm. One that is there under this name has this content already.
 
     Raises NoManager, EngineError; SwarmError where somebody else has made one of this name. Its version is in the name, so it
     takes a copy by hand.
     """
-    limit = Deadline.after(TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(limit).engine
 
     def once() -> None:
         found = none_if_missing(lambda: engine.look(version.kind, version.engine_name))
@@ -67,35 +64,24 @@ def put(managers: Sequence[Target], cluster_id: str, version: SecretOrConfig, *,
     persist(once, limit)
 
 
-def exists(
-    managers: Sequence[Target], cluster_id: str, kind: Kind, engine_name: str, *, access: Access = SSH
-) -> bool | None:
+def exists(swarm: Swarm, kind: Kind, engine_name: str) -> bool | None:
     """Whether it is there; None when no manager answers."""
-    limit = Deadline.after(20, access.clock)
+    limit = swarm.deadline(20)
     try:
-        engine = find_manager(access, managers, cluster_id, limit).engine
+        engine = swarm.manager(limit).engine
         return none_if_missing(lambda: persist(lambda: engine.look(kind, engine_name), limit)) is not None
     except OperationError:
         return None
 
 
-def collect(
-    managers: Sequence[Target],
-    cluster_id: str,
-    kind: Kind,
-    name: str,
-    *,
-    besides: Collection[str] = (),
-    keep: int = 0,
-    access: Access = SSH,
-) -> dict[str, str]:
+def collect(swarm: Swarm, kind: Kind, name: str, *, besides: Collection[str] = (), keep: int = 0) -> dict[str, str]:
     """Remove all versions of ``name`` but those ``besides`` (engine names) and ``keep`` others.
 
     Of these, what `docker service rollback` would go back to comes first, then the newest.
     Returns what a service still uses: engine name and the engine's words, which say by whom. Raises NoManager, EngineError.
     """
-    limit = Deadline.after(TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(limit).engine
 
     def once() -> dict[str, str]:
         mine = [one for one in engine.listing(kind) if (one["Spec"].get("Labels") or {}).get(NAME_LABEL) == name]

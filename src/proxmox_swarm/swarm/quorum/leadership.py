@@ -8,31 +8,29 @@ worker register anew, and gives way only when every manager has heard of the new
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
 
 from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
 from proxmox_swarm.swarm.engine.lock import cluster_lock
-from proxmox_swarm.swarm.engine.managers import Manager, find_manager
+from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 
 #: A new leader tells all others with its first heartbeat, after a second; a busy machine is late.
 SETTLED = 5.0
 PATIENCE = 60.0
 
 
-def may_change(access: Access, cluster_id: str, purpose: str) -> AbstractContextManager[None]:
+def may_change(swarm: Swarm, purpose: str) -> AbstractContextManager[None]:
     """For what may change the leader: a manager's absence, a demotion. Raises LockBusy."""
-    return cluster_lock(_name(cluster_id), purpose, access.clock)
+    return cluster_lock(_name(swarm.id), purpose, swarm.clock)
 
 
-def stays(access: Access, cluster_id: str, purpose: str) -> AbstractContextManager[None]:
+def stays(swarm: Swarm, purpose: str) -> AbstractContextManager[None]:
     """For what makes a worker register anew: its restart, its join. Any number of them goes on together. Raises LockBusy."""
-    return cluster_lock(_name(cluster_id), purpose, access.clock, shared=True)
+    return cluster_lock(_name(swarm.id), purpose, swarm.clock, shared=True)
 
 
 def leader_of(everyone: list[Json]) -> str:
@@ -40,10 +38,10 @@ def leader_of(everyone: list[Json]) -> str:
     return next((node["ID"] for node in everyone if (node.get("ManagerStatus") or {}).get("Leader")), "")
 
 
-def address_of_leader(managers: Sequence[Target], cluster_id: str, access: Access = SSH) -> str:
+def address_of_leader(swarm: Swarm) -> str:
     """Where the leader is, "" where there is none. Raises NoManager, EngineError."""
-    limit = Deadline.after(PATIENCE, access.clock)
-    everyone = nodes.list_nodes(find_manager(access, managers, cluster_id, limit).engine, limit)
+    limit = swarm.deadline(PATIENCE)
+    everyone = nodes.list_nodes(swarm.manager(limit).engine, limit)
     return next((nodes.address_of(node) for node in everyone if node["ID"] == leader_of(everyone)), "")
 
 
@@ -59,24 +57,24 @@ def settle(engine: EngineApi, former: str, clock: Clock) -> None:
                 seen, since, former = now, clock.now(), ""
 
 
-def step_down(access: Access, target: Target, others: Sequence[Target], cluster_id: str, node_id: str) -> str:
+def step_down(swarm: Swarm, target: Target, node_id: str) -> str:
     """Stop the engine of the leader, and wait until the others have another one; its id.
 
     An engine that is back before the others have noticed gets what they pass on to their leader, and keeps it until there is
     a new one, to which it passes it on. Raises HostError, and NoManager where the others elect nobody: it then runs again.
     """
-    access.stop_engine(target)
+    swarm.access.stop_engine(target)
 
     def elsewhere() -> Manager | None:
         try:
-            manager = find_manager(access, others, cluster_id, Deadline.after(1, access.clock))
+            manager = swarm.manager(swarm.deadline(1))
             return manager if leader_of(manager.engine.nodes()) not in ("", node_id) else None
         except OperationError:
             return None
 
-    found = Deadline.after(PATIENCE, access.clock).poll(elsewhere, 0.5)
+    found = swarm.deadline(PATIENCE).poll(elsewhere, 0.5)
     if found is None:
-        access.start_engine(target)
+        swarm.access.start_engine(target)
         raise NoManager(
             "moving the leadership to another manager",
             target=str(target),
@@ -84,8 +82,8 @@ def step_down(access: Access, target: Target, others: Sequence[Target], cluster_
             hint="Check that 2377/tcp is open between them, then run this again. dockerd on this node was restarted; nothing "
             "else was changed.",
         )
-    settle(found.engine, node_id, access.clock)
-    return leader_of(nodes.list_nodes(found.engine, Deadline.after(PATIENCE, access.clock)))
+    settle(found.engine, node_id, swarm.clock)
+    return leader_of(nodes.list_nodes(found.engine, swarm.deadline(PATIENCE)))
 
 
 def _name(cluster_id: str) -> str:

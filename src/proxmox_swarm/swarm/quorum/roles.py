@@ -19,7 +19,7 @@ from proxmox_swarm.swarm.engine.errors import (
 )
 from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.lock import cluster_lock
-from proxmox_swarm.swarm.engine.managers import Manager, find_manager
+from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.quorum import leadership, reachability
 from proxmox_swarm.swarm.quorum.majority import Quorum, can_remove, quorum_of
 
@@ -29,15 +29,15 @@ SILENCE = 15.0
 UNDER_WAY = 20.0
 
 
-def promote(access: Access, manager: Manager, target: Target, node_id: str, cluster_id: str, timeout: float) -> None:
+def promote(swarm: Swarm, manager: Manager, target: Target, node_id: str, timeout: float) -> None:
     """Make a worker a manager and wait until the leader reaches it and its own engine has taken the role.
 
     Raises RoleTimeout, EngineError, LockBusy.
     """
-    with cluster_lock(cluster_id, f"promoting {target}", access.clock):
-        limit = Deadline.after(timeout, access.clock)
+    with cluster_lock(swarm.id, f"promoting {target}", swarm.clock):
+        limit = swarm.deadline(timeout)
         nodes.update(manager.engine, node_id, _role("manager"), limit)
-        await_manager(access, manager, target, node_id, limit)
+        await_manager(swarm.access, manager, target, node_id, limit)
 
 
 def await_manager(access: Access, manager: Manager, target: Target, node_id: str, limit: Deadline) -> None:
@@ -60,10 +60,8 @@ def await_manager(access: Access, manager: Manager, target: Target, node_id: str
 
 
 def demote(
-    access: Access,
-    known: Sequence[Target],
+    swarm: Swarm,
     node_id: str,
-    cluster_id: str,
     timeout: float,
     *,
     where: str,
@@ -80,11 +78,11 @@ def demote(
     go first. Raises QuorumAtRisk, NoManager, RoleTimeout, EngineError, LockBusy.
     """
     purpose = f"demoting {where}"
-    with cluster_lock(cluster_id, purpose, access.clock), leadership.may_change(access, cluster_id, purpose):
-        retire_dead(access, known, node_id, cluster_id, timeout, where, retiring)
-        limit = Deadline.after(timeout, access.clock)
-        manager = other_manager(access, known, node_id, cluster_id, limit, where)
-        all_nodes = reachability.list_nodes(access, manager.engine, known, limit, besides=node_id)
+    with cluster_lock(swarm.id, purpose, swarm.clock), leadership.may_change(swarm, purpose):
+        retire_dead(swarm, node_id, timeout, where, retiring)
+        limit = swarm.deadline(timeout)
+        manager = other_manager(swarm, node_id, limit, where)
+        all_nodes = reachability.list_nodes(swarm.access, manager.engine, swarm.managers, limit, besides=node_id)
         node = nodes.find(all_nodes, node_id)
         if node is None:
             return
@@ -92,19 +90,11 @@ def demote(
             guard(all_nodes, node, where, surely_dead=surely_dead)
         # Missing in raft already (after force-new-cluster): there is nothing to demote.
         none_if_missing(lambda: nodes.update(manager.engine, node_id, _role("worker"), limit))
-        _await_worker(access, manager, target, node_id, limit, where, stays=stays)
-        leadership.settle(manager.engine, leadership.leader_of(all_nodes), access.clock)
+        _await_worker(swarm.access, manager, target, node_id, limit, where, stays=stays)
+        leadership.settle(manager.engine, leadership.leader_of(all_nodes), swarm.clock)
 
 
-def retire_dead(
-    access: Access,
-    known: Sequence[Target],
-    node_id: str,
-    cluster_id: str,
-    timeout: float,
-    where: str,
-    retiring: Sequence[Target],
-) -> None:
+def retire_dead(swarm: Swarm, node_id: str, timeout: float, where: str, retiring: Sequence[Target]) -> None:
     """Take those of ``retiring`` out of raft that are not there, before node ``node_id`` may go.
 
     A dead manager counts in every majority: while it is in raft, a healthy one cannot be spared. Raises as demote does.
@@ -112,27 +102,27 @@ def retire_dead(
     addresses = {target.address for target in retiring}
     if not addresses:
         return
-    limit = Deadline.after(timeout, access.clock)
-    manager = other_manager(access, known, node_id, cluster_id, limit, where)
-    for node in reachability.list_nodes(access, manager.engine, [*known, *retiring], limit, besides=node_id):
+    limit = swarm.deadline(timeout)
+    manager = other_manager(swarm, node_id, limit, where)
+    for node in reachability.list_nodes(
+        swarm.access, manager.engine, [*swarm.managers, *retiring], limit, besides=node_id
+    ):
         dead = nodes.in_raft(node) and not nodes.reachable(node)
         if dead and node["ID"] != node_id and nodes.address_of(node) in addresses:
-            demote(access, known, node["ID"], cluster_id, timeout, where=f"{nodes.hostname_of(node)}, which is down")
+            demote(swarm, node["ID"], timeout, where=f"{nodes.hostname_of(node)}, which is down")
 
 
-def other_manager(
-    access: Access, known: Sequence[Target], node_id: str, cluster_id: str, limit: Deadline, where: str
-) -> Manager:
+def other_manager(swarm: Swarm, node_id: str, limit: Deadline, where: str) -> Manager:
     """A manager other than this node. Raises QuorumAtRisk when the node is the only one, NoManager when none answers."""
     try:
-        return find_manager(access, known, cluster_id, limit, avoid=node_id)
+        return swarm.manager(limit, avoid=node_id)
     except NoManager as error:
         if "is the node in question" not in error.cause:
             raise
         raise QuorumAtRisk(
             "removing or demoting the manager",
             target=where,
-            cause=f"it is the only manager of swarm {cluster_id} that answers. {error.cause}",
+            cause=f"it is the only manager of swarm {swarm.id} that answers. {error.cause}",
             hint="Bring another manager back first, or declare one more.",
         ) from error
 

@@ -9,10 +9,9 @@ from datetime import UTC, datetime
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import QuorumAtRisk, SwarmError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.membership.maintenance import with_node_drained
 from proxmox_swarm.swarm.quorum.majority import can_pause, quorum_of
@@ -34,14 +33,12 @@ class Backup:
 
 
 def take(
-    managers: Sequence[Target],
-    cluster_id: str,
+    swarm: Swarm,
     *,
     node: str = "",
     stop_decisions: bool = False,
     drain_timeout: float,
     back_timeout: float,
-    access: Access = SSH,
     files: StateFiles = SSH_FILES,
 ) -> Backup:
     """Pack the swarm folder of one manager while its dockerd is stopped, and wait until the manager is back.
@@ -50,24 +47,16 @@ def take(
     lock, and only if the others keep a majority. With one or two managers there is none: ``stop_decisions`` accepts that the
     swarm has no quorum for that time. Raises QuorumAtRisk, NoManager, DrainTimeout, SwarmError, HostError.
     """
-    limit = Deadline.after(ELECTION, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
-    target, found = _choose(managers, persist(engine.nodes, limit), node, stop_decisions=stop_decisions)
+    limit = swarm.deadline(ELECTION)
+    engine = swarm.manager(limit).engine
+    target, found = _choose(swarm.managers, persist(engine.nodes, limit), node, stop_decisions=stop_decisions)
     contents = count(engine, limit)
     packed: list[Packed] = []
 
     def pack() -> None:
         packed.append(files.save(target, files.look(target).root))
 
-    with_node_drained(
-        target,
-        managers,
-        cluster_id,
-        pack,
-        drain_timeout=drain_timeout,
-        back_timeout=back_timeout,
-        access=access,
-    )
+    with_node_drained(swarm, target, pack, drain_timeout=drain_timeout, back_timeout=back_timeout)
     content = packed[0]
     if content.position is None or content.position.node_id != found["ID"]:
         raise SwarmError(
@@ -76,7 +65,7 @@ def take(
             cause=f"the state on its disk is not that of node {found['ID']}, which the swarm lists at this address",
             hint="Run `proxmox-swarm up`, then take the backup again.",
         )
-    return Backup(describe(target, cluster_id, content, found, contents), content.data, content.down)
+    return Backup(describe(target, swarm.id, content, found, contents), content.data, content.down)
 
 
 def describe(target: Target, cluster_id: str, packed: Packed, node: Json, contents: dict[str, int]) -> Manifest:

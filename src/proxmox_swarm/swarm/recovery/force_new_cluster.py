@@ -13,7 +13,7 @@ from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
 from proxmox_swarm.swarm.engine.errors import OperationError, RecoveryRefused, SwarmError, SwarmLocked
 from proxmox_swarm.swarm.engine.local import with_port
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.ports import MANAGEMENT
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.recovery import locked_key
@@ -146,7 +146,7 @@ def finish(
             cause=f"no leader {limit.seconds:.0f} s after dockerd was restarted",
             hint="Check `journalctl -u docker` on that node, then run again.",
         )
-    engine = find_manager(access, [target], cluster_id, limit).engine
+    engine = Swarm([target], cluster_id, access).manager(limit).engine
     contents = count(engine, limit)
 
     def settled() -> bool | None:

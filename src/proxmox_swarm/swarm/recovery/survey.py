@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError, RecoveryRefused
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import all_answers
 from proxmox_swarm.swarm.quorum.majority import majority
 from proxmox_swarm.swarm.recovery.state_files import SSH_FILES, StateFiles, StateOnDisk
@@ -142,12 +142,10 @@ class Survey:
         return unseen + [f"{address} (not managed by this stack)" for address in sorted(self.named - known)]
 
 
-def survey(
-    managers: Sequence[Target], cluster_id: str, *, access: Access = SSH, files: StateFiles = SSH_FILES
-) -> Survey:
+def survey(swarm: Swarm, *, files: StateFiles = SSH_FILES) -> Survey:
     """Ask every manager's engine and read its disk, in parallel. A host that does not answer is a result too.
 
-    ``managers`` are all that may be running, declared or not. One without a host key is not asked: no `up` has completed for
+    Pass all managers that may be running, declared or not. One without a host key is not asked: no `up` has completed for
     it. Takes up to 20 s after a lost quorum, because an engine looks for a leader that long before it answers.
     """
 
@@ -156,13 +154,13 @@ def survey(
             return ManagerObservation(target, why="no host key known, because no `up` has completed for it")
         try:
             disk = files.look(target)
-            cluster = access.cluster_on_disk(target, disk.root)
+            cluster = swarm.access.cluster_on_disk(target, disk.root)
         except OperationError as error:
             return ManagerObservation(target, why=error.cause.partition("\n")[0] or error.action)
         try:
-            place = local_swarm(access.engine(target).info())
+            place = local_swarm(swarm.access.engine(target).info())
         except OperationError as error:
             return ManagerObservation(target, None, disk, cluster, error.cause.partition("\n")[0])
         return ManagerObservation(target, place, disk, cluster)
 
-    return Survey(cluster_id, tuple(all_answers(look, list(managers))))
+    return Survey(swarm.id, tuple(all_answers(look, list(swarm.managers))))

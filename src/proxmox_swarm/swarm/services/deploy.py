@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
+from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError, none_if_missing
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.engine.tasks import state_of
 from proxmox_swarm.swarm.objects import volumes
@@ -41,8 +41,7 @@ __all__ = ["Observed", "Written", "observe", "outcome_of", "remove", "write"]
 
 
 def write(
-    managers: Sequence[Target],
-    cluster_id: str,
+    swarm: Swarm,
     fields: Fields,
     *,
     limit: Deadline,
@@ -51,7 +50,6 @@ def write(
     renew: bool = True,
     repair: bool = False,
     hosts: Sequence[Target] = (),
-    access: Access = SSH,
 ) -> tuple[Written, Convergence]:
     """Create the service, or update the one of that name. Returns what the engine changed of it, and how to wait for it.
 
@@ -62,11 +60,11 @@ def write(
     Raises ImageUnavailable before an existing service is changed; SwarmError when the engine rejects it; NoManager,
     EngineError.
     """
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    engine = swarm.manager(limit).engine
     spec = spec_of(fields)
     name = spec["Name"]
     live = persist(lambda: _find(engine, name), limit)
-    _check_volumes(engine, spec, hosts, limit, access)
+    _check_volumes(engine, spec, hosts, limit, swarm.access)
     registry_error = ""
     if live is not None and persist(lambda: _keeps_image(engine, live, spec, renew=renew, repair=repair), limit):
         images.keep(spec, live["Spec"])
@@ -74,8 +72,8 @@ def write(
         by_digest = "@" in images.image_of(spec)
         registry_error = images.pin(engine, spec, auth)
         if live is not None and (registry_error or by_digest):
-            known = hosts or managers
-            persist(lambda: image_check.require(engine, spec, live, auth=auth, hosts=known, access=access), limit)
+            known = hosts or swarm.managers
+            persist(lambda: image_check.require(engine, spec, live, auth=auth, hosts=known, access=swarm.access), limit)
     persist(lambda: _resolve_references(engine, spec), limit)
     tasks = persist(lambda: engine.tasks({"service": [live["ID"]]}), limit) if live is not None else []
     shared_data.wait_for_removed(engine, spec, limit)
@@ -93,15 +91,15 @@ def write(
             "is running now.",
         ) from error
     convergence = Convergence(
-        engine, cluster_id, service["ID"], name, tasks, limit, accept, registry_error, is_wanted(fields), service
+        engine, swarm.id, service["ID"], name, tasks, limit, accept, registry_error, is_wanted(fields), service
     )
     return differences(fields, live_fields(service["Spec"])), convergence
 
 
-def remove(managers: Sequence[Target], cluster_id: str, name: str, *, access: Access = SSH) -> None:
+def remove(swarm: Swarm, name: str) -> None:
     """Remove a service; one that does not exist is a success. Its volumes stay. Raises NoManager, EngineError."""
-    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(limit).engine
     persist(lambda: _remove(engine, name), limit)
 
 

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.services.images import is_same_tag
 from proxmox_swarm.swarm.services.labels import has_external_replicas
@@ -44,26 +41,17 @@ class Observed:
 
 
 def observe(
-    managers: Sequence[Target],
-    cluster_id: str,
-    fields: Fields,
-    written: Written,
-    *,
-    accept: int | None = None,
-    long_running: bool = False,
-    access: Access = SSH,
+    swarm: Swarm, fields: Fields, written: Written, *, accept: int | None = None, long_running: bool = False
 ) -> Observed | None:
     """Compare the service with what was applied: an unchanged field has its declared value, a changed one its live value.
 
     ``fields`` and ``written`` are those of the last deployment. ``long_running`` says that its tasks kept running then.
     None when no manager answers.
     """
-    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
+    limit = swarm.deadline(MANAGER_TIMEOUT)
     try:
-        engine = find_manager(access, managers, cluster_id, limit).engine
-        service, status, warning = persist(
-            lambda: _look(engine, cluster_id, fields["name"], accept, long_running, access), limit
-        )
+        engine = swarm.manager(limit).engine
+        service, status, warning = persist(lambda: _look(swarm, engine, fields["name"], accept, long_running), limit)
         if service is None or status is None:
             return Observed(None)
         live = live_fields(service["Spec"])
@@ -127,18 +115,18 @@ def _is_left_alone(field: str, declared: Any, fields: Fields, live: Fields) -> b
 
 
 def _look(
-    engine: EngineApi, cluster_id: str, name: str, accept: int | None, long_running: bool, access: Access
+    swarm: Swarm, engine: EngineApi, name: str, accept: int | None, long_running: bool
 ) -> tuple[Json | None, ServiceStatus | None, str]:
     """The service, its status and a warning, once it has converged or ``SETTLE`` is over."""
-    limit = Deadline.after(SETTLE, access.clock)
+    limit = swarm.deadline(SETTLE)
     while True:
-        swarm = watch_of(cluster_id).since(engine, access.clock.now(), access.clock)
-        service = next((service for service in swarm.services if service["Spec"]["Name"] == name), None)
+        snapshot = watch_of(swarm.id).since(engine, swarm.clock.now(), swarm.clock)
+        service = next((service for service in snapshot.services if service["Spec"]["Name"] == name), None)
         if service is None:
             return None, None, ""
         judged = seen_running(service) if long_running else service
-        status = status_of(swarm, judged)
-        warning = missed_run(swarm, judged, status)
+        status = status_of(snapshot, judged)
+        warning = missed_run(snapshot, judged, status)
         if warning or has_converged(status, accept) or limit.over:
             return service, status, warning
-        access.clock.sleep(0.5)
+        swarm.clock.sleep(0.5)

@@ -6,15 +6,13 @@ it may be repeated, and may run while Pulumi changes the same object.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.engine.tasks import state_of
 from proxmox_swarm.swarm.objects import network_users, networks
@@ -28,12 +26,10 @@ LOOK = 10.0
 Say = Callable[[str], None]
 
 
-def to_service(
-    managers: Sequence[Target], cluster_id: str, name: str, predecessors: Json, say: Say, *, access: Access = SSH
-) -> None:
+def to_service(swarm: Swarm, name: str, predecessors: Json, say: Say) -> None:
     """Remove the ``removed`` services, and take the ``ports`` from those that stay. Raises SwarmError."""
-    limit = Deadline.after(TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(limit).engine
     for old, what in sorted((predecessors.get("removed") or {}).items()):
         if persist(partial(_remove, engine, old), limit):
             say(f"removed service {old}: {name} takes over its {what}")
@@ -43,22 +39,14 @@ def to_service(
         _wait_for_release(engine, holder, ports, limit)
 
 
-def to_network(
-    managers: Sequence[Target],
-    cluster_id: str,
-    name: str,
-    predecessors: Mapping[str, Json],
-    say: Say,
-    *,
-    access: Access = SSH,
-) -> None:
+def to_network(swarm: Swarm, name: str, predecessors: Mapping[str, Json], say: Say) -> None:
     """Remove networks, each given with its ``id`` and the ``services`` on it that may be removed.
 
     Raises NetworkInUse, before anything is removed, if something else uses one of them; SwarmError.
     """
-    limit = Deadline.after(TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
-    persist(lambda: network_users.require_only(engine, predecessors, managers, access), limit)
+    limit = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(limit).engine
+    persist(lambda: network_users.require_only(engine, predecessors, swarm.managers, swarm.access), limit)
     for old, held in sorted(predecessors.items()):
         network = persist(partial(network_users.find, engine, held["id"]), limit)
         if network is None:
@@ -66,23 +54,16 @@ def to_network(
         for service in persist(partial(network_users.services_on, engine, network), limit):
             if service in (held.get("services") or ()) and persist(partial(_remove, engine, service), limit):
                 say(f"stopped service {service}: it is on network {old}")
-        networks.remove(managers, cluster_id, held["id"], access=access)
+        networks.remove(swarm, held["id"])
         say(f"removed network {old}: {name} takes over its subnet")
 
 
-def down(
-    managers: Sequence[Target],
-    cluster_id: str,
-    names: Collection[str],
-    *,
-    missing: Collection[str] = (),
-    access: Access = SSH,
-) -> list[str]:
+def down(swarm: Swarm, names: Collection[str], *, missing: Collection[str] = ()) -> list[str]:
     """Those of ``names`` that should have a running task and have none, and those of ``missing`` that do not exist.
 
     Raises SwarmError.
     """
-    engine = find_manager(access, managers, cluster_id, Deadline.after(LOOK, access.clock)).engine
+    engine = swarm.manager(swarm.deadline(LOOK)).engine
     running = {task.get("ServiceID") for task in engine.tasks({}) if state_of(task) == "running"}
     fine = {
         service["Spec"]["Name"]: service["ID"] in running

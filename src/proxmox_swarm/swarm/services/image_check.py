@@ -11,13 +11,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
-from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
+from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import answers_within
 from proxmox_swarm.swarm.services import images
 from proxmox_swarm.swarm.services.placement import takes_tasks
@@ -54,20 +53,12 @@ class _Refusal(NamedTuple):
     answer: str
 
 
-def check(
-    managers: Sequence[Target],
-    cluster_id: str,
-    fields: Mapping[str, Any],
-    *,
-    auth: str = "",
-    hosts: Sequence[Target] = (),
-    access: Access = SSH,
-) -> None:
+def check(swarm: Swarm, fields: Mapping[str, Any], *, auth: str = "", hosts: Sequence[Target] = ()) -> None:
     """As :func:`require`, from a service's fields. Raises ImageUnavailable; other OperationErrors without a manager."""
-    engine = find_manager(access, managers, cluster_id, Deadline.after(MANAGER_TIMEOUT, access.clock)).engine
+    engine = swarm.manager(swarm.deadline(MANAGER_TIMEOUT)).engine
     spec = spec_of(fields)
     live = none_if_missing(lambda: engine.look("services", spec["Name"]))
-    require(engine, spec, live, auth=auth, hosts=hosts or managers, access=access)
+    require(engine, spec, live, auth=auth, hosts=hosts or swarm.managers, access=swarm.access)
 
 
 def require(

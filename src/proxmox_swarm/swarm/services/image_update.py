@@ -6,11 +6,8 @@ import copy
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.services import images
 from proxmox_swarm.swarm.services.restart import wait
@@ -26,31 +23,23 @@ class Found:
     platforms: Sequence[Json]
 
 
-def look_up(managers: Sequence[Target], cluster_id: str, image: str, *, auth: str = "", access: Access = SSH) -> Found:
+def look_up(swarm: Swarm, image: str, *, auth: str = "") -> Found:
     """What the registry has under an image's tag; a manager asks it. Raises EngineError where it says nothing, NoManager."""
-    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(limit).engine
     return Found(*images.resolve(engine, image, auth))
 
 
 def roll_out(
-    managers: Sequence[Target],
-    cluster_id: str,
-    name: str,
-    found: Found,
-    *,
-    timeout: float,
-    auth: str = "",
-    roll_back: bool = False,
-    access: Access = SSH,
+    swarm: Swarm, name: str, found: Found, *, timeout: float, auth: str = "", roll_back: bool = False
 ) -> ServiceStatus:
     """Update a service to the image, as its update policy says, and wait until it has converged; its status then.
 
     Nothing else of it changes, so ``docker service rollback`` goes back to the image before; with ``roll_back`` a failed
     update does so. Raises ServiceNotConverged when it has not converged after ``timeout`` seconds; NoManager, EngineError.
     """
-    limit = Deadline.after(timeout, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(timeout)
+    engine = swarm.manager(limit).engine
     service = persist(lambda: engine.look("services", name), limit)
     earlier = persist(lambda: engine.tasks({"service": [service["ID"]]}), limit)
 
@@ -65,4 +54,4 @@ def roll_out(
         engine.service_update(live["ID"], live["Version"]["Index"], spec, auth=auth)
 
     persist(once, limit)
-    return wait(engine, cluster_id, service, earlier, limit, roll_back=roll_back)
+    return wait(engine, swarm.id, service, earlier, limit, roll_back=roll_back)

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.services.images import image_of
 from proxmox_swarm.swarm.services.labels import AUTO_UPDATE, STACK
@@ -26,10 +22,10 @@ class StackService:
     auto_update: bool = False
 
 
-def services_of(managers: Sequence[Target], cluster_id: str, stack: str, *, access: Access = SSH) -> list[StackService]:
+def services_of(swarm: Swarm, stack: str) -> list[StackService]:
     """The stack's services, sorted by name. Raises NoManager, EngineError."""
-    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(limit).engine
     found = []
     for service in persist(engine.services, limit):
         spec, labels = service["Spec"], service["Spec"].get("Labels") or {}

@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.engine.tasks import state_of
 from proxmox_swarm.swarm.services.expected import ExpectedService, compare, with_history
@@ -44,12 +41,10 @@ class ServiceOverview:
     failure: Failure | None
 
 
-def look(
-    managers: Sequence[Target], cluster_id: str, expected: Sequence[ExpectedService] = (), *, access: Access = SSH
-) -> list[ServiceOverview]:
+def look(swarm: Swarm, expected: Sequence[ExpectedService] = ()) -> list[ServiceOverview]:
     """The swarm's services and missing ``expected`` ones, by stack and name. Raises NoManager, EngineError."""
-    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(limit).engine
     services, machines, tasks = persist(lambda: (engine.services(), engine.nodes(), engine.tasks({})), limit)
     by_id = {service["ID"]: service for service in services}
     names = {node["ID"]: nodes.hostname_of(node) for node in machines}

@@ -4,26 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.errors import HostError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import all_answers
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.objects import volume_names, volumes
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 
-def remove(
-    managers: Sequence[Target],
-    cluster_id: str,
-    owned: Mapping[str, str],
-    kept: Iterable[str],
-    hosts: Sequence[Target],
-    *,
-    access: Access = SSH,
-) -> list[Target]:
+def remove(swarm: Swarm, owned: Mapping[str, str], kept: Iterable[str], hosts: Sequence[Target]) -> list[Target]:
     """Remove the ``owned`` volumes (see :func:`volume_names.owned_by`) from these hosts, with their data.
 
     The ``kept`` ones stay, and so do those that a service in the swarm mounts. Returns the hosts that did not answer.
@@ -31,13 +21,13 @@ def remove(
     """
     if not owned:
         return []
-    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
-    services = persist(find_manager(access, managers, cluster_id, limit).engine.services, limit)
+    limit = swarm.deadline(MANAGER_TIMEOUT)
+    services = persist(swarm.manager(limit).engine.services, limit)
     kept = {*kept, *(name for service in services for name in volume_names.mounted_by(service["Spec"]))}
 
     def clear(host: Target) -> bool:
         try:
-            there = access.engine(host).listing("volumes")
+            there = swarm.access.engine(host).listing("volumes")
         except HostError:
             return False
         names = [
@@ -46,6 +36,6 @@ def remove(
             if any(volume_names.is_from(name, owner, volume, host.node) for name, owner in owned.items())
             and not any(volume_names.may_be(name, volume["Name"]) for name in kept)
         ]
-        return not volumes.remove(sorted(names), [host], access=access)
+        return not volumes.remove(sorted(names), [host], access=swarm.access)
 
     return [host for host, answered in zip(hosts, all_answers(clear, hosts), strict=True) if not answered]

@@ -11,13 +11,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.engine.tasks import ENDED, state_of
 from proxmox_swarm.swarm.services import placement
@@ -60,17 +57,15 @@ class Outcome:
     even: bool
 
 
-def plan(
-    managers: Sequence[Target], cluster_id: str, names: Sequence[str] = (), *, access: Access = SSH
-) -> tuple[Plan, ...]:
+def plan(swarm: Swarm, names: Sequence[str] = ()) -> tuple[Plan, ...]:
     """What a rebalance would do to the named services, or to all, sorted by name.
 
     Raises NoManager, EngineError, and SwarmError for a name that no service has.
     """
-    limit = Deadline.after(MANAGER_TIMEOUT, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
-    swarm = persist(lambda: _look(engine), limit)
-    known = {service["Spec"]["Name"]: service for service in swarm.services}
+    limit = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(limit).engine
+    snapshot = persist(lambda: _look(engine), limit)
+    known = {service["Spec"]["Name"]: service for service in snapshot.services}
     unknown = [name for name in names if name not in known]
     if unknown:
         raise SwarmError(
@@ -78,50 +73,48 @@ def plan(
             cause=f"the swarm has no service {', '.join(unknown)}; it has: {', '.join(sorted(known)) or 'none'}",
             hint="Use the full name, as `docker service ls` on a manager shows it.",
         )
-    return tuple(_plan(swarm, known[name], named=name in names) for name in sorted(names or known))
+    return tuple(_plan(snapshot, known[name], named=name in names) for name in sorted(names or known))
 
 
 def uneven(services: Sequence[Json], tasks: Sequence[Json], all_nodes: Sequence[Json]) -> tuple[Plan, ...]:
     """The services that a rebalance would change, sorted by name, from all services, tasks and nodes of a swarm."""
-    swarm = Snapshot(services, tasks, all_nodes)
-    plans = [_plan(swarm, service, named=False) for service in services]
+    snapshot = Snapshot(services, tasks, all_nodes)
+    plans = [_plan(snapshot, service, named=False) for service in services]
     return tuple(sorted((plan for plan in plans if not plan.untouched), key=lambda plan: plan.name))
 
 
-def even_out(
-    managers: Sequence[Target], cluster_id: str, chosen: Plan, *, timeout: float, access: Access = SSH
-) -> Outcome:
+def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
     """Restart the tasks of one service, so that the scheduler places them again, and wait until its update has completed.
 
     Raises SwarmError when the update was paused or rolled back, or still runs after ``timeout`` seconds; NoManager,
     EngineError.
     """
-    limit = Deadline.after(timeout, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
-    swarm = persist(lambda: _look(engine), limit)
-    service = _find(swarm, chosen)
-    before = _plan(swarm, service, named=True)
+    limit = swarm.deadline(timeout)
+    engine = swarm.manager(limit).engine
+    snapshot = persist(lambda: _look(engine), limit)
+    service = _find(snapshot, chosen)
+    before = _plan(snapshot, service, named=True)
     if before.untouched:  # it was rebalanced or has failed since the plan was made
         return Outcome(before.spread, before.spread, 0, before.untouched == EVEN)
-    placed = {task.get("Slot"): task["NodeID"] for task in _running(swarm, service)}
+    placed = {task.get("Slot"): task["NodeID"] for task in _running(snapshot, service)}
     force_update(engine, chosen.service_id, limit)
     last: list[Any] = [None]
 
     def ended() -> Snapshot | None:
         try:
-            engine = find_manager(access, managers, cluster_id, Deadline.after(1, access.clock)).engine
-            swarm = _look(engine)
+            engine = swarm.manager(swarm.deadline(1)).engine
+            snapshot = _look(engine)
         except OperationError as error:
             last[0] = error
             return None
-        service = _find(swarm, chosen)
+        service = _find(snapshot, chosen)
         update = service.get("UpdateStatus") or {}
         last[0] = update.get("Message") or update.get("State") or "it has not started"
         state = update.get("State")
         if state in ("paused", "rollback_paused", "rollback_completed"):
-            raise _failed(swarm, chosen, str(last[0]))
-        (status,) = health.judge([service], swarm.tasks, swarm.nodes)
-        return swarm if state == "completed" and status.whole else None
+            raise _failed(snapshot, chosen, str(last[0]))
+        (status,) = health.judge([service], snapshot.tasks, snapshot.nodes)
+        return snapshot if state == "completed" and status.whole else None
 
     now = limit.poll(ended, 0.5)
     if now is None:
@@ -141,37 +134,37 @@ def _look(engine: EngineApi) -> Snapshot:
     return Snapshot(engine.services(), engine.tasks({}), engine.nodes())
 
 
-def _find(swarm: Snapshot, chosen: Plan) -> Json:
-    for service in swarm.services:
+def _find(snapshot: Snapshot, chosen: Plan) -> Json:
+    for service in snapshot.services:
         if service["ID"] == chosen.service_id:
             return service
     raise SwarmError(f"rebalancing service {chosen.name}", cause="it no longer exists")
 
 
-def _running(swarm: Snapshot, service: Json) -> list[Json]:
+def _running(snapshot: Snapshot, service: Json) -> list[Json]:
     """The running tasks of a service."""
-    down = {node["ID"] for node in swarm.nodes if nodes.state_of(node) == "down"}
-    return [task for task in swarm.tasks_of(service) if health.runs(task, down)]
+    down = {node["ID"] for node in snapshot.nodes if nodes.state_of(node) == "down"}
+    return [task for task in snapshot.tasks_of(service) if health.runs(task, down)]
 
 
-def _plan(swarm: Snapshot, service: Json, *, named: bool) -> Plan:
+def _plan(snapshot: Snapshot, service: Json, *, named: bool) -> Plan:
     spec = service["Spec"]
     mode = health.mode_of(service)
     if mode != "replicated":
         why = "a job" if mode.endswith("-job") else "global: one task per node"
         return Plan(service["ID"], spec["Name"], untouched=why)
-    able = [node for node in swarm.nodes if placement.takes_tasks(spec, node)]
-    counts = Counter(task["NodeID"] for task in _running(swarm, service))
-    rooms = {node["ID"]: placement.room(spec, node, _others(swarm, service, node)) for node in able}
+    able = [node for node in snapshot.nodes if placement.takes_tasks(spec, node)]
+    counts = Counter(task["NodeID"] for task in _running(snapshot, service))
+    rooms = {node["ID"]: placement.room(spec, node, _others(snapshot, service, node)) for node in able}
     spread = {
-        nodes.hostname_of(node): counts[node["ID"]] for node in swarm.nodes if node in able or counts.get(node["ID"])
+        nodes.hostname_of(node): counts[node["ID"]] for node in snapshot.nodes if node in able or counts.get(node["ID"])
     }
-    why = _untouched(swarm, service, able, placement.is_even(spec, counts, rooms, able), named)
+    why = _untouched(snapshot, service, able, placement.is_even(spec, counts, rooms, able), named)
     return Plan(service["ID"], spec["Name"], dict(sorted(spread.items())), _policy(spec), why)
 
 
-def _untouched(swarm: Snapshot, service: Json, able: Sequence[Json], even: bool, named: bool) -> str:
-    (status,) = health.judge([service], swarm.tasks, swarm.nodes)
+def _untouched(snapshot: Snapshot, service: Json, able: Sequence[Json], even: bool, named: bool) -> str:
+    (status,) = health.judge([service], snapshot.tasks, snapshot.nodes)
     if health.update_of(service) in _UPDATING:
         return "an update is in progress"
     if not status.whole:
@@ -191,10 +184,10 @@ def _untouched(swarm: Snapshot, service: Json, able: Sequence[Json], even: bool,
     return ""
 
 
-def _others(swarm: Snapshot, service: Json, node: Json) -> list[Json]:
+def _others(snapshot: Snapshot, service: Json, node: Json) -> list[Json]:
     return [
         task
-        for task in swarm.tasks
+        for task in snapshot.tasks
         if task.get("NodeID") == node["ID"] and task.get("ServiceID") != service["ID"] and state_of(task) not in ENDED
     ]
 
@@ -209,8 +202,8 @@ def _policy(spec: Json) -> str:
     return ", ".join(words)
 
 
-def _failed(swarm: Snapshot, chosen: Plan, message: str) -> SwarmError:
-    (status,) = health.judge([_find(swarm, chosen)], swarm.tasks, swarm.nodes)
+def _failed(snapshot: Snapshot, chosen: Plan, message: str) -> SwarmError:
+    (status,) = health.judge([_find(snapshot, chosen)], snapshot.tasks, snapshot.nodes)
     # The reason of a paused update has the engine's message already.
     cause = status.reason if message in status.reason else "; ".join(filter(None, (message, status.reason)))
     return SwarmError(

@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.services.labels import ACCEPT
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
@@ -17,16 +15,14 @@ from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.rollout.stuck_update import force_update
 
 
-def restart(
-    managers: Sequence[Target], cluster_id: str, name: str, *, timeout: float, access: Access = SSH
-) -> ServiceStatus:
+def restart(swarm: Swarm, name: str, *, timeout: float) -> ServiceStatus:
     """Restart every task of a service, according to its update policy, and wait until it has converged; its status then.
 
     Raises ServiceNotConverged when it has not converged after ``timeout`` seconds; SwarmError when it does not exist;
     NoManager, EngineError.
     """
-    limit = Deadline.after(timeout, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+    limit = swarm.deadline(timeout)
+    engine = swarm.manager(limit).engine
     service = next((one for one in persist(engine.services, limit) if one["Spec"]["Name"] == name), None)
     if service is None:
         raise SwarmError(
@@ -36,7 +32,7 @@ def restart(
         )
     earlier = persist(lambda: engine.tasks({"service": [service["ID"]]}), limit)
     force_update(engine, service["ID"], limit)
-    return wait(engine, cluster_id, service, earlier, limit)
+    return wait(engine, swarm.id, service, earlier, limit)
 
 
 def wait(

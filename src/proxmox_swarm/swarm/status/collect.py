@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.facts import HostFacts
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes
@@ -16,7 +15,7 @@ from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import answers_within
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.membership import manual_drain
@@ -91,7 +90,7 @@ def look(
         node = question.node
         try:
             if node is None or node.target is None:
-                return _lists(access, managers, cluster_id, deployed)
+                return _lists(Swarm(managers, cluster_id, access), deployed)
             if question.what == "engine":
                 return local_swarm(access.engine(node.target).info())
             return access.host_facts(node.target, node.mounts)
@@ -125,9 +124,9 @@ def look(
     )
 
 
-def _lists(access: Access, managers: Sequence[Target], cluster_id: str, deployed: Sequence[ExpectedService]) -> _Lists:
-    limit = Deadline.after(ELECTION, access.clock)
-    engine = find_manager(access, managers, cluster_id, limit).engine
+def _lists(swarm: Swarm, deployed: Sequence[ExpectedService]) -> _Lists:
+    limit = swarm.deadline(ELECTION)
+    engine = swarm.manager(limit).engine
 
     def once() -> _Lists:
         everyone = engine.nodes()
@@ -137,7 +136,7 @@ def _lists(access: Access, managers: Sequence[Target], cluster_id: str, deployed
         tasks = engine.tasks({}) if listed else []
         judged = health.judge(with_history(listed, deployed), tasks, everyone)
         uneven = tuple(plan.name for plan in rebalance.uneven(listed, tasks, everyone))
-        inventory = inventory_of(cluster_id, everyone)
+        inventory = inventory_of(swarm.id, everyone)
         return _Lists(everyone, inventory, judged, uneven, rotating, heartbeat.missed_after(engine))
 
     return persist(once, limit)

@@ -5,13 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import OperationError
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.quorum.majority import Quorum, quorum_of
 
 
@@ -40,23 +37,21 @@ class Inventory:
     nodes: tuple[NodeEntry, ...]
 
 
-def read_inventory(
-    managers: Sequence[Target], cluster_id: str, *, patience: float = 10, access: Access = SSH
-) -> Inventory:
+def read_inventory(swarm: Swarm, *, patience: float = 10) -> Inventory:
     """The nodes, sorted by host name, from any manager that answers. Raises NoManager, EngineError."""
-    limit = Deadline.after(patience, access.clock)
-    manager = find_manager(access, managers, cluster_id, limit)
-    return inventory_of(cluster_id, nodes.list_nodes(manager.engine, limit))
+    limit = swarm.deadline(patience)
+    manager = swarm.manager(limit)
+    return inventory_of(swarm.id, nodes.list_nodes(manager.engine, limit))
 
 
-def out_of_reach(managers: Sequence[Target], cluster_id: str, *, access: Access = SSH) -> list[str]:
-    """Which of ``managers`` the leader does not reach, or are no longer in raft, by name; [] without an answer."""
+def out_of_reach(swarm: Swarm) -> list[str]:
+    """The managers that the leader does not reach, or are no longer in raft, by name; [] without an answer."""
     try:
-        found = read_inventory(managers, cluster_id, access=access)
+        found = read_inventory(swarm)
     except OperationError:
         return []
     reached = {node.address for node in found.nodes if node.reachability == "reachable"}
-    return [target.node for target in managers if target.address not in reached]
+    return [target.node for target in swarm.managers if target.address not in reached]
 
 
 def inventory_of(cluster_id: str, found: Sequence[Json]) -> Inventory:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from proxmox_swarm.compose.export import running
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services.labels import STACK
 from tests.unit.swarm.fake.world import World
 
@@ -21,7 +22,7 @@ def test_networks_go_by_name_and_subnets_of_the_pool_are_the_engines_choice(worl
             "IPAM": {"Driver": "default", "Config": [{"Subnet": subnet, "Gateway": subnet.replace(".0/24", ".1")}]},
         }
     world.add_service(swarm, "shop_web", {"a": 1}, Networks=[{"Target": "n0", "Aliases": ["web"]}])
-    found = running.look(world.targets("a"), swarm.id, access=world)
+    found = running.look(Swarm(world.targets("a"), swarm.id, world))
     assert found.services["shop_web"]["networks"] == {"shop_default": {"aliases": ["web"]}}
     assert (found.networks["shop_default"]["subnets"], found.networks["fixed"]["subnets"]) == (
         {},

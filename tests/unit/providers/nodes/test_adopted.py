@@ -245,7 +245,7 @@ def test_a_hosts_differences_are_left_at_its_adoption_and_applied_by_the_next_ru
 def test_labels_that_were_declared_and_are_no_more_are_named_to_the_domain(monkeypatch: pytest.MonkeyPatch) -> None:
     specs: list[Any] = []
 
-    def reached(spec: Any, *_: Any, **__: Any) -> MemberState:
+    def reached(_swarm: Any, spec: Any, *_: Any, **__: Any) -> MemberState:
         specs.append(spec)
         return MemberState("ok", "", "n2", spec.role, spec.availability, dict(spec.labels), engine_id="e2")
 

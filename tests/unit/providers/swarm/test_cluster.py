@@ -37,8 +37,8 @@ class Swarm:
             raise self.error
         return FACTS
 
-    def read_cluster(self, managers: Any, cluster_id: str) -> ClusterView:
-        self.calls.append(("read_cluster", managers, cluster_id))
+    def read_cluster(self, handle: Any) -> ClusterView:
+        self.calls.append(("read_cluster", handle.managers, handle.id))
         return self.view
 
 
@@ -135,8 +135,8 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """What the swarm is set to; None when nobody answers."""
     spec: dict[str, Any] = {"actual": {"task_history": 5, "labels": {}}, "applied": [], "targets": TARGETS}
 
-    def apply(managers: Any, cluster_id: str, wanted: dict[str, Any]) -> dict[str, Any]:
-        assert (managers, cluster_id) == (spec["targets"], "c1")
+    def apply(handle: Any, wanted: dict[str, Any]) -> dict[str, Any]:
+        assert (handle.managers, handle.id) == (spec["targets"], "c1")
         spec["applied"].append(wanted)
         spec["actual"] = dict(wanted)
         return dict(wanted)

@@ -17,6 +17,7 @@ from proxmox_swarm.proxmox import power, removal
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError, VmNotFree
 from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.swarm.engine.errors import QuorumAtRisk
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from tests import golden
@@ -25,6 +26,7 @@ from tests.unit.providers.props import KEY, MANAGERS, manager, member, settings
 OK = MemberState("ok", "", "n2", "manager", "active", {"zone": "a"}, engine_id="e2")
 TARGETS = [Target(m["node"], m["address"], "ops", KEY) for m in MANAGERS]
 SPEC = MemberSpec(TARGETS[1], "manager", "active", {"zone": "a"}, 4789)
+SWARM = Swarm(TARGETS, "c1")
 PROVIDER = MemberProvider()
 
 
@@ -136,7 +138,7 @@ def needs_update(olds: dict[str, Any], news: dict[str, Any]) -> bool:
 def test_create_joins_and_its_id_is_the_nodes_name(domain: Domain) -> None:
     result = PROVIDER.create(member())
     assert result.id == "app-2"
-    assert domain.calls == [("reconcile", (SPEC, TARGETS, "c1"), {"join_timeout": 120.0, "role_timeout": 60.0})]
+    assert domain.calls == [("reconcile", (SWARM, SPEC), {"join_timeout": 120.0, "role_timeout": 60.0})]
     outs = result.outs or {}
     assert (outs["node_id"], outs["engine_id"], outs["verdict"], outs["detail"]) == ("n2", "e2", "ok", "")
     assert not needs_update(outs, member())
@@ -146,7 +148,7 @@ def test_outputs_hold_all_that_delete_needs(domain: Domain) -> None:
     outputs = created(domain)
     PROVIDER.delete("app-2", outputs)
     expected = {"drain_timeout": 600.0, "role_timeout": 60.0, "retiring": []}
-    assert domain.calls == [("remove", (SPEC, TARGETS, "c1", "n2"), expected)]
+    assert domain.calls == [("remove", (SWARM, SPEC, "n2"), expected)]
 
 
 @pytest.mark.parametrize(
@@ -182,7 +184,7 @@ def test_read_finds_no_change(domain: Domain) -> None:
     assert result.outs == outputs
     assert result.inputs == {key: outputs[key] for key in INPUTS if key in outputs}
     (call,) = domain.calls
-    assert call == ("observe", (SPEC, TARGETS, "c1", "n2"), {"last": OK})
+    assert call == ("observe", (SWARM, SPEC, "n2"), {"last": OK})
 
 
 @pytest.mark.parametrize(
@@ -216,9 +218,9 @@ def test_whatever_became_of_it_shows_and_is_put_right_in_place(domain: Domain, f
     updated = PROVIDER.update("app-2", result.outs, member()).outs
     ((name, args, _),) = domain.calls
     assert name == "reconcile"
-    assert args[:3] == (SPEC, TARGETS, "c1")
-    assert args[3].verdict == found["verdict"]
-    assert args[3].node_id == "n2"
+    assert args[:2] == (SWARM, SPEC)
+    assert args[2].verdict == found["verdict"]
+    assert args[2].node_id == "n2"
     assert updated == outputs
 
 
@@ -227,7 +229,7 @@ def test_a_second_refresh_still_compares_with_what_is_declared(domain: Domain) -
     domain.state = replace(OK, verdict="drifted", role="worker", availability="drain", labels={})
     for _ in range(2):
         outputs = PROVIDER.read("app-2", outputs).outs or {}
-    assert [args[0] for _, args, _ in domain.calls] == [SPEC, SPEC]
+    assert [args[1] for _, args, _ in domain.calls] == [SPEC, SPEC]
     assert outputs["role"] == "worker"
     assert needs_update(outputs, member())
 
@@ -237,7 +239,7 @@ def test_a_state_from_before_that_was_kept_is_read_as_it_is(domain: Domain) -> N
     del outputs["declared"], outputs["engine_id"], outputs["detail"]
     PROVIDER.read("app-2", outputs)
     ((_, args, more),) = domain.calls
-    assert args[0] == SPEC
+    assert args[1] == SPEC
     assert more["last"].engine_id == ""
 
 
@@ -294,8 +296,8 @@ def test_hardware_is_taken_over_by_a_power_cycle_with_the_node_drained(
     use(monkeypatch, api)
     steps: list[str] = []
 
-    def out(target: Target, managers: Any, cluster_id: str, action: Callable[[], None], **timeouts: float) -> None:
-        assert (target, managers, cluster_id) == (SPEC.target, TARGETS, "c1")
+    def out(handle: Any, target: Target, action: Callable[[], None], **timeouts: float) -> None:
+        assert (target, handle.managers, handle.id) == (SPEC.target, TARGETS, "c1")
         assert timeouts == {"drain_timeout": 600.0, "back_timeout": 300.0, "retiring": []}
         steps.append("out")
         action()
@@ -357,7 +359,7 @@ def test_only_its_own_machine_is_power_cycled(
 ) -> None:
     outputs = created(domain)
     use(monkeypatch, api)
-    monkeypatch.setattr(maintenance, "with_node_drained", lambda *args, **_: args[3]())
+    monkeypatch.setattr(maintenance, "with_node_drained", lambda *args, **_: args[2]())
     with golden.raises(ProxmoxError, *words):
         PROVIDER.update("app-2", outputs, member(hardware={"cpu": 8.0, "memory": 8.0}))
     assert api.cycled == []

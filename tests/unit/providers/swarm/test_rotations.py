@@ -93,15 +93,15 @@ def rotated(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, ...]]:
     """What the domain was asked for; the CA's digest is how often it was rotated."""
     calls: list[tuple[Any, ...]] = []
 
-    def rotate_token(managers: Any, cluster_id: str, role: str) -> None:
-        calls.append((managers, cluster_id, role))
+    def rotate_token(handle: Any, role: str) -> None:
+        calls.append((handle.managers, handle.id, role))
 
-    def rotate_ca(managers: Any, cluster_id: str, *, timeout: float, told: Any) -> str:
+    def rotate_ca(handle: Any, *, timeout: float, told: Any) -> str:
         told("app-1", "certificate of the new CA")
-        calls.append((managers, cluster_id, timeout))
-        return ca_digest(managers, cluster_id)
+        calls.append((handle.managers, handle.id, timeout))
+        return ca_digest(handle)
 
-    def ca_digest(managers: Any, cluster_id: str, *, patience: float = 0) -> str:
+    def ca_digest(handle: Any, *, patience: float = 0) -> str:
         return f"digest {len(calls)}"
 
     monkeypatch.setattr(rotation, "rotate_token", rotate_token)
@@ -156,22 +156,22 @@ class Swarm:
         self.tried: list[list[str]] = []
         self.refuses: SwarmError | None = None
 
-    def apply(self, managers: Any, cluster_id: str, *, enabled: bool, rotate: bool = False, timeout: float) -> Lock:
-        assert (managers, cluster_id, timeout, self.locked) == (TARGETS, "c1", 120.0, ())
+    def apply(self, handle: Any, *, enabled: bool, rotate: bool = False, timeout: float) -> Lock:
+        assert (handle.managers, handle.id, timeout, self.locked) == (TARGETS, "c1", 120.0, ())
         if not enabled:
             self.lock = Lock(False)
         elif rotate or not self.lock.enabled:
             self.lock = Lock(True, next(self.keys))
         return self.lock
 
-    def observe(self, managers: Any, cluster_id: str) -> Seen:
+    def observe(self, handle: Any) -> Seen:
         return Seen(self.locked, self.lock if self.answers else None)
 
-    def require_off(self, managers: Any, cluster_id: str) -> None:
+    def require_off(self, handle: Any) -> None:
         if self.lock.enabled:
             raise SwarmError("taking over the swarm")
 
-    def unlock_to_a_quorum(self, managers: Any, cluster_id: str, keys: list[str], *, timeout: float) -> list[str]:
+    def unlock_to_a_quorum(self, handle: Any, keys: list[str], *, timeout: float) -> list[str]:
         self.tried.append(keys)
         if self.refuses:
             raise self.refuses

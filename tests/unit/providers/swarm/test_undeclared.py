@@ -32,12 +32,12 @@ class Domain:
         self.removed: list[str] = []
         self.asked: list[str] = []
 
-    def find(self, managers: Any, cluster_id: str, addresses: Any, members: Any) -> list[dict[str, str]] | None:
-        assert (cluster_id, members) == ("c1", ["n1"])
+    def find(self, handle: Any, addresses: Any, members: Any) -> list[dict[str, str]] | None:
+        assert (handle.id, members) == ("c1", ["n1"])
         self.asked = addresses
         return self.there
 
-    def remove(self, managers: Any, cluster_id: str, ids: Any, addresses: Any, members: Any, **_: Any) -> list[str]:
+    def remove(self, handle: Any, ids: Any, addresses: Any, members: Any, **_: Any) -> list[str]:
         self.removed = list(ids)
         self.there = []
         return ["stranger"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 import pytest
@@ -20,7 +19,7 @@ from proxmox_swarm.swarm.services.rollout import watch
 from tests import golden
 from tests.unit.providers.props import manager
 from tests.unit.providers.workloads.test_service import SERVICE, service
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World, in_world
 
 EXTERNAL, NETWORK = ExternalProvider(), NetworkProvider()
 USED = {"networks": {"shared": ["shop_api", "shop_web"]}, "secrets": {"api_key": ["shop_api"]}}
@@ -36,7 +35,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     }
     for module, names in functions.items():
         for name in names:
-            monkeypatch.setattr(module, name, partial(getattr(module, name), access=world))
+            monkeypatch.setattr(module, name, in_world(getattr(module, name), world))
     monkeypatch.setattr(watch, "_watches", {})
     clocked = type("Clocked", (), {"after": staticmethod(lambda seconds: Deadline.after(seconds, world.clock))})
     monkeypatch.setattr("proxmox_swarm.providers.workloads.service.Deadline", clocked)
@@ -45,11 +44,11 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["app-1", "app-2", "app-3"])
 
 
-def props(swarm: Swarm, **used: Any) -> dict[str, Any]:
+def props(swarm: FakeSwarm, **used: Any) -> dict[str, Any]:
     managers = [{**manager(n), "address": f"10.0.0.{n}"} for n in (1, 2, 3)]
     return {"managers": managers, "cluster_id": swarm.id, "stack": "shop", "used": used or USED, "missing": []}
 
@@ -62,7 +61,7 @@ def by_hand(world: World) -> Any:
     return engine
 
 
-def test_what_is_missing_is_told_with_who_uses_it_and_both_ways_to_have_it(swarm: Swarm, world: World) -> None:
+def test_what_is_missing_is_told_with_who_uses_it_and_both_ways_to_have_it(swarm: FakeSwarm, world: World) -> None:
     with pytest.raises(SwarmError) as raised:
         EXTERNAL.create(props(swarm))
     said = str(raised.value)
@@ -74,7 +73,7 @@ def test_what_is_missing_is_told_with_who_uses_it_and_both_ways_to_have_it(swarm
 
 
 def test_the_first_preview_says_what_it_takes_for_there_and_later_ones_nothing(
-    swarm: Swarm, capsys: pytest.CaptureFixture[str]
+    swarm: FakeSwarm, capsys: pytest.CaptureFixture[str]
 ) -> None:
     declared = {**props(swarm), "cluster_id": UNKNOWN}
     assert EXTERNAL.check({}, declared).failures == []
@@ -86,7 +85,7 @@ def test_the_first_preview_says_what_it_takes_for_there_and_later_ones_nothing(
 
 
 def test_what_is_removed_by_hand_shows_in_the_next_preview_until_it_is_back(
-    swarm: Swarm, world: World, capsys: pytest.CaptureFixture[str]
+    swarm: FakeSwarm, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
     engine, declared = by_hand(world), props(swarm)
     outs = EXTERNAL.create(declared).outs or {}
@@ -109,7 +108,7 @@ def test_what_is_removed_by_hand_shows_in_the_next_preview_until_it_is_back(
     assert EXTERNAL.read("shop", outs).outs == outs, "no answer is no news"
 
 
-def test_a_service_whose_network_was_made_anew_by_hand_is_told_in_place(swarm: Swarm, world: World) -> None:
+def test_a_service_whose_network_was_made_anew_by_hand_is_told_in_place(swarm: FakeSwarm, world: World) -> None:
     """The engine lets go of no network that a service is on: whoever makes it anew has taken the service off it."""
     engine = by_hand(world)
     inputs = service(swarm, networks={"shared": {"aliases": ["web"]}})
@@ -128,7 +127,7 @@ def test_a_service_whose_network_was_made_anew_by_hand_is_told_in_place(swarm: S
     assert [one["Target"] for one in live["Spec"]["TaskTemplate"]["Networks"]] == [made]
 
 
-def test_nothing_of_it_is_ever_removed(swarm: Swarm, world: World) -> None:
+def test_nothing_of_it_is_ever_removed(swarm: FakeSwarm, world: World) -> None:
     by_hand(world)
     outs = EXTERNAL.create(props(swarm)).outs or {}
     EXTERNAL.delete("shop", outs)
@@ -137,7 +136,7 @@ def test_nothing_of_it_is_ever_removed(swarm: Swarm, world: World) -> None:
 
 
 def test_a_network_that_is_declared_no_more_stays_while_a_stack_calls_it_external(
-    swarm: Swarm, world: World, capsys: pytest.CaptureFixture[str]
+    swarm: FakeSwarm, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
     inputs = {key: value for key, value in props(swarm).items() if key in ("managers", "cluster_id")}
     outs = NETWORK.create({**inputs, "network_name": "shared", **network_fields({})}).outs or {}

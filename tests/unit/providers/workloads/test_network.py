@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 import pytest
@@ -12,7 +11,7 @@ from proxmox_swarm.swarm.objects import networks
 from proxmox_swarm.swarm.objects.network_spec import network_fields
 from tests import golden
 from tests.unit.providers.props import manager
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World, in_world
 
 NETWORK = NetworkProvider()
 
@@ -21,16 +20,16 @@ NETWORK = NetworkProvider()
 def world(monkeypatch: pytest.MonkeyPatch) -> World:
     world = World(["app-1", "app-2", "app-3"])
     for name in ("make", "observe", "remove"):
-        monkeypatch.setattr(networks, name, partial(getattr(networks, name), access=world))
+        monkeypatch.setattr(networks, name, in_world(getattr(networks, name), world))
     return world
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["app-1", "app-2", "app-3"])
 
 
-def network(swarm: Swarm, name: str = "web", **body: Any) -> dict[str, Any]:
+def network(swarm: FakeSwarm, name: str = "web", **body: Any) -> dict[str, Any]:
     """A network's inputs as they come over the wire."""
     fields = network_fields(body)
     return {
@@ -42,7 +41,7 @@ def network(swarm: Swarm, name: str = "web", **body: Any) -> dict[str, Any]:
     }
 
 
-def test_a_network_from_its_making_to_its_end(swarm: Swarm) -> None:
+def test_a_network_from_its_making_to_its_end(swarm: FakeSwarm) -> None:
     declared = network(swarm, mtu=1450, labels={"team": "a"})
     made = NETWORK.create(declared)
     outs = made.outs or {}
@@ -61,14 +60,14 @@ def test_a_network_from_its_making_to_its_end(swarm: Swarm) -> None:
     [({"mtu": 1400}, "mtu"), ({"internal": True}, "internal"), ({"subnet": "10.9.0.0/24"}, "subnets")],
 )
 def test_another_option_is_another_network_in_place_of_the_old_one(
-    swarm: Swarm, change: dict[str, Any], field: str
+    swarm: FakeSwarm, change: dict[str, Any], field: str
 ) -> None:
     outs = NETWORK.create(network(swarm, mtu=1450)).outs or {}
     diff = NETWORK.diff("web", outs, network(swarm, **{"mtu": 1450, **change}))
     assert (diff.replaces, diff.delete_before_replace) == ([field], True)
 
 
-def test_an_ipam_driver_counts_from_the_first_version_that_recorded_it(swarm: Swarm) -> None:
+def test_an_ipam_driver_counts_from_the_first_version_that_recorded_it(swarm: FakeSwarm) -> None:
     """One from before has the engine's own, whatever its file says: an upgrade restarts nothing."""
     outs = NETWORK.create(network(swarm)).outs or {}
     other = network(swarm, ipam_driver="infoblox")
@@ -83,7 +82,7 @@ def test_an_ipam_driver_counts_from_the_first_version_that_recorded_it(swarm: Sw
     assert NETWORK.diff("new", made, network(swarm, "new")).replaces == ["ipam_driver"]
 
 
-def test_which_of_two_stacks_declares_a_network_is_no_change(swarm: Swarm) -> None:
+def test_which_of_two_stacks_declares_a_network_is_no_change(swarm: FakeSwarm) -> None:
     labels = {"team": "a", "com.docker.stack.namespace": "shop"}
     outs = NETWORK.create(network(swarm, labels=labels)).outs or {}
     other = {**labels, "com.docker.stack.namespace": "preview"}
@@ -91,7 +90,7 @@ def test_which_of_two_stacks_declares_a_network_is_no_change(swarm: Swarm) -> No
     assert NETWORK.diff("web", outs, network(swarm, labels={**other, "team": "b"})).replaces == ["labels"]
 
 
-def test_one_made_anew_by_hand_shows_what_differs_and_its_new_id(swarm: Swarm, world: World) -> None:
+def test_one_made_anew_by_hand_shows_what_differs_and_its_new_id(swarm: FakeSwarm, world: World) -> None:
     outs = NETWORK.create(network(swarm, mtu=1450)).outs or {}
     engine = world.engine(world.target("app-1"))
     engine.remove("networks", outs["network_id"])
@@ -103,7 +102,7 @@ def test_one_made_anew_by_hand_shows_what_differs_and_its_new_id(swarm: Swarm, w
     assert NETWORK.diff("web", read.outs or {}, network(swarm, mtu=1450)).replaces == ["mtu"]
 
 
-def test_a_swarm_that_is_not_known_yet_is_a_change_and_another_one_gets_the_network(swarm: Swarm) -> None:
+def test_a_swarm_that_is_not_known_yet_is_a_change_and_another_one_gets_the_network(swarm: FakeSwarm) -> None:
     declared = network(swarm)
     outs = NETWORK.create(declared).outs or {}
     assert NETWORK.diff("web", outs, {**declared, "cluster_id": UNKNOWN}).changes
@@ -113,7 +112,7 @@ def test_a_swarm_that_is_not_known_yet_is_a_change_and_another_one_gets_the_netw
     assert (NETWORK.update("web", outs, declared).outs or {})["network_id"] in swarm.objects["networks"]
 
 
-def test_the_ingress_network_outlives_its_declaration(swarm: Swarm, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_ingress_network_outlives_its_declaration(swarm: FakeSwarm, capsys: pytest.CaptureFixture[str]) -> None:
     outs = NETWORK.create(network(swarm, "ingress", ingress=True, mtu=1450)).outs or {}
     NETWORK.delete("ingress", outs)
     assert list(swarm.objects["networks"]) == [outs["network_id"]]

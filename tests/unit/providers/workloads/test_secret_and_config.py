@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import copy
-from functools import partial
 from typing import Any
 
 import pytest
@@ -19,7 +18,7 @@ from proxmox_swarm.swarm.objects import secret_text, secrets_configs
 from proxmox_swarm.swarm.objects.versioned_names import engine_name, keyed, plain
 from tests import golden
 from tests.unit.providers.props import manager
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World, in_world
 
 SECRET, CONFIG, GENERATED = SecretProvider(), ConfigProvider(), GeneratedProvider()
 
@@ -28,13 +27,13 @@ SECRET, CONFIG, GENERATED = SecretProvider(), ConfigProvider(), GeneratedProvide
 def world(monkeypatch: pytest.MonkeyPatch) -> World:
     world = World(["app-1", "app-2", "app-3"])
     for name in ("put", "exists", "collect"):
-        monkeypatch.setattr(secrets_configs, name, partial(getattr(secrets_configs, name), access=world))
+        monkeypatch.setattr(secrets_configs, name, in_world(getattr(secrets_configs, name), world))
     monkeypatch.setattr(declared_now, "_versions", {})
     return world
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["app-1", "app-2", "app-3"])
 
 
@@ -52,7 +51,7 @@ def secret(world: World, text: str, **change: Any) -> dict[str, Any]:
     }
 
 
-def names(swarm: Swarm) -> set[str]:
+def names(swarm: FakeSwarm) -> set[str]:
     return {one["Spec"]["Name"] for one in swarm.objects["secrets"].values()}
 
 
@@ -63,7 +62,7 @@ def new_run(*wanted: dict[str, Any]) -> None:
         assert not SECRET.check({}, props).failures
 
 
-def test_a_change_replaces_the_new_one_first_and_no_output_holds_the_value(world: World, swarm: Swarm) -> None:
+def test_a_change_replaces_the_new_one_first_and_no_output_holds_the_value(world: World, swarm: FakeSwarm) -> None:
     old, new = secret(world, "one"), secret(world, "two")
     new_run(old)
     made = SECRET.create(old)
@@ -82,14 +81,14 @@ def test_a_change_replaces_the_new_one_first_and_no_output_holds_the_value(world
     assert names(swarm) == {second.id}
 
 
-def test_an_unknown_version_is_a_replacement_since_its_value_is_made_anew(world: World, swarm: Swarm) -> None:
+def test_an_unknown_version_is_a_replacement_since_its_value_is_made_anew(world: World, swarm: FakeSwarm) -> None:
     made = SECRET.create(secret(world, "one"))
     news = secret(world, "one", version=UNKNOWN, value=UNKNOWN)
     assert SECRET.check({}, news).failures == []
     assert SECRET.diff(made.id, made.outs or {}, news).replaces == ["version"]
 
 
-def test_the_newest_old_versions_are_kept_and_the_last_removal_takes_all(world: World, swarm: Swarm) -> None:
+def test_the_newest_old_versions_are_kept_and_the_last_removal_takes_all(world: World, swarm: FakeSwarm) -> None:
     ids = []
     outs: dict[str, Any] = {}
     for value in ("one", "two", "three", "four"):
@@ -106,14 +105,14 @@ def test_the_newest_old_versions_are_kept_and_the_last_removal_takes_all(world: 
     assert names(swarm) == set()
 
 
-def uses(swarm: Swarm, service: dict[str, Any], name: str) -> None:
+def uses(swarm: FakeSwarm, service: dict[str, Any], name: str) -> None:
     """The service goes over to a version, as an update has it."""
     (id_,) = (id_ for id_, one in swarm.objects["secrets"].items() if one["Spec"]["Name"] == name)
     service["PreviousSpec"] = copy.deepcopy(service["Spec"])
     service["Spec"]["TaskTemplate"]["ContainerSpec"]["Secrets"] = [{"SecretID": id_}]
 
 
-def test_the_version_that_was_used_last_is_kept_whenever_it_was_made(world: World, swarm: Swarm) -> None:
+def test_the_version_that_was_used_last_is_kept_whenever_it_was_made(world: World, swarm: FakeSwarm) -> None:
     """To keep any is declared in the same run that changes the value; a failed run leaves its deletion to the next."""
     service = world.add_service(swarm, "web", {"app-1": 1})
     outs: dict[str, Any] = {}
@@ -141,7 +140,7 @@ def test_the_version_that_was_used_last_is_kept_whenever_it_was_made(world: Worl
     assert names(swarm) == {ids["three"], ids["five"]}
 
 
-def test_to_keep_fewer_removes_the_others_at_once(world: World, swarm: Swarm) -> None:
+def test_to_keep_fewer_removes_the_others_at_once(world: World, swarm: FakeSwarm) -> None:
     old, new = secret(world, "one", keep=1.0), secret(world, "two", keep=1.0)
     made = SECRET.create(old)
     new_run(new)
@@ -155,7 +154,7 @@ def test_to_keep_fewer_removes_the_others_at_once(world: World, swarm: Swarm) ->
     assert names(swarm) == {second.id}
 
 
-def test_what_is_declared_again_or_under_another_resource_is_not_deleted(world: World, swarm: Swarm) -> None:
+def test_what_is_declared_again_or_under_another_resource_is_not_deleted(world: World, swarm: FakeSwarm) -> None:
     old = secret(world, "one")
     made = SECRET.create(old)
     new_run(old)
@@ -165,7 +164,7 @@ def test_what_is_declared_again_or_under_another_resource_is_not_deleted(world: 
 
 
 def test_a_version_in_use_is_left_with_a_line_and_goes_the_next_time(
-    world: World, swarm: Swarm, capsys: pytest.CaptureFixture[str]
+    world: World, swarm: FakeSwarm, capsys: pytest.CaptureFixture[str]
 ) -> None:
     made = SECRET.create(secret(world, "one"))
     service = world.add_service(swarm, "web", {"app-1": 1})
@@ -185,7 +184,7 @@ def test_a_version_in_use_is_left_with_a_line_and_goes_the_next_time(
     assert names(swarm) == {third.id}
 
 
-def test_one_removed_by_hand_is_gone_and_one_that_nobody_answers_for_is_not(world: World, swarm: Swarm) -> None:
+def test_one_removed_by_hand_is_gone_and_one_that_nobody_answers_for_is_not(world: World, swarm: FakeSwarm) -> None:
     made = SECRET.create(secret(world, "one"))
     outs = made.outs or {}
     assert (SECRET.read(made.id, outs).id, SECRET.read(made.id, outs).outs) == (made.id, outs)
@@ -196,7 +195,7 @@ def test_one_removed_by_hand_is_gone_and_one_that_nobody_answers_for_is_not(worl
     assert SECRET.read(made.id, outs).id == made.id
 
 
-def test_another_swarm_gets_the_same_version(world: World, swarm: Swarm) -> None:
+def test_another_swarm_gets_the_same_version(world: World, swarm: FakeSwarm) -> None:
     made = SECRET.create(secret(world, "one"))
     swarm.objects.clear()
     news = secret(world, "one")
@@ -213,7 +212,7 @@ def test_another_swarm_gets_the_same_version(world: World, swarm: Swarm) -> None
     ids=["secret", "config"],
 )
 def test_what_the_engine_would_refuse_is_refused_in_preview(
-    provider: SecretOrConfigProvider, content: str, limit: int, world: World, swarm: Swarm
+    provider: SecretOrConfigProvider, content: str, limit: int, world: World, swarm: FakeSwarm
 ) -> None:
     def refused(size: int) -> list[str]:
         text = "x" * size if provider is SECRET else "eHh4" * (size // 3)
@@ -228,7 +227,7 @@ def test_what_the_engine_would_refuse_is_refused_in_preview(
     assert "xxx" not in large
 
 
-def test_a_config_keeps_its_bytes_and_templating(world: World, swarm: Swarm) -> None:
+def test_a_config_keeps_its_bytes_and_templating(world: World, swarm: FakeSwarm) -> None:
     version = plain(b"{{ .Node.Hostname }}", "golang")
     props = secret(
         world, "", config_name="site", version=version, data="e3sgLk5vZGUuSG9zdG5hbWUgfX0=", templating="golang"
@@ -241,7 +240,7 @@ def test_a_config_keeps_its_bytes_and_templating(world: World, swarm: Swarm) -> 
 
 
 @pytest.mark.parametrize("data", [b"text", bytes(range(256)), b"\0base64,", b"\0", "\u00e9".encode()])
-def test_a_secret_keeps_its_bytes_and_templating(world: World, swarm: Swarm, data: bytes) -> None:
+def test_a_secret_keeps_its_bytes_and_templating(world: World, swarm: FakeSwarm, data: bytes) -> None:
     text = secret_text.of_bytes(data)
     props = secret(world, text, templating="golang")
     assert SECRET.check({}, props).failures == []

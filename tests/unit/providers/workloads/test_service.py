@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial as bound
 from typing import Any
 
 import pytest
@@ -17,7 +16,7 @@ from proxmox_swarm.swarm.services.rollout import watch
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from tests import golden
 from tests.unit.providers.props import manager
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World, in_world
 from tests.unit.swarm.services.test_bad_deployment import NO_DNS, UNKNOWN_TAG
 from tests.unit.swarm.services.test_deploy import declared
 
@@ -28,8 +27,8 @@ SERVICE = ServiceProvider()
 def world(monkeypatch: pytest.MonkeyPatch) -> World:
     world = World(["app-1", "app-2", "app-3"])
     for name in ("write", "observe", "remove"):
-        monkeypatch.setattr(deploy, name, bound(getattr(deploy, name), access=world))
-    monkeypatch.setattr(image_check, "check", bound(image_check.check, access=world))
+        monkeypatch.setattr(deploy, name, in_world(getattr(deploy, name), world))
+    monkeypatch.setattr(image_check, "check", in_world(image_check.check, world))
     monkeypatch.setattr(watch, "_watches", {})
     clocked = type("Clocked", (), {"after": staticmethod(lambda seconds: Deadline.after(seconds, world.clock))})
     monkeypatch.setattr(provider_module, "Deadline", clocked)
@@ -37,7 +36,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["app-1", "app-2", "app-3"])
 
 
@@ -58,7 +57,7 @@ def wired(value: Any) -> Any:
     return float(value) if isinstance(value, int) and not isinstance(value, bool) else value
 
 
-def service(swarm: Swarm, image: str = "web:1", **change: Any) -> dict[str, Any]:
+def service(swarm: FakeSwarm, image: str = "web:1", **change: Any) -> dict[str, Any]:
     """A service's inputs."""
     return {
         **wired(declared(image, ContainerSpec={"Env": ["__X=1", "TZ=UTC"]})),
@@ -72,7 +71,7 @@ def service(swarm: Swarm, image: str = "web:1", **change: Any) -> dict[str, Any]
     }
 
 
-def test_a_service_from_its_making_to_its_end(swarm: Swarm) -> None:
+def test_a_service_from_its_making_to_its_end(swarm: FakeSwarm) -> None:
     inputs = service(swarm)
     made = SERVICE.create(inputs)
     outs = made.outs or {}
@@ -93,7 +92,7 @@ def test_a_service_from_its_making_to_its_end(swarm: Swarm) -> None:
     assert not SERVICE.read("lemp_web", after).id
 
 
-def test_each_update_gives_written_another_value_and_a_refresh_does_not(swarm: Swarm) -> None:
+def test_each_update_gives_written_another_value_and_a_refresh_does_not(swarm: FakeSwarm) -> None:
     """`hooks.afterUp` runs again when it changes."""
     before = SERVICE.create(service(swarm)).outs
     assert SERVICE.read("lemp_web", before).outs["written"] == before["written"]
@@ -119,7 +118,7 @@ def test_each_update_gives_written_another_value_and_a_refresh_does_not(swarm: S
     ],
 )
 def test_what_is_a_change_and_what_a_replacement(
-    swarm: Swarm, change: dict[str, Any], replaces: list[str] | None
+    swarm: FakeSwarm, change: dict[str, Any], replaces: list[str] | None
 ) -> None:
     outs = {**service(swarm, auth="old"), "written": {}}
     diff = SERVICE.diff("lemp_web", outs, service(swarm, **{"auth": "old", **change}))
@@ -137,7 +136,7 @@ def test_what_is_a_change_and_what_a_replacement(
     ],
 )
 def test_a_service_is_replaced_with_a_network_that_it_stays_on(
-    swarm: Swarm, old: dict[str, str], new: dict[str, str], replaced: bool
+    swarm: FakeSwarm, old: dict[str, str], new: dict[str, str], replaced: bool
 ) -> None:
     olds, news = (
         service(swarm, networks={name: {} for name in networks}, network_ids=list(networks.values()))
@@ -147,7 +146,7 @@ def test_a_service_is_replaced_with_a_network_that_it_stays_on(
 
 
 def test_one_that_does_not_stand_is_recorded_and_put_right_by_the_next_run(
-    swarm: Swarm, world: World, reported: list[dict[str, Any]]
+    swarm: FakeSwarm, world: World, reported: list[dict[str, Any]]
 ) -> None:
     world.images = {"web:1": "missing"}
     inputs = service(swarm)
@@ -164,7 +163,7 @@ def test_one_that_does_not_stand_is_recorded_and_put_right_by_the_next_run(
 
 
 def test_the_output_of_a_service_is_shown_and_not_recorded(
-    swarm: Swarm, world: World, reported: list[dict[str, Any]], capsys: pytest.CaptureFixture[str]
+    swarm: FakeSwarm, world: World, reported: list[dict[str, Any]], capsys: pytest.CaptureFixture[str]
 ) -> None:
     world.images = {"web:1": "crashes"}
     with pytest.raises(ServiceNotConverged):
@@ -174,7 +173,7 @@ def test_the_output_of_a_service_is_shown_and_not_recorded(
     assert "non-zero exit" in reported[0]["trouble"]
 
 
-def test_a_refresh_tells_of_one_that_fell_over(swarm: Swarm, world: World, reported: list[dict[str, Any]]) -> None:
+def test_a_refresh_tells_of_one_that_fell_over(swarm: FakeSwarm, world: World, reported: list[dict[str, Any]]) -> None:
     outs = SERVICE.create(service(swarm)).outs or {}
     for node in swarm.nodes.values():
         for task in node.tasks:
@@ -183,14 +182,14 @@ def test_a_refresh_tells_of_one_that_fell_over(swarm: Swarm, world: World, repor
     golden.check(reported[0]["trouble"], "0 of 2", "failed")
 
 
-def test_what_was_recorded_stays_where_no_manager_answers(swarm: Swarm, world: World) -> None:
+def test_what_was_recorded_stays_where_no_manager_answers(swarm: FakeSwarm, world: World) -> None:
     outs = SERVICE.create(service(swarm)).outs or {}
     for machine in world.machines.values():
         machine.on = False
     assert SERVICE.read("lemp_web", outs).outs == outs
 
 
-def test_a_tag_updated_or_rolled_back_in_the_swarm_is_no_change(swarm: Swarm, world: World) -> None:
+def test_a_tag_updated_or_rolled_back_in_the_swarm_is_no_change(swarm: FakeSwarm, world: World) -> None:
     inputs = service(swarm)
     outs = SERVICE.create(inputs).outs or {}
     (live,) = swarm.services.values()
@@ -208,7 +207,7 @@ def test_a_tag_updated_or_rolled_back_in_the_swarm_is_no_change(swarm: Swarm, wo
 
 @pytest.mark.parametrize(("why", "kept"), [("node away", True), ("rolled back", True), ("crashes", False)])
 def test_a_moved_tag_is_taken_for_a_service_in_trouble_only_where_its_image_never_ran(
-    swarm: Swarm, world: World, reported: list[dict[str, Any]], why: str, kept: bool
+    swarm: FakeSwarm, world: World, reported: list[dict[str, Any]], why: str, kept: bool
 ) -> None:
     inputs = service(swarm, mode="global", replicas=None)
     outs = SERVICE.create(inputs).outs or {}
@@ -228,7 +227,7 @@ def test_a_moved_tag_is_taken_for_a_service_in_trouble_only_where_its_image_neve
     assert live["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].endswith("d1") is kept
 
 
-def test_replicas_that_others_scale_are_left_as_they_are(swarm: Swarm) -> None:
+def test_replicas_that_others_scale_are_left_as_they_are(swarm: FakeSwarm) -> None:
     scaled = {"proxmox-swarm.replicas": "external"}
     inputs = service(swarm, labels=scaled)
     outs = SERVICE.create(inputs).outs or {}
@@ -251,14 +250,14 @@ def test_replicas_that_others_scale_are_left_as_they_are(swarm: Swarm) -> None:
     assert live["Spec"]["Mode"]["Replicated"]["Replicas"] == 2
 
 
-def test_a_label_of_ours_with_a_word_that_means_nothing_is_refused(swarm: Swarm) -> None:
+def test_a_label_of_ours_with_a_word_that_means_nothing_is_refused(swarm: FakeSwarm) -> None:
     for label in ("proxmox-swarm.replicas", "proxmox-swarm.auto-update", "proxmox-swarm.volumes"):
         (failure,) = SERVICE.check({}, service(swarm, labels={label: "yes"})).failures
         golden.check(failure.reason, f"{label}", "yes")
     assert SERVICE.check({}, service(swarm, labels=UNKNOWN)).failures == []
 
 
-def test_a_rotated_login_is_handed_over_and_no_task_restarts(swarm: Swarm) -> None:
+def test_a_rotated_login_is_handed_over_and_no_task_restarts(swarm: FakeSwarm) -> None:
     inputs = service(swarm, auth="old")
     outs = SERVICE.create(inputs).outs or {}
     before = [task["ID"] for node in swarm.nodes.values() for task in node.tasks]

@@ -1,7 +1,5 @@
 """Volumes are deleted with their stack, and never with a service."""
 
-from functools import partial
-
 import pytest
 
 from proxmox_swarm.providers.workarounds import declared_now
@@ -9,6 +7,7 @@ from proxmox_swarm.providers.workloads.volumes import VolumesProvider
 from proxmox_swarm.swarm.services import own_volumes
 from proxmox_swarm.swarm.services.labels import STACK
 from tests.unit.providers.workloads.test_service import SERVICE, service, swarm, world  # noqa: F401
+from tests.unit.swarm.fake.world import in_world
 
 VOLUMES = VolumesProvider()
 MOUNTS = {"/data": {"type": "volume", "source": "lemp_data", "volume_options": {"labels": {STACK: "lemp"}}}}
@@ -17,7 +16,7 @@ MOUNTS = {"/data": {"type": "volume", "source": "lemp_data", "volume_options": {
 @pytest.fixture
 def disk(world, swarm, monkeypatch):  # noqa: F811
     """The volumes of one node."""
-    monkeypatch.setattr(own_volumes, "remove", partial(own_volumes.remove, access=world))
+    monkeypatch.setattr(own_volumes, "remove", in_world(own_volumes.remove, world))
     monkeypatch.setattr(declared_now, "_volumes", {})
     world["app-2"].volumes = {name: {"Driver": "local", "Options": None} for name in ("lemp_data", "lemp_old", "other")}
     return world["app-2"].volumes

@@ -17,6 +17,7 @@ from proxmox_swarm.swarm.engine.errors import (
     SwarmError,
     SwarmLocked,
 )
+from proxmox_swarm.swarm.engine.managers import Swarm
 from tests import golden
 from tests.unit.settings.test_resolve import SMALLEST, settled
 from tests.unit.swarm.fake.world import FakeEngine, World
@@ -173,12 +174,12 @@ def test_an_init_that_fails_is_reported_in_the_engine_s_words(world: World) -> N
 
 def test_reading_the_cluster_gives_a_verdict_and_the_reason(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
-    view = bootstrap.read_cluster(world.targets("a", "b", "c"), swarm.id, access=world)
+    view = bootstrap.read_cluster(Swarm(world.targets("a", "b", "c"), swarm.id, world))
     assert (view.verdict, view.ca_digest) == ("ok", ca_digest36(swarm.pem))
     assert view.require().cluster_id == swarm.id
     for name in "abc":
         world[name].on = False
-    view = bootstrap.read_cluster(world.targets("a", "b", "c"), swarm.id, access=world)
+    view = bootstrap.read_cluster(Swarm(world.targets("a", "b", "c"), swarm.id, world))
     assert (view.verdict, view.ca_digest, view.facts) == ("unreachable", "", None)
     with pytest.raises(NoManager, match="no answer"):
         view.require()
@@ -187,12 +188,12 @@ def test_reading_the_cluster_gives_a_verdict_and_the_reason(world: World) -> Non
 def test_a_look_at_the_cluster_waits_for_an_election(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
     world.leaderless_until = world.now + 25
-    assert bootstrap.read_cluster(world.targets("a", "b", "c"), swarm.id, access=world).verdict == "ok"
+    assert bootstrap.read_cluster(Swarm(world.targets("a", "b", "c"), swarm.id, world)).verdict == "ok"
 
 
 def test_a_swarm_with_another_id_is_not_the_one_asked_for(world: World) -> None:
     world.build(["a"])
-    view = bootstrap.read_cluster(world.targets("a"), "another", access=world)
+    view = bootstrap.read_cluster(Swarm(world.targets("a"), "another", world))
     assert view.verdict == "unreachable"
     golden.check(view.detail, "10.0.0.1")
 

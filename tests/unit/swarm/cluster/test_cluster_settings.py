@@ -8,6 +8,7 @@ import pytest
 
 from proxmox_swarm.swarm.cluster import cluster_settings
 from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from tests.unit.swarm.fake.world import FIRST_SPEC, World
 
 WANTED = {"task_history": 3, "certificate_expiry": 2_592_000, "labels": {"by": "us"}, "election_tick": None}
@@ -15,7 +16,7 @@ WANTED = {"task_history": 3, "certificate_expiry": 2_592_000, "labels": {"by": "
 
 def test_declared_fields_are_set_and_the_rest_is_kept(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
-    found = cluster_settings.apply(world.targets("b", "a"), swarm.id, WANTED, access=world)
+    found = cluster_settings.apply(Swarm(world.targets("b", "a"), swarm.id, world), WANTED)
     expected = copy.deepcopy(FIRST_SPEC)
     expected["Orchestration"]["TaskHistoryRetentionLimit"] = 3
     expected["CAConfig"]["NodeCertExpiry"] = 2_592_000 * 10**9
@@ -26,16 +27,16 @@ def test_declared_fields_are_set_and_the_rest_is_kept(world: World) -> None:
 
 def test_nothing_is_written_when_nothing_differs(world: World) -> None:
     swarm = world.build(["a"])
-    cluster_settings.apply(world.targets("a"), swarm.id, WANTED, access=world)
+    cluster_settings.apply(Swarm(world.targets("a"), swarm.id, world), WANTED)
     version = swarm.version
-    assert cluster_settings.apply(world.targets("a"), swarm.id, WANTED, access=world) == WANTED
+    assert cluster_settings.apply(Swarm(world.targets("a"), swarm.id, world), WANTED) == WANTED
     assert swarm.version == version
 
 
 def test_a_conflict_is_read_again_before_it_is_written(world: World) -> None:
     swarm = world.build(["a"])
     world.sequence_errors = 5
-    cluster_settings.apply(world.targets("a"), swarm.id, {"dispatcher_heartbeat": 7}, access=world)
+    cluster_settings.apply(Swarm(world.targets("a"), swarm.id, world), {"dispatcher_heartbeat": 7})
     assert swarm.spec["Dispatcher"]["HeartbeatPeriod"] == 7 * 10**9
 
 
@@ -43,19 +44,19 @@ def test_conflicts_without_end_are_given_up(world: World) -> None:
     swarm = world.build(["a"])
     world.sequence_errors = 1000
     with pytest.raises(EngineError, match="out of sequence"):
-        cluster_settings.apply(world.targets("a"), swarm.id, {"task_history": 7}, access=world)
+        cluster_settings.apply(Swarm(world.targets("a"), swarm.id, world), {"task_history": 7})
     assert swarm.spec == FIRST_SPEC
 
 
 def test_a_change_by_hand_is_observed_and_no_answer_is_none(world: World) -> None:
     swarm = world.build(["a"])
     swarm.spec["Orchestration"]["TaskHistoryRetentionLimit"] = 99
-    observed = cluster_settings.observe(world.targets("a"), swarm.id, WANTED, access=world)
+    observed = cluster_settings.observe(Swarm(world.targets("a"), swarm.id, world), WANTED)
     assert observed == {"task_history": 99, "certificate_expiry": 7_776_000, "labels": {}, "election_tick": None}
     world["a"].on = False
-    assert cluster_settings.observe(world.targets("a"), swarm.id, WANTED, access=world) is None
+    assert cluster_settings.observe(Swarm(world.targets("a"), swarm.id, world), WANTED) is None
 
 
 def test_an_unknown_field_is_a_mistake_of_ours(world: World) -> None:
     with pytest.raises(ValueError, match="heartbeat_period"):
-        cluster_settings.apply(world.targets("a"), "any", {"heartbeat_period": 1}, access=world)
+        cluster_settings.apply(Swarm(world.targets("a"), "any", world), {"heartbeat_period": 1})

@@ -9,6 +9,7 @@ import pytest
 from proxmox_swarm.swarm.cluster import rotation
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
 from proxmox_swarm.swarm.engine.errors import EngineError, NoManager, RotationFailed
+from proxmox_swarm.swarm.engine.managers import Swarm
 from tests import golden
 from tests.unit.swarm.fake.world import BAD_TOKEN, World
 
@@ -24,7 +25,7 @@ def test_one_roles_token_changes_in_its_secret_part_alone(world: World, role: st
     swarm = world.build(MANAGERS, ["d"])
     before, spec, members = dict(swarm.secrets), copy.deepcopy(swarm.spec), copy.deepcopy(swarm.nodes)
     old = swarm.token(role)
-    rotation.rotate_token(world.targets(*MANAGERS), swarm.id, role, access=world)
+    rotation.rotate_token(Swarm(world.targets(*MANAGERS), swarm.id, world), role)
     assert swarm.secrets[role] != before[role] and swarm.secrets[other] == before[other]
     assert swarm.token(role).split("-")[:3] == old.split("-")[:3], "the CA is the same"
     assert (swarm.spec, swarm.nodes) == (spec, members)
@@ -36,14 +37,14 @@ def test_a_rotation_whose_answer_was_lost_is_not_done_twice(world: World) -> Non
     swarm = world.build(MANAGERS)
     before = swarm.token("worker")
     world.answers_lost = 1
-    rotation.rotate_token(world.targets(*MANAGERS), swarm.id, "worker", access=world)
+    rotation.rotate_token(Swarm(world.targets(*MANAGERS), swarm.id, world), "worker")
     assert swarm.token("worker") != before and updates(world) == 1
 
 
 def test_conflicting_writers_are_waited_out(world: World) -> None:
     swarm = world.build(MANAGERS)
     world.sequence_errors = 3
-    rotation.rotate_token(world.targets(*MANAGERS), swarm.id, "manager", access=world)
+    rotation.rotate_token(Swarm(world.targets(*MANAGERS), swarm.id, world), "manager")
     assert updates(world) == 4 and swarm.secrets["worker"] == "w" * 25
 
 
@@ -51,7 +52,7 @@ def test_an_engine_that_keeps_its_token_is_told(world: World) -> None:
     swarm = world.build(MANAGERS)
     world.deaf = True
     with golden.raises(RotationFailed, "a", "10.0.0.1") as raised:
-        rotation.rotate_token(world.targets(*MANAGERS), swarm.id, "worker", access=world)
+        rotation.rotate_token(Swarm(world.targets(*MANAGERS), swarm.id, world), "worker")
     assert "SWMTKN" not in str(raised.value)
 
 
@@ -59,7 +60,7 @@ def test_without_a_manager_nothing_is_rotated(world: World) -> None:
     swarm = world.build(["a"])
     world["a"].on = False
     with pytest.raises(NoManager):
-        rotation.rotate_token(world.targets("a"), swarm.id, "worker", access=world)
+        rotation.rotate_token(Swarm(world.targets("a"), swarm.id, world), "worker")
 
 
 # -- the root CA -------------------------------------------------------------------------------------------------------
@@ -68,7 +69,7 @@ def test_without_a_manager_nothing_is_rotated(world: World) -> None:
 def rotate(world: World, cluster_id: str, timeout: float = 60) -> tuple[str, list[str]]:
     told: list[str] = []
     digest = rotation.rotate_ca(
-        world.targets(*MANAGERS), cluster_id, timeout=timeout, told=lambda name, _: told.append(name), access=world
+        Swarm(world.targets(*MANAGERS), cluster_id, world), timeout=timeout, told=lambda name, _: told.append(name)
     )
     return digest, told
 
@@ -82,7 +83,7 @@ def test_every_node_gets_a_certificate_and_the_digest_and_tokens_are_others(worl
     assert swarm.pem != old and digest == ca_digest36(swarm.pem)
     assert all(swarm.secrets[role] != tokens[role] for role in tokens)
     assert (swarm.spec, updates(world)) == (spec, 1)
-    assert rotation.ca_digest(world.targets(*MANAGERS), swarm.id, access=world) == digest
+    assert rotation.ca_digest(Swarm(world.targets(*MANAGERS), swarm.id, world)) == digest
 
 
 def test_it_can_be_done_again_and_again(world: World) -> None:

@@ -11,11 +11,12 @@ from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.cluster import cluster_settings
 from proxmox_swarm.swarm.engine.client import REQUEST_TIMEOUT
 from proxmox_swarm.swarm.engine.errors import OperationError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.status.inventory import read_inventory
 from tests import golden
-from tests.unit.swarm.fake.world import SEQUENCE, FakeEngine, Swarm, World
+from tests.unit.swarm.fake.world import SEQUENCE, FakeEngine, FakeSwarm, World
 
 KNOWN = ("a", "b", "c")
 #: A request that is not answered ends by itself. So many may be under way when a deadline passes, and once more
@@ -26,44 +27,49 @@ JOIN, ROLE, DRAIN, BACK = 60.0, 50.0, 40.0, 30.0
 LEADER = 90.0
 
 
-def _member(role: str, name: str) -> Callable[[World, Swarm], Any]:
+def _member(role: str, name: str) -> Callable[[World, FakeSwarm], Any]:
     return lambda world, swarm: lifecycle.reconcile(
-        MemberSpec(world.target(name), role, labels={"storage": "ssd"}), world.targets(*KNOWN), swarm.id,
-        join_timeout=JOIN, role_timeout=ROLE, access=world,
-    )  # fmt: skip
+        Swarm(world.targets(*KNOWN), swarm.id, world),
+        MemberSpec(world.target(name), role, labels={"storage": "ssd"}),
+        join_timeout=JOIN,
+        role_timeout=ROLE,
+    )
 
 
-def _remove(name: str, role: str) -> Callable[[World, Swarm], Any]:
+def _remove(name: str, role: str) -> Callable[[World, FakeSwarm], Any]:
     return lambda world, swarm: lifecycle.remove(
-        MemberSpec(world.target(name), role), world.targets(*KNOWN), swarm.id, _id(swarm, name),
-        drain_timeout=DRAIN, role_timeout=ROLE, access=world,
-    )  # fmt: skip
+        Swarm(world.targets(*KNOWN), swarm.id, world),
+        MemberSpec(world.target(name), role),
+        _id(swarm, name),
+        drain_timeout=DRAIN,
+        role_timeout=ROLE,
+    )
 
 
-def _restart(world: World, swarm: Swarm) -> None:
+def _restart(world: World, swarm: FakeSwarm) -> None:
     maintenance.restart_engine(
         world.target("d"), world.targets(*KNOWN), lambda: None, drain_timeout=DRAIN, back_timeout=BACK, access=world
     )
 
 
-def _settings(world: World, swarm: Swarm) -> Any:
-    return cluster_settings.apply(world.targets(*KNOWN), swarm.id, {"task_history": 2}, access=world)
+def _settings(world: World, swarm: FakeSwarm) -> Any:
+    return cluster_settings.apply(Swarm(world.targets(*KNOWN), swarm.id, world), {"task_history": 2})
 
 
-def _drain(world: World, swarm: Swarm) -> None:
-    manual_drain.drain(world.targets(*KNOWN), swarm.id, world.target("d"), "new fan", timeout=DRAIN, access=world)
+def _drain(world: World, swarm: FakeSwarm) -> None:
+    manual_drain.drain(Swarm(world.targets(*KNOWN), swarm.id, world), world.target("d"), "new fan", timeout=DRAIN)
 
 
-def _undrain(world: World, swarm: Swarm) -> None:
-    manual_drain.undrain(world.targets(*KNOWN), swarm.id, world.target("d"), "active", access=world)
+def _undrain(world: World, swarm: FakeSwarm) -> None:
+    manual_drain.undrain(Swarm(world.targets(*KNOWN), swarm.id, world), world.target("d"), "active")
 
 
-def _list(world: World, swarm: Swarm) -> Any:
-    return read_inventory(world.targets(*KNOWN), swarm.id, access=world)
+def _list(world: World, swarm: FakeSwarm) -> Any:
+    return read_inventory(Swarm(world.targets(*KNOWN), swarm.id, world))
 
 
 #: Each operation with the longest time its deadlines add up to.
-OPERATIONS: dict[str, tuple[Callable[[World, Swarm], Any], float]] = {
+OPERATIONS: dict[str, tuple[Callable[[World, FakeSwarm], Any], float]] = {
     "join a worker": (_member("worker", "new"), JOIN + ROLE),
     "join a manager": (_member("manager", "new"), JOIN + ROLE),
     "label": (_member("worker", "d"), JOIN + ROLE),
@@ -79,11 +85,11 @@ OPERATIONS: dict[str, tuple[Callable[[World, Swarm], Any], float]] = {
 }
 
 
-def _id(swarm: Swarm, name: str) -> str:
+def _id(swarm: FakeSwarm, name: str) -> str:
     return next(node.id for node in swarm.nodes.values() if node.hostname == name)
 
 
-def build(world: World) -> Swarm:
+def build(world: World) -> FakeSwarm:
     world.add("new", "10.0.0.20")
     swarm = world.build(KNOWN, ["d", "e"])
     for name in ("d", "e"):
@@ -99,7 +105,7 @@ class Mute(FakeEngine):
         raise Unreachable(name, target=self.where, cause=f"no answer in {REQUEST_TIMEOUT} s", hint="Look there.")
 
 
-def ends(world: World, swarm: Swarm, operation: str) -> OperationError:
+def ends(world: World, swarm: FakeSwarm, operation: str) -> OperationError:
     """The error the operation ends with, in time, saying where and what to do in its first line."""
     run, deadline = OPERATIONS[operation]
     begun = world.now
@@ -159,7 +165,7 @@ def test_a_node_whose_own_engine_never_answers(world: World, operation: str) -> 
     assert own in str(ends(world, swarm, operation)).splitlines()[0]
 
 
-def stays_pending(world: World, swarm: Swarm) -> None:
+def stays_pending(world: World, swarm: FakeSwarm) -> None:
     """The managers' port is dropped: the join goes on for ever."""
 
     class Hanging(FakeEngine):
@@ -173,7 +179,7 @@ def stays_pending(world: World, swarm: Swarm) -> None:
     world.engine = lambda target: Hanging(world, target) if target.node == "new" else make(target)
 
 
-def engine_gives_up(world: World, swarm: Swarm) -> None:
+def engine_gives_up(world: World, swarm: FakeSwarm) -> None:
     """The engine tries in the background for a while, and is then in no swarm; the manager is well."""
     make = world.engine
 
@@ -187,7 +193,7 @@ def engine_gives_up(world: World, swarm: Swarm) -> None:
     world.engine = lambda target: GivesUp(world, target) if target.node == "new" else make(target)
 
 
-def certificates_never_come(world: World, swarm: Swarm) -> None:
+def certificates_never_come(world: World, swarm: FakeSwarm) -> None:
     make = world.engine
 
     class Uncertified(FakeEngine):
@@ -197,7 +203,7 @@ def certificates_never_come(world: World, swarm: Swarm) -> None:
     world.engine = lambda target: Uncertified(world, target) if target.node in KNOWN else make(target)
 
 
-def raft_never_changes(world: World, swarm: Swarm) -> None:
+def raft_never_changes(world: World, swarm: FakeSwarm) -> None:
     make = world.engine
 
     class Stuck(FakeEngine):
@@ -207,17 +213,17 @@ def raft_never_changes(world: World, swarm: Swarm) -> None:
     world.engine = lambda target: Stuck(world, target) if target.node in KNOWN else make(target)
 
 
-def tasks_never_end(world: World, swarm: Swarm) -> None:
+def tasks_never_end(world: World, swarm: FakeSwarm) -> None:
     for node in swarm.nodes.values():
         for task in node.tasks:
             task["ends"] = 0
 
 
-def no_heartbeat(world: World, swarm: Swarm) -> None:
+def no_heartbeat(world: World, swarm: FakeSwarm) -> None:
     """What joins is listed and never ready."""
 
     class Deaf(FakeEngine):
-        def _state(self, store: Swarm, node: Any) -> str:
+        def _state(self, store: FakeSwarm, node: Any) -> str:
             return "unknown" if node.hostname == "new" else super()._state(store, node)
 
     world.engine = lambda target: Deaf(world, target)
@@ -241,7 +247,7 @@ def no_heartbeat(world: World, swarm: Swarm) -> None:
     ],
 )
 def test_what_never_comes_about(
-    world: World, operation: str, trouble: Callable[[World, Swarm], None], says: list[str]
+    world: World, operation: str, trouble: Callable[[World, FakeSwarm], None], says: list[str]
 ) -> None:
     swarm = build(world)
     trouble(world, swarm)

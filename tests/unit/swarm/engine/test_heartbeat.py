@@ -10,17 +10,18 @@ import pytest
 from proxmox_swarm.swarm.cluster import rotation
 from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.local import local_swarm
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests.unit.swarm.fake.lost import Disks
-from tests.unit.swarm.fake.world import FakeEngine, Node, Swarm, World
+from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, Node, World
 from tests.unit.swarm.recovery.test_recovery import forced, lose
 
 MINUTE = 60_000_000_000
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     built = world.build(["a", "b", "c"], ["d"])
     built.spec["Dispatcher"] = {"HeartbeatPeriod": MINUTE}
     return built
@@ -33,7 +34,7 @@ def unheard(world: World, monkeypatch: pytest.MonkeyPatch) -> Callable[[float], 
     def until(seconds: float) -> None:
         end, known = world.now + seconds, FakeEngine._state
 
-        def state(engine: FakeEngine, swarm: Swarm, node: Node) -> str:
+        def state(engine: FakeEngine, swarm: FakeSwarm, node: Node) -> str:
             return "unknown" if node.hostname == "d" and world.now < end else known(engine, swarm, node)
 
         monkeypatch.setattr(FakeEngine, "_state", state)
@@ -53,40 +54,40 @@ def unheard(world: World, monkeypatch: pytest.MonkeyPatch) -> Callable[[float], 
     ids=str,
 )
 def test_the_swarm_says_how_long_it_takes(
-    world: World, swarm: Swarm, dispatcher: dict[str, int], seconds: float
+    world: World, swarm: FakeSwarm, dispatcher: dict[str, int], seconds: float
 ) -> None:
     swarm.spec["Dispatcher"] = dispatcher
     assert heartbeat.missed_after(world.engine(world.target("a"))) == seconds
     assert heartbeat.missed_after(world.engine(world.target("d"))) == heartbeat.DEFAULT_MISSED_AFTER, "a worker"
 
 
-def test_a_machine_that_is_off_is_removed_when_the_swarm_has_missed_it(world: World, swarm: Swarm) -> None:
+def test_a_machine_that_is_off_is_removed_when_the_swarm_has_missed_it(world: World, swarm: FakeSwarm) -> None:
     node_id = world["d"].certificate[1]
     world["d"].on = False
     spec = MemberSpec(world.target("d"), "worker")
-    lifecycle.remove(spec, world.targets("a", "b", "c"), swarm.id, node_id, drain_timeout=300, access=world)
+    lifecycle.remove(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, node_id, drain_timeout=300)
     assert node_id not in swarm.nodes
 
 
 def test_a_refresh_waits_for_a_member_that_a_new_leader_has_not_heard(
-    world: World, swarm: Swarm, unheard: Callable[[float], None]
+    world: World, swarm: FakeSwarm, unheard: Callable[[float], None]
 ) -> None:
     unheard(100)
     spec = MemberSpec(world.target("d"), "worker")
-    found = lifecycle.observe(spec, world.targets("a", "b", "c"), swarm.id, world["d"].certificate[1], access=world)
+    found = lifecycle.observe(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, world["d"].certificate[1])
     assert found.verdict == "ok"
 
 
 def test_a_rotation_waits_for_a_node_that_a_new_leader_has_not_heard(
-    world: World, swarm: Swarm, unheard: Callable[[float], None]
+    world: World, swarm: FakeSwarm, unheard: Callable[[float], None]
 ) -> None:
     unheard(100)
     managers = world.targets("a", "b", "c")
-    rotation.rotate_ca(managers, swarm.id, timeout=300, told=lambda *_: None, access=world)
+    rotation.rotate_ca(Swarm(managers, swarm.id, world), timeout=300, told=lambda *_: None)
     assert swarm.forced == 1
 
 
-def test_a_recovery_waits_for_the_workers(world: World, swarm: Swarm, unheard: Callable[[float], None]) -> None:
+def test_a_recovery_waits_for_the_workers(world: World, swarm: FakeSwarm, unheard: Callable[[float], None]) -> None:
     disks = Disks(world)
     lose(world, "b", "c")
     unheard(250)

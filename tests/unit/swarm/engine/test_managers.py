@@ -11,7 +11,7 @@ import pytest
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.errors import NoManager
-from proxmox_swarm.swarm.engine.managers import find_manager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.status.inventory import out_of_reach, read_inventory
 from tests import golden
 from tests.unit.swarm.fake.world import World
@@ -19,7 +19,7 @@ from tests.unit.swarm.fake.world import World
 
 def look(world: World, names: str, cluster: str, seconds: float = 30, **options: str) -> str:
     limit = Deadline.after(seconds, world.clock)
-    return find_manager(world, world.targets(*names), cluster, limit, **options).target.node
+    return Swarm(world.targets(*names), cluster, world).manager(limit, **options).target.node
 
 
 def test_the_one_that_answered_last_is_asked_alone(world: World) -> None:
@@ -57,7 +57,7 @@ def test_a_manager_that_no_setting_declares_is_followed_where_its_key_is_known(w
     folder = Path(os.environ["HOME"]) / ".ssh"
     folder.mkdir()
     (folder / "known_hosts").write_text(f"10.0.0.6 {key}\n")
-    found = find_manager(world, world.targets("d"), swarm.id, Deadline.after(5, world.clock))
+    found = Swarm(world.targets("d"), swarm.id, world).manager(Deadline.after(5, world.clock))
     assert found.target == Target("10.0.0.6", "10.0.0.6", "ansible", key)
 
 
@@ -71,12 +71,12 @@ def test_the_node_to_be_avoided_is_not_used(world: World) -> None:
 def test_managers_out_of_reach_are_named_and_nobody_where_nobody_tells(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     known = world.targets(*"abc")
-    assert out_of_reach(known, swarm.id, access=world) == []
+    assert out_of_reach(Swarm(known, swarm.id, world)) == []
     world["b"].on = False
     world.pass_time(20)
-    assert out_of_reach(world.targets(*"abcd"), swarm.id, access=world) == ["b", "d"]
+    assert out_of_reach(Swarm(world.targets(*"abcd"), swarm.id, world)) == ["b", "d"]
     world["c"].on = False
-    assert out_of_reach(known, swarm.id, access=world) == []
+    assert out_of_reach(Swarm(known, swarm.id, world)) == []
 
 
 def test_the_inventory_lists_all(world: World) -> None:
@@ -87,6 +87,6 @@ def test_the_inventory_lists_all(world: World) -> None:
     world.engine(world.target("e")).swarm_join(
         {"RemoteAddrs": ["10.0.0.1:2377"], "JoinToken": swarm.token("worker"), "Availability": "active"}
     )
-    found = read_inventory(world.targets("a"), swarm.id, access=world)
+    found = read_inventory(Swarm(world.targets("a"), swarm.id, world))
     assert [n.hostname for n in found.nodes] == ["a", "b", "c", "d", "e", "e"]
     assert (found.quorum.managers, found.quorum.margin) == (3, 1)

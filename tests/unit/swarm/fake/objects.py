@@ -6,7 +6,7 @@ import copy
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from tests.unit.swarm.fake.world import Swarm
+    from tests.unit.swarm.fake.world import FakeSwarm
 
 #: How long a manager still lists a network that was removed.
 LETS_GO = 1.0
@@ -79,7 +79,7 @@ class ObjectsOfEngine:
                 )
             self._kept(swarm, kind).pop(found.get("ID") or found["Id"])
 
-    def _free(self: Any, swarm: Swarm, network: dict[str, Any]) -> None:
+    def _free(self: Any, swarm: FakeSwarm, network: dict[str, Any]) -> None:
         """Raises the engine's error where services or tasks are on a network."""
         for service in swarm.services.values():
             joined = service["Spec"]["TaskTemplate"].get("Networks") or []
@@ -93,14 +93,14 @@ class ObjectsOfEngine:
                     text = f"network {network['Id']} is in use by task {task['ID']}"
                     raise self._error(400, f"rpc error: code = FailedPrecondition desc = {text}")
 
-    def _kept(self: Any, swarm: Swarm, kind: str) -> dict[str, dict[str, Any]]:
+    def _kept(self: Any, swarm: FakeSwarm, kind: str) -> dict[str, dict[str, Any]]:
         if kind not in swarm.objects:
             swarm.objects[kind] = {}
             if kind == "networks":  # every swarm is born with one
                 swarm.objects[kind]["i0"] = _network("i0", {"Name": "ingress", "Driver": "overlay", "Ingress": True}, 0)
         return swarm.objects[kind]
 
-    def _named(self: Any, swarm: Swarm, kind: str, name: str) -> dict[str, Any]:
+    def _named(self: Any, swarm: FakeSwarm, kind: str, name: str) -> dict[str, Any]:
         for made, one in self._kept(swarm, kind).items():
             if name in (made, one.get("Name"), one.get("Spec", {}).get("Name")):
                 return one

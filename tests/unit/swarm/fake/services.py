@@ -17,7 +17,7 @@ from tests.unit.swarm.fake.objects import ObjectsOfEngine
 from tests.unit.swarm.fake.tasks import Orchestrator
 
 if TYPE_CHECKING:
-    from tests.unit.swarm.fake.world import Node, Swarm
+    from tests.unit.swarm.fake.world import FakeSwarm, Node
 
 #: How long an update takes.
 UPDATE_DELAY = 7.0
@@ -37,7 +37,7 @@ class ServicesOfWorld:
     #: Status and message of the registry's refusal, by image or by (machine, image).
     refusals: Mapping[Any, tuple[int, str]] = {}
 
-    def add_service(self: Any, swarm: Swarm, name: str, on: Mapping[str, int], **spec: Any) -> dict[str, Any]:
+    def add_service(self: Any, swarm: FakeSwarm, name: str, on: Mapping[str, int], **spec: Any) -> dict[str, Any]:
         """A replicated service whose tasks run, so many on each machine; further keys go into its task template."""
         service = {
             "ID": self.new_id("service"),
@@ -112,7 +112,7 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
             self._reconcile(swarm, service)
             return str(service["ID"])
 
-    def _check_ports(self: Any, swarm: Swarm, spec: dict[str, Any]) -> None:
+    def _check_ports(self: Any, swarm: FakeSwarm, spec: dict[str, Any]) -> None:
         """Only mode host may share a port. Allocated ports count too (swarmkit controlapi, checkPortConflicts)."""
         for other in swarm.services.values():
             ends = [other["Spec"].get("EndpointSpec"), other.get("Endpoint")]
@@ -124,7 +124,7 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
                         text = f"port '{port['PublishedPort']}' is already in use by service '{other['Spec']['Name']}'"
                         raise self._error(400, f"rpc error: code = InvalidArgument desc = {text}")
 
-    def _keep_login(self: Any, swarm: Swarm, service: dict[str, Any], auth: str) -> None:
+    def _keep_login(self: Any, swarm: FakeSwarm, service: dict[str, Any], auth: str) -> None:
         """Logins for registries are kept and never given out; without one the last stays (``registryAuthFrom=spec``)."""
         if auth:
             swarm.objects.setdefault("logins", {})[service["ID"]] = auth
@@ -193,7 +193,7 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
                 service["UpdateStatus"] = {"State": "updating"}
                 self.world.events.append((self.world.now + UPDATE_DELAY, lambda: self._spread(swarm, service)))
 
-    def _spread(self: Any, swarm: Swarm, service: dict[str, Any]) -> None:
+    def _spread(self: Any, swarm: FakeSwarm, service: dict[str, Any]) -> None:
         """Every task is started anew, each on the node with the fewest of them."""
         able = [n for n in swarm.nodes.values() if self.world.alive(swarm, n) and n.spec["Availability"] == "active"]
         slots = sorted(t["Slot"] for n in swarm.nodes.values() for t in n.tasks if t["ServiceID"] == service["ID"])

@@ -14,7 +14,7 @@ from proxmox_swarm.swarm.services.placement import takes_tasks
 from proxmox_swarm.swarm.services.rollout.health import mode_of, replicas_of
 
 if TYPE_CHECKING:
-    from tests.unit.swarm.fake.world import Swarm
+    from tests.unit.swarm.fake.world import FakeSwarm
 
 #: From a task's creation to what becomes of it, and from its failure to the next one.
 START = 0.5
@@ -50,7 +50,7 @@ class Orchestrator:
             network["Target"] = self.look("networks", network["Target"])["Id"]
         return spec
 
-    def _reconcile(self: Any, swarm: Swarm, service: dict[str, Any]) -> None:
+    def _reconcile(self: Any, swarm: FakeSwarm, service: dict[str, Any]) -> None:
         """Have the tasks that are declared."""
         template, mode = service["Spec"]["TaskTemplate"], mode_of(service)
         tasks = [t for n in swarm.nodes.values() for t in n.tasks if t["ServiceID"] == service["ID"]]
@@ -84,7 +84,7 @@ class Orchestrator:
         for slot in list(itertools.islice(free, wanted - len(kept))):
             self._place(swarm, service, slot)
 
-    def _place(self: Any, swarm: Swarm, service: dict[str, Any], slot: int, node_id: str = "") -> None:
+    def _place(self: Any, swarm: FakeSwarm, service: dict[str, Any], slot: int, node_id: str = "") -> None:
         able = [n for n in swarm.nodes.values() if takes_tasks(service["Spec"], self._shown(swarm, n))]
         most = (service["Spec"]["TaskTemplate"].get("Placement") or {}).get("MaxReplicas") or 99
         counts = {
@@ -100,7 +100,7 @@ class Orchestrator:
         task = self.world.add_task(service, node, slot, Status={"State": "preparing"}, **more)
         self.world.events.append((self.world.now + START, lambda: self._play(swarm, service, task, node.id)))
 
-    def _play(self: Any, swarm: Swarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
+    def _play(self: Any, swarm: FakeSwarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
         """The task does what its image does."""
         if task["DesiredState"] != "running" or service["ID"] not in swarm.services:
             return
@@ -135,11 +135,11 @@ class Orchestrator:
             again = (self.world.now + RESTART, lambda: self._again(swarm, service, task, node_id))
             self.world.events.append(again)
 
-    def _again(self: Any, swarm: Swarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
+    def _again(self: Any, swarm: FakeSwarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
         if service["ID"] in swarm.services and task["Spec"] == service["Spec"]["TaskTemplate"]:
             self._place(swarm, service, task["Slot"], node_id if mode_of(service).startswith("global") else "")
 
-    def _watch_update(self: Any, swarm: Swarm, service: dict[str, Any], state: str, end: str) -> None:
+    def _watch_update(self: Any, swarm: FakeSwarm, service: dict[str, Any], state: str, end: str) -> None:
         """An update is at work, and comes to its end unless another one takes its place, or it waits for a lost task."""
         update = service["UpdateStatus"] = {"State": state}
         before = {task["ID"] for node in swarm.nodes.values() for task in node.tasks}

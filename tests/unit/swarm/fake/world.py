@@ -11,7 +11,7 @@ import hashlib
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -69,7 +69,7 @@ class Node:
 
 
 @dataclass
-class Swarm:
+class FakeSwarm:
     """What the managers of one swarm agree on."""
 
     id: str
@@ -123,7 +123,7 @@ class World(ServicesOfWorld):
         self.lock = threading.RLock()
         self.clock = Clock(lambda: self.now, self.pass_time)
         self.machines: dict[str, Machine] = {}
-        self.swarms: dict[str, Swarm] = {}
+        self.swarms: dict[str, FakeSwarm] = {}
         self.events: list[tuple[float, Callable[[], None]]] = []
         self.calls: list[tuple[str, str, Any]] = []
         self.sequence_errors = 0
@@ -175,7 +175,7 @@ class World(ServicesOfWorld):
                 # It was restarted between leaving raft and its certificate as a worker, and joins raft once more.
                 node.in_raft = True
 
-    def build(self, managers: Sequence[str], workers: Sequence[str] = ()) -> Swarm:
+    def build(self, managers: Sequence[str], workers: Sequence[str] = ()) -> FakeSwarm:
         """A swarm of these, as if made long ago."""
         first = self.engine(self.target(managers[0]))
         first.swarm_init({"AdvertiseAddr": f"{self.target(managers[0]).address}:2377"})
@@ -215,19 +215,19 @@ class World(ServicesOfWorld):
             for swarm in self.swarms.values():
                 self._end_root_rotation(swarm)
 
-    def _hear(self, swarm: Swarm, node: Node, machine: Machine) -> None:
+    def _hear(self, swarm: FakeSwarm, node: Node, machine: Machine) -> None:
         """What a node takes over from its managers: the unlock key, where it is one, and a certificate of the CA."""
         machine.lock = swarm.unlock_key if machine.certificate[2] == "manager" else ""
         if not swarm.next_pem:
             node.issuer = swarm.pem
 
-    def _end_root_rotation(self, swarm: Swarm) -> None:
+    def _end_root_rotation(self, swarm: FakeSwarm) -> None:
         if swarm.next_pem and all(node.issuer == swarm.next_pem for node in swarm.nodes.values()):
             swarm.pem, swarm.next_pem = swarm.next_pem, ""
             swarm.secrets = {role: self.new_id("secret") for role in swarm.secrets}
             swarm.version += 1
 
-    def renew(self, swarm: Swarm) -> None:
+    def renew(self, swarm: FakeSwarm) -> None:
         """Nodes that are alive get a certificate of the CA to come; the others when they are back."""
         for node in swarm.nodes.values():
             if swarm.next_pem and self.alive(swarm, node):
@@ -241,7 +241,7 @@ class World(ServicesOfWorld):
         self.serial += 1
         return hashlib.sha256(f"{kind} {self.serial}".encode()).hexdigest()[:25]
 
-    def swarm_of(self, machine: Machine) -> Swarm:
+    def swarm_of(self, machine: Machine) -> FakeSwarm:
         return self.swarms[machine.certificate[0]]
 
     def node_of(self, machine: Machine) -> Node | None:
@@ -250,17 +250,17 @@ class World(ServicesOfWorld):
             return None
         return self.swarms[machine.certificate[0]].nodes.get(machine.certificate[1])
 
-    def machine_of(self, swarm: Swarm, node: Node) -> Machine | None:
+    def machine_of(self, swarm: FakeSwarm, node: Node) -> Machine | None:
         for machine in self.machines.values():
             if (held := machine.certificate) and held[1] == node.id and held[0] == swarm.id:
                 return machine
         return None
 
-    def alive(self, swarm: Swarm, node: Node) -> bool:
+    def alive(self, swarm: FakeSwarm, node: Node) -> bool:
         machine = self.machine_of(swarm, node)
         return machine is not None and self.node_of(machine) is node
 
-    def reachable(self, swarm: Swarm, node: Node) -> bool:
+    def reachable(self, swarm: FakeSwarm, node: Node) -> bool:
         """A member of raft passes for reachable when any manager of the swarm answers at its address (moby#34722)."""
         machine = self.machines.get(node.address)
         return (
@@ -272,7 +272,7 @@ class World(ServicesOfWorld):
             and machine.certificate[2] == "manager"
         )
 
-    def quorate(self, swarm: Swarm) -> bool:
+    def quorate(self, swarm: FakeSwarm) -> bool:
         members = [n for n in swarm.nodes.values() if n.in_raft]
         return sum(self.alive(swarm, n) for n in members) >= majority(len(members)) if members else False
 
@@ -347,7 +347,7 @@ class FakeEngine(ServicesOfEngine):
     def _error(self, status: int, text: str) -> EngineError:
         return EngineError(status, text, target=self.where)
 
-    def _manage(self, name: str, detail: Any = None) -> tuple[Machine, Swarm]:
+    def _manage(self, name: str, detail: Any = None) -> tuple[Machine, FakeSwarm]:
         machine = self._call(name, detail)
         if machine.state == "locked":
             raise self._error(503, LOCKED)
@@ -422,7 +422,7 @@ class FakeEngine(ServicesOfEngine):
         with self.world.lock:
             if machine.state != "inactive":
                 raise self._error(503, "This node is already part of a swarm.")
-            swarm = Swarm(
+            swarm = FakeSwarm(
                 self.world.new_id("swarm"),
                 f"pem {self.world.serial}",
                 secrets={"manager": "m" * 25, "worker": "w" * 25},
@@ -452,7 +452,7 @@ class FakeEngine(ServicesOfEngine):
                 raise self._error(400, BAD_TOKEN)
             self._become(machine, swarm, role, body.get("Availability") or "active")
 
-    def _become(self, machine: Machine, swarm: Swarm, role: str, availability: str) -> Node:
+    def _become(self, machine: Machine, swarm: FakeSwarm, role: str, availability: str) -> Node:
         node = Node(
             self.world.new_id("node"),
             machine.hostname or machine.target.node,
@@ -525,25 +525,25 @@ class FakeEngine(ServicesOfEngine):
         _, swarm = self._manage("node", node_id)
         return self._shown(swarm, self._find(swarm, node_id))
 
-    def _find(self, swarm: Swarm, node_id: str) -> Node:
+    def _find(self, swarm: FakeSwarm, node_id: str) -> Node:
         if node_id not in swarm.nodes:
             raise self._error(404, f"node {node_id} not found")
         return swarm.nodes[node_id]
 
-    def _conflict(self, thing: Swarm | Node) -> bool:
+    def _conflict(self, thing: FakeSwarm | Node) -> bool:
         if self.world.sequence_errors:
             self.world.sequence_errors -= 1
             thing.version += 1
             return True
         return False
 
-    def _state(self, swarm: Swarm, node: Node) -> str:
+    def _state(self, swarm: FakeSwarm, node: Node) -> str:
         down_after = MISSED * swarm.spec["Dispatcher"]["HeartbeatPeriod"] / 1e9
         if self.world.alive(swarm, node) or self.world.now - node.last_beat < down_after:
             return "ready"
         return "down"
 
-    def _shown(self, swarm: Swarm, node: Node) -> dict[str, Any]:
+    def _shown(self, swarm: FakeSwarm, node: Node) -> dict[str, Any]:
         shown: dict[str, Any] = {
             "ID": node.id,
             "Version": {"Index": node.version},
@@ -586,7 +586,7 @@ class FakeEngine(ServicesOfEngine):
             if changed:
                 self.world.events.append((self.world.now + ROLE_DELAY, lambda: self._raft(swarm, node, spec["Role"])))
 
-    def _may_demote(self, swarm: Swarm, node: Node) -> None:
+    def _may_demote(self, swarm: FakeSwarm, node: Node) -> None:
         raft = [n for n in swarm.nodes.values() if n.in_raft]
         if not node.in_raft:
             raise self._error(404, "can't find manager in raft memberlist")
@@ -596,13 +596,13 @@ class FakeEngine(ServicesOfEngine):
         if len(left) < majority(len(raft) - 1) and not self.world.careless:
             raise self._error(400, "can't remove member from the raft: this would result in a loss of quorum")
 
-    def _raft(self, swarm: Swarm, node: Node, role: str) -> None:
+    def _raft(self, swarm: FakeSwarm, node: Node, role: str) -> None:
         node.in_raft = role == "manager"
         node.version += 1
         # The node gets its new certificate some time later.
         self.world.events.append((self.world.now + ROLE_DELAY, lambda: self._certify(swarm, node, role)))
 
-    def _certify(self, swarm: Swarm, node: Node, role: str) -> None:
+    def _certify(self, swarm: FakeSwarm, node: Node, role: str) -> None:
         machine = self.world.machine_of(swarm, node)
         if machine is None or node.spec["Role"] != role:
             return
@@ -642,3 +642,8 @@ class FakeEngine(ServicesOfEngine):
 def _moment(seconds: float) -> str:
     """A time as engines write it."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+
+def in_world(function, world):
+    """Wrap a function that takes a ``Swarm`` first, so that it reaches ``world`` instead of SSH."""
+    return lambda swarm, *args, **options: function(replace(swarm, access=world), *args, **options)

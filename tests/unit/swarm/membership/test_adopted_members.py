@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import JoinFailed
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.lifecycle import observe, reconcile
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.status import collect
@@ -36,10 +37,10 @@ class Adopted:
         return self.world.node_of(self.world["d"]).spec["Labels"]
 
     def adopt(self) -> MemberState:
-        return reconcile(self.spec, self.managers, self.swarm.id, access=self.world, **TIMES)
+        return reconcile(Swarm(self.managers, self.swarm.id, self.world), self.spec, **TIMES)
 
     def observe(self, last: MemberState) -> MemberState:
-        return observe(self.spec, self.managers, self.swarm.id, last.node_id, last=last, access=self.world)
+        return observe(Swarm(self.managers, self.swarm.id, self.world), self.spec, last.node_id, last=last)
 
 
 @pytest.fixture
@@ -70,14 +71,14 @@ def test_labels_that_others_add_later_are_no_drift_and_declared_ones_are(adopted
     assert (found.verdict, found.labels) == ("drifted", {"storage": "tape"})
     del adopted.labels["storage"]
     assert adopted.observe(state).verdict == "drifted"
-    reconcile(adopted.spec, adopted.managers, adopted.swarm.id, state, access=adopted.world, **TIMES)
+    reconcile(Swarm(adopted.managers, adopted.swarm.id, adopted.world), adopted.spec, state, **TIMES)
     assert adopted.labels == {"rack": "a1", "storage": "ssd", "by": "hand"}
 
 
 def test_a_label_that_is_declared_no_more_goes_and_what_was_found_stays(adopted: Adopted) -> None:
     state = adopted.adopt()
     adopted.spec = replace(adopted.spec, labels={"zone": "b"}, undeclared=("storage",))
-    reconcile(adopted.spec, adopted.managers, adopted.swarm.id, state, access=adopted.world, **TIMES)
+    reconcile(Swarm(adopted.managers, adopted.swarm.id, adopted.world), adopted.spec, state, **TIMES)
     assert adopted.labels == {"rack": "a1", "zone": "b"}
 
 

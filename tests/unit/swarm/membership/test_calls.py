@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.lifecycle import reconcile
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests.unit.swarm.fake.world import World
@@ -17,12 +18,10 @@ def calls_to_add_a_worker(nodes: int) -> list[tuple[str, str]]:
     world = World([*managers, *others, "new"])
     swarm = world.build(managers, others)
     reconcile(
+        Swarm(world.targets(*managers), swarm.id, world),
         MemberSpec(world.target("new"), "worker", labels={"storage": "ssd"}),
-        world.targets(*managers),
-        swarm.id,
         join_timeout=120,
         role_timeout=120,
-        access=world,
     )
     return [(node, method) for node, method, _ in world.calls]
 

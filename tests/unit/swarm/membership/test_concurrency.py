@@ -10,34 +10,35 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.swarm.cluster import cluster_settings
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
-from tests.unit.swarm.fake.world import FakeEngine, Swarm, World
+from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, World
 
 MANAGERS = ("a", "b", "c", "g", "h")
 LABELS = {"storage": "ssd"}
 TIMES = {"join_timeout": 120, "role_timeout": 120}
 
 
-def _member(role: str, name: str) -> Callable[[World, Swarm], Any]:
-    def run(world: World, swarm: Swarm) -> Any:
+def _member(role: str, name: str) -> Callable[[World, FakeSwarm], Any]:
+    def run(world: World, swarm: FakeSwarm) -> Any:
         spec = MemberSpec(world.target(name), role, labels=LABELS)
-        return lifecycle.reconcile(spec, world.targets(*MANAGERS), swarm.id, **TIMES, access=world)
+        return lifecycle.reconcile(Swarm(world.targets(*MANAGERS), swarm.id, world), spec, **TIMES)
 
     return run
 
 
-def _remove(name: str) -> Callable[[World, Swarm], Any]:
-    def run(world: World, swarm: Swarm) -> Any:
+def _remove(name: str) -> Callable[[World, FakeSwarm], Any]:
+    def run(world: World, swarm: FakeSwarm) -> Any:
         spec = MemberSpec(world.target(name), "manager" if name in MANAGERS else "worker")
         node_id = next(n.id for n in swarm.nodes.values() if n.hostname == name)
-        lifecycle.remove(spec, world.targets(*MANAGERS), swarm.id, node_id, drain_timeout=60, access=world)
+        lifecycle.remove(Swarm(world.targets(*MANAGERS), swarm.id, world), spec, node_id, drain_timeout=60)
 
     return run
 
 
-def _maintain(name: str) -> Callable[[World, Swarm], Any]:
-    def run(world: World, swarm: Swarm) -> Any:
+def _maintain(name: str) -> Callable[[World, FakeSwarm], Any]:
+    def run(world: World, swarm: FakeSwarm) -> Any:
         def restart() -> None:
             world[name].state = "pending"
             world.events.append((world.now + 3, lambda: setattr(world[name], "state", "active")))
@@ -49,20 +50,20 @@ def _maintain(name: str) -> Callable[[World, Swarm], Any]:
     return run
 
 
-def _settings(world: World, swarm: Swarm) -> Any:
+def _settings(world: World, swarm: FakeSwarm) -> Any:
     wanted = {"task_history": 2, "labels": {"site": "one"}}
-    return cluster_settings.apply(world.targets(*MANAGERS), swarm.id, wanted, access=world)
+    return cluster_settings.apply(Swarm(world.targets(*MANAGERS), swarm.id, world), wanted)
 
 
-def _drain(world: World, swarm: Swarm) -> Any:
-    manual_drain.drain(world.targets(*MANAGERS), swarm.id, world.target("d"), "new fan", timeout=60, access=world)
+def _drain(world: World, swarm: FakeSwarm) -> Any:
+    manual_drain.drain(Swarm(world.targets(*MANAGERS), swarm.id, world), world.target("d"), "new fan", timeout=60)
 
 
-def _undrain(world: World, swarm: Swarm) -> Any:
-    manual_drain.undrain(world.targets(*MANAGERS), swarm.id, world.target("drained"), "active", access=world)
+def _undrain(world: World, swarm: FakeSwarm) -> Any:
+    manual_drain.undrain(Swarm(world.targets(*MANAGERS), swarm.id, world), world.target("drained"), "active")
 
 
-OPERATIONS: dict[str, Callable[[World, Swarm], Any]] = {
+OPERATIONS: dict[str, Callable[[World, FakeSwarm], Any]] = {
     "join a worker": _member("worker", "new"),
     "join a manager": _member("manager", "new"),
     "rejoin where a ghost manager is left": _member("manager", "rebuilt"),
@@ -84,8 +85,8 @@ class Scene:
     """Five managers and three workers, and one operation on them."""
 
     world: World
-    swarm: Swarm
-    operate: Callable[[World, Swarm], Any]
+    swarm: FakeSwarm
+    operate: Callable[[World, FakeSwarm], Any]
 
     def run(self) -> None:
         self.operate(self.world, self.swarm)
@@ -210,14 +211,14 @@ def test_a_label_set_by_hand_is_kept_while_a_role_changes_and_goes_where_labels_
 
     world.engine = lambda target: Watching(world, target)
     spec = MemberSpec(world.target("d"), "manager", labels=LABELS)
-    lifecycle.reconcile(spec, world.targets("a", "b", "c"), swarm.id, **TIMES, access=world)
+    lifecycle.reconcile(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, **TIMES)
     assert roles == [("manager", {"by": "hand"}), ("manager", LABELS)]
 
 
 def test_a_setting_of_the_swarm_that_is_not_declared_is_kept_while_we_write(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
     world.engine = lambda target: Meddling(world, target)
-    applied = cluster_settings.apply(world.targets("a", "b"), swarm.id, {"task_history": 2}, access=world)
+    applied = cluster_settings.apply(Swarm(world.targets("a", "b"), swarm.id, world), {"task_history": 2})
     assert applied == {"task_history": 2}
     assert swarm.spec["Raft"]["SnapshotInterval"] == 77
     assert swarm.spec["Orchestration"]["TaskHistoryRetentionLimit"] == 2

@@ -10,7 +10,7 @@ import pytest
 from proxmox_swarm.swarm.engine.errors import DrainTimeout
 from proxmox_swarm.swarm.membership.drain import drain
 from tests import golden
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 NAMES = ("a", "d", "e", "f")
 
@@ -21,11 +21,11 @@ def world() -> World:
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["a"], ["d", "e", "f"])
 
 
-def service(world: World, swarm: Swarm, *on: str) -> dict[str, Any]:
+def service(world: World, swarm: FakeSwarm, *on: str) -> dict[str, Any]:
     """A service with a task on each of these; a drain ends them."""
     made = world.add_service(swarm, "web", dict.fromkeys(on, 1))
     for name in on:
@@ -40,7 +40,7 @@ def later(world: World, made: dict[str, Any], seconds: float, on: str | None, sl
     world.events.append((world.now + seconds, lambda: world.add_task(made, node, slot, **change)))
 
 
-def drained(world: World, swarm: Swarm, name: str, timeout: float = 60) -> float:
+def drained(world: World, swarm: FakeSwarm, name: str, timeout: float = 60) -> float:
     """Drain a node; how long that took."""
     begun, engine = world.now, world.engine(world.target("a"))
     node = world.node_of(world[name])
@@ -50,26 +50,26 @@ def drained(world: World, swarm: Swarm, name: str, timeout: float = 60) -> float
     return world.now - begun
 
 
-def test_it_waits_until_the_service_is_whole_elsewhere(world: World, swarm: Swarm) -> None:
+def test_it_waits_until_the_service_is_whole_elsewhere(world: World, swarm: FakeSwarm) -> None:
     made = service(world, swarm, "d", "e")
     later(world, made, 7, "f", 1)
     assert 7 <= drained(world, swarm, "d") < 8
 
 
-def test_what_no_other_node_takes_is_not_waited_for(world: World, swarm: Swarm) -> None:
+def test_what_no_other_node_takes_is_not_waited_for(world: World, swarm: FakeSwarm) -> None:
     made = service(world, swarm, "d")
     no_node = {"State": "pending", "Err": "no suitable node (scheduling constraints not satisfied on 3 nodes)"}
     later(world, made, 0.1, None, 1, Status=no_node)
     assert drained(world, swarm, "d") < 5
 
 
-def test_what_was_not_whole_before_is_not_waited_for(world: World, swarm: Swarm) -> None:
+def test_what_was_not_whole_before_is_not_waited_for(world: World, swarm: FakeSwarm) -> None:
     service(world, swarm, "d", "e")
     world.node_of(world["e"]).tasks[0]["Status"] = {"State": "failed", "Err": "no such image"}  # type: ignore[union-attr]
     assert drained(world, swarm, "d") < 5
 
 
-def test_a_service_that_does_not_start_elsewhere_is_told_with_its_reason(world: World, swarm: Swarm) -> None:
+def test_a_service_that_does_not_start_elsewhere_is_told_with_its_reason(world: World, swarm: FakeSwarm) -> None:
     made = service(world, swarm, "d", "e")
     later(world, made, 1, "f", 1, Status={"State": "rejected", "Err": "No such image: web"})
     with pytest.raises(DrainTimeout) as failed:
@@ -78,7 +78,7 @@ def test_a_service_that_does_not_start_elsewhere_is_told_with_its_reason(world: 
     golden.check(failed.value.cause, "web", "1 of 2", "rejected", "f", "No such image: web")
 
 
-def test_two_at_once_do_not_take_both_tasks_of_a_service(world: World, swarm: Swarm) -> None:
+def test_two_at_once_do_not_take_both_tasks_of_a_service(world: World, swarm: FakeSwarm) -> None:
     """Workers are taken beside each other; the second one's drain begins when the first one's tasks run elsewhere."""
     made = service(world, swarm, "d", "e")
     fewest: list[int] = []
@@ -104,7 +104,7 @@ def test_two_at_once_do_not_take_both_tasks_of_a_service(world: World, swarm: Sw
     assert min(fewest) == 1
 
 
-def on_its_way(world: World, swarm: Swarm, on: str, **change: Any) -> dict[str, Any]:
+def on_its_way(world: World, swarm: FakeSwarm, on: str, **change: Any) -> dict[str, Any]:
     """The one task of a service that has just been made there."""
     made = world.add_service(swarm, f"etcd-{on}", {on: 1})
     task: dict[str, Any] = world.node_of(world[on]).tasks[-1]  # type: ignore[union-attr]
@@ -113,7 +113,7 @@ def on_its_way(world: World, swarm: Swarm, on: str, **change: Any) -> dict[str, 
     return task
 
 
-def test_what_is_starting_on_another_node_has_started_before(world: World, swarm: Swarm) -> None:
+def test_what_is_starting_on_another_node_has_started_before(world: World, swarm: FakeSwarm) -> None:
     """A database of three, each tied to its node: the first is back with its node, and pulls its image."""
     task, node = on_its_way(world, swarm, "e"), world.node_of(world["d"])
     world.events.append((world.now + 20, lambda: task.update(Status={"State": "running"})))
@@ -124,7 +124,7 @@ def test_what_is_starting_on_another_node_has_started_before(world: World, swarm
 
 
 def test_a_service_whose_node_has_just_come_back_is_not_taken_for_one_without_a_place(
-    world: World, swarm: Swarm
+    world: World, swarm: FakeSwarm
 ) -> None:
     no_node = {"State": "pending", "Err": "no suitable node (scheduling constraints not satisfied on 3 nodes)"}
     task = on_its_way(world, swarm, "e", Status=no_node)
@@ -143,7 +143,7 @@ def test_a_service_whose_node_has_just_come_back_is_not_taken_for_one_without_a_
     ],
 )
 def test_what_may_never_start_holds_nothing_up(
-    world: World, swarm: Swarm, change: dict[str, Any], former: list[str]
+    world: World, swarm: FakeSwarm, change: dict[str, Any], former: list[str]
 ) -> None:
     on_its_way(world, swarm, "d", ends=True)  # on the node itself: it moves
     newest = on_its_way(world, swarm, "e", CreatedAt="9", **change)
@@ -154,7 +154,7 @@ def test_what_may_never_start_holds_nothing_up(
     assert drained(world, swarm, "d") < 5
 
 
-def test_what_never_starts_is_told_and_the_node_stays_as_it_is(world: World, swarm: Swarm) -> None:
+def test_what_never_starts_is_told_and_the_node_stays_as_it_is(world: World, swarm: FakeSwarm) -> None:
     on_its_way(world, swarm, "e")
     with pytest.raises(DrainTimeout) as failed:
         drained(world, swarm, "d")

@@ -10,6 +10,7 @@ from proxmox_swarm.common.errors import CommandFailed, HostError, Unreachable
 from proxmox_swarm.host.docker_install import Engine
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.engine_upgrade import Upgrade, plan
 from tests import golden
 from tests.unit.swarm.fake.world import World
@@ -40,7 +41,7 @@ def planned(world: World, engines: Mapping[str, Engine | HostError], version: st
         return found
 
     (cluster_id,) = {machine.certificate[0] for machine in world.machines.values() if machine.certificate}
-    return plan(world.targets(*engines), world.targets("a", "b", "c"), cluster_id, version, look=look, access=world)
+    return plan(Swarm(world.targets("a", "b", "c"), cluster_id, world), world.targets(*engines), version, look=look)
 
 
 def test_older_engines_are_replaced_and_the_leader_comes_last(managed: World) -> None:

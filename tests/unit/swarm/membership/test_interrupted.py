@@ -18,9 +18,10 @@ from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import managers
 from proxmox_swarm.swarm.engine.errors import OperationError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
-from tests.unit.swarm.fake.world import FakeEngine, Swarm, World
+from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, World
 
 FIRST = {"a": "manager", "b": "manager", "c": "manager", "d": "worker", "e": "worker"}
 WORKER = {"a": "d", "b": "e", "c": "d"}
@@ -38,7 +39,7 @@ class Stack:
     """What is declared and what was recorded, as in a state."""
 
     world: World
-    swarm: Swarm
+    swarm: FakeSwarm
     declared: dict[str, str] = field(default_factory=lambda: dict(FIRST))
     generation: dict[str, int] = field(default_factory=dict)
     restarts: set[str] = field(default_factory=set)
@@ -49,7 +50,7 @@ class Stack:
         """Look, then change; raises the first failure."""
         for name, old in self.records.items():
             self.records[name] = lifecycle.observe(
-                self._spec(name, old.role), self._managers(), self.swarm.id, old.node_id, last=old, access=self.world
+                Swarm(self._managers(), self.swarm.id, self.world), self._spec(name, old.role), old.node_id, last=old
             )
         for name in sorted(self.declared, key=lambda n: (self.declared[n] != "manager", self._health(n), n)):
             if name in self.records and self.built.get(name, 0) != self.generation.get(name, 0):
@@ -75,17 +76,17 @@ class Stack:
     def _member(self, name: str) -> None:
         spec, old = self._spec(name, self.declared[name]), self.records.get(name)
         if old is None:
-            self.records[name] = lifecycle.reconcile(spec, self._managers(), self.swarm.id, **TIMES, access=self.world)
+            self.records[name] = lifecycle.reconcile(Swarm(self._managers(), self.swarm.id, self.world), spec, **TIMES)
         elif old.verdict != "ok" or old.role != spec.role or old.availability != spec.availability:
             self.records[name] = lifecycle.reconcile(
-                spec, self._managers(), self.swarm.id, old, **TIMES, access=self.world
+                Swarm(self._managers(), self.swarm.id, self.world), spec, old, **TIMES
             )
 
     def _remove(self, name: str) -> None:
         old = self.records[name]
         spec = self._spec(name, old.role)
         lifecycle.remove(
-            spec, self._managers(), self.swarm.id, old.node_id, drain_timeout=60, role_timeout=120, access=self.world
+            Swarm(self._managers(), self.swarm.id, self.world), spec, old.node_id, drain_timeout=60, role_timeout=120
         )
         del self.records[name]
 

@@ -5,28 +5,29 @@ from __future__ import annotations
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import JoinFailed
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests import golden
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 DETECTED = "172.16.0.9"
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"])
 
 
-def join(world: World, swarm: Swarm, role: str) -> None:
+def join(world: World, swarm: FakeSwarm, role: str) -> None:
     spec = MemberSpec(world.target("d"), role)
     managers = world.targets("a", "b", "c", *(["d"] if role == "manager" else []))
-    lifecycle.reconcile(spec, managers, swarm.id, join_timeout=60, role_timeout=60, access=world)
+    lifecycle.reconcile(Swarm(managers, swarm.id, world), spec, join_timeout=60, role_timeout=60)
 
 
 @pytest.mark.parametrize("role", ["worker", "manager"])
 def test_a_join_at_another_address_is_undone_and_made_again_when_the_machine_has_its_own(
-    world: World, swarm: Swarm, role: str
+    world: World, swarm: FakeSwarm, role: str
 ) -> None:
     world["d"].detects = DETECTED
     for _run in range(2):
@@ -39,7 +40,7 @@ def test_a_join_at_another_address_is_undone_and_made_again_when_the_machine_has
     assert world.node_of(world["d"]).spec["Availability"] == "active"
 
 
-def test_where_it_cannot_be_undone_it_stays_refused_and_drained(world: World, swarm: Swarm) -> None:
+def test_where_it_cannot_be_undone_it_stays_refused_and_drained(world: World, swarm: FakeSwarm) -> None:
     world["d"].detects = DETECTED
     gone = []
 

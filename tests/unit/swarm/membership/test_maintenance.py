@@ -13,6 +13,7 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.engine.errors import DrainTimeout, EngineError, LockBusy, NoManager, QuorumAtRisk, SwarmError
 from proxmox_swarm.swarm.engine.lock import cluster_lock
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import maintenance, manual_drain
 from tests import golden
 from tests.unit.swarm.fake.world import ELECTION, World
@@ -124,9 +125,8 @@ def test_a_manager_stays_while_another_is_down(world: World) -> None:
     done: list[bool] = []
     with golden.raises(QuorumAtRisk, "b", "10.0.0.2"):
         maintenance.with_node_drained(
-            world.target("b"), world.targets("a", "b", "c"), swarm.id,
-            lambda: done.append(True), access=world, **OUT,
-        )  # fmt: skip
+            Swarm(world.targets("a", "b", "c"), swarm.id, world), world.target("b"), lambda: done.append(True), **OUT
+        )
     assert not done and world.node_of(world["b"]).spec["Availability"] == "active"
 
 
@@ -140,7 +140,7 @@ def test_a_manager_that_stays_says_who_is_down_and_the_command_that_takes_it_fir
 
 def take_out(world: World, cluster_id: str, name: str, action: Callable[[], None]) -> None:
     target = world.target(name)
-    maintenance.with_node_drained(target, world.targets("a", "b", "c"), cluster_id, action, access=world, **OUT)
+    maintenance.with_node_drained(Swarm(world.targets("a", "b", "c"), cluster_id, world), target, action, **OUT)
 
 
 def test_workers_are_out_beside_each_other(world: World) -> None:
@@ -201,7 +201,7 @@ def test_an_action_that_fails_leaves_the_node_as_it_was(world: World) -> None:
 
     with pytest.raises(RuntimeError, match="no"):
         maintenance.with_node_drained(
-            world.target("d"), world.targets("a", "b", "c"), swarm.id, fails, access=world, **OUT
+            Swarm(world.targets("a", "b", "c"), swarm.id, world), world.target("d"), fails, **OUT
         )
     assert world.node_of(world["d"]).spec["Availability"] == "active"
 
@@ -216,7 +216,7 @@ def test_why_the_action_failed_is_told_although_the_node_does_not_come_back(worl
 
     with pytest.raises(RuntimeError, match="not enough memory"):
         maintenance.with_node_drained(
-            world.target("d"), world.targets("a", "b", "c"), swarm.id, fails, access=world, **OUT
+            Swarm(world.targets("a", "b", "c"), swarm.id, world), world.target("d"), fails, **OUT
         )
     assert node.spec["Availability"] == "drain"
 
@@ -226,9 +226,11 @@ def test_a_node_that_does_not_come_back_is_told_and_stays_drained(world: World) 
     node = world.node_of(world["d"])
     with golden.raises(SwarmError, "d", "10.0.0.4"):
         maintenance.with_node_drained(
-            world.target("d"), world.targets("a", "b", "c"), swarm.id,
-            lambda: setattr(world["d"], "on", False), access=world, **OUT,
-        )  # fmt: skip
+            Swarm(world.targets("a", "b", "c"), swarm.id, world),
+            world.target("d"),
+            lambda: setattr(world["d"], "on", False),
+            **OUT,
+        )
     assert node.spec["Availability"] == "drain"
 
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.membership.lifecycle import observe, reconcile
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests import golden
-from tests.unit.swarm.fake.world import Node, Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, Node, World
 
 TIMES = {"join_timeout": 60, "role_timeout": 60}
 
@@ -17,7 +18,7 @@ TIMES = {"join_timeout": 60, "role_timeout": 60}
 def drained(world: World) -> tuple[MemberSpec, str]:
     swarm = world.build(["a"], ["d"])
     world.node_of(world["d"]).spec["Labels"] = {"storage": "ssd"}
-    manual_drain.drain(world.targets("a"), swarm.id, world.target("d"), "new fan", timeout=30, access=world)
+    manual_drain.drain(Swarm(world.targets("a"), swarm.id, world), world.target("d"), "new fan", timeout=30)
     return MemberSpec(world.target("d"), "worker", labels={"storage": "ssd"}), swarm.id
 
 
@@ -30,7 +31,7 @@ def test_it_is_drained_with_the_reason_in_the_swarm(world: World) -> None:
 
 def test_it_is_no_drift_and_its_reason_is_told(world: World) -> None:
     spec, cluster = drained(world)
-    state = observe(spec, world.targets("a"), cluster, world.node_of(world["d"]).id, access=world)
+    state = observe(Swarm(world.targets("a"), cluster, world), spec, world.node_of(world["d"]).id)
     assert state.verdict == "ok"
     golden.check(state.detail, "new fan")
     assert (state.availability, state.labels) == ("active", {"storage": "ssd"})
@@ -39,9 +40,9 @@ def test_it_is_no_drift_and_its_reason_is_told(world: World) -> None:
 def test_bringing_the_node_to_its_declaration_keeps_it(world: World) -> None:
     spec, cluster = drained(world)
     changed = MemberSpec(spec.target, "worker", labels={"storage": "tape"})
-    state = observe(changed, world.targets("a"), cluster, world.node_of(world["d"]).id, access=world)
+    state = observe(Swarm(world.targets("a"), cluster, world), changed, world.node_of(world["d"]).id)
     assert state.verdict == "drifted"
-    reconcile(changed, world.targets("a"), cluster, state, access=world, **TIMES)
+    reconcile(Swarm(world.targets("a"), cluster, world), changed, state, **TIMES)
     after = world.node_of(world["d"]).spec
     assert after["Availability"] == "drain"
     assert after["Labels"] == {"storage": "tape", manual_drain.LABEL: "new fan"}
@@ -50,10 +51,10 @@ def test_bringing_the_node_to_its_declaration_keeps_it(world: World) -> None:
 def test_undrain_ends_it_and_says_why_it_was(world: World) -> None:
     _, cluster = drained(world)
     managers = world.targets("a")
-    assert manual_drain.undrain(managers, cluster, world.target("d"), "active", access=world) == "new fan"
+    assert manual_drain.undrain(Swarm(managers, cluster, world), world.target("d"), "active") == "new fan"
     after = world.node_of(world["d"]).spec
     assert (after["Availability"], after["Labels"]) == ("active", {"storage": "ssd"})
-    assert manual_drain.undrain(managers, cluster, world.target("d"), "active", access=world) is None
+    assert manual_drain.undrain(Swarm(managers, cluster, world), world.target("d"), "active") is None
 
 
 def test_services_that_will_start_elsewhere_without_their_data_are_known_before(world: World) -> None:
@@ -72,17 +73,17 @@ def test_services_that_will_start_elsewhere_without_their_data_are_known_before(
     }
     pin = {"Placement": {"Constraints": ["node.hostname == d"]}}
     world.add_service(swarm, "shop_pinned", {"d": 1}, **data("shop_pinned"), **pin)
-    left = manual_drain.volumes_left(world.targets("a"), swarm.id, world.target("d"), access=world)
+    left = manual_drain.volumes_left(Swarm(world.targets("a"), swarm.id, world), world.target("d"))
     assert left == {"shop_db": ["shop_data"]}
     world.node_of(world["a"]).spec["Availability"] = "drain"
     world.node_of(world["e"]).spec["Availability"] = "pause"
-    assert manual_drain.volumes_left(world.targets("a"), swarm.id, world.target("d"), access=world) == {}
+    assert manual_drain.volumes_left(Swarm(world.targets("a"), swarm.id, world), world.target("d")) == {}
 
 
 # -- which node it is --------------------------------------------------------------------------------------------------
 
 
-def with_a_ghost(world: World) -> tuple[Swarm, Node]:
+def with_a_ghost(world: World) -> tuple[FakeSwarm, Node]:
     """d was rebuilt and joined by hand: the former machine's node is still listed, and first."""
     swarm = world.build(["a"], ["d"])
     ghost = world.node_of(world["d"])
@@ -94,12 +95,12 @@ def with_a_ghost(world: World) -> tuple[Swarm, Node]:
     return swarm, ghost
 
 
-def drain(world: World, swarm: Swarm) -> None:
-    manual_drain.drain(world.targets("a"), swarm.id, world.target("d"), "new fan", timeout=30, access=world)
+def drain(world: World, swarm: FakeSwarm) -> None:
+    manual_drain.drain(Swarm(world.targets("a"), swarm.id, world), world.target("d"), "new fan", timeout=30)
 
 
-def undrain(world: World, swarm: Swarm) -> str | None:
-    return manual_drain.undrain(world.targets("a"), swarm.id, world.target("d"), "active", access=world)
+def undrain(world: World, swarm: FakeSwarm) -> str | None:
+    return manual_drain.undrain(Swarm(world.targets("a"), swarm.id, world), world.target("d"), "active")
 
 
 def test_it_is_the_node_that_the_engine_is_not_the_one_an_earlier_machine_left(world: World) -> None:

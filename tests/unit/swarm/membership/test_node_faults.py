@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import JoinFailed
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberSpec
 
@@ -19,13 +20,13 @@ def swarm(world):
 
 def observe(world, swarm, spec):
     node_id = world[spec.target.node].certificate[1]
-    return lifecycle.observe(spec, world.targets("a", "b", "c"), swarm.id, node_id, access=world)
+    return lifecycle.observe(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, node_id)
 
 
 def reconcile(world, swarm, spec):
     last = observe(world, swarm, spec)
     managers = world.targets("a", "b", "c")
-    return lifecycle.reconcile(spec, managers, swarm.id, last, join_timeout=120, role_timeout=60, access=world)
+    return lifecycle.reconcile(Swarm(managers, swarm.id, world), spec, last, join_timeout=120, role_timeout=60)
 
 
 @pytest.mark.parametrize("seconds", [0, 60])

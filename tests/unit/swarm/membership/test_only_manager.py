@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import MachineOff, SwarmLocked
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests.unit.swarm.fake.world import World
@@ -16,7 +17,7 @@ def test_a_locked_one_needs_the_key_from_the_stack(world: World) -> None:
     world.restart("a")
     spec = MemberSpec(world.target("a"), "manager")
     with pytest.raises(SwarmLocked, match="proxmox-swarm unlock"):
-        lifecycle.reconcile(spec, world.targets("a"), swarm.id, join_timeout=5, role_timeout=5, access=world)
+        lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=5, role_timeout=5)
 
 
 def test_a_machine_that_did_not_start_is_not_waited_for(world: World) -> None:
@@ -29,12 +30,10 @@ def test_a_machine_that_did_not_start_is_not_waited_for(world: World) -> None:
     begun = world.now
     with pytest.raises(MachineOff):
         maintenance.with_node_drained(
+            Swarm(world.targets("a"), swarm.id, world),
             world.target("a"),
-            world.targets("a"),
-            swarm.id,
             power_cycle,
             drain_timeout=30,
             back_timeout=300,
-            access=world,
         )
     assert world.now - begun < 30

@@ -18,12 +18,13 @@ from proxmox_swarm.swarm.engine.errors import (
     QuorumAtRisk,
     SwarmLocked,
 )
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.ports import PortSpec
 from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.objects import network_spec
 from tests import golden
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 MANAGERS = ("a", "b", "c")
 LABELS = {"storage": "ssd"}
@@ -169,7 +170,7 @@ CASES = [
 @dataclass
 class Scene:
     world: World
-    swarm: Swarm
+    swarm: FakeSwarm
     name: str
     spec: MemberSpec
     last: MemberState
@@ -214,7 +215,7 @@ def test_observe_gives_the_verdict_and_changes_nothing(scene: Scene, case: Case)
     before = scene.others(), copy.deepcopy(scene.own())
     scene.world.calls.clear()
     state = lifecycle.observe(
-        scene.spec, known(scene), scene.swarm.id, scene.last.node_id, last=scene.last, access=scene.world
+        Swarm(known(scene), scene.swarm.id, scene.world), scene.spec, scene.last.node_id, last=scene.last
     )
     assert (state.verdict, bool(state.detail)) == (case.verdict, case.verdict != "ok")
     assert (scene.others(), scene.own()) == before
@@ -229,10 +230,12 @@ def test_joining_ends_in_the_declared_member_or_changes_nothing(scene: Scene, ca
     scene.world.calls.clear()
 
     def run() -> MemberState:
-        common = {"join_timeout": 120, "role_timeout": 120, "access": scene.world}
+        common = {"join_timeout": 120, "role_timeout": 120}
         if operation == "converge":
-            return lifecycle.reconcile(scene.spec, known(scene), scene.swarm.id, scene.last, **common)
-        return lifecycle.reconcile(scene.spec, known(scene), scene.swarm.id, **common)
+            return lifecycle.reconcile(
+                Swarm(known(scene), scene.swarm.id, scene.world), scene.spec, scene.last, **common
+            )
+        return lifecycle.reconcile(Swarm(known(scene), scene.swarm.id, scene.world), scene.spec, **common)
 
     # A worker has no lock: such an engine has not heard of its demotion, and is not made a manager once more.
     demoted = case.verdict == "locked" and scene.spec.role == "worker"
@@ -269,7 +272,7 @@ def test_removal_ends_with_the_node_out_and_spares_the_others(scene: Scene, case
 
     def run() -> None:
         lifecycle.remove(
-            scene.spec, known(scene), scene.swarm.id, scene.last.node_id, drain_timeout=30, access=scene.world
+            Swarm(known(scene), scene.swarm.id, scene.world), scene.spec, scene.last.node_id, drain_timeout=30
         )
 
     run()
@@ -288,7 +291,7 @@ def test_removal_ends_with_the_node_out_and_spares_the_others(scene: Scene, case
 def test_a_node_joins_drained_then_gets_labels_and_availability_in_one_step(world: World) -> None:
     swarm = world.build(["a"])
     spec = MemberSpec(world.target("d"), "worker", "pause", LABELS)
-    lifecycle.reconcile(spec, world.targets("a"), swarm.id, join_timeout=60, role_timeout=60, access=world)
+    lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
     writes = [(name, detail) for _, name, detail in world.calls if name in ("swarm_join", "node_update")]
     assert [name for name, _ in writes] == ["swarm_join", "node_update"]
     assert writes[0][1]["Availability"] == "drain"
@@ -300,7 +303,7 @@ def test_overlay_traffic_of_a_node_goes_where_it_is_said_to_and_that_address_is_
     tried: list[PortSpec] = []
     world.closed_ports = lambda *args: tried.append(args[3]) or []  # type: ignore[method-assign,func-returns-value]
     spec = MemberSpec(world.target("d"), "worker", data_path="10.0.9.4")
-    lifecycle.reconcile(spec, world.targets("a"), swarm.id, join_timeout=60, role_timeout=60, access=world)
+    lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
     (body,) = [detail for _, name, detail in world.calls if name == "swarm_join"]
     assert (body["DataPathAddr"], body["AdvertiseAddr"]) == ("10.0.9.4", "10.0.0.4:2377")
     assert tried == [PortSpec(manager=False, data_path_port=4789, data_path="10.0.9.4")]
@@ -309,11 +312,11 @@ def test_overlay_traffic_of_a_node_goes_where_it_is_said_to_and_that_address_is_
 def test_a_promotion_and_a_demotion_are_awaited_on_both_sides(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     spec = MemberSpec(world.target("d"), "manager")
-    lifecycle.reconcile(spec, world.targets("a", "b", "c"), swarm.id, join_timeout=60, role_timeout=60, access=world)
+    lifecycle.reconcile(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
     node = world.node_of(world["d"])
     assert node.in_raft and world["d"].certificate[2] == "manager"
     spec = MemberSpec(world.target("d"), "worker")
-    lifecycle.reconcile(spec, world.targets("a", "b", "d"), swarm.id, join_timeout=60, role_timeout=60, access=world)
+    lifecycle.reconcile(Swarm(world.targets("a", "b", "d"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
     assert not node.in_raft and world["d"].certificate[2] == "worker"
 
 
@@ -323,18 +326,16 @@ def test_tasks_that_do_not_end_stop_a_removal_before_the_node_leaves(world: Worl
     node.tasks = [{"ID": "t1", "ServiceID": "web", "Status": {"State": "running"}}]
     with pytest.raises(DrainTimeout, match="web"):
         lifecycle.remove(
+            Swarm(world.targets("a"), swarm.id, world),
             MemberSpec(world.target("d"), "worker"),
-            world.targets("a"),
-            swarm.id,
             node.id,
             drain_timeout=5,
-            access=world,
         )
     assert world["d"].state == "active" and node.spec["Availability"] == "drain"
     node.tasks[0]["ends"] = True
     node.spec["Availability"] = "active"
     lifecycle.remove(
-        MemberSpec(world.target("d"), "worker"), world.targets("a"), swarm.id, node.id, drain_timeout=5, access=world
+        Swarm(world.targets("a"), swarm.id, world), MemberSpec(world.target("d"), "worker"), node.id, drain_timeout=5
     )
     assert world["d"].state == "inactive"
 
@@ -347,7 +348,7 @@ def test_tasks_of_a_machine_that_died_a_moment_ago_are_not_waited_for(world: Wor
     world["d"].on = False
     begun = world.now
     lifecycle.remove(
-        MemberSpec(world.target("d"), "worker"), world.targets("a"), swarm.id, node.id, drain_timeout=600, access=world
+        Swarm(world.targets("a"), swarm.id, world), MemberSpec(world.target("d"), "worker"), node.id, drain_timeout=600
     )
     assert node.id not in swarm.nodes
     assert world.now - begun < 30
@@ -367,7 +368,7 @@ def test_a_token_rotated_between_reading_and_using_it_is_read_again(world: World
 
     world.engine = lambda target: Rotating(world, target)
     spec = MemberSpec(world.target("d"), "worker")
-    state = lifecycle.reconcile(spec, world.targets("a"), swarm.id, join_timeout=60, role_timeout=60, access=world)
+    state = lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
     assert state.verdict == "ok" and rotated
 
 
@@ -382,9 +383,11 @@ def test_a_join_that_fails_says_what_the_engine_said_and_no_token(world: World) 
     world.engine = lambda t: Refusing(world, t) if t.node == "d" else make(t)
     with pytest.raises(JoinFailed, match="fingerprint") as caught:
         lifecycle.reconcile(
-            MemberSpec(world.target("d"), "worker"), world.targets("a"), swarm.id,
-            join_timeout=60, role_timeout=60, access=world,
-        )  # fmt: skip
+            Swarm(world.targets("a"), swarm.id, world),
+            MemberSpec(world.target("d"), "worker"),
+            join_timeout=60,
+            role_timeout=60,
+        )
     assert "m" * 25 not in str(caught.value) and "w" * 25 not in str(caught.value)
 
 
@@ -401,7 +404,7 @@ def test_ports_that_dockerd_has_not_let_go_of_are_waited_for_then_it_is_restarte
 
     def join() -> MemberState:
         spec = MemberSpec(world.target("d"), "worker")
-        return lifecycle.reconcile(spec, world.targets("a"), swarm.id, join_timeout=60, role_timeout=60, access=world)
+        return lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
 
     if looks < 99:
         assert join().verdict == "ok"
@@ -421,7 +424,7 @@ def test_esp_is_tried_where_the_swarm_has_encrypted_networks(world: World, encry
     tried: list[PortSpec] = []
     world.closed_ports = lambda *args: tried.append(args[3]) or []  # type: ignore[method-assign,func-returns-value]
     spec = MemberSpec(world.target("d"), "worker")
-    lifecycle.reconcile(spec, world.targets("a"), swarm.id, join_timeout=60, role_timeout=60, access=world)
+    lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
     assert [ports.encrypted for ports in tried] == [encrypted]
 
 
@@ -430,9 +433,11 @@ def test_closed_ports_stop_a_join_before_it_begins(world: World) -> None:
     world.closed = ["2377/tcp d → a: no answer", "4789/udp a → d: no answer"]
     with pytest.raises(OperationError, match=r"2377/tcp d → a.*4789/udp a → d"):
         lifecycle.reconcile(
-            MemberSpec(world.target("d"), "worker"), world.targets("a"), swarm.id,
-            join_timeout=60, role_timeout=60, access=world,
-        )  # fmt: skip
+            Swarm(world.targets("a"), swarm.id, world),
+            MemberSpec(world.target("d"), "worker"),
+            join_timeout=60,
+            role_timeout=60,
+        )
     assert world["d"].state == "inactive"
     assert not [name for _, name, _ in world.calls if name == "swarm_join"]
 
@@ -442,11 +447,11 @@ def test_the_last_manager_never_leaves(world: World) -> None:
     spec = MemberSpec(world.target("a"), "manager")
     node_id = world["a"].certificate[1]
     with golden.raises(QuorumAtRisk):
-        lifecycle.remove(spec, world.targets("a"), swarm.id, node_id, drain_timeout=5, access=world)
+        lifecycle.remove(Swarm(world.targets("a"), swarm.id, world), spec, node_id, drain_timeout=5)
     worker = MemberSpec(world.target("d"), "worker")
-    lifecycle.remove(worker, world.targets("a"), swarm.id, world["d"].certificate[1], drain_timeout=5, access=world)
+    lifecycle.remove(Swarm(world.targets("a"), swarm.id, world), worker, world["d"].certificate[1], drain_timeout=5)
     with pytest.raises(QuorumAtRisk):
-        lifecycle.remove(spec, world.targets("a"), swarm.id, node_id, drain_timeout=5, access=world)
+        lifecycle.remove(Swarm(world.targets("a"), swarm.id, world), spec, node_id, drain_timeout=5)
     assert world["a"].state == "active"
 
 
@@ -463,12 +468,10 @@ def test_a_host_that_is_cut_off_from_us_but_alive_is_not_removed(world: World) -
     world.reach = cut
     with golden.raises(OperationError):
         lifecycle.remove(
+            Swarm(world.targets("a"), swarm.id, world),
             MemberSpec(world.target("d"), "worker"),
-            world.targets("a"),
-            swarm.id,
             node_id,
             drain_timeout=5,
-            access=world,
         )
     assert node_id in swarm.nodes
 
@@ -487,22 +490,22 @@ def test_a_machine_rebuilt_and_joined_by_hand_leaves_a_ghost_that_is_told_until_
     managers = world.targets("a", "b", "c")
     last = MemberState("ok", "", former, "worker", "active", {}, "engine-before")
     for _ in range(2):  # a second look finds no less than the first
-        last = lifecycle.observe(spec, managers, swarm.id, last.node_id, last=last, access=world)
+        last = lifecycle.observe(Swarm(managers, swarm.id, world), spec, last.node_id, last=last)
         assert last.verdict == "drifted"
         assert former in last.detail
-    lifecycle.reconcile(spec, managers, swarm.id, last, join_timeout=120, role_timeout=120, access=world)
+    lifecycle.reconcile(Swarm(managers, swarm.id, world), spec, last, join_timeout=120, role_timeout=120)
     assert set(swarm.nodes) == {m.certificate[1] for m in world.machines.values()}
-    assert lifecycle.observe(spec, managers, swarm.id, last.node_id, last=last, access=world).verdict == "ok"
+    assert lifecycle.observe(Swarm(managers, swarm.id, world), spec, last.node_id, last=last).verdict == "ok"
 
 
 def test_a_rebuilt_machine_is_still_one_at_the_second_look() -> None:
     world = World(["a", "b"])
     swarm = world.build(["a"], ["b"])
     spec = MemberSpec(world.target("b"), "worker")
-    last = lifecycle.observe(spec, world.targets("a"), swarm.id, world["b"].certificate[1], access=world)
+    last = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, world["b"].certificate[1])
     world.rebuild("b")
     for _ in range(2):
-        last = lifecycle.observe(spec, world.targets("a"), swarm.id, last.node_id, last=last, access=world)
+        last = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, last.node_id, last=last)
         assert last.verdict == "rebuilt"
 
 
@@ -514,13 +517,13 @@ def test_a_worker_in_another_workers_name_is_told_from_one_that_joined_again_by_
     world.pass_time(60)
 
     world["e"].certificate = theirs
-    seen = lifecycle.observe(spec, world.targets("a"), swarm.id, own[1], last=last, access=world)
+    seen = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, own[1], last=last)
     assert (seen.verdict, seen.node_id) == ("removed", own[1])
     assert theirs[1] in seen.detail
     golden.check(seen.detail, "d", "10.0.0.4")
     before = copy.deepcopy(swarm.nodes[theirs[1]].spec)
     state = lifecycle.reconcile(
-        spec, world.targets("a"), swarm.id, seen, join_timeout=60, role_timeout=60, access=world
+        Swarm(world.targets("a"), swarm.id, world), spec, seen, join_timeout=60, role_timeout=60
     )
     assert state.node_id not in (own[1], theirs[1]) and own[1] not in swarm.nodes
     assert swarm.nodes[theirs[1]].spec == before and world["d"].certificate == theirs
@@ -531,10 +534,10 @@ def test_a_worker_in_another_workers_name_is_told_from_one_that_joined_again_by_
         {"RemoteAddrs": ["10.0.0.1:2377"], "JoinToken": swarm.token("worker"), "Availability": "active"}
     )
     by_hand = world["e"].certificate[1]
-    seen = lifecycle.observe(spec, world.targets("a"), swarm.id, state.node_id, last=state, access=world)
+    seen = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, state.node_id, last=state)
     assert (seen.verdict, seen.node_id) == ("drifted", by_hand)
     again = lifecycle.reconcile(
-        spec, world.targets("a"), swarm.id, seen, join_timeout=60, role_timeout=60, access=world
+        Swarm(world.targets("a"), swarm.id, world), spec, seen, join_timeout=60, role_timeout=60
     )
     assert again.node_id == by_hand, "adopted: it is a member, and nobody else's"
 
@@ -551,7 +554,7 @@ def test_a_worker_that_came_back_empty_and_joined_by_hand_before_it_was_missed_i
     )
     world.pass_time(20)
     swarm.nodes[own].changed = world.now  # it is down from now on
-    seen = lifecycle.observe(spec, world.targets("a"), swarm.id, own, last=last, access=world)
+    seen = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, own, last=last)
     assert (seen.verdict, seen.node_id) == ("drifted", world["e"].certificate[1])
 
 
@@ -568,12 +571,12 @@ def test_a_manager_whose_place_in_raft_another_engine_took_joins_anew(world: Wor
     world["d"].on = thief_runs
     world.pass_time(20)
 
-    seen = lifecycle.observe(spec, world.targets("a", "b"), swarm.id, own[1], last=last, access=world)
+    seen = lifecycle.observe(Swarm(world.targets("a", "b"), swarm.id, world), spec, own[1], last=last)
     assert (seen.verdict, seen.node_id) == ("removed", own[1])
     assert own[1] in seen.detail
     golden.check(seen.detail, "c", "10.0.0.4")
     state = lifecycle.reconcile(
-        spec, world.targets("a", "b"), swarm.id, seen, join_timeout=60, role_timeout=60, access=world
+        Swarm(world.targets("a", "b"), swarm.id, world), spec, seen, join_timeout=60, role_timeout=60
     )
     raft = {node.address for node in swarm.nodes.values() if node.in_raft}
     assert raft == {"10.0.0.1", "10.0.0.2", "10.0.0.3", *(["10.0.0.4"] if thief_runs else [])}
@@ -583,7 +586,7 @@ def test_a_manager_whose_place_in_raft_another_engine_took_joins_anew(world: Wor
         spec = MemberSpec(world.target("d"), "worker")
         last = MemberState("ok", "", former[1], "worker", "active", {}, world["d"].engine_id)
         lifecycle.reconcile(
-            spec, world.targets("a", "b", "c"), swarm.id, last, join_timeout=60, role_timeout=60, access=world
+            Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, last, join_timeout=60, role_timeout=60
         )
         assert former[1] not in swarm.nodes
         assert world["d"].certificate == (swarm.id, own[1], "worker")

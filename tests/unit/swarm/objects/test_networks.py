@@ -9,11 +9,12 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import network_spec, networks
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, network_fields
 from tests import golden
 from tests.unit.swarm.fake.objects import VXLAN
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 FULL = network_fields(
     {
@@ -47,15 +48,15 @@ class Site:
 
     def __init__(self, world: World) -> None:
         self.world = world
-        self.swarm: Swarm = world.build(["a", "b", "c"], ["d"])
-        self.where = (world.targets("a", "b", "c"), self.swarm.id)
+        self.swarm: FakeSwarm = world.build(["a", "b", "c"], ["d"])
+        self.where = Swarm(world.targets("a", "b", "c"), self.swarm.id, world)
         self.engine = world.engine(world.target("a"))
 
     def make(self, name: str = "web", **body: Any) -> str:
-        return networks.make(*self.where, name, network_fields(body), access=self.world)
+        return networks.make(self.where, name, network_fields(body))
 
     def remove(self, network_id: str) -> None:
-        networks.remove(*self.where, network_id, access=self.world)
+        networks.remove(self.where, network_id)
 
     def names(self) -> set[str]:
         return {network["Name"] for network in self.swarm.objects["networks"].values()}
@@ -97,7 +98,7 @@ def test_a_network_has_what_is_declared_and_compares_equal_to_it(site: Site) -> 
     assert live["Options"]["com.docker.network.driver.mtu"] == "1450"
     assert live["IPAM"]["Config"] == [{"Subnet": "10.9.0.0/24", "Gateway": "10.9.0.254"}]
     for name, made, fields in (("web", plain, network_fields({})), ("full", full, FULL)):
-        assert networks.observe(*site.where, name, fields, access=site.world) == (made, fields)
+        assert networks.observe(site.where, name, fields) == (made, fields)
 
 
 def test_the_ipam_driver_is_the_one_that_is_declared(site: Site) -> None:
@@ -116,13 +117,13 @@ def test_one_that_is_gone_or_changed_by_hand_is_seen(site: Site) -> None:
     site.engine.remove("networks", made)
     site.world.pass_time(2)
     declared = network_fields({"mtu": 1450, "labels": {"team": "a"}})
-    assert networks.observe(*site.where, "web", declared, access=site.world) == ("", declared)
+    assert networks.observe(site.where, "web", declared) == ("", declared)
     by_hand = site.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
-    seen = networks.observe(*site.where, "web", declared, access=site.world)
+    seen = networks.observe(site.where, "web", declared)
     assert seen == (by_hand, {**declared, "mtu": 0}), "labels, which can only be given at the start, are no drift"
     for manager in "abc":
         site.world[manager].on = False
-    assert networks.observe(*site.where, "web", declared, access=site.world) is None
+    assert networks.observe(site.where, "web", declared) is None
 
 
 def test_somebody_elses_network_is_taken_over_or_refused_by_what_differs(site: Site) -> None:
@@ -208,12 +209,12 @@ def test_a_replacement_waits_for_a_service_that_goes_with_another_network(site: 
     made = site.make()
     service = site.join(made)
     with pytest.raises(SwarmError, match="shop"):
-        networks.remove(*site.where, made, wait_for_services=True, access=site.world)
+        networks.remove(site.where, made, wait_for_services=True)
 
     def delete() -> None:
         del site.swarm.services[service["ID"]]
         site.world.node_of(site.world["d"]).tasks.clear()  # type: ignore[union-attr]
 
     site.world.events.append((site.world.now + 100, delete))
-    networks.remove(*site.where, made, wait_for_services=True, access=site.world)
+    networks.remove(site.where, made, wait_for_services=True)
     assert site.names() == {"ingress"}

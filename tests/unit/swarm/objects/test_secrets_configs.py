@@ -8,11 +8,12 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import EngineError, NoManager, SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import secrets_configs
 from proxmox_swarm.swarm.objects.secrets_configs import Kind, SecretOrConfig
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL, engine_name
 from tests import golden
-from tests.unit.swarm.fake.world import NO_LEADER, Swarm, World
+from tests.unit.swarm.fake.world import NO_LEADER, FakeSwarm, World
 
 HIDDEN = base64.b64encode(b"hunter2").decode()
 
@@ -27,16 +28,16 @@ class Site:
 
     def __init__(self, world: World) -> None:
         self.world = world
-        self.swarm: Swarm = world.build(["a", "b", "c"])
-        self.where = (world.targets("a", "b", "c"), self.swarm.id)
+        self.swarm: FakeSwarm = world.build(["a", "b", "c"])
+        self.where = Swarm(world.targets("a", "b", "c"), self.swarm.id, world)
 
     def put(self, *numbers: int, kind: Kind = "secrets") -> None:
         for number in numbers:
-            secrets_configs.put(*self.where, version(number, kind), access=self.world)
+            secrets_configs.put(self.where, version(number, kind))
 
     def collect(self, kind: Kind = "secrets", besides: tuple[int, ...] = (), keep: int = 0) -> dict[str, str]:
         names = [version(number).engine_name for number in besides]
-        return secrets_configs.collect(*self.where, kind, "password", besides=names, keep=keep, access=self.world)
+        return secrets_configs.collect(self.where, kind, "password", besides=names, keep=keep)
 
     def there(self, kind: Kind = "secrets") -> list[int]:
         names = [one["Spec"]["Name"] for one in self.swarm.objects[kind].values()]
@@ -64,11 +65,11 @@ def test_a_secret_is_made_with_its_labels_and_found_when_it_is_there(site: Site)
     site.put(1)
     assert site.world.told == [HIDDEN], "sent once"
     name = version(1).engine_name
-    assert secrets_configs.exists(*site.where, "secrets", name, access=site.world) is True
-    assert secrets_configs.exists(*site.where, "secrets", version(2).engine_name, access=site.world) is False
+    assert secrets_configs.exists(site.where, "secrets", name) is True
+    assert secrets_configs.exists(site.where, "secrets", version(2).engine_name) is False
     for manager in "abc":
         site.world[manager].on = False
-    assert secrets_configs.exists(*site.where, "secrets", name, access=site.world) is None
+    assert secrets_configs.exists(site.where, "secrets", name) is None
     with pytest.raises(NoManager):
         site.put(1)
 
@@ -77,7 +78,7 @@ def test_a_config_of_the_same_name_with_another_content_is_nobodys_version(site:
     site.put(1, kind="configs")
     site.put(1, kind="configs")
     with golden.raises(SwarmError, "docker config rm password-000000000001"):
-        secrets_configs.put(*site.where, version(1, "configs", templating="golang"), access=site.world)
+        secrets_configs.put(site.where, version(1, "configs", templating="golang"))
 
 
 def test_what_others_made_is_beside_ours_and_a_copy_under_our_name_is_never_taken_for_it(site: Site) -> None:

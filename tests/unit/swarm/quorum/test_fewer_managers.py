@@ -8,39 +8,48 @@ import pytest
 
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.engine.errors import QuorumAtRisk
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.quorum import reachability
 from tests import golden
-from tests.unit.swarm.fake.world import Node, Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, Node, World
 
 MANAGERS = ["a", "b", "c"]
 
 
-def node(world: World, swarm: Swarm, name: str) -> Node:
+def node(world: World, swarm: FakeSwarm, name: str) -> Node:
     return next(n for n in swarm.nodes.values() if n.hostname == name)
 
 
-def remove(world: World, swarm: Swarm, name: str, *leaving: str) -> None:
+def remove(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> None:
     """As a member is deleted whose last outputs name all three."""
     lifecycle.remove(
-        MemberSpec(world.target(name), "manager"), world.targets(*MANAGERS), swarm.id, node(world, swarm, name).id,
-        drain_timeout=30, role_timeout=60, retiring=world.targets(*leaving), access=world,
-    )  # fmt: skip
+        Swarm(world.targets(*MANAGERS), swarm.id, world),
+        MemberSpec(world.target(name), "manager"),
+        node(world, swarm, name).id,
+        drain_timeout=30,
+        role_timeout=60,
+        retiring=world.targets(*leaving),
+    )
 
 
-def demote(world: World, swarm: Swarm, name: str, *leaving: str) -> MemberState:
+def demote(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> MemberState:
     """As a member is updated whose node is a worker now."""
     found = node(world, swarm, name)
     last = MemberState("ok", "", found.id, "manager", "active", {})
     stay = [other for other in MANAGERS if other not in leaving]
     return lifecycle.reconcile(
-        MemberSpec(world.target(name), "worker"), world.targets(*stay), swarm.id, last,
-        join_timeout=30, role_timeout=60, retiring=world.targets(*leaving), access=world,
-    )  # fmt: skip
+        Swarm(world.targets(*stay), swarm.id, world),
+        MemberSpec(world.target(name), "worker"),
+        last,
+        join_timeout=30,
+        role_timeout=60,
+        retiring=world.targets(*leaving),
+    )
 
 
-def raft(swarm: Swarm) -> set[str]:
+def raft(swarm: FakeSwarm) -> set[str]:
     return {n.hostname for n in swarm.nodes.values() if n.in_raft}
 
 
@@ -74,7 +83,7 @@ def test_a_living_manager_is_demoted_once_a_dead_one_that_is_to_go_is_out(world:
     assert node(world, swarm, "c").spec["Role"] == "worker", "its own turn is still to come"
 
 
-def restart(world: World, swarm: Swarm, name: str, *leaving: str) -> None:
+def restart(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> None:
     """As a manager is power-cycled or its engine restarted."""
     stay = [other for other in MANAGERS if other not in leaving]
     maintenance.restart_engine(

@@ -13,6 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from proxmox_swarm.swarm.engine import managers
 from proxmox_swarm.swarm.engine.errors import LockBusy, OperationError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.quorum.majority import Quorum, can_pause, can_remove, majority
@@ -109,7 +110,7 @@ class Swarming(RuleBasedStateMachine):
     def guarded(self, action, *args, **options) -> bool:
         self.had_quorum = self.world.quorate(self.swarm)
         try:
-            action(*args, access=self.world, **options)
+            action(Swarm(self.known(), self.swarm.id, self.world), *args, **options)
         except LockBusy:
             raise
         except OperationError as error:
@@ -140,7 +141,7 @@ class Swarming(RuleBasedStateMachine):
         node_id = self.member(name)
         alone = len(self.swarm.nodes) == 1
         if node_id and self.guarded(
-            lifecycle.remove, self.spec(name), self.known(), self.swarm.id, node_id,
+            lifecycle.remove, self.spec(name), node_id,
             drain_timeout=5, role_timeout=20, retiring=self.world.targets(*leaving),
         ):  # fmt: skip
             assert self.member(name) == "" or alone
@@ -150,8 +151,6 @@ class Swarming(RuleBasedStateMachine):
         if self.guarded(
             lifecycle.reconcile,
             self.spec(name, role),
-            self.known(),
-            self.swarm.id,
             MemberState("ok", "", self.member(name), role, "active", {}),
             join_timeout=30,
             role_timeout=30,
@@ -173,7 +172,7 @@ class Swarming(RuleBasedStateMachine):
             machine.on = was_on
 
         self.guarded(
-            maintenance.with_node_drained, self.spec(name).target, self.known(), self.swarm.id, action,
+            maintenance.with_node_drained, self.spec(name).target, action,
             drain_timeout=5, back_timeout=20,
         )  # fmt: skip
         assert all(during), "decisions go on while a manager is out"

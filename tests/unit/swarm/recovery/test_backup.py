@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import BackupUnusable, QuorumAtRisk
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import backup
 from proxmox_swarm.swarm.recovery.backup_file import Manifest, read_backup, write_backup
 from tests import golden
@@ -38,11 +39,9 @@ def disks(world: World) -> Disks:
 
 def take(world: World, disks: Disks, names: str = "abc", **options: Any) -> backup.Backup:
     return backup.take(
-        world.targets(*names),
-        next(iter(world.swarms)),
+        Swarm(world.targets(*names), next(iter(world.swarms)), world),
         drain_timeout=30,
         back_timeout=60,
-        access=world,
         files=disks,
         **options,
     )

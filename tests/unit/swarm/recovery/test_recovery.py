@@ -8,12 +8,13 @@ import pytest
 
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.engine.errors import NoManager, RecoveryRefused, SwarmError, SwarmLocked
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import force_new_cluster, locked_key
 from proxmox_swarm.swarm.recovery.state_files import Packed
 from proxmox_swarm.swarm.recovery.survey import Survey, survey
 from tests import golden
 from tests.unit.swarm.fake.lost import LOCKED, Disks
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 OFF = {"a": "stopped", "b": "absent"}
 
@@ -24,7 +25,7 @@ def disks(world: World) -> Disks:
 
 
 def looked(world: World, disks: Disks, names: str = "abc") -> Survey:
-    return survey(world.targets(*names), next(iter(world.swarms)), access=world, files=disks)
+    return survey(Swarm(world.targets(*names), next(iter(world.swarms)), world), files=disks)
 
 
 def lose(world: World, *names: str) -> None:
@@ -42,7 +43,7 @@ def forced(world: World, disks: Disks, kept: list[Packed] | None = None) -> forc
     return force_new_cluster.finish(survivor, found.cluster_id, access=world, files=disks)
 
 
-def raft(swarm: Swarm) -> list[str]:
+def raft(swarm: FakeSwarm) -> list[str]:
     return sorted(node.hostname for node in swarm.nodes.values() if node.in_raft)
 
 

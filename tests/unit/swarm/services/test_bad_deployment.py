@@ -2,6 +2,7 @@
 
 import pytest
 
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import deploy
 from proxmox_swarm.swarm.services.image_check import ImageUnavailable
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged, Serving
@@ -135,7 +136,7 @@ def write(world, run, fields, **more):
     """Deploy without waiting; the waiter, and what it reports."""
     limit = deploy.Deadline.after(600, world.clock)
     run.fields = fields
-    run.written, waiting = deploy.write(world.targets("a"), run.swarm.id, fields, limit=limit, access=world)
+    run.written, waiting = deploy.write(Swarm(world.targets("a"), run.swarm.id, world), fields, limit=limit)
     reports = []
     waiting.report = reports.append
     vars(waiting).update(more)

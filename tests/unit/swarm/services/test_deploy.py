@@ -9,19 +9,20 @@ import pytest
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import deploy
 from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.service_spec import fields_of
 from tests import golden
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 ON_D = {"Placement": {"Constraints": ["node.hostname==d"]}}
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"], ["d", "e"])
 
 
@@ -43,7 +44,7 @@ def declared(image: str = "web:1", mode: dict[str, Any] | None = None, stack: st
 class Deploys:
     """Deploys as a provider does, and keeps what it would record."""
 
-    def __init__(self, world: World, swarm: Swarm) -> None:
+    def __init__(self, world: World, swarm: FakeSwarm) -> None:
         self.world, self.swarm = world, swarm
         self.fields: dict[str, Any] = {}
         self.written: deploy.Written = {}
@@ -52,12 +53,12 @@ class Deploys:
         self.fields = fields
         limit = Deadline.after(timeout, self.world.clock)
         targets = self.world.targets("a", "b")
-        self.written, waiting = deploy.write(targets, self.swarm.id, fields, limit=limit, access=self.world, **options)
+        self.written, waiting = deploy.write(Swarm(targets, self.swarm.id, self.world), fields, limit=limit, **options)
         return waiting.wait()[1]
 
     def seen(self, **options: Any) -> deploy.Observed:
         found = deploy.observe(
-            self.world.targets("a", "b"), self.swarm.id, self.fields, self.written, access=self.world, **options
+            Swarm(self.world.targets("a", "b"), self.swarm.id, self.world), self.fields, self.written, **options
         )
         assert found is not None
         return found
@@ -67,7 +68,7 @@ class Deploys:
 
 
 @pytest.fixture
-def deploys(world: World, swarm: Swarm) -> Deploys:
+def deploys(world: World, swarm: FakeSwarm) -> Deploys:
     return Deploys(world, swarm)
 
 
@@ -119,7 +120,9 @@ def test_a_tag_becomes_a_digest_and_platforms_and_neither_is_drift(world: World,
     assert deploys.live()["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].endswith("d2")
 
 
-def test_a_service_made_by_hand_is_taken_over_while_it_runs_on(world: World, swarm: Swarm, deploys: Deploys) -> None:
+def test_a_service_made_by_hand_is_taken_over_while_it_runs_on(
+    world: World, swarm: FakeSwarm, deploys: Deploys
+) -> None:
     """Neither other words for the same nor a digest start its tasks anew; a real change brings the digest along."""
     made = world.add_service(swarm, "lemp_web", {"d": 1, "e": 1}, ContainerSpec={"Image": "web:1", "DNSConfig": {}})
     running = [task["ID"] for node in swarm.nodes.values() for task in node.tasks]
@@ -231,7 +234,7 @@ def test_a_service_may_crash_until_the_rest_of_its_stack_runs(world: World, depl
     world.images = {"web:1": f"crashes until {world.now + 30}"}
     fields = declared(stack="lemp")
     database = declared("db:1", stack="lemp", Name="lemp_db", Placement={"Constraints": ["node.labels.db==yes"]})
-    deploy.write(world.targets("a"), deploys.swarm.id, database, limit=Deadline.after(9, world.clock), access=world)
+    deploy.write(Swarm(world.targets("a"), deploys.swarm.id, world), database, limit=Deadline.after(9, world.clock))
     pending = deploys.swarm.unplaced[0]
     pending["Status"] = {"State": "preparing"}  # a large image
     golden.check(deploys(fields).progress, "2 of 2")
@@ -428,7 +431,7 @@ def test_secrets_are_found_by_name_and_a_missing_one_is_named(world: World, depl
 def test_a_service_is_removed_also_when_it_is_gone_already(world: World, deploys: Deploys) -> None:
     deploys(declared())
     for _ in range(2):
-        deploy.remove(world.targets("a"), deploys.swarm.id, "lemp_web", access=world)
+        deploy.remove(Swarm(world.targets("a"), deploys.swarm.id, world), "lemp_web")
     assert deploys.seen().fields is None
 
 
@@ -436,7 +439,7 @@ def test_nothing_is_observed_when_no_manager_answers(world: World, deploys: Depl
     deploys(declared())
     for name in "abc":
         world[name].on = False
-    assert deploy.observe(world.targets("a", "b"), deploys.swarm.id, deploys.fields, {}, access=world) is None
+    assert deploy.observe(Swarm(world.targets("a", "b"), deploys.swarm.id, world), deploys.fields, {}) is None
 
 
 def test_a_new_service_has_converged_once_healthy_or_after_some_seconds(world: World, deploys: Deploys) -> None:

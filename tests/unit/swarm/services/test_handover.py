@@ -8,6 +8,7 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.compose import succession
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import networks
 from proxmox_swarm.swarm.objects.network_spec import network_fields
 from proxmox_swarm.swarm.objects.network_users import NetworkInUse
@@ -33,10 +34,10 @@ def objects(services):
 class Site:
     def __init__(self, world):
         self.world, self.swarm, self.said = world, world.build(["a"], ["b"]), []
-        self.where = (world.targets("a"), self.swarm.id)
+        self.where = Swarm(world.targets("a"), self.swarm.id, world)
 
     def write(self, name, more):
-        deploy.write(*self.where, fields(name, more), limit=Deadline.after(60, self.world.clock), access=self.world)
+        deploy.write(self.where, fields(name, more), limit=Deadline.after(60, self.world.clock))
 
     def change(self, before, after):
         """As Pulumi does it: the declared services first, without any deletion."""
@@ -44,18 +45,18 @@ class Site:
             self.write(name, more)
         found = succession.of_services(objects(before), objects(after))
         for name, more in after.items():
-            handover.to_service(*self.where, name, found.get(name, {}), self.said.append, access=self.world)
+            handover.to_service(self.where, name, found.get(name, {}), self.said.append)
             self.write(name, more)
 
     def ports(self):
         return {s["Spec"]["Name"]: [*map(str, published(s["Spec"]))] for s in self.swarm.services.values()}
 
     def network(self):
-        return networks.make(*self.where, "back", network_fields({"subnet": "10.7.0.0/24"}), access=self.world)
+        return networks.make(self.where, "back", network_fields({"subnet": "10.7.0.0/24"}))
 
     def free(self, network_id, *services):
         held = {"back": {"id": network_id, "services": services}}
-        handover.to_network(*self.where, "rear", held, self.said.append, access=self.world)
+        handover.to_network(self.where, "rear", held, self.said.append)
 
 
 @pytest.fixture
@@ -88,7 +89,7 @@ def test_a_port_is_waited_for_until_the_engine_has_released_it(site):
     (live,) = site.swarm.services.values()
     live["Endpoint"] = {"Ports": live["Spec"]["EndpointSpec"]["Ports"]}
     site.world.events.append((site.world.now + 3, live["Endpoint"].clear))
-    handover.to_service(*site.where, "y", {"ports": {"x": ["1/tcp"]}}, site.said.append, access=site.world)
+    handover.to_service(site.where, "y", {"ports": {"x": ["1/tcp"]}}, site.said.append)
     site.write("y", port(1))
     assert site.ports() == {"x": [], "y": ["1/tcp"]}
 
@@ -153,5 +154,5 @@ def test_down_is_what_is_missing_or_has_no_task_that_it_should_have(site):
     site.world.add_service(site.swarm, "stopped", {})["Spec"]["Mode"] = {"Replicated": {"Replicas": 1}}
     site.world.pass_time(30)
     names = ["runs", "idle", "stopped", "gone"]
-    assert handover.down(*site.where, names, access=site.world) == ["gone", "stopped"]
-    assert handover.down(*site.where, [], missing=names, access=site.world) == ["gone"]
+    assert handover.down(site.where, names) == ["gone", "stopped"]
+    assert handover.down(site.where, [], missing=names) == ["gone"]

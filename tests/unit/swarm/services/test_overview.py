@@ -5,17 +5,18 @@ from __future__ import annotations
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import NoManager
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.overview import Failure, look
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"], ["d", "e"])
 
 
-def test_each_service_is_told_with_what_runs_and_what_failed_last(world: World, swarm: Swarm) -> None:
+def test_each_service_is_told_with_what_runs_and_what_failed_last(world: World, swarm: FakeSwarm) -> None:
     world["a"].on = False
     world.pass_time(60)
     web = world.add_service(swarm, "lemp_web", {"d": 2, "e": 1}, ContainerSpec={"Image": "web:1@sha256:d1"})
@@ -36,15 +37,15 @@ def test_each_service_is_told_with_what_runs_and_what_failed_last(world: World, 
             Status={"State": state, "Err": error, "Timestamp": time},
         )
     node.tasks[0]["Status"]["Timestamp"] = "000009999.00"
-    found, alone = look(world.targets("a", "b"), swarm.id, access=world)
+    found, alone = look(Swarm(world.targets("a", "b"), swarm.id, world))
     assert (found.stack, found.status.progress, found.image) == ("lemp", "3 of 3 running", "web:1@sha256:d1")
     assert (found.since, found.nodes) == ("000009999.00", ("d", "e"))
     assert found.failure == Failure("3", "e", '"non-zero exit (1)"')
     assert (alone.stack, alone.since, alone.nodes, alone.failure) == ("", "", (), None)
 
 
-def test_without_a_manager_there_is_nothing_to_tell(world: World, swarm: Swarm) -> None:
+def test_without_a_manager_there_is_nothing_to_tell(world: World, swarm: FakeSwarm) -> None:
     for name in "abc":
         world[name].on = False
     with pytest.raises(NoManager):
-        look(world.targets("a", "b"), swarm.id, access=world)
+        look(Swarm(world.targets("a", "b"), swarm.id, world))

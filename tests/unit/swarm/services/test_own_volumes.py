@@ -4,6 +4,7 @@ import pytest
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import own_volumes, shared_data
 from proxmox_swarm.swarm.services.labels import STACK
@@ -32,7 +33,7 @@ def test_volumes_of_a_template_are_removed_and_no_others(world, deploys):  # noq
     }
     world["e"].on = False
     owned, hosts = volume_names.owned_by([spec(own)]), world.targets("d", "e")
-    assert own_volumes.remove(world.targets("a"), deploys.swarm.id, owned, (), hosts, access=world) == hosts[1:]
+    assert own_volumes.remove(Swarm(world.targets("a"), deploys.swarm.id, world), owned, (), hosts) == hosts[1:]
     assert world["d"].volumes.keys() == {**others, **used}.keys()
 
 

@@ -7,30 +7,31 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import rebalance
 from proxmox_swarm.swarm.services.rebalance import Outcome, Plan
 from tests import golden
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"], ["d", "e"])
 
 
-def planned(world: World, swarm: Swarm, *names: str) -> dict[str, Plan]:
-    return {plan.name: plan for plan in rebalance.plan(world.targets("a", "b"), swarm.id, names, access=world)}
+def planned(world: World, swarm: FakeSwarm, *names: str) -> dict[str, Plan]:
+    return {plan.name: plan for plan in rebalance.plan(Swarm(world.targets("a", "b"), swarm.id, world), names)}
 
 
-def rebalanced(world: World, swarm: Swarm, plan: Plan, timeout: float = 60) -> Outcome:
-    return rebalance.even_out(world.targets("a", "b"), swarm.id, plan, timeout=timeout, access=world)
+def rebalanced(world: World, swarm: FakeSwarm, plan: Plan, timeout: float = 60) -> Outcome:
+    return rebalance.even_out(Swarm(world.targets("a", "b"), swarm.id, world), plan, timeout=timeout)
 
 
 def updates(world: World) -> list[Any]:
     return [detail for _, name, detail in world.calls if name == "service_update"]
 
 
-def test_an_uneven_service_is_restarted_once_and_moved_tasks_are_counted(world: World, swarm: Swarm) -> None:
+def test_an_uneven_service_is_restarted_once_and_moved_tasks_are_counted(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3, "e": 2})
     plan = planned(world, swarm)["web"]
     assert (plan.untouched, plan.tasks) == ("", 5)
@@ -45,7 +46,7 @@ def test_an_uneven_service_is_restarted_once_and_moved_tasks_are_counted(world: 
     assert planned(world, swarm)["web"].untouched == "even"
 
 
-def test_a_conflict_with_another_writer_is_read_again_and_forced_once(world: World, swarm: Swarm) -> None:
+def test_a_conflict_with_another_writer_is_read_again_and_forced_once(world: World, swarm: FakeSwarm) -> None:
     service = world.add_service(swarm, "web", {"d": 3})
     plan = planned(world, swarm)["web"]
     world.sequence_errors = 3
@@ -54,7 +55,7 @@ def test_a_conflict_with_another_writer_is_read_again_and_forced_once(world: Wor
     assert swarm.services[service["ID"]]["Spec"]["TaskTemplate"]["ForceUpdate"] == 1
 
 
-def test_a_service_that_became_even_since_the_plan_is_skipped(world: World, swarm: Swarm) -> None:
+def test_a_service_that_became_even_since_the_plan_is_skipped(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3})
     plan = planned(world, swarm)["web"]
     rebalanced(world, swarm, plan)
@@ -63,7 +64,7 @@ def test_a_service_that_became_even_since_the_plan_is_skipped(world: World, swar
     assert updates(world) == []
 
 
-def test_what_is_skipped_and_why(world: World, swarm: Swarm) -> None:
+def test_what_is_skipped_and_why(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "even", {"d": 1, "e": 1})
     world.add_service(swarm, "pinned", {"d": 3}, Placement={"Constraints": ["node.hostname==d"]})
     volume = {"Type": "volume", "Source": "data"}
@@ -88,7 +89,7 @@ def test_what_is_skipped_and_why(world: World, swarm: Swarm) -> None:
     assert updates(world) == []
 
 
-def test_a_drained_node_gets_no_tasks(world: World, swarm: Swarm) -> None:
+def test_a_drained_node_gets_no_tasks(world: World, swarm: FakeSwarm) -> None:
     for name in "abce":
         node = world.node_of(world[name])
         assert node is not None
@@ -98,14 +99,14 @@ def test_a_drained_node_gets_no_tasks(world: World, swarm: Swarm) -> None:
 
 
 @pytest.mark.parametrize("state", ["paused", "rollback_completed"])
-def test_a_failed_update_is_an_error_with_its_reason(world: World, swarm: Swarm, state: str) -> None:
+def test_a_failed_update_is_an_error_with_its_reason(world: World, swarm: FakeSwarm, state: str) -> None:
     world.add_service(swarm, "web", {"d": 3})
     world.update_ends = state
     with golden.raises(SwarmError, "web", "update paused due to failure"):
         rebalanced(world, swarm, planned(world, swarm)["web"])
 
 
-def test_an_update_that_does_not_end_is_an_error_at_the_deadline(world: World, swarm: Swarm) -> None:
+def test_an_update_that_does_not_end_is_an_error_at_the_deadline(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3})
     begun = world.now
     with golden.raises(SwarmError, "web", "3 s", "updating"):
@@ -113,7 +114,7 @@ def test_an_update_that_does_not_end_is_an_error_at_the_deadline(world: World, s
     assert world.now - begun < 6
 
 
-def test_a_manager_that_dies_meanwhile_is_replaced_by_another(world: World, swarm: Swarm) -> None:
+def test_a_manager_that_dies_meanwhile_is_replaced_by_another(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3})
     plan = planned(world, swarm)["web"]
     world.events.append((world.now + 2, lambda: setattr(world["a"], "on", False)))
@@ -121,7 +122,7 @@ def test_a_manager_that_dies_meanwhile_is_replaced_by_another(world: World, swar
     assert not world["a"].on
 
 
-def test_a_name_that_no_service_has_is_refused(world: World, swarm: Swarm) -> None:
+def test_a_name_that_no_service_has_is_refused(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 1})
     with golden.raises(SwarmError, "wbe", "web"):
         planned(world, swarm, "wbe")

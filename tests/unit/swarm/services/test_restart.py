@@ -5,21 +5,22 @@ from __future__ import annotations
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services.restart import restart
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from tests import golden
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"], ["d", "e"])
 
 
-def test_every_task_restarts_once_and_is_waited_for(world: World, swarm: Swarm) -> None:
+def test_every_task_restarts_once_and_is_waited_for(world: World, swarm: FakeSwarm) -> None:
     service = world.add_service(swarm, "web", {"d": 2, "e": 1})
     before = {task["ID"] for node in swarm.nodes.values() for task in node.tasks}
-    status = restart(world.targets("a", "b"), swarm.id, "web", timeout=60, access=world)
+    status = restart(Swarm(world.targets("a", "b"), swarm.id, world), "web", timeout=60)
     golden.check(status.progress, "3 of 3")
     running = {t["ID"] for node in swarm.nodes.values() for t in node.tasks if t["DesiredState"] == "running"}
     assert len(running) == 3 and not running & before
@@ -27,10 +28,10 @@ def test_every_task_restarts_once_and_is_waited_for(world: World, swarm: Swarm) 
     assert [name for _, name, _ in world.calls].count("service_update") == 1
 
 
-def test_a_service_that_fails_to_converge_is_an_error(world: World, swarm: Swarm) -> None:
+def test_a_service_that_fails_to_converge_is_an_error(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 2})
     world.update_ends = "paused"
     with pytest.raises(ServiceNotConverged, match="web"):
-        restart(world.targets("a", "b"), swarm.id, "web", timeout=60, access=world)
+        restart(Swarm(world.targets("a", "b"), swarm.id, world), "web", timeout=60)
     with golden.raises(SwarmError, "gone"):
-        restart(world.targets("a", "b"), swarm.id, "gone", timeout=60, access=world)
+        restart(Swarm(world.targets("a", "b"), swarm.id, world), "gone", timeout=60)

@@ -9,12 +9,13 @@ from types import MappingProxyType
 import pytest
 
 from proxmox_swarm.host.facts import Disk
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.status import collect
 from proxmox_swarm.swarm.status.report import GIB, DeclaredNode, Status
 from tests import golden
-from tests.unit.swarm.fake.world import Swarm, World
+from tests.unit.swarm.fake.world import FakeSwarm, World
 
 NAMES = ("a", "b", "c", "d", "e")
 
@@ -40,11 +41,11 @@ def declared(
 
 
 @pytest.fixture
-def swarm(world: World) -> Swarm:
+def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"], ["d", "e"])
 
 
-def seen(world: World, swarm: Swarm, **change: object) -> Status:
+def seen(world: World, swarm: FakeSwarm, **change: object) -> Status:
     return collect.look(declared(world), swarm.id, access=world, **change)  # type: ignore[arg-type]
 
 
@@ -52,7 +53,7 @@ def problems(status: Status) -> list[tuple[str, str]]:
     return [(problem.kind, problem.subject) for problem in status.problems]
 
 
-def test_a_swarm_where_all_is_well_is_whole(world: World, swarm: Swarm) -> None:
+def test_a_swarm_where_all_is_well_is_whole(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 1, "e": 1})
     status = seen(world, swarm)
     assert status.verdict == "whole", status.problems
@@ -62,7 +63,7 @@ def test_a_swarm_where_all_is_well_is_whole(world: World, swarm: Swarm) -> None:
     assert {node.engine for node in status.nodes} == {"active"}
 
 
-def test_a_manager_that_is_off_leaves_none_to_spare(world: World, swarm: Swarm) -> None:
+def test_a_manager_that_is_off_leaves_none_to_spare(world: World, swarm: FakeSwarm) -> None:
     world["b"].on = False
     world.pass_time(20)
     status = seen(world, swarm)
@@ -74,7 +75,7 @@ def test_a_manager_that_is_off_leaves_none_to_spare(world: World, swarm: Swarm) 
 
 
 def test_a_machine_that_does_not_run_is_no_reachable_manager_though_the_leader_believes_so(
-    world: World, swarm: Swarm
+    world: World, swarm: FakeSwarm
 ) -> None:
     status = seen(world, swarm)
     one = status.with_power({"b": "stopped", "d": "stopped", "c": "running"})
@@ -86,7 +87,9 @@ def test_a_machine_that_does_not_run_is_no_reachable_manager_though_the_leader_b
     assert problems(two)[0] == ("quorum", "")
 
 
-def test_without_a_majority_there_is_no_quorum_and_each_engine_tells_what_it_knows(world: World, swarm: Swarm) -> None:
+def test_without_a_majority_there_is_no_quorum_and_each_engine_tells_what_it_knows(
+    world: World, swarm: FakeSwarm
+) -> None:
     world["b"].on = world["c"].on = False
     status = seen(world, swarm)
     assert status.verdict == "no-quorum"
@@ -101,7 +104,7 @@ def test_without_a_majority_there_is_no_quorum_and_each_engine_tells_what_it_kno
     }
 
 
-def test_nobody_answers(world: World, swarm: Swarm) -> None:
+def test_nobody_answers(world: World, swarm: FakeSwarm) -> None:
     for name in NAMES:
         world[name].on = False
     status = seen(world, swarm)
@@ -111,7 +114,7 @@ def test_nobody_answers(world: World, swarm: Swarm) -> None:
     assert not any(node.answers for node in status.nodes)
 
 
-def test_a_look_ends_in_its_time_whoever_hangs(world: World, swarm: Swarm, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_look_ends_in_its_time_whoever_hangs(world: World, swarm: FakeSwarm, monkeypatch: pytest.MonkeyPatch) -> None:
     facts = world.host_facts
     monkeypatch.setattr(
         world, "host_facts", lambda target, mounts: time.sleep(5) if target.node == "e" else facts(target, mounts)
@@ -124,7 +127,7 @@ def test_a_look_ends_in_its_time_whoever_hangs(world: World, swarm: Swarm, monke
     assert status.nodes[3].certificate is not None
 
 
-def test_an_engine_that_is_down_is_told_from_a_machine_that_is(world: World, swarm: Swarm) -> None:
+def test_an_engine_that_is_down_is_told_from_a_machine_that_is(world: World, swarm: FakeSwarm) -> None:
     world["d"].engine_up = False
     status = seen(world, swarm)
     assert problems(status) == [("engine", "d")]
@@ -134,7 +137,7 @@ def test_an_engine_that_is_down_is_told_from_a_machine_that_is(world: World, swa
 
 
 @pytest.mark.parametrize("state", ["locked", "pending", "error"])
-def test_an_engine_that_is_in_trouble_says_so(world: World, swarm: Swarm, state: str) -> None:
+def test_an_engine_that_is_in_trouble_says_so(world: World, swarm: FakeSwarm, state: str) -> None:
     world["c"].state = state
     world.pass_time(20)
     status = seen(world, swarm)
@@ -143,7 +146,7 @@ def test_an_engine_that_is_in_trouble_says_so(world: World, swarm: Swarm, state:
     assert status.nodes[2].verdict == state
 
 
-def test_nodes_that_left_were_removed_or_are_in_another_swarm_are_told_apart(world: World, swarm: Swarm) -> None:
+def test_nodes_that_left_were_removed_or_are_in_another_swarm_are_told_apart(world: World, swarm: FakeSwarm) -> None:
     world.engine(world.target("d")).swarm_leave()
     e = world.node_of(world["e"])
     assert e is not None
@@ -157,7 +160,7 @@ def test_nodes_that_left_were_removed_or_are_in_another_swarm_are_told_apart(wor
     assert {kind for kind, _ in problems(status)} == {"member"}
 
 
-def test_a_node_that_is_not_as_declared_and_one_that_was_never_brought_up(world: World, swarm: Swarm) -> None:
+def test_a_node_that_is_not_as_declared_and_one_that_was_never_brought_up(world: World, swarm: FakeSwarm) -> None:
     node = world.node_of(world["d"])
     assert node is not None
     node.spec["Availability"] = "pause"
@@ -168,14 +171,14 @@ def test_a_node_that_is_not_as_declared_and_one_that_was_never_brought_up(world:
     golden.check(status.problems[1].text, "pause", "active")
 
 
-def test_a_member_nobody_declared_is_told(world: World, swarm: Swarm) -> None:
+def test_a_member_nobody_declared_is_told(world: World, swarm: FakeSwarm) -> None:
     status = collect.look(declared(world, ("a", "b", "c", "d")), swarm.id, access=world)
     assert status.verdict == "degraded"
     assert problems(status) == [("undeclared", "e")]
     golden.check(status.nodes[-1].state, "ready")
 
 
-def test_what_an_earlier_machine_left_behind_is_told_apart_from_strangers(world: World, swarm: Swarm) -> None:
+def test_what_an_earlier_machine_left_behind_is_told_apart_from_strangers(world: World, swarm: FakeSwarm) -> None:
     world.rebuild("d")
     world.pass_time(20)
     world.engine(world.target("d")).swarm_join(
@@ -192,7 +195,7 @@ def recorded(world: World) -> dict[str, str]:
     return {name: world[name].certificate[1] for name in NAMES}
 
 
-def test_a_worker_in_another_ones_name_is_told_in_the_words_of_a_refresh(world: World, swarm: Swarm) -> None:
+def test_a_worker_in_another_ones_name_is_told_in_the_words_of_a_refresh(world: World, swarm: FakeSwarm) -> None:
     ids = recorded(world)
     world.pass_time(60)
     world["e"].certificate = world["d"].certificate
@@ -203,11 +206,11 @@ def test_a_worker_in_another_ones_name_is_told_in_the_words_of_a_refresh(world: 
     e = status.nodes[4]
     assert (e.verdict, e.entry and e.entry.node_id, len(status.nodes)) == ("removed", ids["e"], 5)
     spec = MemberSpec(world.target("e"), "worker")
-    refreshed = lifecycle.observe(spec, world.targets("a"), swarm.id, ids["e"], access=world)
+    refreshed = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, ids["e"])
     assert (e.verdict, e.detail) == (refreshed.verdict, refreshed.detail)
 
 
-def test_a_manager_whose_place_was_taken_is_told_in_the_words_of_a_refresh(world: World, swarm: Swarm) -> None:
+def test_a_manager_whose_place_was_taken_is_told_in_the_words_of_a_refresh(world: World, swarm: FakeSwarm) -> None:
     ids = recorded(world)
     world.pass_time(60)
     world["d"].certificate = world["c"].certificate
@@ -223,7 +226,7 @@ def test_a_manager_whose_place_was_taken_is_told_in_the_words_of_a_refresh(world
 
 
 def test_engines_that_are_one_node_are_told_where_nothing_is_left_to_tell_whose_it_is(
-    world: World, swarm: Swarm
+    world: World, swarm: FakeSwarm
 ) -> None:
     ids = recorded(world)
     world["e"].certificate = world["d"].certificate
@@ -237,7 +240,7 @@ def test_engines_that_are_one_node_are_told_where_nothing_is_left_to_tell_whose_
     assert [node.verdict for node in unknown.nodes] == ["ok"] * 3 + ["twin"] * 2
 
 
-def test_a_member_at_another_address_than_declared_is_itself_and_no_stranger(world: World, swarm: Swarm) -> None:
+def test_a_member_at_another_address_than_declared_is_itself_and_no_stranger(world: World, swarm: FakeSwarm) -> None:
     """As behind address translation: who it is, its engine says."""
     node = world.node_of(world["d"])
     assert node is not None
@@ -245,7 +248,7 @@ def test_a_member_at_another_address_than_declared_is_itself_and_no_stranger(wor
     assert seen(world, swarm).verdict == "whole"
 
 
-def test_a_service_that_is_not_spread_evenly_is_no_fault_and_told(world: World, swarm: Swarm) -> None:
+def test_a_service_that_is_not_spread_evenly_is_no_fault_and_told(world: World, swarm: FakeSwarm) -> None:
     world["c"].expires -= 10 * 86400  # the notes name the first to expire: no tie
     world.add_service(swarm, "web", {"d": 4})
     status = seen(world, swarm)
@@ -253,9 +256,9 @@ def test_a_service_that_is_not_spread_evenly_is_no_fault_and_told(world: World, 
     golden.check(status.notes, "web")
 
 
-def test_a_drain_by_hand_and_a_rotation_of_the_ca_are_no_faults(world: World, swarm: Swarm) -> None:
+def test_a_drain_by_hand_and_a_rotation_of_the_ca_are_no_faults(world: World, swarm: FakeSwarm) -> None:
     world["c"].expires -= 10 * 86400  # the notes name the first to expire: no tie
-    manual_drain.drain(world.targets("a"), swarm.id, world.target("d"), "new fan", timeout=30, access=world)
+    manual_drain.drain(Swarm(world.targets("a"), swarm.id, world), world.target("d"), "new fan", timeout=30)
     swarm.next_pem = "the next CA"
     status = seen(world, swarm)
     assert status.verdict == "whole"
@@ -268,7 +271,7 @@ def test_a_drain_by_hand_and_a_rotation_of_the_ca_are_no_faults(world: World, sw
     [(-80, 10, ["10 days"]), (-90, -1, []), (-70, 20, None)],
 )
 def test_a_certificate_that_was_not_renewed_in_time_is_told(
-    world: World, swarm: Swarm, issued: int, left: int, said: list[str] | None
+    world: World, swarm: FakeSwarm, issued: int, left: int, said: list[str] | None
 ) -> None:
     world.now = 1e9
     world["d"].issued, world["d"].expires = issued * 86400, left * 86400
@@ -288,7 +291,7 @@ def test_a_certificate_that_was_not_renewed_in_time_is_told(
     ],
 )
 def test_a_disk_short_of_room_or_not_mounted_is_told(
-    world: World, swarm: Swarm, disk: Disk, said: list[str] | None
+    world: World, swarm: FakeSwarm, disk: Disk, said: list[str] | None
 ) -> None:
     world["d"].disks = (disk,)
     status = seen(world, swarm)
@@ -297,7 +300,7 @@ def test_a_disk_short_of_room_or_not_mounted_is_told(
         golden.check(status.problems[0].text, *said)
 
 
-def test_without_asking_hosts_the_managers_list_is_told(world: World, swarm: Swarm) -> None:
+def test_without_asking_hosts_the_managers_list_is_told(world: World, swarm: FakeSwarm) -> None:
     world["d"].on = False
     world.pass_time(20)
     world.calls.clear()

@@ -13,6 +13,7 @@ from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import manual_drain
 
 
@@ -25,18 +26,20 @@ def drain(stack: str, project: Path, node: str, reason: str, say: Callable[[str]
         raise CommandError("say why, for whoever meets it at night: --reason 'new power supply'")
     nodes = stack_nodes(stack, project)
     target, timeout = nodes.target(node), nodes.settings.deadlines.drain
-    for service, volumes in manual_drain.volumes_left(nodes.managers, nodes.cluster_id, target).items():
+    for service, volumes in manual_drain.volumes_left(Swarm(nodes.managers, nodes.cluster_id), target).items():
         say(
             f"{service} will start on another node, with an empty volume {', '.join(volumes)}: its data stays on {node}"
         )
-    manual_drain.drain(nodes.managers, nodes.cluster_id, target, reason.strip(), timeout=timeout)
+    manual_drain.drain(Swarm(nodes.managers, nodes.cluster_id), target, reason.strip(), timeout=timeout)
 
 
 def undrain(stack: str, project: Path, node: str) -> str | None:
     """Give a node its declared availability again; the reason it was drained for, None if it was not."""
     nodes = stack_nodes(stack, project)
     target = nodes.target(node)
-    return manual_drain.undrain(nodes.managers, nodes.cluster_id, target, nodes.settings.nodes[node].availability)
+    return manual_drain.undrain(
+        Swarm(nodes.managers, nodes.cluster_id), target, nodes.settings.nodes[node].availability
+    )
 
 
 app = typer.Typer()

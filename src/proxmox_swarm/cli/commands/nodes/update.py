@@ -19,6 +19,7 @@ from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import maintenance
 from proxmox_swarm.swarm.quorum import leadership
 
@@ -72,7 +73,7 @@ def _in_turn(nodes: StackNodes, names: Sequence[str]) -> list[Target]:
     """Workers, then managers, the leader last: each election would cost a moment in which nothing can be changed."""
     chosen = [nodes.target(name) for name in names or nodes.settings.nodes]
     managers = {node.name for node in nodes.settings.managers}
-    leader = leadership.address_of_leader(nodes.managers, nodes.cluster_id)
+    leader = leadership.address_of_leader(Swarm(nodes.managers, nodes.cluster_id))
     return sorted(chosen, key=lambda target: (target.node in managers, target.address == leader))
 
 

@@ -15,6 +15,7 @@ from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import backup
 from proxmox_swarm.swarm.recovery.backup_file import write_backup
 
@@ -34,8 +35,7 @@ def take_backup(stack: str, project: Path, to: Path | None, node: str, *, stop_d
         raise CommandError(f"{node} is no declared manager; those are {', '.join(managers)}")
     deadlines = nodes.settings.deadlines
     taken = backup.take(
-        nodes.managers,
-        nodes.cluster_id,
+        Swarm(nodes.managers, nodes.cluster_id),
         node=node,
         stop_decisions=stop_decisions,
         drain_timeout=deadlines.drain,

@@ -29,6 +29,7 @@ from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.runner.state import hosts_of_nodes
 from proxmox_swarm.settings import Settings
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.removal import remove
 from proxmox_swarm.swarm.status.inventory import Inventory, read_inventory
@@ -102,7 +103,7 @@ def _require_silent(gone: Mapping[str, RecordedMember], left: Sequence[RecordedM
     if not gone:
         return None
     managers = [member.target for member in left if member.role == "manager"]
-    found = read_inventory(managers, next(iter(gone.values())).cluster_id)
+    found = read_inventory(Swarm(managers, next(iter(gone.values())).cluster_id))
     ready = {entry.node_id for entry in found.nodes if entry.state == "ready"}
     answers = answering([member.target.address for member in gone.values()])
     alive = [str(m.target) for m in gone.values() if m.node_id in ready or m.target.address in answers]
@@ -116,9 +117,8 @@ def _require_silent(gone: Mapping[str, RecordedMember], left: Sequence[RecordedM
 
 def _remove(member: RecordedMember, left: Sequence[RecordedMember], settings: Settings) -> None:
     remove(
+        Swarm([other.target for other in left if other.role == "manager"], member.cluster_id),
         MemberSpec(member.target, "manager" if member.role == "manager" else "worker"),
-        [other.target for other in left if other.role == "manager"],
-        member.cluster_id,
         member.node_id,
         drain_timeout=settings.deadlines.drain,
         role_timeout=settings.deadlines.role,

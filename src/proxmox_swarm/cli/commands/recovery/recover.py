@@ -22,6 +22,7 @@ from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.proxmox.power import power_of
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.swarm.engine.lock import cluster_lock
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import backup, force_new_cluster
 from proxmox_swarm.swarm.recovery import restore as restoring
 from proxmox_swarm.swarm.recovery.backup_file import read_backup, write_backup
@@ -169,7 +170,7 @@ def _keys(stack: str, project: Path, chosen: Choices) -> list[str]:
 
 def _look(nodes: StackNodes, say: Say) -> _Found:
     """What is left of the swarm, told a line a manager, and the power of their machines."""
-    found = _Found(survey(nodes.all_managers, nodes.cluster_id), _power(nodes))
+    found = _Found(survey(Swarm(nodes.all_managers, nodes.cluster_id)), _power(nodes))
     for sight in found.survey.sights:
         machine = "" if sight.disk is not None else f"; machine {found.power.get(sight.target.node, 'not known')}"
         other = f"; of swarm {sight.cluster_id}" if sight.cluster_id not in ("", nodes.cluster_id) else ""

@@ -14,6 +14,7 @@ from proxmox_swarm.project.stack_nodes import of_outputs
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.swarm.cluster import autolock
+from proxmox_swarm.swarm.engine.managers import Swarm
 
 KEYS = ("unlockKey", "previousUnlockKey")
 
@@ -28,7 +29,7 @@ def unlock(stack: str, project: Path, key: str | None) -> list[str]:
     outputs = open_stack(stack, project).outputs(secrets=key is None)
     nodes = of_outputs(read_settings(project, stack), outputs)
     keys = [str(outputs.get(name) or "") for name in KEYS] if key is None else [key]
-    return autolock.unlock_managers(nodes.managers, nodes.cluster_id, keys)
+    return autolock.unlock_managers(Swarm(nodes.managers, nodes.cluster_id), keys)
 
 
 app = typer.Typer()

@@ -33,6 +33,7 @@ from proxmox_swarm.runner.run import Confirm
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import own_volumes
 from proxmox_swarm.swarm.services import restart as domain
@@ -87,7 +88,7 @@ def down(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, 
     if held:
         nodes = stack_nodes(stack.name, stack.project)
         hosts = list(nodes.targets.values())
-        for host in own_volumes.remove(nodes.managers, nodes.cluster_id, held, kept, hosts):
+        for host in own_volumes.remove(Swarm(nodes.managers, nodes.cluster_id), held, kept, hosts):
             say(f"{host} did not answer: its volumes are still there. Run this again when it is back")
     say(f"down: {', '.join(chosen) or 'there are no stacks'}")
 
@@ -100,7 +101,7 @@ def restart(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
     nodes = stack_nodes(stack, project)
     settings = nodes.settings
     for name in choose(names, settings):
-        services = services_of(nodes.managers, nodes.cluster_id, name)
+        services = services_of(Swarm(nodes.managers, nodes.cluster_id), name)
         if not services:
             say(f"{name}: not in the swarm; `{hints.command(stack, 'stacks', 'up', name)}` brings it up")
         for service in services:
@@ -109,7 +110,7 @@ def restart(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
                 continue
             started = time.monotonic()
             timeout = settings.stacks[name].timeout
-            status = domain.restart(nodes.managers, nodes.cluster_id, service.name, timeout=timeout)
+            status = domain.restart(Swarm(nodes.managers, nodes.cluster_id), service.name, timeout=timeout)
             say(line("restart", f"{service.name}: {status.progress}", time.monotonic() - started))
 
 

@@ -24,6 +24,7 @@ from proxmox_swarm.compose.export.differences import Difference
 from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.toolchain import docker_cli
 
 Say = Callable[[str], None]
@@ -49,7 +50,7 @@ def import_stacks(stack: str, project: Path, names: Sequence[str], say: Say, opt
     if options.under and not re.fullmatch(r"[a-zA-Z0-9][\w-]*", options.under, re.ASCII):
         raise CommandError(f"--as {options.under}: a stack's name has letters, digits, hyphens and underscores")
     nodes = stack_nodes(stack, project)
-    found = running.look(nodes.managers, nodes.cluster_id)
+    found = running.look(Swarm(nodes.managers, nodes.cluster_id))
     stacks = found.stacks(names, options.under)
     if options.folder and len(stacks) > 1:
         raise CommandError(f"--to is for one stack, and these are {len(stacks)}: {', '.join(stacks)}")

@@ -19,6 +19,7 @@ from proxmox_swarm.cli.reach import reach
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.project.declaration import read_declaration
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import overview
 from proxmox_swarm.swarm.services.overview import ServiceOverview
 
@@ -39,7 +40,7 @@ def print_services(stack: str, project: Path, names: Sequence[str], *, as_json: 
         chosen = choose(names, declared.settings)
     else:
         chosen = [*names] or sorted({*(service.stack for service in expected), *declared.down})
-    services = overview.look(declared.managers, declared.deployed.cluster_id, expected)
+    services = overview.look(Swarm(declared.managers, declared.deployed.cluster_id), expected)
     found = [service for service in services if not names or service.stack in chosen]
     absent = [name for name in chosen if name not in {s.stack for s in found if s.status.service_id}]
     code = int(bool(absent) or not all(service.status.whole for service in found))

@@ -24,6 +24,7 @@ from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.progress import line
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import image_update as domain
 from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
 from proxmox_swarm.swarm.services.of_stack import StackService, services_of
@@ -51,7 +52,7 @@ def update(
     found = [
         (name, service)
         for name in choose(names, nodes.settings)
-        for service in services_of(nodes.managers, nodes.cluster_id, name)
+        for service in services_of(Swarm(nodes.managers, nodes.cluster_id), name)
     ]
     if unknown := sorted({*services} - {word for name, one in found for word in _words(name, one)}):
         known = ", ".join(service.name for _, service in found) or "none"
@@ -72,7 +73,7 @@ def update(
             say(f"{service.name}: {untouched}")
             continue
         try:
-            new = domain.look_up(nodes.managers, nodes.cluster_id, image, auth=auth)
+            new = domain.look_up(Swarm(nodes.managers, nodes.cluster_id), image, auth=auth)
         except EngineError as error:
             silent.append(service.name)
             say(f"{service.name}: the registry does not say what {image} is: {error.message}")
@@ -85,7 +86,12 @@ def update(
             started = time.monotonic()
             timeout = nodes.settings.stacks[name].timeout
             status = domain.roll_out(
-                nodes.managers, nodes.cluster_id, service.name, new, timeout=timeout, auth=auth, roll_back=roll_back
+                Swarm(nodes.managers, nodes.cluster_id),
+                service.name,
+                new,
+                timeout=timeout,
+                auth=auth,
+                roll_back=roll_back,
             )
             say(line("update", f"{service.name}: {status.progress}", time.monotonic() - started))
     if silent:

@@ -16,9 +16,9 @@ EXHAUSTED = "ip addresses may be exhausted"
 _WANTED = ("ready", "running")
 
 
-def tasks_of(swarm: Snapshot, service: Json) -> list[Json]:
+def tasks_of(snapshot: Snapshot, service: Json) -> list[Json]:
     """The service's tasks that have no node or no address; none while another of its tasks is starting."""
-    tasks = swarm.tasks_of(service)
+    tasks = snapshot.tasks_of(service)
     exhausted = [task for task in tasks if EXHAUSTED in health.error_of(task)]
     retried = {place_of(task) for task in exhausted}
     found = []
@@ -32,32 +32,34 @@ def tasks_of(swarm: Snapshot, service: Json) -> list[Json]:
     return found
 
 
-def circumstances(swarm: Snapshot, service: Json) -> object:
+def circumstances(snapshot: Snapshot, service: Json) -> object:
     """A value that changes with anything that could give the service's tasks a node or an address."""
     return (
-        {other["ID"]: other["Spec"] for other in swarm.services},
-        {node["ID"]: (nodes.state_of(node), node["Spec"]) for node in swarm.nodes},
-        sum(state_of(task) == "running" for task in swarm.tasks_of(service)),
+        {other["ID"]: other["Spec"] for other in snapshot.services},
+        {node["ID"]: (nodes.state_of(node), node["Spec"]) for node in snapshot.nodes},
+        sum(state_of(task) == "running" for task in snapshot.tasks_of(service)),
     )
 
 
-def may_clear(swarm: Snapshot, service: Json, all_tasks: Sequence[Json]) -> bool:
+def may_clear(snapshot: Snapshot, service: Json, all_tasks: Sequence[Json]) -> bool:
     """Whether something is under way that may free a place: a node's return, a task's end, another service's rollout."""
-    if any(not nodes.is_ready(node) and may_run(service["Spec"], node) for node in swarm.nodes):
+    if any(not nodes.is_ready(node) and may_run(service["Spec"], node) for node in snapshot.nodes):
         return True
-    ready = {node["ID"] for node in swarm.nodes if nodes.is_ready(node)}
+    ready = {node["ID"] for node in snapshot.nodes if nodes.is_ready(node)}
     for task in all_tasks:
         if state_of(task) == "running" and task.get("NodeID") in ready and task.get("DesiredState") not in _WANTED:
             return True
-    others = [other for other in swarm.services if other["ID"] != service["ID"]]
-    if any(health.update_of(one) in ("updating", "rollback_started") and not tasks_of(swarm, one) for one in others):
+    others = [other for other in snapshot.services if other["ID"] != service["ID"]]
+    if any(health.update_of(one) in ("updating", "rollback_started") and not tasks_of(snapshot, one) for one in others):
         return True
-    return any(status.is_job and status.running for status in health.judge(swarm.services, swarm.tasks, swarm.nodes))
+    return any(
+        status.is_job and status.running for status in health.judge(snapshot.services, snapshot.tasks, snapshot.nodes)
+    )
 
 
-def has_room(swarm: Snapshot, service: Json, all_tasks: Sequence[Json]) -> bool:
+def has_room(snapshot: Snapshot, service: Json, all_tasks: Sequence[Json]) -> bool:
     """Whether a node could take one more task of the service now."""
-    for node in swarm.nodes:
+    for node in snapshot.nodes:
         there = [
             task
             for task in all_tasks

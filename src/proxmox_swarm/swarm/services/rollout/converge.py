@@ -40,14 +40,14 @@ _UPDATING = ("updating", "rollback_started")
 _HOPELESS = ("paused", "crashing", "blocked")
 
 
-def status_of(swarm: Snapshot, service: Json) -> ServiceStatus:
+def status_of(snapshot: Snapshot, service: Json) -> ServiceStatus:
     """The status by tasks of the current spec alone. Nodes that still need a task of a global service count as missing."""
-    tasks = swarm.tasks_of(service)
-    (status,) = health.judge([service], tasks, swarm.nodes)
+    tasks = snapshot.tasks_of(service)
+    (status,) = health.judge([service], tasks, snapshot.nodes)
     if not status.mode.startswith("global"):
         return status
     has_task = {task.get("NodeID") for task in tasks}
-    waiting = [node for node in swarm.nodes if node["ID"] not in has_task and takes_tasks(service["Spec"], node)]
+    waiting = [node for node in snapshot.nodes if node["ID"] not in has_task and takes_tasks(service["Spec"], node)]
     if not waiting:
         return status
     reason = status.reason or f"no task yet on {', '.join(sorted(map(nodes.hostname_of, waiting)))}"
@@ -59,13 +59,13 @@ def has_converged(status: ServiceStatus, accept: int | None) -> bool:
     return status.whole or (accept is not None and status.no_place and status.running >= accept)
 
 
-def missed_run(swarm: Snapshot, service: Json, status: ServiceStatus) -> str:
+def missed_run(snapshot: Snapshot, service: Json, status: ServiceStatus) -> str:
     """A warning if all that is wrong with a scheduled service is a failed run; else "". Its next run comes without us."""
-    tasks = swarm.tasks_of(service)
+    tasks = snapshot.tasks_of(service)
     states = {state_of(task) for task in tasks}
     if status.whole or not _is_scheduled(service) or health.update_of(service) in (*_UPDATING, *_ENDINGS):
         return ""
-    if "failed" not in states or "rejected" in states or blocked.tasks_of(swarm, service):
+    if "failed" not in states or "rejected" in states or blocked.tasks_of(snapshot, service):
         return ""
     return f"its last run failed, and it is left to its schedule: {status.reason}"
 
@@ -127,54 +127,54 @@ class Convergence:
     def _check(self) -> tuple[Json, ServiceStatus] | None:
         clock = self.limit.clock
         try:
-            swarm = watch_of(self.cluster_id).since(self.engine, max(self._after, clock.now() - POLL), clock)
+            snapshot = watch_of(self.cluster_id).since(self.engine, max(self._after, clock.now() - POLL), clock)
         except OperationError as error:  # the next poll asks another manager
             self._last = error
             return None
-        self._after = swarm.at + POLL / 10
-        service = swarm.service(self.service_id)
+        self._after = snapshot.at + POLL / 10
+        service = snapshot.service(self.service_id)
         if service is None:
             raise _Ended("removed")
         if self.long_running:
             service = lifetime.seen_running(service)
-        status = status_of(swarm, service)
+        status = status_of(snapshot, service)
         self._last = service, status
         update = health.update_of(service)
         if not update.startswith("rollback"):
             self.deployed = service
-        if self._intervene(swarm, service, status):
+        if self._intervene(snapshot, service, status):
             self._after = clock.now()
             return None
         if update in _ENDINGS:
             raise _Ended(_ENDINGS[update])
         # The update policy decides what happens after a failure, unless it is to continue whatever fails.
-        if (update not in _UPDATING or _continues(service)) and self._is_crashing(swarm, service):
+        if (update not in _UPDATING or _continues(service)) and self._is_crashing(snapshot, service):
             raise _Ended("crashing")
-        if not self._failed and (warning := missed_run(swarm, service, status)):
+        if not self._failed and (warning := missed_run(snapshot, service, status)):
             self.report(f"warning: {warning}")
             return service, status
         if status.is_job and status.completed >= status.wanted:
             return service, status
         if status.is_job or update in _UPDATING or not has_converged(status, self.accept):
             self._steady_since = None
-            self._watch_blocked(swarm, service, status)
-            self._report_waiting(swarm, status)
+            self._watch_blocked(snapshot, service, status)
+            self._report_waiting(snapshot, status)
             return None
         # The engine has monitored the update itself; and tasks from before the deployment have nothing to prove.
-        if update == "completed" or self._ran_before(swarm.tasks_of(service), service):
+        if update == "completed" or self._ran_before(snapshot.tasks_of(service), service):
             return service, status
         if self._steady_since is None:
-            self._steady_since = swarm.at
-        return (service, status) if swarm.at - self._steady_since >= self._monitor_time(service) else None
+            self._steady_since = snapshot.at
+        return (service, status) if snapshot.at - self._steady_since >= self._monitor_time(service) else None
 
-    def _intervene(self, swarm: Snapshot, service: Json, status: ServiceStatus) -> bool:
+    def _intervene(self, snapshot: Snapshot, service: Json, status: ServiceStatus) -> bool:
         """Get the service going where the engine will not; whether anything was written."""
-        if lost := stuck_update.lost_tasks(swarm, service) - self._lost:
+        if lost := stuck_update.lost_tasks(snapshot, service) - self._lost:
             # Not retried with a new look at the service: interrupted in the middle, it looks as it did before.
             stuck_update.restart_update(self.engine, self.service_id, self.limit)
             self._lost |= lost
             return True
-        update, new = health.update_of(service), self._new(swarm.tasks_of(service))
+        update, new = health.update_of(service), self._new(snapshot.tasks_of(service))
         if update == "paused" and not any(health.has_failed(service, task) for task in new):
             # The engine takes any early end for a failure, also the good one of a task that is meant to end.
             completed = {task["ID"] for task in new if state_of(task) == "complete"} - self._completed
@@ -186,8 +186,8 @@ class Convergence:
             return False
         if any(state_of(task) in ("complete", "failed", "rejected") for task in new):
             return False  # it has had its new start
-        if lifetime.delay_of(service["Spec"]) >= lifetime.SCHEDULE and not missed_run(swarm, service, status):
-            tasks = swarm.tasks_of(service)
+        if lifetime.delay_of(service["Spec"]) >= lifetime.SCHEDULE and not missed_run(snapshot, service, status):
+            tasks = snapshot.tasks_of(service)
             if any(task.get("DesiredState") == "ready" and task not in new for task in tasks):
                 return self._force("a task waits for its restart delay")
         if status.stopped and not _is_scheduled(service):
@@ -204,19 +204,19 @@ class Convergence:
         self._after = self.limit.clock.now()
         return True
 
-    def _watch_blocked(self, swarm: Snapshot, service: Json, status: ServiceStatus) -> None:
+    def _watch_blocked(self, snapshot: Snapshot, service: Json, status: ServiceStatus) -> None:
         """End the wait when no task can come, and nothing in the swarm is about to change that."""
-        tasks = blocked.tasks_of(swarm, service)
+        tasks = blocked.tasks_of(snapshot, service)
         stopped = status.stopped and health.update_of(service) not in _UPDATING
         if not (tasks or stopped) or (self.accept is not None and has_converged(status, self.accept)):
             self._blocked = None
             return
-        circumstances = blocked.circumstances(swarm, service)
+        circumstances = blocked.circumstances(snapshot, service)
         if self._blocked is None or self._blocked[0] != circumstances:
-            self._blocked = circumstances, swarm.at
+            self._blocked = circumstances, snapshot.at
         pause = float((service["Spec"].get("UpdateConfig") or {}).get("Delay") or 0) / 1e9
         # The update's next step may free a place.
-        if swarm.at - self._blocked[1] < BLOCKED + (pause if health.update_of(service) in _UPDATING else 0):
+        if snapshot.at - self._blocked[1] < BLOCKED + (pause if health.update_of(service) in _UPDATING else 0):
             return
         self._blocked = None
         if not tasks:
@@ -224,18 +224,22 @@ class Convergence:
         all_tasks = persist(lambda: self.engine.tasks({}), self.limit)
         # The scheduler does not look at a pending task again when only its service has changed.
         overlooked = any(state_of(task) == "pending" for task in tasks) and len(self._new(tasks)) < len(tasks)
-        if overlooked and blocked.has_room(swarm, service, all_tasks) and self._force("a task is pending from before"):
+        if (
+            overlooked
+            and blocked.has_room(snapshot, service, all_tasks)
+            and self._force("a task is pending from before")
+        ):
             return
-        if not blocked.may_clear(swarm, service, all_tasks):
+        if not blocked.may_clear(snapshot, service, all_tasks):
             raise _Ended("blocked")
 
-    def _report_waiting(self, swarm: Snapshot, status: ServiceStatus) -> None:
+    def _report_waiting(self, snapshot: Snapshot, status: ServiceStatus) -> None:
         last, at = self._reported
-        if swarm.at - at < REPORT:
+        if snapshot.at - at < REPORT:
             return
         progress = failure.progress_of(status, failure.count_serving(self.engine, self.service_id))
         text = f"{progress}: {status.reason or 'waiting for its tasks'}"
-        self._reported = text, swarm.at
+        self._reported = text, snapshot.at
         if text != last:
             self.report(text)
 
@@ -258,9 +262,9 @@ class Convergence:
         """Whether no task was started and none had failed: a service in a crash loop runs now and then too."""
         return not self._new(tasks) and not any(health.has_failed(service, task) for task in self.earlier)
 
-    def _is_crashing(self, swarm: Snapshot, service: Json) -> bool:
+    def _is_crashing(self, snapshot: Snapshot, service: Json) -> bool:
         """Whether its tasks have failed so often that waiting any longer is pointless."""
-        for task in swarm.tasks_of(service):
+        for task in snapshot.tasks_of(service):
             if task["ID"] not in self._ignored and health.has_failed(service, task):
                 no_image = NO_IMAGE in str(task["Status"].get("Err"))
                 self._failed.setdefault(task["ID"], (blocked.place_of(task), no_image))
@@ -271,7 +275,7 @@ class Convergence:
         spec = service["Spec"]
         too_late = lifetime.is_scheduled(spec) or lifetime.delay_of(spec) > max(self.limit.left, lifetime.SCHEDULE)
         attempts = 1 if too_late else _attempts(service)
-        if attempts is None and _others_are_starting(swarm, service):
+        if attempts is None and _others_are_starting(snapshot, service):
             # Many services of a stack exit until its database is up. Their failures count from then on.
             self._ignored |= self._failed.keys()
             self._failed.clear()
@@ -333,16 +337,16 @@ def _attempts(service: Json) -> int | None:
     return int(restarts) + 1 if restarts else None
 
 
-def _others_are_starting(swarm: Snapshot, service: Json) -> bool:
+def _others_are_starting(snapshot: Snapshot, service: Json) -> bool:
     """Whether other services of the same stack are still starting, and are not in a crash loop themselves."""
     stack = (service["Spec"].get("Labels") or {}).get(STACK)
     if not stack:
         return False
-    for other in swarm.services:
+    for other in snapshot.services:
         if other["ID"] == service["ID"] or (other["Spec"].get("Labels") or {}).get(STACK) != stack:
             continue
-        status = status_of(swarm, other)
-        failures = sum(health.has_failed(other, task) for task in swarm.tasks_of(other))
+        status = status_of(snapshot, other)
+        failures = sum(health.has_failed(other, task) for task in snapshot.tasks_of(other))
         if not status.whole and not status.no_place and failures < CRASHES:
             return True
     return False

@@ -19,12 +19,12 @@ from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.watch import Snapshot
 
 
-def lost_tasks(swarm: Snapshot, service: Json) -> set[str]:
+def lost_tasks(snapshot: Snapshot, service: Json) -> set[str]:
     """The tasks that an update waits for in vain: starting, on a node that is down."""
     if health.update_of(service) != "updating":
         return set()
-    down = {node["ID"] for node in swarm.nodes if nodes.state_of(node) == "down"}
-    return {task["ID"] for task in swarm.tasks_of(service) if task.get("NodeID") in down and health.is_coming(task)}
+    down = {node["ID"] for node in snapshot.nodes if nodes.state_of(node) == "down"}
+    return {task["ID"] for task in snapshot.tasks_of(service) if task.get("NodeID") in down and health.is_coming(task)}
 
 
 def restart_update(engine: EngineApi, service_id: str, limit: Deadline) -> None:

@@ -77,16 +77,16 @@ class World:
     def guests(self) -> tuple[Guest, ...]:
         return tuple(self.listed)
 
-    def _remove(self, spec: Any, managers: Any, cluster_id: str, node_id: str, **deadlines: float) -> None:
-        assert cluster_id == "c1" and {target.node for target in managers} == {"docker-app-1", "docker-app-3"}
+    def _remove(self, handle: Any, spec: Any, node_id: str, **deadlines: float) -> None:
+        assert handle.id == "c1" and {target.node for target in handle.managers} == {"docker-app-1", "docker-app-3"}
         assert spec.role == ("manager" if "app" in node_id else "worker")
         assert deadlines.keys() == {"drain_timeout", "role_timeout"}
         if self.refuses is not None:
             raise self.refuses
         self.removed.append(node_id)
 
-    def _inventory(self, managers: Any, cluster_id: str) -> Inventory:
-        assert cluster_id == "c1" and {target.node for target in managers} == {"docker-app-1", "docker-app-3"}
+    def _inventory(self, handle: Any) -> Inventory:
+        assert handle.id == "c1" and {target.node for target in handle.managers} == {"docker-app-1", "docker-app-3"}
         if not self.managers_answer:
             raise NoManager("looking for a manager", cause="nobody answers", hint="Bring them back.")
         entries = [

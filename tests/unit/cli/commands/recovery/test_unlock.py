@@ -38,8 +38,8 @@ def tried(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     """What the managers were unlocked with."""
     found: list[Any] = []
 
-    def unlock_managers(managers: Any, cluster_id: str, keys: list[str]) -> list[str]:
-        assert [m.node for m in managers] == list(HOST_KEYS) and cluster_id == "c1"
+    def unlock_managers(handle: Any, keys: list[str]) -> list[str]:
+        assert [m.node for m in handle.managers] == list(HOST_KEYS) and handle.id == "c1"
         found.append(keys)
         return ["docker-app-2"]
 

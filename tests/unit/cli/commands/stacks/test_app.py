@@ -91,7 +91,7 @@ def removed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The volumes that are removed."""
     found: list[str] = []
 
-    def remove(_managers: object, _cluster: str, owned: Any, _kept: Any, hosts: Any) -> list[str]:
+    def remove(handle: Any, owned: Any, _kept: Any, hosts: Any) -> list[str]:
         assert hosts == ["d"]
         found.extend(owned)
         return hosts
@@ -167,7 +167,7 @@ def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
     }
     done: list[str] = []
 
-    def restart(_managers: object, _cluster: str, name: str, *, timeout: float) -> ServiceStatus:
+    def restart(handle: Any, name: str, *, timeout: float) -> ServiceStatus:
         assert timeout == 600
         done.append(name)
         return ServiceStatus(name, name, "replicated", running=1, wanted=1, completed=0, whole=True, reason="")
@@ -175,7 +175,7 @@ def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
     settings = stacks.read_settings(stack.project, "prod")
     nodes = SimpleNamespace(managers=["a"], cluster_id="id", settings=settings)
     monkeypatch.setattr(stacks, "stack_nodes", lambda *_: nodes)
-    monkeypatch.setattr(stacks, "services_of", lambda _managers, _cluster, name: services.get(name, []))
+    monkeypatch.setattr(stacks, "services_of", lambda _swarm, name: services.get(name, []))
     monkeypatch.setattr(stacks.domain, "restart", restart)
     said: list[str] = []
     stacks.restart("prod", stack.project, ["edge", "core", "storage"], said.append)

@@ -56,7 +56,7 @@ class Swarm:
         nodes = SimpleNamespace(managers=["a"], cluster_id="id", settings=settings)
         monkeypatch.setattr(command, "stack_nodes", lambda *_: nodes)
         monkeypatch.setattr(command, "open_stack", lambda *_: self)
-        monkeypatch.setattr(command, "services_of", lambda _managers, _id, stack: self.services[stack])
+        monkeypatch.setattr(command, "services_of", lambda _swarm, stack: self.services[stack])
         monkeypatch.setattr(command.domain, "look_up", self._look_up)
         monkeypatch.setattr(command.domain, "roll_out", self._roll_out)
 
@@ -78,14 +78,12 @@ class Swarm:
         assert words == ("stack", "export", "--show-secrets")
         return json.dumps({"deployment": {"resources": self.state}})
 
-    def _look_up(self, _managers: object, _id: str, image: str, *, auth: str) -> Found:
+    def _look_up(self, handle: Any, image: str, *, auth: str) -> Found:
         if image not in TAGS:
             raise EngineError(403, "denied")
         return Found(f"{image}@sha256:{TAGS[image]}", [])
 
-    def _roll_out(
-        self, _managers: object, _id: str, name: str, found: Found, *, timeout: float, auth: str, roll_back: bool
-    ) -> Any:
+    def _roll_out(self, _swarm: object, name: str, found: Found, *, timeout: float, auth: str, roll_back: bool) -> Any:
         assert timeout == 600 and roll_back
         self.done.append((name, found.image, auth))
         return ServiceStatus(name, name, "replicated", running=2, wanted=2, completed=0, whole=True, reason="")
