@@ -44,6 +44,9 @@ VIRTUAL_IP = ["lab/nodes/test_virtual_ip"]
 SETUP = ["lab/lab/test_setup*"]
 LAB = ["lab/lab/test_lab_*"]
 CI = ["contract/test_ci_workflows"]
+NODE_COMMANDS = ["lab/recovery/test_status*", "lab/nodes/test_system_update", "lab/up/test_first_up"]
+RECOVERY_COMMANDS = ["lab/recovery/*", "lab/up/test_repair", "lab/nodes/test_proxmox_host_offline"]
+STACK_COMMANDS = ["lab/stacks/test_stack_*", "lab/stacks/test_volume_move", "lab/stacks/test_image_updates"]
 TOOLS = ["contract/*", "lab/lab/test_production_preview"]
 
 #: Tests by the start of a changed file's path, without `PACKAGE`; the longest match counts.
@@ -61,18 +64,24 @@ AREAS = {
     "ci/": CI,
     "cli/commands/": ["lab/up/test_first_up", "lab/up/test_two_swarms"],
     "cli/commands/destroy": ["lab/up/test_destroy"],
-    "cli/commands/doctor": ["lab/up/test_first_up", *SETUP],
-    "cli/commands/nodes/": ["lab/recovery/test_status*", "lab/nodes/test_system_update", "lab/up/test_first_up"],
     "cli/commands/plan": ["lab/up/test_plan_*", *CI],
-    "cli/commands/project/": [*SETUP, "lab/nodes/test_import_running_swarm", "lab/lab/test_production_preview"],
-    "cli/commands/project/init_ci": CI,
-    "cli/commands/project/setup": SETUP,
-    "cli/commands/rebalance": ["lab/recovery/test_status*"],
-    "cli/commands/recovery/": ["lab/recovery/*", "lab/up/test_repair", "lab/nodes/test_proxmox_host_offline"],
     "cli/commands/selftest": ["lab/up/test_selftest*"],
-    "cli/commands/stacks/": ["lab/stacks/test_stack_*", "lab/stacks/test_volume_move", "lab/stacks/test_image_updates"],
     "cli/commands/status": ["lab/recovery/test_status*"],
-    "cli/lab/": ["lab/up/test_two_swarms", *LAB],
+    "cli/commands/init_ci": CI,
+    "cli/output/": ["lab/up/test_first_up", "lab/recovery/test_status*"],
+    "operations/": ["lab/up/test_first_up", "lab/up/test_two_swarms"],
+    "operations/lab/": ["lab/up/test_two_swarms", *LAB],
+    "operations/plan": ["lab/up/test_plan_*", *CI],
+    "operations/status": ["lab/recovery/test_status*"],
+    "operations/stacks/rebalance": ["lab/recovery/test_status*"],
+    "cli/commands/doctor": ["lab/up/test_first_up", *SETUP],
+    "operations/doctor": ["lab/up/test_first_up", *SETUP],
+    "cli/commands/import_swarm": ["lab/nodes/test_import_running_swarm"],
+    "operations/import_swarm": ["lab/nodes/test_import_running_swarm"],
+    **dict.fromkeys(["cli/commands/nodes", "operations/nodes/"], NODE_COMMANDS),
+    **dict.fromkeys(["cli/commands/recovery", "operations/recovery/"], RECOVERY_COMMANDS),
+    **dict.fromkeys(["cli/commands/stacks", "operations/stacks/"], STACK_COMMANDS),
+    **dict.fromkeys(["cli/commands/new", "cli/commands/setup", "setup/"], SETUP),
     "common/": JOURNEYS,
     "project/": ["lab/up/test_first_up", "lab/recovery/test_status*"],
     "project/found_settings": ["lab/nodes/test_import_running_swarm"],
@@ -81,7 +90,6 @@ AREAS = {
     "plan/": [TRANSITIONS, "lab/up/test_plan_*"],
     **dict.fromkeys(["runner/", "runner/operations/", "runner/scope/"], RUNNER),
     "selftest/": ["lab/up/test_selftest*"],
-    "cli/setup/": SETUP,
     "components/": [*RUNS, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE],
     "components/node_command": ["contract/test_other_providers"],
     "components/node_ref": ["contract/test_other_providers"],

@@ -14,13 +14,13 @@ import typer
 from typer.core import TyperGroup
 
 from proxmox_swarm.common import interrupts
-from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.errors import ReportedError
 from proxmox_swarm.runner.shell import remove_exported
 
 #: The module of each command in ``proxmox_swarm.cli.commands``, in the order of the help.
 COMMANDS = {
-    "new": "project.new",
-    "setup": "project.setup",
+    "new": "new",
+    "setup": "setup",
     "up": "lifecycle",
     "preview": "lifecycle",
     "plan": "plan",
@@ -32,29 +32,29 @@ COMMANDS = {
     "selftest": "selftest",
     "env": "env",
     "exec": "exec",
-    "connect": "nodes.connect",
-    "start": "nodes.start",
-    "drain": "nodes.drain",
-    "undrain": "nodes.drain",
-    "rebalance": "rebalance",
-    "update": "nodes.update",
-    "stacks": "stacks.app",
-    "backup": "recovery.backup",
-    "restore": "recovery.recover",
-    "recover": "recovery.recover",
-    "unlock": "recovery.unlock",
-    "forget-host": "recovery.forget_host",
-    "repair": "recovery.repair",
+    "connect": "nodes",
+    "start": "nodes",
+    "drain": "nodes",
+    "undrain": "nodes",
+    "rebalance": "stacks",
+    "update": "nodes",
+    "stacks": "stacks",
+    "backup": "recovery",
+    "restore": "recovery",
+    "recover": "recovery",
+    "unlock": "recovery",
+    "forget-host": "recovery",
+    "repair": "recovery",
     "state": "state",
-    "known-hosts": "nodes.connect",
-    "import": "project.import_swarm",
-    "init-ci": "project.init_ci",
+    "known-hosts": "nodes",
+    "import": "import_swarm",
+    "init-ci": "init_ci",
     "down": "lab",
     # Hidden: what `make` runs, and old names.
     "prepare": "lab",
     "converge": "lifecycle",
     "around": "lifecycle",
-    "adoption": "project.import_swarm",
+    "adoption": "import_swarm",
 }
 
 
@@ -99,20 +99,6 @@ def _group(
         remove_exported(os.environ)
 
 
-def _told_in_words() -> tuple[type[Exception], ...]:
-    """The errors whose text is made for people."""
-    from proxmox_swarm.common.errors import OperationError
-    from proxmox_swarm.lab.control import ControlError, NotRunningError
-    from proxmox_swarm.lab.image import ImageError
-    from proxmox_swarm.lab.namespace import LabError
-    from proxmox_swarm.lab.prerequisites import PrerequisiteError
-    from proxmox_swarm.proxmox.api.client import ProxmoxError
-    from proxmox_swarm.toolchain import ToolchainError
-
-    lab = (LabError, ImageError, PrerequisiteError, NotRunningError, ControlError)
-    return (CommandError, ProxmoxError, OperationError, ToolchainError, *lab)
-
-
 def main() -> None:
     """Run the command; failures are told in words, the traceback is behind PROXMOX_SWARM_DEBUG."""
     if sys.platform != "linux":
@@ -123,9 +109,7 @@ def main() -> None:
     try:
         with interrupts.handled():
             app()
-    except Exception as error:
-        if not isinstance(error, _told_in_words()):
-            raise
+    except ReportedError as error:
         if os.environ.get("PROXMOX_SWARM_DEBUG"):
             raise
         typer.echo(f"error: {error}", err=True)

@@ -16,14 +16,16 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.common.errors import ReportedError
+
 _LIMIT = 1 << 20
 
 
-class NotRunningError(RuntimeError):
+class NotRunningError(ReportedError, RuntimeError):
     """No daemon listens on the lab's control socket."""
 
 
-class ControlError(RuntimeError):
+class ControlError(ReportedError, RuntimeError):
     """The daemon refused a request."""
 
 

@@ -6,17 +6,11 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-VARIABLE = "PROXMOX_SWARM_LAB"
-_PROJECT = Path(__file__).resolve().parents[3]
+from proxmox_swarm.common.hints import LAB_VARIABLE
+from proxmox_swarm.common.lab_directory import lab_directory
 
-
-def default_directory() -> Path:
-    """``$PROXMOX_SWARM_LAB``, else ``.lab`` in the clone that this is part of, else in the project that this folder is in."""
-    if named := os.environ.get(VARIABLE):
-        return Path(named).absolute()
-    here = Path.cwd()
-    projects = (folder for folder in (here, *here.parents) if (folder / "Pulumi.yaml").exists())
-    return (_PROJECT if (_PROJECT / "Makefile").exists() else next(projects, here)) / ".lab"
+VARIABLE = LAB_VARIABLE
+default_directory = lab_directory
 
 
 @dataclass(frozen=True)

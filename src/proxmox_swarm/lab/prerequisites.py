@@ -7,6 +7,8 @@ import tempfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from proxmox_swarm.common.errors import ReportedError
+
 # Package: what shows that it is there, a program or a file.
 PACKAGES = {
     "systemd-container": "systemd-nspawn",
@@ -38,7 +40,7 @@ OS_RELEASE = Path("/etc/os-release")
 INSTALL_TIMEOUT = 900.0
 
 
-class PrerequisiteError(RuntimeError):
+class PrerequisiteError(ReportedError, RuntimeError):
     """The lab cannot run on this machine as it is; the text says what to install."""
 
 

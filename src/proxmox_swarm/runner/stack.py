@@ -17,7 +17,7 @@ from proxmox_swarm.proxmox.api.advice import advice
 from proxmox_swarm.runner import lock, sessions
 from proxmox_swarm.runner.backend_url import without_password
 from proxmox_swarm.runner.lock import Lock
-from proxmox_swarm.settings.run_options import with_lenient_rules
+from proxmox_swarm.settings.run_options import RunOptions, with_lenient_rules
 
 STACKS = ".pulumi/stacks"
 LOCKS = ".pulumi/locks/organization"
@@ -39,6 +39,10 @@ class Stack:
     def with_lenient_rules(self) -> Stack:
         """The same for a run that may start the program and puts nothing new into the swarm."""
         return Stack(self.name, self.project, with_lenient_rules(self.environment))
+
+    def with_options(self, options: RunOptions) -> Stack:
+        """Return this stack with run options for the Pulumi program."""
+        return Stack(self.name, self.project, options.added_to(self.environment))
 
     def command(self, *words: str) -> list[str]:
         """The command line for a subcommand on this stack, whichever stack is selected."""

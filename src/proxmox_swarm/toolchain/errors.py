@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from proxmox_swarm.common.errors import ReportedError
 
-class ToolchainError(Exception):
+
+class ToolchainError(ReportedError):
     """A tool could not be had; the first line says which one and what to do."""
 
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.cli.commands.nodes.connect import ssh_command
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.operations.nodes.connect import ssh_command
 from tests.lab import support
 from tests.lab.project import ADDRESS, MANAGERS, ROOT, VM_ID, Project
 from tests.lab.support import SEVEN, assert_whole

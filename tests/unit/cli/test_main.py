@@ -6,11 +6,11 @@ import pytest
 from typer.testing import CliRunner
 
 from proxmox_swarm.cli import main
-from proxmox_swarm.cli.lab import bring_up
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.lab.image import ImageError
 from proxmox_swarm.lab.namespace import LabError
 from proxmox_swarm.lab.prerequisites import PrerequisiteError
+from proxmox_swarm.operations.lab import bring_up
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.toolchain import ToolchainError
 

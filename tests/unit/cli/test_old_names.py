@@ -5,15 +5,15 @@ from __future__ import annotations
 import os
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 from typer.testing import CliRunner
 
-from proxmox_swarm.cli import main, reach
-from proxmox_swarm.cli.commands import destroy, lab, lifecycle, options
-from proxmox_swarm.cli.commands.project import import_swarm
-from proxmox_swarm.cli.commands.recovery import backup, recover
-from proxmox_swarm.cli.lab import bring_up
+from proxmox_swarm.cli import main, options
+from proxmox_swarm.cli.commands import destroy, import_swarm, lab, lifecycle, recovery
+from proxmox_swarm.operations import context as reach
+from proxmox_swarm.operations.lab import bring_up
 from proxmox_swarm.runner.stack import Stack
 from tests import golden
 
@@ -39,11 +39,11 @@ def calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
     note(lifecycle, "preview_stack", 4)
     note(lab, "down")
     note(lab, "prepare")
-    note(backup, "take_backup")
-    note(recover, "recover")
-    note(recover, "restore")
+    note(recovery, "take_backup")
+    note(recovery, "recover")
+    note(recovery, "restore")
     note(import_swarm, "show", True)
-    for module in (lifecycle, backup, recover, import_swarm):
+    for module in (lifecycle, recovery, import_swarm):
         monkeypatch.setattr(module, "reach", lambda _: None)
     for module in (lifecycle, destroy):
         monkeypatch.setattr(module, "reach_to_run", lambda name, _, **__: Stack(name, Path.cwd(), {}))
@@ -83,7 +83,7 @@ def test_what_make_and_the_lab_run(calls: Calls) -> None:
         0
     ] * 4
     assert [name for name, _, _ in calls] == ["prepare", "run_up", "run_destroy", "down"]
-    assert calls[1][2] == {"exclude": ["a"], "options": [], "confirm": None, "remove": [], "ask": None}
+    assert calls[1][2] == {"exclude": ["a"], "options": [], "confirm": None, "remove": [], "ask": None, "report": ANY}
     assert (calls[2][2]["ask"], calls[2][2]["confirmed"]) == (None, None)
 
 
@@ -119,7 +119,7 @@ def test_a_persons_word_that_the_others_are_off(calls: Calls, option: str) -> No
     assert run("recover", "--yes", option) == 0
     assert run("restore", "file", "--node", "a", option) == 0
     assert [
-        next(a for a in arguments if isinstance(a, recover.Choices)).others_offline for _, arguments, _ in calls
+        next(a for a in arguments if isinstance(a, recovery.Choices)).others_offline for _, arguments, _ in calls
     ] == [
         True,
         True,

@@ -11,7 +11,7 @@ from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from proxmox_swarm.runner.empty_state import preview_from_nothing
 from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
-from tests.unit.cli.fake_pulumi import FakePulumi
+from tests.unit.runner.fake_pulumi import FakePulumi
 
 
 class Tools:

@@ -9,7 +9,7 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.move import move
 from tests import golden
-from tests.unit.cli.fake_pulumi import FakePulumi
+from tests.unit.runner.fake_pulumi import FakePulumi
 
 STATE = {"resources": [{"type": "a", "urn": "b::c"}]}
 

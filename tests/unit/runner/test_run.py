@@ -16,7 +16,7 @@ from proxmox_swarm.runner import run, sessions
 from proxmox_swarm.runner.operations import destroy, up
 from proxmox_swarm.runner.stack import Stack
 from tests import golden
-from tests.unit.cli.fake_pulumi import FakePulumi
+from tests.unit.runner.fake_pulumi import FakePulumi
 
 HOLD = """
 import sys, time

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm.runner import run
-from tests.unit.cli.fake_pulumi import FakePulumi
+from tests.unit.runner.fake_pulumi import FakePulumi
 
 UP = """
 import os

@@ -7,9 +7,9 @@ import time
 import pulumi
 import pytest
 
-from proxmox_swarm.cli import reach
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components import stack_config
+from proxmox_swarm.operations import context as reach
 from proxmox_swarm.runner import stack_settings
 from tests import golden
 

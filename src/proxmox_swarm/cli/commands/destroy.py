@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.commands.options import PULUMI_OPTIONS, ExcludeOption, StackOption, ask, for_pulumi, say
-from proxmox_swarm.cli.reach import reach_to_run
+from proxmox_swarm.cli.options import PULUMI_OPTIONS, ExcludeOption, StackOption, ask, for_pulumi, say
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.context import reach_to_run
 from proxmox_swarm.runner.operations.destroy import destroy as run_destroy
 
 app = typer.Typer()

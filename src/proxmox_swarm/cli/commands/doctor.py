@@ -3,26 +3,19 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.commands.options import StackOption
-from proxmox_swarm.cli.findings import lines
-from proxmox_swarm.cli.reach import reach
+from proxmox_swarm.cli.options import StackOption
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.proxmox import preflight
+from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.doctor import findings
+from proxmox_swarm.operations.findings import lines
 from proxmox_swarm.proxmox.finding import Finding
-from proxmox_swarm.runner.backend import require_backend
-from proxmox_swarm.runner.environment import open_stack
-from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import booted
 from proxmox_swarm.selftest.report import write_doctor_report
-from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.swarm.status import checkup
 
 app = typer.Typer()
 
@@ -52,37 +45,3 @@ def doctor(
 
 def _write_report(stack: str, found: Sequence[Finding], error: Exception | None = None) -> None:
     typer.echo(f"report: {write_doctor_report(stack, Path.cwd(), found, error)} (read it before you share it)")
-
-
-def findings(stack: str, project: Path) -> Iterator[Finding]:
-    """All that was looked at, as it is found."""
-    settings = read_settings(project, stack)
-    yield Finding(f"settings of stack {stack}")
-    yield (backend := _backend(stack, project))
-    renew = hints.for_lab("up") if stack == hints.LAB else hints.command(stack, "setup")
-    yield from preflight.checks(settings, renew)
-    if not backend.problem:
-        yield from _nodes(stack, project, settings)
-
-
-def _nodes(stack: str, project: Path, settings: Settings) -> Iterator[Finding]:
-    """Those that have booted, by the state: a first `up` that failed leaves no outputs."""
-    try:
-        opened = open_stack(stack, project)
-        known = booted(opened.deployment()) if opened.exists() else []
-    except CommandError as error:
-        yield Finding("Pulumi's state", str(error))
-        return
-    places = {(target.node, target.address): target for target in known}
-    targets = [places[place] for node in settings.nodes.values() if (place := (node.name, node.address)) in places]
-    yield from checkup.examine(settings, targets, f"`{hints.command(stack, 'status')}`")
-
-
-def _backend(stack: str, project: Path) -> Finding:
-    """Whether Pulumi has a place for the state, and a passphrase."""
-    try:
-        if not hints.in_lab():
-            require_backend(stack, project, terminal=False, set_up=False)
-    except CommandError as error:
-        return Finding("Pulumi's backend", str(error), f"{hints.up(stack)} offers to make one")
-    return Finding("Pulumi's backend")

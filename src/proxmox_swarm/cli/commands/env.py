@@ -9,10 +9,10 @@ from pathlib import Path
 
 import typer
 
-from proxmox_swarm.cli.commands.options import StackOption, say, say_aside
-from proxmox_swarm.cli.reach import reach_with_pulumi
+from proxmox_swarm.cli.options import StackOption, say, say_aside
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.context import reach_with_pulumi
 from proxmox_swarm.runner import shell
 from proxmox_swarm.runner.backend import has_state
 

@@ -7,10 +7,10 @@ import sys
 
 import typer
 
-from proxmox_swarm.cli.commands.options import StackOption, say_aside
-from proxmox_swarm.cli.reach import reach_with_pulumi
+from proxmox_swarm.cli.options import StackOption, say_aside
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.context import reach_with_pulumi
 
 app = typer.Typer()
 

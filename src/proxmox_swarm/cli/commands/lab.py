@@ -7,11 +7,11 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.commands.options import StackOption, say
-from proxmox_swarm.cli.lab.bring_up import prepare
-from proxmox_swarm.cli.lab.down import down
+from proxmox_swarm.cli.options import StackOption, say
 from proxmox_swarm.common import hints
 from proxmox_swarm.lab import Lab
+from proxmox_swarm.operations.lab.bring_up import prepare
+from proxmox_swarm.operations.lab.down import down
 from proxmox_swarm.toolchain import docker_engine
 
 app = typer.Typer()

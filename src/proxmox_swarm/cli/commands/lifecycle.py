@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
+import importlib
 import os
 import sys
+import threading
 from collections.abc import Sequence
 from pathlib import Path
-from typing import IO, Annotated
+from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.commands.options import (
+from proxmox_swarm.cli.options import (
     PULUMI_OPTIONS,
     ExcludeOption,
     LeaveOption,
@@ -24,23 +25,19 @@ from proxmox_swarm.cli.commands.options import (
     say,
     say_aside,
 )
-from proxmox_swarm.cli.reach import reach, reach_to_run
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.lab import Lab
-from proxmox_swarm.plan.render import NO_STATE
-from proxmox_swarm.runner.backend import has_backend, has_state
-from proxmox_swarm.runner.empty_state import preview_from_nothing
-from proxmox_swarm.runner.environment import ensure_loopback, pulumi_home, use_environment, use_tools
-from proxmox_swarm.runner.operations.preview import Refresh
-from proxmox_swarm.runner.operations.preview import preview as run_preview
+from proxmox_swarm.operations.context import is_only_in_lab, reach, reach_to_run
+from proxmox_swarm.operations.plan import preview_stack
 from proxmox_swarm.runner.operations.refresh import refresh as run_refresh
 from proxmox_swarm.runner.operations.up import up as run_up
 from proxmox_swarm.runner.run import Confirm
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.virtualenv import require_virtualenv
+from proxmox_swarm.settings import Settings
 
 app = typer.Typer()
+
+NODES_TABLE = "proxmox_swarm.cli.output.nodes_table"
 
 
 @app.command(context_settings=PULUMI_OPTIONS)
@@ -59,8 +56,8 @@ def up(
     """Bring a stack to what its settings declare, then print its nodes. Options for `pulumi up` go behind --."""
     nodes = [*(exclude or []), *(leave or [])]
     options = for_pulumi(context)
-    if stack == hints.LAB or in_lab or _is_only_in_lab(stack):
-        from proxmox_swarm.cli.lab.bring_up import bring_up  # half a second of imports, for this alone
+    if stack == hints.LAB or in_lab or is_only_in_lab(stack):
+        from proxmox_swarm.operations.lab.bring_up import bring_up  # production commands do not import the lab
 
         bring_up(stack, Path.cwd(), say, kernel, machines=machines, pve=pve)
         confirm = None
@@ -69,23 +66,20 @@ def up(
     _up(stack, nodes, options, confirm, remove or [])
 
 
-def _is_only_in_lab(stack: str) -> bool:
-    """Whether the lab has a stack of this name, and no other backend is known that could have it."""
-    if hints.in_lab() or stack == "prod":
-        return False
-    use_environment(stack, os.environ)
-    there = Lab().paths.state / ".pulumi" / "stacks" / "swarm" / f"{stack}.json"
-    with contextlib.suppress(PermissionError):  # a lab of root's
-        return not has_backend(Path.cwd(), os.environ) and there.exists()
-    return False
-
-
 def _up(
     stack: str, exclude: Sequence[str], options: Sequence[str], confirm: Confirm | None, remove: Sequence[str] = ()
 ) -> None:
     name = ask if confirm is not None else None
     opened = reach_to_run(stack, say, set_up=True)
-    run_up(opened, say, exclude=exclude, options=options, confirm=confirm, remove=remove, ask=name)
+    # The node table's imports take half a second: load them while Pulumi works.
+    threading.Thread(target=importlib.import_module, args=(NODES_TABLE,), daemon=True).start()
+    run_up(opened, say, exclude=exclude, options=options, confirm=confirm, remove=remove, ask=name, report=_report)
+
+
+def _report(stack: Stack, settings: Settings) -> None:
+    from proxmox_swarm.cli.output.nodes_table import print_cluster
+
+    print_cluster(stack, settings)
 
 
 @app.command("converge", hidden=True, context_settings=PULUMI_OPTIONS)
@@ -107,30 +101,7 @@ def preview(
     leave: LeaveOption = None,
 ) -> None:
     """Show what `up` would change. Works without backend, network and credentials. Further options go to Pulumi."""
-    sys.exit(preview_stack(stack, [*(exclude or []), *(leave or [])], context.args))
-
-
-def preview_stack(
-    name: str,
-    exclude: Sequence[str],
-    options: Sequence[str],
-    output: IO[bytes] | None = None,
-    refresh: Refresh | None = None,
-) -> int:
-    """Preview a stack, whether there is one yet or not; returns Pulumi's exit status. ``output`` gets what it prints."""
-    reach(name)
-    ensure_loopback()
-    require_virtualenv(Path.cwd())
-    tools = use_tools(os.environ, say_aside)
-    stack = Stack(name, Path.cwd(), os.environ)
-    if not has_state(stack):
-        if exclude:
-            raise CommandError(f"{', '.join(exclude)} cannot be excluded: stack {name} has no machines yet")
-        if output is None:  # Pulumi's JSON has to stay JSON
-            (say_aside if {"--json", "-j"} & {*options} else say)(f"{name}: {NO_STATE}")
-        return preview_from_nothing(stack, tools, options, output)
-    tools.link_plugins(pulumi_home(os.environ))
-    return run_preview(stack, say_aside, exclude=exclude, options=options, output=output, refresh=refresh)
+    sys.exit(preview_stack(stack, [*(exclude or []), *(leave or [])], context.args, say=say, say_aside=say_aside))
 
 
 @app.command(context_settings=PULUMI_OPTIONS)
@@ -151,7 +122,7 @@ def around(context: typer.Context, stack: StackOption, leave: LeaveOption = None
     command, *options = context.args or [""]
     nodes = leave or []
     if command == "preview":
-        sys.exit(preview_stack(stack, nodes, options))
+        sys.exit(preview_stack(stack, nodes, options, say=say, say_aside=say_aside))
     elif command == "refresh":
         sys.exit(run_refresh(reach_to_run(stack, say_aside), say_aside, exclude=nodes, options=options))
     elif command == "up":

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import os
 import sys
-import tempfile
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
@@ -16,20 +13,16 @@ from typing import Annotated
 import typer
 
 from proxmox_swarm.ci.comment import keep
-from proxmox_swarm.cli.commands.lifecycle import preview_stack
-from proxmox_swarm.cli.commands.options import ExcludeOption, StackOption, say_aside
-from proxmox_swarm.cli.reach import reach
+from proxmox_swarm.cli.options import ExcludeOption, StackOption, say_aside
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.notices import notice, receivers
+from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.plan import REFRESH, make_plan
 from proxmox_swarm.plan import render
 from proxmox_swarm.plan.base import plan_of, without_known
 from proxmox_swarm.plan.model import Plan
-from proxmox_swarm.plan.read import OPTIONS, read
-from proxmox_swarm.plan.services import unfinished
 from proxmox_swarm.plan.since import dated
-from proxmox_swarm.runner.backend import has_state
-from proxmox_swarm.runner.operations.preview import Refresh
 from proxmox_swarm.runner.run import run_folder
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import with_lenient_rules
@@ -55,8 +48,6 @@ RENDERED: dict[Format, Callable[[Plan], str]] = {
 FormatOption = Annotated[Format, typer.Option("--format", help="markdown: for a comment on a pull request.")]
 #: Exit status of ``drift`` where something differs; 1 says that nobody could look.
 DRIFTED = 2
-#: Has a preview look at what is there first.
-REFRESH = "--refresh"
 
 
 @app.command()
@@ -76,7 +67,7 @@ def plan(
     Refreshes first, as `up` does, but changes neither nodes nor state. The first line says if it could not.
     """
     try:
-        found = make(stack, exclude or [])
+        found = make_plan(stack, exclude or [], say=say_aside)
         if base:
             found = without_known(found, plan_of(Path.cwd(), base, stack, exclude or []), base)
     except Exception:
@@ -115,7 +106,7 @@ def drift(
         reach(stack)  # where the environment may name some
         told = receivers.find(named, os.environ)
         os.environ.update(with_lenient_rules(os.environ))
-        found = make(stack, exclude or [], REFRESH)
+        found = make_plan(stack, exclude or [], REFRESH, say=say_aside)
     except Exception as error:
         receivers.tell(told, notice.of_failure(stack, error), say_aside)
         raise
@@ -123,29 +114,3 @@ def drift(
     typer.echo(RENDERED[form](found))
     receivers.tell(told, notice.of_plan(found), say_aside)
     sys.exit(1 if found.refused else DRIFTED if found.changes else 0)
-
-
-def make(name: str, exclude: list[str], *options: str) -> Plan:
-    """The plan of a stack, with further options for `pulumi preview`. Raises CommandError where Pulumi gives none."""
-    refresh = Refresh()
-    with tempfile.TemporaryFile() as output:
-        status = preview_stack(name, exclude, [*OPTIONS, *options], output, None if REFRESH in options else refresh)
-        output.seek(0)
-        said = output.read().decode()
-    stack = Stack(name, Path.cwd(), os.environ)
-    there = has_state(stack)
-    state = stack.deployment() if there else {}
-    if not state.get("resources") and REFRESH in options:
-        raise CommandError(
-            f"stack {name} has no state to compare with what is there. Run `{hints.up(name)}` first, or set "
-            "PULUMI_BACKEND_URL to where its state is"
-        )
-    try:
-        found = read(name, json.loads(said), state, refresh.renamed)
-    except ValueError:
-        raise CommandError(f"`pulumi preview` failed on stack {name} before it planned anything", said) from None
-    if status != 0 and not found.refused:
-        raise CommandError(f"`pulumi preview` failed on stack {name}", said)
-    if refresh.obstacle and state.get("resources"):
-        found = replace(found, not_refreshed=refresh.obstacle, warnings=(*found.warnings, *unfinished(state)))
-    return replace(found, without_state=not there)

@@ -11,10 +11,10 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.commands.options import StackOption, YesOption, say
-from proxmox_swarm.cli.reach import reach
+from proxmox_swarm.cli.options import StackOption, YesOption, say
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.context import reach
 from proxmox_swarm.runner.environment import use_tools
 from proxmox_swarm.selftest.plan import NODES, Wishes
 from proxmox_swarm.selftest.run import FAILED, INTERRUPTED, PASSED, Selftest

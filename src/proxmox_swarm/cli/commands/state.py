@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.commands.options import StackOption, say
-from proxmox_swarm.cli.reach import reach_to_run
+from proxmox_swarm.cli.options import StackOption, say
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.context import reach_to_run
 from proxmox_swarm.runner import backend_url
 from proxmox_swarm.runner.move import move
 

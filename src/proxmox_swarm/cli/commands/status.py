@@ -4,27 +4,22 @@ from __future__ import annotations
 
 import json
 import sys
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from proxmox_swarm.cli.commands.options import StackOption, say, say_aside
-from proxmox_swarm.cli.network_table import print_network
-from proxmox_swarm.cli.next_step import next_step
-from proxmox_swarm.cli.nodes_table import console, nodes_table, verdict_line
-from proxmox_swarm.cli.reach import reach
+from proxmox_swarm.cli.options import StackOption, say, say_aside
+from proxmox_swarm.cli.output.network_table import print_network
+from proxmox_swarm.cli.output.next_step import next_step
+from proxmox_swarm.cli.output.nodes_table import console, nodes_table, verdict_line
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.project.declaration import Declaration, read_declaration
-from proxmox_swarm.settings import Settings
-from proxmox_swarm.swarm.engine.parallel import answers_within
+from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.status import cluster_status
+from proxmox_swarm.project.declaration import read_declaration
 from proxmox_swarm.swarm.quorum.majority import majority
-from proxmox_swarm.swarm.services.expected import compare
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
-from proxmox_swarm.swarm.status.collect import look
 from proxmox_swarm.swarm.status.report import NodeStatus, Status
 
 #: The exit status when nothing could be looked at, or nothing is wrong as far as the declaration could be read.
@@ -32,16 +27,12 @@ BLIND = 3
 EXIT = {"whole": 0, "degraded": 1, "no-quorum": 2, "unknown": BLIND}
 #: The verdict in the words that are printed. Programs that read ``verdict`` know "whole".
 HEALTH = {"whole": "healthy", "degraded": "degraded", "no-quorum": "no-quorum", "unknown": "unknown"}
-#: Seconds that Proxmox VE gets to say what machines that do not answer are at.
-POWER = 10.0
 
 
 def print_status(stack: str, project: Path, *, as_json: bool) -> int:
     """Look, print, and return the exit status. Raises CommandError when there is nothing to look at."""
     declared = read_declaration(stack, project)
-    found, settings = _compared(declared), declared.settings
-    if settings is not None:
-        found = _with_power(found, settings)
+    found, settings = cluster_status(declared), declared.settings
     step = next_step(found, stack, undeclared=settings.cluster.undeclared if settings else "report")
     if as_json:
         print(json.dumps(as_data(found, stack, step), indent=2))
@@ -58,44 +49,9 @@ def print_status(stack: str, project: Path, *, as_json: bool) -> int:
     return EXIT[found.verdict]
 
 
-def _compared(declared: Declaration) -> Status:
-    """The swarm against its declaration. The Compose files are read while the nodes are asked."""
-    deployed = declared.deployed
-    pool = ThreadPoolExecutor(1)
-    reading = pool.submit(declared.services)
-    pool.shutdown(wait=False)
-    found = look(declared.nodes, deployed.cluster_id, managers=declared.managers, deployed=deployed.services)
-    expected, warnings = reading.result()
-    services = None if found.services is None else compare(found.services, expected)
-    return replace(
-        found,
-        services=services,
-        down=declared.down,
-        warnings=(*declared.warnings, *warnings),
-        unconfirmed=bool(declared.warnings),
-    )
-
-
 def below(status: Status, step: str) -> list[str]:
     """The lines below the table: what is wrong, what is worth knowing, the ``step`` to take next."""
     return [*map(str, status.problems), *(f"{'note':<12}{note}" for note in status.notes), f"next: {step}"]
-
-
-def _with_power(status: Status, settings: Settings) -> Status:
-    """Whether machines that do not answer are off, where Proxmox VE tells: it is asked only then, and not for long."""
-    machines = {
-        n.name: n.declared.vm_id for n in status.silent if n.declared is not None and n.declared.vm_id is not None
-    }
-    if not machines:
-        return status
-    from proxmox_swarm.proxmox.power import power_of
-
-    proxmox = settings.proxmox
-    (power,) = answers_within(
-        lambda endpoints: power_of(machines, endpoints, insecure=proxmox.insecure), [proxmox.endpoints], POWER
-    )
-    known = {name: word for name, word in (power or {}).items() if word in ("running", "stopped", "absent")}
-    return status.with_power(known)
 
 
 def as_data(status: Status, stack: str, step: str) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from proxmox_swarm.common.errors import ReportedError
 from proxmox_swarm.lab.image import build, recipe
 from proxmox_swarm.toolchain import docker_engine
 from proxmox_swarm.toolchain.progress import progress_line
@@ -22,7 +23,7 @@ UNUSED_FOR = 14 * 86400.0
 Build = Callable[[Path, Path, Callable[[str], None]], None]
 
 
-class ImageError(RuntimeError):
+class ImageError(ReportedError, RuntimeError):
     """The machine image cannot be had."""
 
 

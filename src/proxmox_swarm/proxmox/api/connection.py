@@ -15,13 +15,14 @@ from proxmoxer.backends.https import JsonSerializer
 from proxmoxer.core import ProxmoxResource, ResourceException
 from requests.auth import AuthBase
 
+from proxmox_swarm.common.errors import ReportedError
 from proxmox_swarm.proxmox.api.transport import Session, bundle
 
 #: Seconds after which a ticket is replaced. It is valid for two hours.
 _TICKET_AGE = 3600
 
 
-class ProxmoxError(Exception):
+class ProxmoxError(ReportedError):
     """Talking to Proxmox VE failed. The text says what was tried, where, what came back and what to do."""
 
 

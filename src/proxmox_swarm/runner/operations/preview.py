@@ -78,7 +78,7 @@ def preview(
     run = RunOptions.of(stack.environment)
     # As `up` does, take nodes that are down first: in another order the quorum check may refuse.
     run = replace(run, first=tuple(dict.fromkeys([*run.first, *down])), excluded=excluded.all_nodes, prepared=True)
-    stack = Stack(stack.name, stack.project, run.added_to(stack.environment))
+    stack = stack.with_options(run)
     if going := protection.protected(settings, state):
         say(f"note: {', '.join(going)} would be deleted, and is protected: `up` asks for the name, or wants --remove")
 

@@ -6,13 +6,11 @@ Runs where the nodes can be reached: for the lab, inside its network (``lab exec
 from __future__ import annotations
 
 import copy
-import importlib
 import json
 import os
 import subprocess
-import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -46,10 +44,11 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 
 POLL = 0.1
-TABLE = "proxmox_swarm.cli.nodes_table"
 #: Options of ``pulumi up`` that ``pulumi preview`` does not know.
 OF_UP_ALONE = {"--yes", "-y", "--skip-preview", "-f", "--continue-on-error"}
 NO_PREVIEW = {"--skip-preview", "-f", "--plan"}
+#: Prints the result of a successful run, while the stack is still locked.
+Report = Callable[[Stack, Settings], None]
 
 
 def up(
@@ -61,66 +60,101 @@ def up(
     confirm: Confirm | None = None,
     remove: Sequence[str] = (),
     ask: Ask | None = None,
+    report: Report | None = None,
 ) -> None:
-    """Bring a stack to its declaration and print what is there; further ``options`` go to ``pulumi up``.
+    """Bring a stack to its declared state; ``options`` go to ``pulumi up``. Raises CommandError, ProxmoxError.
 
-    Nodes to ``exclude`` are left as they are, and so is what is on Proxmox VE hosts that are away. With ``confirm`` the
-    preview is shown and a person asked before anything is changed. Protected nodes that are not declared any more go where
-    ``remove`` has them, or where a person gives their names to ``ask``. Raises CommandError, ProxmoxError.
+    Nodes in ``exclude`` and nodes on offline hosts are left unchanged. ``confirm`` is asked after the preview. A protected
+    node that is no longer declared is deleted only if it is in ``remove`` or its name is the answer to ``ask``.
     """
     settings = read_settings(stack.project, stack.name)
     with begin(stack, say, create=True) as run:
         if run is None:
-            raise AssertionError("begin() makes the stack")
-        state = run.state
-        if renamed := renamed_nodes.pending(settings, state):
-            stack.edit(lambda deployment: renamed_nodes.follow(deployment, renamed))
-            say(f"renamed   {', '.join(f'{old} to {new}' for old, new in renamed.items())}, in the state")
-            state = stack.deployment()
-        if followed := renamed_host.followers(settings, state):
-            say(f"moved     {', '.join(f'{node}: {new}, before {old}' for node, (old, new) in followed.items())}")
-            stack.edit(lambda deployment: renamed_host.follow(deployment, followed))
-            state = stack.deployment()
-        excluded = exclusions.find(settings, state, exclude=exclude)
-        exclusions.require_excludable(settings, state, excluded)
-        say_excluded(excluded, say)
-        if not state.get("resources") and not hints.in_lab() and has_proxmox_credentials(os.environ):
-            _say_what_lacks(settings, say)
-        if state.get("resources"):
-            refresh_state(run, settings, excluded)
-            if excluded:
-                stack.edit(lambda deployment: exclusions.without_order(deployment, excluded))
-            state = stack.deployment()
-            renamed_nodes.require_no_conflict(settings, state)
-            _roll_back_rebuilds(stack, settings, state, excluded, say)
-            _say_what_is_waited_for(state, stack, excluded, say)
-        stack = Stack(stack.name, stack.project, _run_options(stack, state, excluded).added_to(stack.environment))
+            raise AssertionError("begin() creates the stack")
+        state = _apply_renames(stack, settings, run.state, say)
+        excluded = _exclude_nodes(settings, state, exclude, say)
+        if resources_of(state):
+            state = _refresh_and_repair(run, settings, excluded)
+        else:
+            _report_missing_prerequisites(settings, say)
+        stack = stack.with_options(_run_options(stack, state, excluded))
         with protection.lifted(stack, settings, state, remove, ask):
-            if confirm is not None:
-                _show_preview(stack, [*excluded.options, *options])
-                confirm(f"Make these changes to stack {stack.name}?")
-            elif rebuilds.would_delete_vm(settings, state, excluded.all_nodes) and not NO_PREVIEW & {*options}:
-                _check_preview(stack, [*excluded.options, *options], Progress(settings, say))
-        progress = Progress(settings, say)
-        # What asks the engines afterwards takes half a second to load: there is time for it while Pulumi works.
-        threading.Thread(target=importlib.import_module, args=(TABLE,), daemon=True).start()
-        try:
-            _up_despite_workloads(replace(run, stack=stack), progress, excluded, options)
-        except CommandError as error:
-            down = []
-            with suppress(CommandError, OSError):  # what went wrong first is what has to be told
-                after = stack.deployment()
-                down = failed_workloads.down(state, after, progress.steps, progress.failed_urns)
-                pin(known_hosts(after))  # the operator will log in to the nodes next
-            if down:
-                raise CommandError(f"{error}\nDown now: {', '.join(down)}") from error
-            raise
-        if not progress.changed:
-            say(line("up", "no change", time.monotonic() - progress.started))
+            _preview_and_confirm(stack, settings, state, excluded, options, confirm, say)
+        _apply(replace(run, stack=stack, state=state), settings, excluded, options)
         write_known_hosts(stack)
-        importlib.import_module(TABLE).print_cluster(stack, settings)
+        if report is not None:
+            report(stack, settings)
         if excluded:
-            _say_what_is_left(stack, excluded, say)
+            _report_excluded(stack, excluded, say)
+
+
+def _apply_renames(stack: Stack, settings: Settings, state: Json, say: Say) -> Json:
+    """Record renamed nodes and renamed hosts in the state, and return the state."""
+    if renamed := renamed_nodes.pending(settings, state):
+        stack.edit(lambda deployment: renamed_nodes.follow(deployment, renamed))
+        say(f"renamed   {', '.join(f'{old} to {new}' for old, new in renamed.items())}, in the state")
+        state = stack.deployment()
+    if followed := renamed_host.followers(settings, state):
+        say(f"moved     {', '.join(f'{node}: {new}, before {old}' for node, (old, new) in followed.items())}")
+        stack.edit(lambda deployment: renamed_host.follow(deployment, followed))
+        state = stack.deployment()
+    return state
+
+
+def _exclude_nodes(settings: Settings, state: Json, exclude: Sequence[str], say: Say) -> Exclusions:
+    """Find the nodes to leave unchanged. Raises CommandError if one cannot be excluded."""
+    excluded = exclusions.find(settings, state, exclude=exclude)
+    exclusions.require_excludable(settings, state, excluded)
+    say_excluded(excluded, say)
+    return excluded
+
+
+def _refresh_and_repair(run: Run, settings: Settings, excluded: Exclusions) -> Json:
+    """Refresh the state, roll back abandoned rebuilds, and return the refreshed state."""
+    stack = run.stack
+    refresh_state(run, settings, excluded)
+    if excluded:
+        stack.edit(lambda deployment: exclusions.without_order(deployment, excluded))
+    state = stack.deployment()
+    renamed_nodes.require_no_conflict(settings, state)
+    _roll_back_rebuilds(stack, settings, state, excluded, run.say)
+    _report_unreachable(state, stack, excluded, run.say)
+    return state
+
+
+def _preview_and_confirm(
+    stack: Stack,
+    settings: Settings,
+    state: Json,
+    excluded: Exclusions,
+    options: Sequence[str],
+    confirm: Confirm | None,
+    say: Say,
+) -> None:
+    """Show the preview and ask. Without ``confirm``, preview silently if the run would delete a VM."""
+    if confirm is not None:
+        _show_preview(stack, [*excluded.options, *options])
+        confirm(f"Make these changes to stack {stack.name}?")
+    elif rebuilds.would_delete_vm(settings, state, excluded.all_nodes) and not NO_PREVIEW & {*options}:
+        _check_preview(stack, [*excluded.options, *options], Progress(settings, say))
+
+
+def _apply(run: Run, settings: Settings, excluded: Exclusions, options: Sequence[str]) -> None:
+    """Run ``pulumi up``. The error of a failed run names the services that are down."""
+    progress = Progress(settings, run.say)
+    try:
+        _up_despite_workloads(run, progress, excluded, options)
+    except CommandError as error:
+        down = []
+        with suppress(CommandError, OSError):  # the first error is the one to report
+            after = run.stack.deployment()
+            down = failed_workloads.down(run.state, after, progress.steps, progress.failed_urns)
+            pin(known_hosts(after))  # the operator will log in to the nodes next
+        if down:
+            raise CommandError(f"{error}\nDown now: {', '.join(down)}") from error
+        raise
+    if not progress.changed:
+        run.say(line("up", "no change", time.monotonic() - progress.started))
 
 
 def _roll_back_rebuilds(stack: Stack, settings: Settings, state: Json, excluded: Exclusions, say: Say) -> None:
@@ -138,15 +172,17 @@ def _roll_back_rebuilds(stack: Stack, settings: Settings, state: Json, excluded:
     say(line("repair", "an unfinished rebuild was rolled back", 0))
 
 
-def _say_what_lacks(settings: Settings, say: Say) -> None:
+def _report_missing_prerequisites(settings: Settings, say: Say) -> None:
     """Before the first machines are made: whether Proxmox VE has what they need. `up` goes on and fails where it must."""
+    if hints.in_lab() or not has_proxmox_credentials(os.environ):
+        return
     client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
     for finding in examine(settings, client.version, client.read, user()):
         if finding.problem:
             say(line("check", f"{finding.what}: {finding.problem} → {finding.fix}", 0))
 
 
-def _say_what_is_waited_for(state: dict[str, Any], stack: Stack, excluded: Exclusions, say: Say) -> None:
+def _report_unreachable(state: dict[str, Any], stack: Stack, excluded: Exclusions, say: Say) -> None:
     """A node that is cut off takes minutes to fail: said at once, with the way to go on without it."""
     members = [r.get("outputs", {}) for r in resources_of(state) if r["type"] == MEMBER]
     unreachable = [m for m in members if m.get("verdict") == "unreachable" and m["node"] not in excluded.all_nodes]
@@ -159,7 +195,7 @@ def _say_what_is_waited_for(state: dict[str, Any], stack: Stack, excluded: Exclu
         say(f"no answer {', '.join(silent)}: waited for now; to go on without: `{without}`")
 
 
-def _run_options(stack: Stack, state: dict[str, Any], excluded: Exclusions) -> RunOptions:
+def _run_options(stack: Stack, state: Json, excluded: Exclusions) -> RunOptions:
     """What the program is told: which nodes to take first and which are left alone, and whether there is a swarm yet.
 
     Without one in the state the run has the shape of bring-up, whatever the last outputs say: a machine that is off has to be
@@ -288,7 +324,7 @@ def _failure(stack: Stack, code: int, progress: Progress, excluded: Exclusions) 
     return f"{told}; to go on without {', '.join(there)} meanwhile: `{without}`" if there else told
 
 
-def _say_what_is_left(stack: Stack, excluded: Exclusions, say: Say) -> None:
+def _report_excluded(stack: Stack, excluded: Exclusions, say: Say) -> None:
     back = ", ".join([*sorted(set(excluded.nodes.values())), *excluded.requested])
     forget = hints.command(stack.name, "forget-host", "HOST")
     gone = (

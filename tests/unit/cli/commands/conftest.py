@@ -8,6 +8,7 @@ from typing import IO
 import pytest
 
 from proxmox_swarm.cli.commands import plan
+from proxmox_swarm.operations import plan as operation
 from proxmox_swarm.settings.run_options import RunOptions
 
 
@@ -16,7 +17,7 @@ def answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
     """What Pulumi says, and its exit status; behind them the options that it got, and those of the run."""
     told: list[object] = ["", 0]
 
-    def preview(_name: str, _exclude: list[str], options: list[str], output: IO[bytes], refresh: object) -> int:
+    def preview(_name: str, _exclude: list[str], options: list[str], output: IO[bytes], refresh: object, **_) -> int:
         if refresh is not None:
             refresh.obstacle = os.environ.get("OBSTACLE", "")
         output.write(str(told[0]).encode())
@@ -32,6 +33,6 @@ def answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
         state.parent.mkdir(parents=True, exist_ok=True)
         root = {"type": "pulumi:pulumi:Stack", "urn": f"urn:pulumi:{name}::swarm::pulumi:pulumi:Stack::swarm-{name}"}
         state.write_text(json.dumps({"version": 3, "checkpoint": {"latest": {"resources": [root]}}}))
-    monkeypatch.setattr(plan, "preview_stack", preview)
+    monkeypatch.setattr(operation, "preview_stack", preview)
     monkeypatch.setattr(plan, "reach", lambda _: None)
     return told

@@ -11,7 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands import plan
-from proxmox_swarm.cli.reach import reach
+from proxmox_swarm.operations.context import reach
 from tests import golden
 
 HOSTILE = "shop_<!channel>_@here_```*x*&y"

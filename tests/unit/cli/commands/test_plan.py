@@ -9,6 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands import plan as module
+from proxmox_swarm.operations.plan import make_plan
 from proxmox_swarm.plan.render import NO_STATE
 from proxmox_swarm.settings.run_options import RunOptions
 
@@ -36,7 +37,7 @@ def test_the_exit_status_says_what_was_found(
 def test_what_pulumi_says_instead_of_a_plan_is_told(answer: list[object]) -> None:
     answer[:] = ["error: no passphrase", 255]
     with pytest.raises(module.CommandError, match="no passphrase"):
-        module.make("prod", [])
+        make_plan("prod", [], say=print)
 
 
 @pytest.mark.parametrize("form", ["text", "markdown"])

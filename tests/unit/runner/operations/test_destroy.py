@@ -17,8 +17,8 @@ from proxmox_swarm.runner.operations.destroy import destroy
 from proxmox_swarm.runner.operations.refresh import refresh
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.settings.run_options import RunOptions
-from tests.unit.cli.fake_pulumi import FakePulumi
-from tests.unit.cli.states import OURS, PREFIX, VM, find, of_node
+from tests.unit.runner.fake_pulumi import FakePulumi
+from tests.unit.runner.states import OURS, PREFIX, VM, find, of_node
 
 ONE, TWO = "docker-app-1", "docker-app-2"
 PROVIDER = "pulumi:providers:proxmoxve"

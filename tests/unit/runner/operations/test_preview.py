@@ -14,8 +14,8 @@ from proxmox_swarm.runner.operations.preview import preview
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
-from tests.unit.cli.fake_pulumi import FakePulumi
-from tests.unit.cli.states import VM, find, of_node, references
+from tests.unit.runner.fake_pulumi import FakePulumi
+from tests.unit.runner.states import VM, find, of_node, references
 
 NODES = {
     "docker-app-1": "pve01", "docker-app-2": "pve02", "docker-app-3": "pve03", "docker-infra-1": "pve01",

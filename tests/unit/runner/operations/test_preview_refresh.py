@@ -13,8 +13,8 @@ from proxmox_swarm.runner.operations.preview import Refresh, preview
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import RunOptions
-from tests.unit.cli.fake_pulumi import FakePulumi
-from tests.unit.cli.states import of_node
+from tests.unit.runner.fake_pulumi import FakePulumi
+from tests.unit.runner.states import of_node
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl"
 

@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import importlib
 import json
 import sys
 from pathlib import Path
@@ -20,8 +19,8 @@ from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
-from tests.unit.cli.fake_pulumi import FakePulumi
-from tests.unit.cli.states import VM, find, of_node, references
+from tests.unit.runner.fake_pulumi import FakePulumi
+from tests.unit.runner.states import VM, find, of_node, references
 
 ROOT = Path(__file__).parents[4]
 MEMBER = "pulumi-python:dynamic/swarm:Member"
@@ -186,7 +185,6 @@ def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
     monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
     monkeypatch.setattr(exclusions, "absent", lambda *_: {})
     monkeypatch.setattr(exclusions, "require_excludable", lambda *_: None)
-    monkeypatch.setattr(importlib.import_module(module.TABLE), "print_cluster", lambda *_: print("the table"))
     return fake
 
 
@@ -194,7 +192,7 @@ def test_state_is_refreshed_first_and_keys_are_pinned_and_nodes_printed_last(
     pulumi: FakePulumi, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     said: list[str] = []
-    module.up(pulumi.stack, said.append, options=["--target", "this"])
+    module.up(pulumi.stack, said.append, options=["--target", "this"], report=lambda *_: print("the table"))
     refreshed, changed = pulumi.did()
     assert refreshed.startswith("refresh --yes --skip-preview --clear-pending-creates")
     assert changed.startswith("up --yes --skip-preview") and "--target this --stack prod" in changed

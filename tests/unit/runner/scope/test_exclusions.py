@@ -26,7 +26,7 @@ from proxmox_swarm.runner.scope.exclusions import (
 from proxmox_swarm.runner.state import MOUNT
 from proxmox_swarm.settings import Settings, load, read_stack_file, schema
 from tests import golden
-from tests.unit.cli.states import IMAGE, PREFIX, VM, Json, dangling, find, image, of_node, references, urn
+from tests.unit.runner.states import IMAGE, PREFIX, VM, Json, dangling, find, image, of_node, references, urn
 
 ROOT = Path(__file__).parents[4]
 OFFLINE = {"pve02": "is offline"}

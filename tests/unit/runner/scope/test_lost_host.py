@@ -7,7 +7,7 @@ import copy
 import pytest
 
 from proxmox_swarm.runner.scope.lost_host import forget, lost_with, members
-from tests.unit.cli.states import IMAGE, OURS, PREFIX, VM, Json, dangling, find, image, of_node, urn
+from tests.unit.runner.states import IMAGE, OURS, PREFIX, VM, Json, dangling, find, image, of_node, urn
 
 
 @pytest.fixture

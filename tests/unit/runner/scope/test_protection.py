@@ -13,8 +13,8 @@ from proxmox_swarm.runner.scope import exclusions, protection
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.runner.state import Json
 from tests import golden
-from tests.unit.cli.fake_pulumi import FakePulumi
-from tests.unit.cli.states import of_node
+from tests.unit.runner.fake_pulumi import FakePulumi
+from tests.unit.runner.states import of_node
 
 GONE, STAYS = "docker-infra-9", "docker-infra-1"
 

@@ -16,7 +16,7 @@ from proxmox_swarm.runner.scope.renamed_host import follow, followers
 from proxmox_swarm.runner.state import machines
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests import golden
-from tests.unit.cli.states import IMAGE, VM, Json, dangling, find, image, of_node
+from tests.unit.runner.states import IMAGE, VM, Json, dangling, find, image, of_node
 
 ROOT = Path(__file__).parents[4]
 OLD, NEW = "pve02", "rack-2"

@@ -1,0 +1,28 @@
+"""The ``setup`` command."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from proxmox_swarm.cli.options import StackOption
+from proxmox_swarm.setup.wizard import set_up
+
+app = typer.Typer()
+
+
+@app.command()
+def setup(
+    stack: StackOption = "prod",
+    answers: Annotated[Path | None, typer.Option(help="Answers from a YAML file: nothing is asked.")] = None,
+    commands: Annotated[
+        bool, typer.Option("--print", help="Change nothing on Proxmox VE: print the commands to type there.")
+    ] = False,
+) -> None:
+    """Set a stack up for your Proxmox VE: its settings, a token with the least rights, the credentials here.
+
+    Everything is shown before it is changed. Run again, it changes only what differs.
+    """
+    set_up(stack, answers, print_only=commands)

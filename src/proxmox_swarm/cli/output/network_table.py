@@ -1,0 +1,55 @@
+"""``proxmox-swarm status --network``: how far the nodes are from each other."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+from rich.table import Table
+
+from proxmox_swarm.cli.output.nodes_table import console
+from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.swarm.status import network
+from proxmox_swarm.swarm.status.network import Way
+
+
+def print_network(stack: str, project: Path, *, as_json: bool) -> int:
+    """Measure, print, and return the exit status: 1 when something is in a swarm's way. Raises CommandError."""
+    nodes = stack_nodes(stack, project)
+    targets = list(nodes.targets.values())
+    addresses = {target.node: nodes.data_path(target) or target.address for target in targets}
+    found = network.measure(targets, addresses)
+    wrong = network.problems(found, [manager.node for manager in nodes.managers])
+    if as_json:
+        ways = [dataclasses.asdict(way) for way in found.ways]
+        print(json.dumps({"ways": ways, "silent": dict(found.silent), "problems": wrong}, indent=2))
+        return 1 if wrong else 0
+    out = console()
+    out.print(_table(found.ways, list(addresses)))
+    for line in wrong:
+        out.print(line)
+    out.print("the network suits a swarm" if not wrong else "")
+    return 1 if wrong else 0
+
+
+def _table(ways: Sequence[Way], names: Sequence[str]) -> Table:
+    table = Table(box=None, pad_edge=False, header_style="bold")
+    for column in ("NODE", "ROUND TRIP", "FARTHEST", "LOST", "PACKET"):
+        table.add_column(column, no_wrap=True)
+    for name in names:
+        mine = [way for way in ways if way.source == name]
+        answered = sorted((way.milliseconds, way.target) for way in mine if way.milliseconds is not None)
+        if not answered:
+            table.add_row(name, "?", "?", "?", "?")
+            continue
+        sizes = [way.size for way in mine if way.size]
+        table.add_row(
+            name,
+            f"{answered[0][0]:.1f}-{answered[-1][0]:.1f} ms",
+            answered[-1][1],
+            f"{max(way.lost for way in mine):.0%}",
+            f"{min(sizes)} bytes" if sizes else "?",
+        )
+    return table

@@ -1,0 +1,96 @@
+"""How nodes are printed: one table, after ``up`` as in ``status``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rich.console import Console
+from rich.table import Table
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.deadline import SYSTEM_CLOCK, Clock
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.status import settled_status
+from proxmox_swarm.project import deployed as record
+from proxmox_swarm.project.declaration import Declaration
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.swarm.membership import manual_drain
+from proxmox_swarm.swarm.status.report import GIB, NodeStatus, Status
+
+#: Where nobody looks at a screen, lines are as long as they are.
+UNBOUNDED = 1000
+WORDS = {"whole": "HEALTHY", "degraded": "DEGRADED", "no-quorum": "NO QUORUM", "unknown": "UNKNOWN"}
+
+
+def print_cluster(stack: Stack, settings: Settings, clock: Clock = SYSTEM_CLOCK) -> None:
+    """Ask a manager for the nodes, print them in declared order, then one line of verdict. Raises CommandError."""
+    outputs = stack.outputs()
+    deployed = record.of_state(stack.deployment())
+    record.keep_copy(stack.name, stack.project, deployed)
+    if deployed is None:
+        raise CommandError(f"stack {stack.name} has no cluster yet. Run `{hints.up(stack.name)}` first")
+    found = settled_status(Declaration(stack.project, settings, deployed), console().print, clock)
+    if found.quorum is None:
+        status = hints.command(stack.name, "status")
+        raise CommandError(f"all changes were made, but no manager lists the nodes now. Run `{status}`", found.why)
+    out = console()
+    out.print(nodes_table(found.nodes))
+    out.print(verdict_line(found, "STARTING" if _only_starting(found) else ""))
+    for problem in found.problems:
+        out.print(str(problem))
+    more = (
+        f" | lab exec -- docker node ls | {hints.for_lab('preview')} | {hints.for_lab('down')}"
+        if stack.name == hints.LAB
+        else ""
+    )
+    out.print(f"next: {hints.command(stack.name, 'status')}{more}")
+    out.print(f"from any machine that reaches the nodes: {outputs['dockerContext']}")
+
+
+def _only_starting(status: Status) -> bool:
+    starting = {s.name for s in status.services or () if s.starting and not (s.stuck or s.stopped or s.needs_up)}
+    return bool(starting) and all(p.kind == "service" and p.subject in starting for p in status.problems)
+
+
+def console() -> Console:
+    """Where people read; lines are not broken for a program that does."""
+    made = Console(highlight=False, soft_wrap=True, markup=False)
+    if not made.is_terminal:
+        made.width = UNBOUNDED
+    return made
+
+
+def verdict_line(status: Status, word: str = "") -> str:
+    """The verdict, or another ``word``, with its reasons in numbers."""
+    return f"{word or WORDS[status.verdict]}  swarm {status.cluster_id[:4]}: {status.summary}"
+
+
+def nodes_table(nodes: Sequence[NodeStatus], *, hosts: bool = False) -> Table:
+    """The nodes as they are; with what their ``hosts`` told of themselves, if they were asked."""
+    table = Table(box=None, pad_edge=False, header_style="bold")
+    columns = ["NODE", "ADDRESS", "HOST", "ROLE", "STATE", *(["CERT", "FREE"] if hosts else []), "LABELS"]
+    for column in columns:
+        table.add_column(column, no_wrap=column != "LABELS", overflow="fold")
+    for node in nodes:
+        labels = " ".join(f"{key}={value}" for key, value in sorted(node.labels.items()) if key != manual_drain.LABEL)
+        host = node.declared.host if node.declared is not None else "?"
+        told = [_certificate(node), _room(node)] if hosts else []
+        table.add_row(node.name, node.address, host, node.role, node.state, *told, labels)
+    return table
+
+
+def _certificate(node: NodeStatus) -> str:
+    """The time a certificate has left."""
+    if node.certificate is None:
+        return "?"
+    return f"{node.certificate.left / 86400:.0f} d" if not node.certificate.expired else "EXPIRED"
+
+
+def _room(node: NodeStatus) -> str:
+    """The disk with the least room."""
+    disks = [disk for disk in node.disks if disk.mounted and disk.size]
+    if not disks:
+        return "?"
+    least = min(disks, key=lambda disk: disk.free / disk.size)
+    return f"{least.free / GIB:.0f} GiB ({100 * least.free / least.size:.0f} %) {least.path}"

@@ -1,0 +1,107 @@
+"""``proxmox-swarm stacks status``, and ``stacks`` alone: what runs, service by service, as the swarm tells it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from rich.table import Table
+
+from proxmox_swarm.cli.options import say, say_aside
+from proxmox_swarm.cli.output.nodes_table import console
+from proxmox_swarm.common import hints
+from proxmox_swarm.operations.stacks.status import stacks_status
+from proxmox_swarm.swarm.services.overview import ServiceOverview
+
+#: The exit status when nothing could be looked at, as of `proxmox-swarm status`.
+BLIND = 3
+#: Seconds in each unit that an age is told in, and from how many of them on.
+_UNITS = ((86400, 2, "d"), (3600, 2, "h"), (60, 2, "min"), (1, 0, "s"))
+
+
+def print_services(stack: str, project: Path, names: Sequence[str], *, as_json: bool) -> int:
+    """Print the named stacks' services, or all of the swarm; returns the exit status. Raises CommandError, OperationError."""
+    status = stacks_status(stack, project, names)
+    found, absent, warnings = status.services, status.absent, status.warnings
+    code = int(bool(absent) or not all(service.status.whole for service in found))
+    if not code and status.unconfirmed:
+        code = BLIND
+    if as_json:
+        data = {"exit": code, "absent": absent, "services": [_as_data(s) for s in found], "warnings": warnings}
+        say(json.dumps(data, indent=2))
+        return code
+    if found:
+        console().print(_table(found, datetime.now(UTC)))
+    for name in absent:
+        say(f"{name}: not in the swarm; `{hints.command(stack, 'stacks', 'up', name)}` brings it up")
+    if not found and not absent:
+        say("there are no services")
+    for warning in warnings:
+        say_aside(f"warning: {warning}")
+    return code
+
+
+def _table(services: Sequence[ServiceOverview], now: datetime) -> Table:
+    table = Table(box=None, pad_edge=False, header_style="bold")
+    for column in ("STACK", "SERVICE", "TASKS", "IMAGE", "SINCE", "NODES", "LAST FAILURE"):
+        table.add_column(column, no_wrap=column not in ("NODES", "LAST FAILURE"), overflow="fold")
+    for one in services:
+        image, digest = _image(one)
+        table.add_row(
+            one.stack or "-",
+            one.status.name,
+            one.status.progress,
+            f"{image} {digest[:12]}".strip(),
+            _age(one.since, now),
+            " ".join(one.nodes),
+            _failure(one, now),
+        )
+    return table
+
+
+def _failure(service: ServiceOverview, now: datetime) -> str:
+    """What is wrong or worth knowing now, else what failed last."""
+    if not service.status.whole:
+        return service.status.reason
+    if service.status.note:
+        return service.status.note
+    last = service.failure
+    return f"{_age(last.time, now)} ago on {last.node}: {last.error}" if last else ""
+
+
+def _age(time: str, now: datetime) -> str:
+    """How long ago the engine's time was; "" for none."""
+    if not time:
+        return ""
+    seconds = max(0, int((now - datetime.fromisoformat(f"{time[:19]}+00:00")).total_seconds()))
+    return next(f"{seconds // unit} {word}" for unit, least, word in _UNITS if seconds >= unit * least)
+
+
+def _image(service: ServiceOverview) -> tuple[str, str]:
+    """The image with its tag, and the hexadecimal digits of its digest."""
+    image, _, digest = service.image.partition("@")
+    return image, digest.rpartition(":")[2]
+
+
+def _as_data(service: ServiceOverview) -> dict[str, Any]:
+    status, last = service.status, service.failure
+    return {
+        "stack": service.stack or None,
+        "name": status.name,
+        "id": status.service_id or None,
+        "mode": status.mode,
+        "running": status.running,
+        "wanted": status.wanted,
+        "completed": status.completed if status.is_job else None,
+        "whole": status.whole,
+        "reason": status.reason,
+        "note": status.note,
+        "image": _image(service)[0],
+        "digest": _image(service)[1] or None,
+        "since": service.since or None,
+        "nodes": list(service.nodes),
+        "lastFailure": None if last is None else {"time": last.time, "node": last.node, "error": last.error},
+    }

@@ -1,0 +1,56 @@
+"""Where commands run: a stack's nodes, its backend and Proxmox VE are reached from one place, with one environment."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.lab_directory import lab_directory
+from proxmox_swarm.runner.backend import has_backend, require_backend
+from proxmox_swarm.runner.environment import pulumi_home, use_environment, use_tools
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import require_within_limits
+from proxmox_swarm.runner.virtualenv import require_virtualenv
+
+Say = Callable[[str], None]
+
+
+def reach(stack: str) -> None:
+    """Go where the stack is reached: for the lab's into its network, for others complete the environment."""
+    require_within_limits(Path.cwd(), stack)
+    if stack == hints.LAB:
+        from proxmox_swarm.operations.lab.enter import enter_lab  # production commands do not import the lab
+
+        enter_lab()
+    use_environment(stack, os.environ)
+
+
+def reach_with_pulumi(stack: str, say: Say) -> Stack:
+    """The same, with Pulumi and its plugins ready; they are got where they are missing."""
+    reach(stack)
+    require_virtualenv(Path.cwd())
+    use_tools(os.environ, say).link_plugins(pulumi_home(os.environ))
+    return Stack(stack, Path.cwd(), os.environ)
+
+
+def reach_to_run(stack: str, say: Say, *, set_up: bool = False) -> Stack:
+    """The same, with a backend and a passphrase as well; ``set_up`` offers to make them. Raises CommandError."""
+    reach(stack)
+    if not hints.in_lab():
+        require_backend(stack, Path.cwd(), terminal=sys.stdin.isatty(), set_up=set_up)
+    return reach_with_pulumi(stack, say)
+
+
+def is_only_in_lab(stack: str) -> bool:
+    """Whether the lab has a stack of this name, and no other backend is known that could have it."""
+    if hints.in_lab() or stack == "prod":
+        return False
+    use_environment(stack, os.environ)
+    there = lab_directory() / "state" / ".pulumi" / "stacks" / "swarm" / f"{stack}.json"
+    with contextlib.suppress(PermissionError):  # a lab of root's
+        return not has_backend(Path.cwd(), os.environ) and there.exists()
+    return False

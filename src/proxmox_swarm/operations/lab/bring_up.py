@@ -1,0 +1,53 @@
+"""``make up``: a machine with nothing on it gets everything that a stack in the lab needs: tools, image, lab."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from proxmox_swarm import toolchain
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.hints import LAB
+from proxmox_swarm.lab import Lab, image, prerequisites
+from proxmox_swarm.lab.pve.schema import data as schema_data
+from proxmox_swarm.operations.lab.images import fill_registry
+
+
+def prepare(say: Callable[[str], None]) -> None:
+    """What the lab needs of this machine, built or installed where it is absent: packages, Pulumi, the machine image."""
+    _prepare_tools(say)
+    image.ensure(say)
+
+
+def _prepare_tools(say: Callable[[str], None]) -> None:
+    if prerequisites.missing():
+        prerequisites.install(say)
+    schema_data.ensure(say)
+    toolchain.ensure(say)
+
+
+def bring_up(
+    stack: str,
+    project: Path,
+    say: Callable[[str], None],
+    kernel: str | None = None,
+    *,
+    machines: str | None = None,
+    pve: str | None = None,
+) -> None:
+    """From a fresh Debian or Ubuntu machine to a lab that runs, and into its network, where the stack is brought up.
+
+    Can be run again after a kill at any point. ``kernel``, ``machines`` and ``pve`` are as in ``Lab.up``.
+    """
+    if stack == "prod":
+        raise CommandError(
+            "`make up` brings stacks up in the lab. For production run `proxmox-swarm up --stack prod`; docs/install.md"
+        )
+    _prepare_tools(say)
+    lab = Lab()
+    lab.up(say, kernel, machines=machines, pve=pve)
+    file = lab.stack_file(project) if stack == LAB else None
+    if file:
+        say(f"settings  {file.name}: with real VMs it takes the place of Pulumi.{LAB}.yaml")
+    fill_registry(lab, stack, project, say, file)
+    lab.enter()

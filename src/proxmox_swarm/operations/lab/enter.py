@@ -1,0 +1,40 @@
+"""Into the lab's network, where its nodes and its Proxmox VE are reached."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+
+from proxmox_swarm.common import hints, interrupts
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.lab import Lab
+
+
+def enter_lab() -> None:
+    """Go on inside the lab's network, as after ``lab exec``, unless this process is there already.
+
+    Other stacks are reached from where the command was started; for one that lives in the lab too, that is
+    ``lab exec -- proxmox-swarm …``. Raises CommandError when the lab does not run.
+    """
+    lab = Lab()
+    try:
+        running = lab.running()
+    except OSError as error:
+        raise CommandError(f"the lab in {lab.paths.root} belongs to root: use sudo", str(error)) from None
+    if not running:
+        raise CommandError(f"the lab is not running, and its stack lives in it. Run `{hints.for_lab('up')}` first")
+    if not lab.entered():
+        lab.enter()
+
+
+def run_inside(lab: Lab, words: Sequence[str], project: Path) -> int:
+    """Run a command inside the lab's network to its end; its exit status."""
+    with subprocess.Popen(lab.command(words), cwd=project, env=lab.environment()) as process:
+        while True:
+            try:
+                return process.wait()
+            except interrupts.Terminated:  # unlike Ctrl-C, it was sent to this process alone
+                process.terminate()
+            except KeyboardInterrupt:  # it got the terminal's Ctrl-C too, and ends when what has begun is finished
+                continue

@@ -1,0 +1,85 @@
+"""Preview a stack, with or without a state, and turn the preview into a plan."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import IO
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.context import reach
+from proxmox_swarm.plan.model import Plan
+from proxmox_swarm.plan.read import OPTIONS, read
+from proxmox_swarm.plan.render import NO_STATE
+from proxmox_swarm.plan.services import unfinished
+from proxmox_swarm.runner.backend import has_state
+from proxmox_swarm.runner.empty_state import preview_from_nothing
+from proxmox_swarm.runner.environment import ensure_loopback, pulumi_home, use_tools
+from proxmox_swarm.runner.operations.preview import Refresh
+from proxmox_swarm.runner.operations.preview import preview as run_preview
+from proxmox_swarm.runner.run import Say
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.virtualenv import require_virtualenv
+
+
+def preview_stack(
+    name: str,
+    exclude: Sequence[str],
+    options: Sequence[str],
+    output: IO[bytes] | None = None,
+    refresh: Refresh | None = None,
+    *,
+    say: Say,
+    say_aside: Say,
+) -> int:
+    """Preview a stack, whether there is one yet or not; returns Pulumi's exit status. ``output`` gets what it prints."""
+    reach(name)
+    ensure_loopback()
+    require_virtualenv(Path.cwd())
+    tools = use_tools(os.environ, say_aside)
+    stack = Stack(name, Path.cwd(), os.environ)
+    if not has_state(stack):
+        if exclude:
+            raise CommandError(f"{', '.join(exclude)} cannot be excluded: stack {name} has no machines yet")
+        if output is None:  # Pulumi's JSON has to stay JSON
+            (say_aside if {"--json", "-j"} & {*options} else say)(f"{name}: {NO_STATE}")
+        return preview_from_nothing(stack, tools, options, output)
+    tools.link_plugins(pulumi_home(os.environ))
+    return run_preview(stack, say_aside, exclude=exclude, options=options, output=output, refresh=refresh)
+
+
+#: Has a preview look at what is there first.
+REFRESH = "--refresh"
+
+
+def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
+    """The plan of a stack, with further options for `pulumi preview`. Raises CommandError where Pulumi gives none."""
+    refresh = Refresh()
+    with tempfile.TemporaryFile() as output:
+        status = preview_stack(
+            name, exclude, [*OPTIONS, *options], output, None if REFRESH in options else refresh, say=say, say_aside=say
+        )
+        output.seek(0)
+        said = output.read().decode()
+    stack = Stack(name, Path.cwd(), os.environ)
+    there = has_state(stack)
+    state = stack.deployment() if there else {}
+    if not state.get("resources") and REFRESH in options:
+        raise CommandError(
+            f"stack {name} has no state to compare with what is there. Run `{hints.up(name)}` first, or set "
+            "PULUMI_BACKEND_URL to where its state is"
+        )
+    try:
+        found = read(name, json.loads(said), state, refresh.renamed)
+    except ValueError:
+        raise CommandError(f"`pulumi preview` failed on stack {name} before it planned anything", said) from None
+    if status != 0 and not found.refused:
+        raise CommandError(f"`pulumi preview` failed on stack {name}", said)
+    if refresh.obstacle and state.get("resources"):
+        found = replace(found, not_refreshed=refresh.obstacle, warnings=(*found.warnings, *unfinished(state)))
+    return replace(found, without_state=not there)

@@ -1,0 +1,56 @@
+"""``proxmox-swarm stacks move``: a service's local volume taken to the node where the service is to run."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.swarm.objects import volume_move as domain
+from proxmox_swarm.swarm.objects import volumes
+
+#: Seconds between two lines about how far a copy is.
+EVERY = 30.0
+
+Say = Callable[[str], None]
+
+
+def move(
+    stack: str,
+    project: Path,
+    volume: str,
+    to: str,
+    say: Say,
+    *,
+    source: str = "",
+    replace: bool = False,
+    remove_source: bool = False,
+) -> None:
+    """Copy a volume to node ``to``, and say what is left to do. Raises CommandError, OperationError."""
+    nodes = stack_nodes(stack, project)
+    target = nodes.target(to)
+    origin = nodes.target(source) if source else domain.find(volume, list(nodes.targets.values()), target)
+    moved = domain.move(volume, origin, target, replace_data=replace, say=say, passed=_progress(say))
+    done = "was there already, the same in every byte" if moved.before else "is there, the same in every byte"
+    say(f"{volume} on {to}: {domain.amount(moved.data)}, {done}")
+    if remove_source:
+        volumes.remove([volume], [origin])
+        say(f"removed on {origin.node}")
+    else:
+        say(f"The original is still on {origin.node}: `docker volume rm {volume}` there removes it, or --remove-source")
+    say(f"Before the service starts, have it run there: deploy.placement.constraints: [node.hostname == {to}]")
+
+
+def _progress(say: Say) -> Callable[[int], None]:
+    """Tells now and then how much has gone over."""
+    total, last = 0, time.monotonic()
+
+    def passed(size: int) -> None:
+        nonlocal total, last
+        total += size
+        if time.monotonic() - last >= EVERY:
+            last = time.monotonic()
+            say(f"{domain.size(total)} copied")
+
+    return passed

@@ -1,0 +1,131 @@
+"""``proxmox-swarm stacks update``: images whose tag was pushed anew, rolled out one service after the other.
+
+``up`` keeps the digest that a tag had when it was deployed, so a run changes no more than a preview shows.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.stacks.selection import choose
+from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.progress import line
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.services import image_update as domain
+from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
+from proxmox_swarm.swarm.services.of_stack import StackService, services_of
+from proxmox_swarm.swarm.services.rollout.rollback import is_wanted
+
+SERVICE = "pulumi-python:dynamic/swarm:Service"
+
+
+def update(
+    stack: str,
+    project: Path,
+    names: Sequence[str],
+    say: Callable[[str], None],
+    *,
+    services: Sequence[str] = (),
+    auto: bool = False,
+    dry_run: bool = False,
+) -> None:
+    """Roll out what the tags of the named stacks' images stand for now, in the order of the stacks.
+
+    Only for some ``services``, or with ``auto`` for those that are labelled for it. Ends with the first that fails to
+    converge. Raises CommandError, also where a registry did not answer; OperationError.
+    """
+    nodes = stack_nodes(stack, project)
+    found = [
+        (name, service)
+        for name in choose(names, nodes.settings)
+        for service in services_of(Swarm(nodes.managers, nodes.cluster_id), name)
+    ]
+    if unknown := sorted({*services} - {word for name, one in found for word in _words(name, one)}):
+        known = ", ".join(service.name for _, service in found) or "none"
+        raise CommandError(f"no service {', '.join(unknown)} runs in these stacks; there are: {known}")
+    found = [
+        (name, service)
+        for name, service in found
+        if (not services or {*services} & _words(name, service)) and (service.auto_update or not auto)
+    ]
+    if not found:
+        say(f'no service has the deploy label {AUTO_UPDATE}: "true"' if auto else "no services to update")
+        return
+    recorded = _recorded(open_stack(stack, project), [service.name for _, service in found])
+    silent = []
+    for name, service in found:
+        image, auth, roll_back = recorded.get(service.name, ("", "", False))
+        if untouched := _untouched(service, image):
+            say(f"{service.name}: {untouched}")
+            continue
+        try:
+            new = domain.look_up(Swarm(nodes.managers, nodes.cluster_id), image, auth=auth)
+        except EngineError as error:
+            silent.append(service.name)
+            say(f"{service.name}: the registry does not say what {image} is: {error.message}")
+            continue
+        if new.image == service.image:
+            say(f"{service.name}: {image} is up to date ({_digest(new.image)})")
+            continue
+        say(f"{service.name}: {image} {_digest(service.image)} → {_digest(new.image)}")
+        if not dry_run:
+            started = time.monotonic()
+            timeout = nodes.settings.stacks[name].timeout
+            status = domain.roll_out(
+                Swarm(nodes.managers, nodes.cluster_id),
+                service.name,
+                new,
+                timeout=timeout,
+                auth=auth,
+                roll_back=roll_back,
+            )
+            say(line("update", f"{service.name}: {status.progress}", time.monotonic() - started))
+    if silent:
+        raise CommandError(f"not checked, because a registry did not answer for them: {', '.join(silent)}")
+
+
+def _words(stack: str, service: StackService) -> set[str]:
+    """What a service may be called: by its name in the swarm, or as in its stack's file."""
+    return {service.name, service.name.removeprefix(f"{stack}_")}
+
+
+def _untouched(service: StackService, image: str) -> str:
+    """Why a service is left as it is."""
+    if service.is_job:
+        return "a job, not run again"
+    if not image:
+        return "not deployed by `up`"
+    return "declared by digest" if "@" in image else ""
+
+
+def _digest(image: str) -> str:
+    """A digest as short as Docker shows ids."""
+    return image.partition("@sha256:")[2][:12] or "no digest"
+
+
+def _recorded(stack: Stack, services: Sequence[str]) -> Mapping[str, tuple[str, str, bool]]:
+    """Each service's image, its registry login, and whether a failed update is rolled back, as of the last `up`."""
+    found = {name: inputs for name, inputs in _inputs(stack.deployment()).items() if name in services}
+    # Secrets, for which the passphrase is needed.
+    if any(isinstance(inputs.get(key), dict) for inputs in found.values() for key in ("auth", "image")):
+        told = json.loads(stack.run("stack", "export", "--show-secrets"))
+        found = {name: inputs for name, inputs in _inputs(told["deployment"]).items() if name in services}
+    return {
+        name: (_told(inputs["image"]), _told(inputs.get("auth")), is_wanted(inputs)) for name, inputs in found.items()
+    }
+
+
+def _inputs(state: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    return {r["urn"].rpartition("::")[2]: r["inputs"] for r in state.get("resources") or [] if r["type"] == SERVICE}
+
+
+def _told(secret: Any) -> str:
+    return str(json.loads(secret["plaintext"]) or "") if isinstance(secret, dict) else str(secret or "")

@@ -1,0 +1,205 @@
+"""The network that the nodes are on: by default that of the Proxmox VE hosts."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from itertools import chain
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.proxmox import name_servers
+from proxmox_swarm.proxmox.bridges import check_vlans
+from proxmox_swarm.proxmox.ownership import answering
+from proxmox_swarm.proxmox.shell import Shell, SshError
+from proxmox_swarm.proxmox.survey import Bridge, Host, Survey
+from proxmox_swarm.settings.checks.network import node_subnet
+from proxmox_swarm.settings.derive import address_on
+from proxmox_swarm.setup.answers import Answers, say
+
+#: Of some addresses, those that are in use, each with its user.
+Probe = Callable[[Sequence[str]], dict[str, str]]
+#: How many addresses one probe asks for, at least.
+_BATCH = 32
+
+
+@dataclass(frozen=True)
+class Network:
+    """``first`` is the last octet of the first node's address."""
+
+    bridge: str
+    vlan: int | None
+    subnet: IPv4Network
+    gateway: str
+    first: int
+    #: where the nodes cannot use those of their hosts
+    name_servers: tuple[str, ...] = ()
+
+    def address(self, number: int) -> str:
+        """The address of a node, counted from 0."""
+        return str(address_on(self.subnet, self.first + number))
+
+
+def ask(found: Survey, hosts: Sequence[Host], given: Answers, nodes: int, shell: Shell | None) -> Network:
+    """Ask what is not known. ``shell`` is a host to probe addresses from. Raises CommandError for what cannot be."""
+    bridge = _bridge(hosts, given)
+    vlan = int(given.text("vlan", str(bridge.vlan or 0), lambda tag: _require_vlan(tag, bridge.name, hosts))) or None
+    # A host's address may be a /32, as rented servers have it: no network for nodes.
+    own = IPv4Interface(bridge.address).network if bridge.address and vlan == bridge.vlan else None
+    known = own if own and own.prefixlen <= 30 else None
+    subnet = IPv4Network(given.text("subnet", str(known) if known else None, node_subnet))
+    default = bridge.gateway or None if subnet == known else None
+    gateway = given.text("gateway", default, lambda address: _require_inside(subnet, IPv4Address(address)))
+    taken = {**_leased(subnet, given), **found.addresses, gateway: "the gateway"}
+    probe = _prober(shell, bridge.name, vlan)
+    first = _free_octet(subnet, taken, nodes, probe) if given.given("firstAddress") is None else 0
+
+    def check(answer: str) -> None:
+        _require_free(subnet, taken, int(answer), nodes)
+        _require_free(subnet, probe(_block(subnet, int(answer), nodes)), int(answer), nodes)
+
+    first = int(given.text("firstAddress", str(first), check))
+    return Network(bridge.name, vlan, subnet, gateway, first, _name_servers(hosts, gateway, given))
+
+
+def _bridge(hosts: Sequence[Host], given: Answers) -> Bridge:
+    """A bridge that all hosts have, as the first has it: by default the one with their own address. Raises CommandError."""
+    shared = set.intersection(*({bridge.name for bridge in host.bridges} for host in hosts))
+    found = {bridge.name: bridge for bridge in hosts[0].bridges if bridge.name in shared}
+    if not found:
+        there = "; ".join(f"{host.name} has {', '.join(b.name for b in host.bridges) or 'none'}" for host in hosts)
+        raise CommandError(
+            f"no bridge is on every host: {there}. Create vmbr0, or another of one name, on each (System, Network), "
+            "then run this again"
+        )
+    best = max(found.values(), key=lambda bridge: (bool(bridge.gateway), bool(bridge.address)))
+
+    def check(answer: str) -> None:
+        if answer not in found:
+            raise ValueError(f"on every host there is {', '.join(found)}")
+
+    return found[given.text("bridge", best.name, check)] if len(found) > 1 or given.given("bridge") else best
+
+
+def _require_vlan(answer: str, name: str, hosts: Sequence[Host]) -> None:
+    """Raises ValueError for a tag that the bridge does not carry on every host."""
+    if not (answer.strip().isdecimal() and int(answer) <= 4094):
+        raise ValueError("a VLAN tag is a number from 1 to 4094")
+    vlans = [int(answer)] if int(answer) else []
+    for host in hosts:
+        finding = check_vlans(host.name, next(b.listed for b in host.bridges if b.name == name), vlans)
+        if finding.blocks:
+            raise ValueError(f"{finding.what}: {finding.problem}. Answer 0 for the untagged network, or {finding.fix}")
+
+
+def _require_inside(subnet: IPv4Network, address: IPv4Address) -> None:
+    if address not in subnet or address in (subnet.network_address, subnet.broadcast_address):
+        raise ValueError(f"{address} is no address for a machine in {subnet}")
+
+
+def _leased(subnet: IPv4Network, given: Answers) -> dict[str, str]:
+    """The addresses that a DHCP server may hand out. No default will do: a FRITZ!Box has 20 to 200, others less."""
+    if not given.person and given.given("dhcp") is None:
+        if given.given("firstAddress") is None:
+            say("note         no `dhcp` range is given: make sure that the nodes' addresses are outside of it")
+        return {}
+    answer = given.text("dhcp", check=lambda answer: _ranges(subnet, answer))
+    return {
+        address: "in the DHCP range"
+        for first, last in _ranges(subnet, answer)
+        for address in _block(subnet, 0, 256)
+        if first <= IPv4Address(address) <= last
+    }
+
+
+def _ranges(subnet: IPv4Network, answer: str) -> list[tuple[IPv4Address, IPv4Address]]:
+    """Ranges of last octets or of addresses, separated by commas or spaces. Raises ValueError."""
+    if answer.strip().lower() in ("none", "no", "false"):
+        return []
+    ranges = []
+    for part in re.split(r"[,\s]+", re.sub(r"\s*-\s*", "-", answer.strip())):
+        if not (ends := re.fullmatch(r"\.?([\d.]+)-\.?([\d.]+)", part)):
+            raise ValueError("write the first and the last address, such as 20-200, or `none`")
+        prefix = str(subnet.network_address).rpartition(".")[0]
+        first, last = (IPv4Address(end if "." in end else f"{prefix}.{end}") for end in ends.groups())
+        if not (first <= last and first in subnet and last in subnet):
+            raise ValueError(f"{first} to {last} is no range in {subnet}")
+        ranges.append((first, last))
+    return ranges
+
+
+def _name_servers(hosts: Sequence[Host], gateway: str, given: Answers) -> tuple[str, ...]:
+    """Name servers of the nodes' own, where they cannot use what they would inherit."""
+    doubts = [name_servers.check(host.name, host.name_servers, new_nodes=True) for host in hosts]
+    if not any(doubt.problem for doubt in doubts) and given.given("dns") is None:
+        return ()
+    for doubt in doubts:
+        if doubt.problem:
+            say(f"note         {doubt.what}: {doubt.problem}")
+    usable = dict.fromkeys(server for host in hosts for server in host.name_servers if name_servers.is_usable(server))
+
+    def servers(answer: str) -> tuple[str, ...]:
+        named = tuple(dict.fromkeys(answer.replace(",", " ").split()))
+        if not 1 <= len(named) <= 3 or any(map(name_servers.is_host_only, named)):
+            raise ValueError("one to three addresses are asked for, which a node can reach")
+        return named
+
+    return servers(given.text("dns", " ".join([*usable][:3]) or gateway, servers))
+
+
+def _prober(shell: Shell | None, bridge: str, vlan: int | None) -> Probe:
+    """Probes each address once: by ARP from a host, and on the port that `up` tries from here."""
+    users: dict[str, str] = {}
+    if shell is None:
+        say("note         no host accepts our SSH key yet, so the addresses are not probed by ARP")
+
+    def probe(addresses: Sequence[str]) -> dict[str, str]:
+        nonlocal shell
+        if new := [address for address in addresses if address not in users]:
+            users.update(dict.fromkeys(new, "") | dict.fromkeys(answering(new), "a machine answers on port 22"))
+            try:
+                replies = shell.arp(bridge, vlan, new) if shell else {}
+            except SshError as error:
+                say(f"note         the addresses are not probed by ARP: {error}")
+                shell, replies = None, {}
+            users.update({address: f"the device {mac} answers ARP" for address, mac in replies.items()})
+        return {address: users[address] for address in addresses if users[address]}
+
+    return probe
+
+
+def _block(subnet: IPv4Network, first: int, count: int) -> list[str]:
+    """So many addresses from a last octet on, as far as they are in the subnet."""
+    block = (address_on(subnet, octet) for octet in range(first, min(first + count, 256)))
+    return [str(address) for address in block if address in subnet]
+
+
+def _free_octet(subnet: IPv4Network, taken: Mapping[str, str], count: int, probe: Probe) -> int:
+    """The first of so many last octets in a row that are not known to be taken and do not answer. Raises CommandError."""
+    in_use: dict[str, str] = {}
+    for first in chain(range(30, 256), range(1, 30)):
+        try:
+            _require_free(subnet, {**taken, **in_use}, first, count)
+        except ValueError:
+            continue
+        in_use |= probe([address for address in _block(subnet, first, max(count, _BATCH)) if address not in taken])
+        if not in_use.keys() & _block(subnet, first, count):
+            return first
+    on_port = sum("port 22" in user for user in in_use.values())
+    refused = f". At {on_port} somebody answers on port 22: a firewall that refuses for all has to drop" * bool(on_port)
+    raise CommandError(
+        f"{subnet} has no {count} free addresses in a row: answer fewer `workers`, or another `subnet`, or make the "
+        f"DHCP range smaller{refused}"
+    )
+
+
+def _require_free(subnet: IPv4Network, taken: Mapping[str, str], first: int, count: int) -> None:
+    """Raises ValueError where one of so many last octets in a row is no address for a node."""
+    if not 0 <= first <= 256 - count:
+        raise ValueError(f"{count} nodes from {first} on end at {first + count - 1}, and a last octet at 255")
+    for octet in range(first, first + count):
+        address = address_on(subnet, octet)
+        _require_inside(subnet, address)
+        if who := taken.get(str(address)):
+            raise ValueError(f"{address}, one of {count} from there on, is taken: {who}")

@@ -1,0 +1,118 @@
+"""Settings to start with, from what a Proxmox VE cluster has: a file of some thirty lines, to be read and changed."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Mapping, Sequence
+from ipaddress import IPv4Interface, IPv4Network
+from typing import Any
+
+import yaml
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.proxmox.survey import Survey, bracketed
+from proxmox_swarm.settings.derive import HOLDER_OFFSET
+from proxmox_swarm.setup.network import Network
+from proxmox_swarm.setup.placement import Layout, Place, worker_hosts
+
+#: For overlay networks, the first that is free.
+_ADDRESS_POOLS = ("10.201.0.0/16", "10.101.0.0/16", "172.31.0.0/16")
+_PREFIXES = ("", "swarm-", "docker-", "proxmox-swarm-")
+
+
+def _free_id(taken: frozenset[int], start: int, count: int) -> int:
+    """A hundred with room for so many machines and the owners of their data disks."""
+    for first in range(start, 1_000_000, 100):
+        if not any({number, number + HOLDER_OFFSET} & taken for number in range(first, first + count)):
+            return first
+    raise CommandError("no free VM ids were found")
+
+
+def _address_pool(survey: Survey, network: Network) -> str:
+    """A range for overlay networks that neither the nodes nor the hosts are on. Raises CommandError."""
+    known = {
+        IPv4Interface(bridge.address).network for host in survey.hosts for bridge in host.bridges if bridge.address
+    }
+    for pool in _ADDRESS_POOLS:
+        if not any(IPv4Network(pool).overlaps(other) for other in (network.subnet, *known)):
+            return pool
+    raise CommandError(f"none of {', '.join(_ADDRESS_POOLS)} is free for overlay networks")
+
+
+def _prefix(survey: Survey, counts: Mapping[str, int]) -> str:
+    """What the pools' names begin with, so that no node is called like a host."""
+    hosts = {name.lower() for name in (*(host.name for host in survey.hosts), *survey.missing)}
+    nodes = [f"{pool}-{number}" for pool, count in counts.items() for number in range(1, count + 1)]
+    return next(prefix for prefix in _PREFIXES if not hosts & {prefix + node for node in nodes})
+
+
+def settings_text(
+    survey: Survey, places: Sequence[Place], chosen: Layout, network: Network, image: Mapping[str, Any], key: str,
+    workers: int, memory: int, endpoints: Sequence[str],
+) -> str:  # fmt: skip
+    """The file. Every value is written by the YAML library: names of hosts and storages are somebody else's text."""
+    hosts = {}
+    for place in places:
+        besides = {"images": place.files, "snippets": place.files} if place.files != "local" else {}
+        hosts[place.host.name] = {"datastore": place.datastore, "ssh": bracketed(place.host.address), **besides}
+    net = {"subnet": str(network.subnet), "gateway": network.gateway, "bridge": network.bridge}
+    if network.vlan is not None:
+        net["vlan"] = network.vlan  # type: ignore[assignment]
+    managers = len(chosen.managers)
+    prefix = _prefix(survey, {"manager": managers, "worker": workers})
+    first_id = _free_id(survey.ids, 4100, managers)
+    manager = {
+        "role": "manager",
+        "count": managers,
+        "memory": chosen.manager_memory,
+        "id": first_id,
+        "ip": network.first,
+    }
+    pools = {f"{prefix}manager": {**manager, "hosts": [place.host.name for place in chosen.managers]}}
+    if workers:
+        worker = {"count": workers, "memory": memory, "id": _free_id(survey.ids, first_id + 100, workers)}
+        worker |= {"ip": network.first + managers}
+        pools[f"{prefix}worker"] = {**worker, "hosts": [place.host.name for place in worker_hosts(chosen)]}
+    pool = _address_pool(survey, network)
+    dns = {"dns": {"servers": list(network.name_servers)}}
+    own_dns = [f"  swarm:os: {_flow(dns)} # in place of the hosts' name servers"] if network.name_servers else []
+    addresses = f"{network.address(0)} to {network.address(managers + workers - 1)}"
+    return "\n".join(
+        [
+            "# Made by `proxmox-swarm setup`, to be changed as you like. Every key and its default: docs/settings.md",
+            "config:",
+            "  swarm:proxmox:",
+            f"    endpoints: {_flow(list(endpoints))}",
+            "    hosts:",
+            *(f"      {_flow(name)}: {_flow(said)}" for name, said in hosts.items()),
+            f"    image: {_flow(image)}",
+            f"    macSeed: x{secrets.token_hex(4)} # makes the MAC addresses unique; a change rebuilds the nodes",
+            f"  swarm:networks: # nodes have {addresses}: no DHCP server may give these to others",
+            f"    main: {_flow(net)}",
+            f"  swarm:pools: # nodes {prefix}manager-1, …; `id` and last octet (`ip`) of the first, the others follow",
+            *(f"    {name}: {_flow(said)}" for name, said in pools.items()),
+            *own_dns,
+            "  swarm:access:",
+            f"    keys: {_flow([key])}",
+            "  swarm:cluster:",
+            f"    addressPool: {pool} # of overlay networks: a range that no LAN uses; fixed by the first `up`",
+            "  swarm:stacks: {} # what runs in the swarm: docs/stacks.md",
+            "",
+        ]
+    )
+
+
+class _Dumper(yaml.SafeDumper):
+    """Quotes what YAML 1.2 takes for a number, and this library does not: a host may be called 1e3."""
+
+
+_NUMBER = re.compile(r"[0-9]+e[0-9]+|0o[0-7]+", re.IGNORECASE)
+_Dumper.add_implicit_resolver("tag:yaml.org,2002:float", _NUMBER, [*"0123456789"])
+
+
+def _flow(value: Any) -> str:
+    written = yaml.dump(
+        value, Dumper=_Dumper, default_flow_style=True, sort_keys=False, allow_unicode=True, width=10_000
+    )
+    return str(written).removesuffix("...\n").strip()

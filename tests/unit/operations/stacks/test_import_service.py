@@ -1,0 +1,99 @@
+"""`proxmox-swarm stacks import`: the file, and what is said about it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import yaml
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.compose.export.running import Running
+from proxmox_swarm.operations.stacks import import_service
+from proxmox_swarm.operations.stacks.import_service import Options
+from proxmox_swarm.swarm.services.labels import STACK
+from tests import golden
+
+MARK = {STACK: "shop"}
+WEB = {
+    "name": "shop_web",
+    "mode": "replicated",
+    "image": "nginx:1.29@sha256:ab",
+    "labels": MARK,
+    "container_labels": MARK,
+    "env": {"DB_PASSWORD": "hunter2-canary"},
+    "networks": {"shop_default": {"aliases": ["web"]}},
+    "privileges": {"NoNewPrivileges": False},
+}
+NETWORK: dict[str, Any] = {
+    "driver": "overlay",
+    "attachable": False,
+    "internal": False,
+    "ingress": False,
+    "encrypted": False,
+    "mtu": 0,
+    "subnets": {},
+    "options": {},
+    "labels": MARK,
+}
+
+
+class Swarm:
+    def __init__(self, project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.project = project
+        self.services: dict[str, dict[str, Any]] = {"shop_web": WEB}
+        self.declared: dict[str, None] = {}
+        settings = SimpleNamespace(stack="prod", stacks=self.declared)
+        nodes = SimpleNamespace(managers=["a"], cluster_id="id", settings=settings)
+        monkeypatch.setattr(import_service, "stack_nodes", lambda *_: nodes)
+        monkeypatch.setattr(
+            import_service.running, "look", lambda *_: Running(self.services, {"shop_default": NETWORK})
+        )
+
+    def take(self, *names: str, **options: Any) -> str:
+        said: list[str] = []
+        import_service.import_stacks("prod", self.project, names, said.append, Options(**options))
+        return "\n".join(said)
+
+
+@pytest.fixture
+def swarm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Swarm:
+    return Swarm(tmp_path, monkeypatch)
+
+
+def test_the_file_is_written_and_passwords_are_named_but_never_told(swarm: Swarm) -> None:
+    said = swarm.take("shop")
+    file = swarm.project / "stacks/shop/compose.yaml"
+    assert yaml.safe_load(file.read_text()) == {
+        "services": {"web": {"image": "nginx:1.29", "environment": {"DB_PASSWORD": "hunter2-canary"}}}
+    }
+    assert file.stat().st_mode & 0o777 == 0o600
+    assert [path.name for path in file.parent.iterdir()] == [file.name]
+    golden.check(said, "shop", "1", "stacks/shop/compose.yaml", "swarm:stacks:\n    shop: {}")
+    assert "--path swarm:stacks.shop.env.DB_PASSWORD --stack prod" in said
+    assert "hunter2" not in said
+    assert "anew" not in said
+
+
+def test_no_file_is_overwritten_without_being_told(swarm: Swarm) -> None:
+    swarm.take("shop")
+    with golden.raises(CommandError, "stacks/shop/compose.yaml", "--to FOLDER", "--overwrite"):
+        swarm.take("shop")
+    golden.check(swarm.take("shop", folder="apps/shop"), "apps/shop/compose.yaml")
+    swarm.services = {"shop_web": {**WEB, "env": {}}}
+    swarm.declared["shop"] = None
+    with golden.raises(CommandError, "shop", "Pulumi.prod.yaml"):
+        swarm.take("shop", folder="elsewhere")
+    swarm.take("shop", overwrite=True)
+    file = swarm.project / "stacks/shop/compose.yaml"
+    assert "hunter2" not in file.read_text()
+    assert file.stat().st_mode & 0o777 == 0o644
+
+
+def test_what_compose_cannot_say_is_told_with_its_value_and_consequence(swarm: Swarm) -> None:
+    swarm.services = {"shop_web": {**WEB, "groups": ["video"], "env": {"BARE": False, "A": "secret-a"}}}
+    said = swarm.take("shop")
+    golden.check(said, "shop_web", "up", "groups", "[video]", "env", "BARE")
+    assert "secret-a" not in said

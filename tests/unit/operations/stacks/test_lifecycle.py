@@ -1,0 +1,206 @@
+"""`proxmox-swarm stacks`: which resources Pulumi is sent to, in which order, and what becomes of volumes."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Sequence
+from itertools import pairwise
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+from proxmox_swarm.cli.commands import stacks as commands
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.operations.stacks import lifecycle as stacks
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.swarm.services.of_stack import StackService
+from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
+from tests import golden
+
+ROOT = Path(__file__).parents[4]
+
+
+def agree(_: str) -> None:
+    """Stands for a person who agrees."""
+
+
+AROUND = "urn:pulumi:prod::swarm::swarm:index:Workloads"
+VOLUME = {"Type": "volume", "Source": "storage_db", "Target": "/db", "VolumeOptions": {"Labels": {"a": "b"}}}
+DECLARED = """
+  swarm:stacks:
+    edge: {after: [core]}
+    core: {after: [storage]}
+    storage: {}
+    other: {}
+"""
+
+
+class Recorded(Stack):
+    """A stack whose state names these stacks; ``lines`` are the options of each destroy, which removes what it is to."""
+
+    def __init__(self, project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__("prod", project, {"PATH": "/nowhere"})
+        self.there = ["edge", "core", "storage", "other"]
+        self.lines: list[list[str]] = []
+        self.fails = False
+        monkeypatch.setattr(stacks, "destroy", self._destroy)
+
+    def deployment(self) -> dict[str, Any]:
+        kind = "swarm:index:Stack"
+        return {"resources": [{"type": kind, "custom": False, "urn": f"{AROUND}${kind}::{n}"} for n in self.there]}
+
+    def _destroy(self, _: Stack, __: object, *, options: list[str], confirm: object) -> None:
+        assert confirm is agree
+        self.lines.append(options)
+        if self.fails:
+            raise CommandError("failed")
+        gone = {target.rpartition("::")[2] for target in targets(options)}
+        self.there = [name for name in self.there if name not in gone]
+
+
+def targets(words: Sequence[str]) -> list[str]:
+    return [target for option, target in pairwise(words) if option == "--target"]
+
+
+@pytest.fixture
+def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Recorded:
+    shutil.copy(ROOT / "Pulumi.yaml", tmp_path)
+    text = (ROOT / "Pulumi.prod.yaml").read_text().partition("  swarm:stacks:")[0]
+    (tmp_path / "Pulumi.prod.yaml").write_text(text.rstrip() + DECLARED)
+    for name in ("edge", "core", "storage", "other"):
+        (tmp_path / "stacks" / name).mkdir(parents=True)
+        (tmp_path / "stacks" / name / "compose.yaml").touch()
+    container = {"Image": "db", "Mounts": [VOLUME]}
+    services = {"storage": {"storage_db": {"TaskTemplate": {"ContainerSpec": container}}}}
+    nothing = frozenset[str]()
+    specs = {
+        name: StackSpec(name, services.get(name, {}), {}, {}, {}, nothing, nothing, nothing)
+        for name in ("edge", "core", "storage", "other")
+    }
+    monkeypatch.setattr(stacks, "read_compose_files", lambda *_: specs)
+    return Recorded(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def removed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The volumes that are removed."""
+    found: list[str] = []
+
+    def remove(handle: Any, owned: Any, _kept: Any, hosts: Any) -> list[str]:
+        assert hosts == ["d"]
+        found.extend(owned)
+        return hosts
+
+    monkeypatch.setattr(stacks.own_volumes, "remove", remove)
+    nodes = SimpleNamespace(managers=["a"], cluster_id="id", targets={"d": "d"})
+    monkeypatch.setattr(stacks, "stack_nodes", lambda *_: nodes)
+    return found
+
+
+def test_down_takes_along_what_comes_after(stack: Recorded, removed: list[str]) -> None:
+    said: list[str] = []
+    stacks.down(stack, ["core"], said.append, agree, remove_volumes=False)
+    (line,) = stack.lines
+    assert line[0] == "--target-dependents"
+    assert [target.rpartition("::")[2] for target in targets(line)] == ["core", "edge"]
+    golden.check(said, "edge", "core, edge")
+    assert removed == []
+
+
+def test_down_again_only_finishes_what_was_begun(stack: Recorded, removed: list[str]) -> None:
+    said: list[str] = []
+    stack.there = []
+    stacks.down(stack, [], said.append, agree, remove_volumes=True)
+    assert stack.lines == []
+    assert removed == ["storage_db"]
+    golden.check(said[0], "storage_db")
+    golden.check(said[1], "d")
+
+
+def test_down_keeps_a_volume_that_another_declared_stack_mounts(stack: Recorded, removed: list[str]) -> None:
+    specs = stacks.read_compose_files()
+    specs["other"].services["other_db"] = specs["storage"].services["storage_db"]
+    stacks.down(stack, ["storage"], print, agree, remove_volumes=True)
+    assert removed == []
+
+
+def test_no_volume_goes_while_its_stack_is_there(stack: Recorded, removed: list[str]) -> None:
+    stack.fails = True
+    with pytest.raises(CommandError, match="failed"):
+        stacks.down(stack, [], print, agree, remove_volumes=True)
+    assert removed == []
+
+
+def test_up_brings_back_what_is_named_and_what_that_needs(stack: Recorded, monkeypatch: pytest.MonkeyPatch) -> None:
+    runs: list[tuple[str, ...] | None] = []
+
+    def up(used: Stack, _: object, *, confirm: object, report: object) -> None:
+        assert confirm is agree
+        runs.append(RunOptions.of(used.environment).stacks)
+
+    monkeypatch.setattr(stacks, "up_all", up)
+    said: list[str] = []
+    stack.there = ["other", "gone"]
+    stacks.up(stack, [], said.append, agree)
+    stacks.up(stack, ["core"], said.append, agree)
+    assert runs == [None, ("core", "other", "storage")]
+    golden.check(said, "storage")
+
+
+def test_a_stack_that_nobody_declared_is_refused(stack: Recorded) -> None:
+    with golden.raises(CommandError, "nginx", "Pulumi.prod.yaml", "edge"):
+        stacks.up(stack, ["nginx"], print, None)
+    assert stack.lines == []
+
+
+def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
+    stack: Recorded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    services = {
+        "storage": [StackService("storage_db"), StackService("storage_migrate", is_job=True)],
+        "core": [StackService("core_php")],
+    }
+    done: list[str] = []
+
+    def restart(handle: Any, name: str, *, timeout: float) -> ServiceStatus:
+        assert timeout == 600
+        done.append(name)
+        return ServiceStatus(name, name, "replicated", running=1, wanted=1, completed=0, whole=True, reason="")
+
+    settings = stacks.read_settings(stack.project, "prod")
+    nodes = SimpleNamespace(managers=["a"], cluster_id="id", settings=settings)
+    monkeypatch.setattr(stacks, "stack_nodes", lambda *_: nodes)
+    monkeypatch.setattr(stacks, "services_of", lambda _swarm, name: services.get(name, []))
+    monkeypatch.setattr(stacks.domain, "restart", restart)
+    said: list[str] = []
+    stacks.restart("prod", stack.project, ["edge", "core", "storage"], said.append)
+    assert done == ["storage_db", "core_php"]
+    golden.check(said, "storage_migrate")
+    golden.check(said[-1], "edge", "proxmox-swarm stacks up edge --stack prod")
+
+
+@pytest.mark.parametrize(
+    ("words", "run"),
+    [
+        ("restart web --stack prod", ("restart", "prod")),
+        ("--stack prod restart web", ("restart", "prod")),
+        ("restart web", ("restart", "lab")),
+        ("--stack prod", ("status", "prod")),
+        ("", ("status", "lab")),
+        ("status web -s prod", ("status", "prod")),
+    ],
+)
+def test_the_stack_may_be_named_in_front_of_the_command_and_no_command_is_status(
+    monkeypatch: pytest.MonkeyPatch, words: str, run: tuple[str, str]
+) -> None:
+    runs: list[tuple[str, str]] = []
+    monkeypatch.setattr(commands, "reach", lambda _: None)
+    monkeypatch.setattr(commands, "restart", lambda stack, *_: runs.append(("restart", stack)))
+    monkeypatch.setattr(commands, "print_services", lambda stack, *_, **__: runs.append(("status", stack)) or 0)
+    assert CliRunner().invoke(commands.app, ["stacks", *words.split()]).exit_code == 0
+    assert runs == [run]

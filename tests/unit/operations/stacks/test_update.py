@@ -1,0 +1,137 @@
+"""`proxmox-swarm stacks update`: which services are updated, with which login, and what is said of the others."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.stacks import update as command
+from proxmox_swarm.operations.stacks.update import SERVICE
+from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.services.image_update import Found
+from proxmox_swarm.swarm.services.of_stack import StackService
+from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
+from tests import golden
+
+#: What the registry has, by tag.
+TAGS = {"app:stable": "b" * 64, "db:17": "a" * 64}
+
+
+def recorded(name: str, image: str, login: str = "") -> dict[str, Any]:
+    auth = {"auth": {"4dabf18193072939515e22adb298388d": "1b", "plaintext": json.dumps(login)}} if login else {}
+    return {
+        "type": SERVICE,
+        "urn": f"urn:pulumi:prod::swarm::{SERVICE}::{name}",
+        "inputs": {"name": name, "image": image, **auth},
+    }
+
+
+class Swarm:
+    """Two stacks; ``done`` has what was rolled out, and the login it was done with."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        old = f"@sha256:{'a' * 64}"
+        self.services = {
+            "storage": [StackService("storage_db", f"db:17{old}"), StackService("storage_dump", "db:17", is_job=True)],
+            "shop": [
+                StackService("shop_app", f"app:stable{old}", auto_update=True),
+                StackService("shop_fixed", f"app:stable{old}"),
+                StackService("shop_by_hand", "app:stable"),
+            ],
+        }
+        self.state = [
+            recorded("storage_db", "db:17"),
+            recorded("shop_app", "app:stable", "a login"),
+            recorded("shop_fixed", f"app:stable{old}"),
+        ]
+        self.done: list[tuple[str, str, str]] = []
+        self.said: list[str] = []
+        stacks = {name: SimpleNamespace(timeout=600) for name in self.services}
+        settings = SimpleNamespace(stack="prod", stacks=stacks, stacks_in_order=["storage", "shop"])
+        nodes = SimpleNamespace(managers=["a"], cluster_id="id", settings=settings)
+        monkeypatch.setattr(command, "stack_nodes", lambda *_: nodes)
+        monkeypatch.setattr(command, "open_stack", lambda *_: self)
+        monkeypatch.setattr(command, "services_of", lambda _swarm, stack: self.services[stack])
+        monkeypatch.setattr(command.domain, "look_up", self._look_up)
+        monkeypatch.setattr(command.domain, "roll_out", self._roll_out)
+
+    def update(self, *names: str, **options: Any) -> list[str]:
+        self.said = []
+        command.update("prod", Path(), names, self.said.append, **options)
+        return [name for name, _, _ in self.done]
+
+    def deployment(self) -> dict[str, Any]:
+        hidden = {"4dabf18193072939515e22adb298388d": "1b", "ciphertext": "v1:x"}
+        return {
+            "resources": [
+                {**r, "inputs": {**r["inputs"], **({"auth": hidden} if "auth" in r["inputs"] else {})}}
+                for r in self.state
+            ]
+        }
+
+    def run(self, *words: str) -> str:
+        assert words == ("stack", "export", "--show-secrets")
+        return json.dumps({"deployment": {"resources": self.state}})
+
+    def _look_up(self, handle: Any, image: str, *, auth: str) -> Found:
+        if image not in TAGS:
+            raise EngineError(403, "denied")
+        return Found(f"{image}@sha256:{TAGS[image]}", [])
+
+    def _roll_out(self, _swarm: object, name: str, found: Found, *, timeout: float, auth: str, roll_back: bool) -> Any:
+        assert timeout == 600 and roll_back
+        self.done.append((name, found.image, auth))
+        return ServiceStatus(name, name, "replicated", running=2, wanted=2, completed=0, whole=True, reason="")
+
+
+@pytest.fixture
+def swarm(monkeypatch: pytest.MonkeyPatch) -> Swarm:
+    return Swarm(monkeypatch)
+
+
+def test_what_has_a_new_image_is_rolled_out_with_its_login_and_the_rest_is_told(swarm: Swarm) -> None:
+    swarm.update()
+    assert swarm.done == [("shop_app", f"app:stable@sha256:{'b' * 64}", "a login")]
+    golden.check(
+        swarm.said[:5],
+        "storage_db",
+        "db:17",
+        "aaaaaaaaaaaa",
+        "storage_dump",
+        "shop_app",
+        "app:stable",
+        "bbbbbbbbbbbb",
+        "shop_fixed",
+    )
+    golden.check(swarm.said[3], "shop_app", "2 of 2")
+    golden.check(swarm.said[5:], "shop_by_hand", "up")
+
+
+def test_a_dry_run_changes_nothing(swarm: Swarm) -> None:
+    assert swarm.update("shop", dry_run=True) == []
+    assert swarm.said[0] == "shop_app: app:stable aaaaaaaaaaaa → bbbbbbbbbbbb"
+
+
+def test_only_what_is_asked_for_is_updated(swarm: Swarm) -> None:
+    assert swarm.update("storage") == []
+    assert swarm.update(services=["db"]) == []
+    golden.check(swarm.said, "storage_db", "db:17", "aaaaaaaaaaaa")
+    assert swarm.update(auto=True) == ["shop_app"]
+    assert len(swarm.said) == 2
+    swarm.update("storage", auto=True)
+    golden.check(swarm.said, "proxmox-swarm.auto-update", "true")
+    with golden.raises(CommandError, "web", "shop_app"):
+        swarm.update("shop", services=["web"])
+
+
+def test_a_registry_that_does_not_answer_fails_the_command_after_the_others_are_done(swarm: Swarm) -> None:
+    swarm.state[0] = recorded("storage_db", "gone:1")
+    with golden.raises(CommandError, "storage_db"):
+        swarm.update()
+    assert [name for name, _, _ in swarm.done] == ["shop_app"]
+    golden.check(swarm.said[0], "storage_db", "gone:1", "denied")

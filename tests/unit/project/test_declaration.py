@@ -1,0 +1,304 @@
+"""`status`, `stacks` and the end of `up` compare the swarm with its declaration, whatever can be read of that."""
+
+import json
+import threading
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+import yaml
+from typer.testing import CliRunner
+
+from proxmox_swarm.cli.commands import stacks as stacks_command
+from proxmox_swarm.cli.commands import status as status_command
+from proxmox_swarm.cli.main import app
+from proxmox_swarm.cli.output import nodes_table
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.operations import status as status_operation
+from proxmox_swarm.project import declaration
+from proxmox_swarm.runner.stack import ROOT, SIGNATURE
+from proxmox_swarm.runner.state import OURS
+from proxmox_swarm.swarm.services import overview
+from proxmox_swarm.swarm.status import collect
+from tests import golden
+from tests.unit.swarm.fake.world import World, in_world
+
+STACK = "urn:pulumi:prod::p::swarm:index:Workloads$swarm:index:Stack::web"
+
+
+class Site:
+    """A manager a and a worker b, with stack web deployed: two replicas of web_page."""
+
+    def __init__(self, monkeypatch, tmp_path):
+        world = self.world = World(["a", "b"])
+        self.swarm = world.build(["a"], ["b"])
+        self.live = world.add_service(self.swarm, "web_page", {"a": 1, "b": 1})
+        self.live["Spec"]["Labels"] = {"com.docker.stack.namespace": "web"}
+        self.files = {"web_page": {"Name": "web_page", "Mode": {"Replicated": {"Replicas": 2}}}}
+        roles = {"a": "manager", "b": "worker"}
+        same = {"host": "pve01", "availability": "active", "labels": {}}
+        nodes = [{"name": n, "address": world.target(n).address, "role": role, **same} for n, role in roles.items()]
+        self.settings = SimpleNamespace(
+            stack="prod",
+            nodes={n["name"]: SimpleNamespace(**n, vm_id=None, data=None, adopted=False) for n in nodes},
+            stacks={"web": None},
+            stacks_in_order=["web"],
+            cluster=SimpleNamespace(undeclared="report"),
+        )
+        self.outputs = {
+            "clusterId": self.swarm.id,
+            "nodes": [{**node, "vmId": None} for node in nodes],
+            "sshUser": "ansible",
+            "sshHostKeys": {name: world.target(name).host_key for name in roles},
+            "stacks": {"web": ["web_page"]},
+            "dockerContext": "docker context create",
+        }
+        self.service = {"type": f"{OURS}Service", "urn": "u::web_page", "parent": STACK, "inputs": {"replicas": 2}}
+        self.resources = [
+            {"type": ROOT, "urn": "u::root", "outputs": self.outputs},
+            {"type": "swarm:index:Stack", "urn": STACK},
+            self.service,
+        ]
+        self.broken = set()
+        self.stack = SimpleNamespace(
+            name="prod",
+            project=tmp_path,
+            outputs=lambda: self.outputs,
+            deployment=lambda: self.read("state", {"resources": self.resources}),
+        )
+        monkeypatch.chdir(tmp_path)
+        (tmp_path / "Pulumi.prod.yaml").write_text(yaml.safe_dump({}))
+        monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+        monkeypatch.setattr(declaration, "open_stack", lambda *_: self.stack)
+        monkeypatch.setattr(declaration, "read_settings", lambda *_: self.read("settings", self.settings))
+        monkeypatch.setattr(
+            declaration, "read_compose_files", lambda *_: self.read("compose", {"web": StackSpec("web", self.files)})
+        )
+        for module in (status_command, stacks_command):
+            monkeypatch.setattr(module, "reach", lambda _: None)
+        monkeypatch.setattr(status_operation, "look", partial(collect.look, access=world))
+        monkeypatch.setattr(overview, "look", in_world(overview.look, world))
+
+    def read(self, what, content):
+        if what in self.broken:
+            raise CommandError(f"broken-{what}")
+        return content
+
+    def ask(self, command="status"):
+        done = CliRunner().invoke(app, [command, "--stack", "prod", "--json"], catch_exceptions=False)
+        found = json.loads(done.stdout)
+        assert found["exit"] == done.exit_code
+        return found
+
+    def codes(self):
+        return self.ask()["exit"], self.ask("stacks")["exit"]
+
+    def tasks(self):
+        return [task for node in self.swarm.nodes.values() for task in node.tasks]
+
+    def remove(self):
+        self.swarm.services.clear()
+
+    def scale(self, replicas):
+        self.live["Spec"]["Mode"]["Replicated"]["Replicas"] = replicas
+        for node in self.swarm.nodes.values():
+            node.tasks[:] = [task for task in node.tasks if task["Slot"] <= replicas]
+
+
+@pytest.fixture
+def site(monkeypatch, tmp_path):
+    return Site(monkeypatch, tmp_path)
+
+
+def test_a_removed_service_is_not_healthy_and_up_helps(site):
+    assert site.codes() == (0, 0)
+    site.remove()
+    assert site.codes() == (1, 1)
+    found = site.ask()
+    assert [(p["kind"], p["subject"]) for p in found["problems"]] == [("service", "web_page")]
+    assert found["next"].startswith("proxmox-swarm up --stack prod")
+    assert [(s["id"], s["running"], s["wanted"]) for s in found["services"]] == [(None, 0, 2)]
+
+
+def test_one_missing_service_of_a_stack_fails_stacks(site):
+    site.files["web_new"] = {"Name": "web_new"}
+    assert site.codes() == (1, 1)
+    assert {s["name"]: s["whole"] for s in site.ask("stacks")["services"]} == {"web_new": False, "web_page": True}
+
+
+def test_a_service_taken_out_of_the_files_is_not_missed(site):
+    site.files.clear()
+    site.remove()
+    assert site.ask()["exit"] == 0
+
+
+@pytest.mark.parametrize("later_up", [False, True])
+def test_a_stack_that_is_down_is_not_missed(site, later_up):
+    site.remove()
+    del site.resources[1:]
+    if later_up:  # `stacks up` of another stack
+        site.outputs |= {"stacks": {}, "stacksDown": ["web"]}
+    found = site.ask()
+    assert (found["exit"], found["stacksDown"]) == (0, ["web"])
+
+
+def test_a_stack_that_was_never_deployed_is_missed(site):
+    site.remove()
+    del site.resources[1:]
+    site.outputs["stacks"] = {}
+    assert site.codes() == (1, 1)
+
+
+@pytest.mark.parametrize("broken", [set(), {"compose"}])
+@pytest.mark.parametrize(("replicas", "external", "code"), [(1, False, 1), (0, False, 1), (0, True, 0)])
+def test_scaling_down_by_hand(site, broken, replicas, external, code):
+    site.broken = broken
+    if external:
+        site.files["web_page"]["Labels"] = site.service["inputs"]["labels"] = {"proxmox-swarm.replicas": "external"}
+    site.scale(replicas)
+    assert site.codes() == (code, code)
+
+
+def test_more_replicas_than_declared_are_a_note(site):
+    site.files["web_page"]["Mode"]["Replicated"]["Replicas"] = 1
+    found = site.ask()
+    assert found["exit"] == 0 and found["services"][0]["note"]
+
+
+def test_a_service_that_kept_running_after_its_deployment_must_not_end(site):
+    site.live["Spec"]["TaskTemplate"]["RestartPolicy"] = {"Condition": "on-failure"}
+    for task in site.tasks():
+        task["DesiredState"], task["Status"]["State"] = "shutdown", "complete"
+    assert site.codes() == (0, 0)
+    site.service["outputs"] = {"written": {"deployed": {"running": True}}}
+    assert site.codes() == (1, 1)
+    assert site.ask()["next"].startswith("proxmox-swarm up --stack prod")
+
+
+def test_a_service_declared_in_python_is_missed_after_a_refresh_too(site):
+    site.files.clear()
+    site.resources[1] |= {"urn": "urn:pulumi:prod::p::swarm:index:Stack::web", "outputs": {"services": ["web_page"]}}
+    site.remove()
+    site.resources.pop()
+    assert site.ask()["exit"] == 1
+
+
+@pytest.mark.parametrize("broken", [{"compose"}, {"settings"}, {"state"}, {"settings", "state"}])
+def test_what_cannot_be_read_is_named_and_the_last_up_is_used(site, broken):
+    site.service["inputs"]["env"] = {SIGNATURE: "1b47061264138c4ac30d75fd1eb44270", "ciphertext": "v1:abc"}
+    assert site.ask()["warnings"] == []
+    site.broken = broken
+    for command in ("status", "stacks"):
+        found = site.ask(command)
+        assert found["exit"] == (0 if broken == {"compose"} else 3)
+        assert [(s["name"], s["whole"]) for s in found["services"]] == [("web_page", True)]
+        assert {warning.rpartition("broken-")[2] for warning in found["warnings"]} == broken
+    site.remove()
+    assert site.codes() == (1, 1)
+
+
+def test_without_state_or_copy_nothing_is_known(site):
+    site.broken = {"state"}
+    assert site.codes() == (3, 3)
+
+
+def test_the_copy_is_private_and_goes_with_the_cluster(site, tmp_path):
+    site.ask()
+    (copy,) = (tmp_path / "state").rglob("*.json")
+    assert copy.stat().st_mode & 0o777 == 0o600
+    site.resources.clear()
+    assert site.ask()["exit"] == 3 and not copy.exists()
+
+
+def test_a_backend_that_hangs_is_not_waited_for(site, monkeypatch):
+    site.ask()
+    release = threading.Event()
+    monkeypatch.setattr(declaration, "READ_TIMEOUT", 0.5)
+    site.stack.deployment = lambda: release.wait(30) and {}
+    try:
+        found = site.ask()
+    finally:
+        release.set()
+    assert found["exit"] == 3 and found["warnings"] and found["services"]
+
+
+def test_a_node_is_asked_at_its_recorded_address(site):
+    site.settings.nodes["a"].address = "10.0.0.35"
+    found = site.ask()
+    assert (found["exit"], found["quorum"]["reachable"]) == (1, 1)
+    assert [(p["kind"], p["subject"]) for p in found["problems"]] == [("drifted", "a")]
+    assert "10.0.0.35" in found["problems"][0]["text"]
+    assert found["next"].startswith("proxmox-swarm plan --stack prod")
+    site.remove()
+    assert site.ask()["next"].startswith("proxmox-swarm plan --stack prod"), "`up` would also change the address"
+
+
+def test_a_manager_renamed_in_the_settings_still_gives_the_quorum(site):
+    site.settings.nodes["a"].name = "m"
+    found = site.ask()
+    assert (found["exit"], found["quorum"]["reachable"]) == (1, 1)
+    assert found["next"].startswith("proxmox-swarm plan --stack prod")
+
+
+def test_a_changed_host_name_comes_before_the_service_that_it_stopped(site):
+    site.world.set_hostname(site.world.target("b"), "db-old")
+    site.tasks()[1]["Status"] = {"State": "pending", "Err": "no suitable node (scheduling constraints not satisfied)"}
+    found = site.ask()
+    assert [node["verdict"] for node in found["nodes"]] == ["ok", "drifted"]
+    assert found["next"].startswith("proxmox-swarm up --stack prod")
+
+
+def test_the_only_managers_dockerd_is_quoted_and_up_is_offered(site):
+    manager = site.world["a"]
+    manager.engine_up, manager.unit, manager.said = (
+        False,
+        "failed",
+        "invalid character after top-level value: daemon.json",
+    )
+    found = site.ask()
+    assert found["exit"] == 2
+    assert manager.said in found["problems"][1]["text"]
+    assert found["next"].startswith("proxmox-swarm up --stack prod")
+
+
+def test_nothing_is_claimed_of_tasks_when_no_node_answers(site):
+    site.world["a"].on = False
+    assert "running" in site.ask()["summary"]
+    site.world["b"].on = False
+    assert "running" not in site.ask()["summary"]
+
+
+@pytest.mark.parametrize(
+    ("state", "seconds", "word"),
+    [
+        ("preparing", 45, "HEALTHY"),
+        ("pending", 10, "HEALTHY"),
+        ("starting", 900, "STARTING"),
+        ("failed", 900, "DEGRADED"),
+    ],
+)
+def test_up_waits_for_tasks_that_are_starting(site, capsys, state, seconds, word):
+    status, begun = site.tasks()[1]["Status"], site.world.now
+    status["State"] = state
+    site.world.events.append((begun + seconds, lambda: status.update(State="running")))
+    nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
+    lines = capsys.readouterr().out.splitlines()
+    assert word in [line.split()[0] for line in lines]
+    assert site.world.now - begun < (30 if word == "DEGRADED" else 130)
+    assert any("web_page" in line for line in lines) or word == "HEALTHY"
+
+
+@pytest.mark.parametrize("seconds", [60, 900])
+def test_up_asks_a_busy_manager_again_before_it_fails(site, capsys, seconds):
+    begun = site.world.now
+    for machine in site.world.machines.values():
+        machine.on = False
+        site.world.events.append((begun + seconds, lambda machine=machine: setattr(machine, "on", True)))
+    if seconds < status_operation.STARTING:
+        nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
+        assert "NODE" in capsys.readouterr().out
+    else:
+        with golden.raises(CommandError, "status"):
+            nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
+    assert site.world.now - begun < 140

@@ -1,0 +1,35 @@
+"""A workstation on which `setup` runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.unit.environment import clean_environment
+
+__all__ = ["clean_environment"]
+
+
+@pytest.fixture
+def beside(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
+    """Runs a scenario on a :class:`~tests.unit.setup.workstation.Machine`, beside the lab's hosts or another site."""
+    from tests.unit.setup import workstation
+
+    home, project = tmp_path / "home", tmp_path / "project"
+    home.mkdir()
+    project.mkdir()
+    (project / "Pulumi.yaml").write_text("name: swarm\n")
+    monkeypatch.chdir(project)
+    for name in ("SSH_AUTH_SOCK", "XDG_CONFIG_HOME", "PROXMOX_SWARM_LAB", "PROXMOX_VE_PASSWORD"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("HOME", str(home))
+    monkeypatch.setenv("NO_PROXY", "*")
+    for name in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setattr("proxmox_swarm.operations.doctor._nodes", lambda *_: [])  # there are none, nor is Pulumi
+    (tmp_path / "system.pem").write_text("# The system's own take a seventh of a second to load, for each connection.")
+    monkeypatch.setattr("proxmox_swarm.setup.credentials._BUNDLES", [tmp_path / "system.pem"])
+    return partial(workstation.run, tmp_path)

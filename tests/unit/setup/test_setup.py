@@ -1,0 +1,270 @@
+"""`proxmox-swarm setup` against the lab's Proxmox VE, over TLS, with root's password: what it changes, writes and refuses."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+import requests
+import yaml
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.proxmox.api.client import ProxmoxError
+from proxmox_swarm.proxmox.api.first_login import FirstLogin
+from proxmox_swarm.setup import credentials, ssh_access
+from proxmox_swarm.setup.cloud_image import newest
+from proxmox_swarm.setup.login import endpoint_of
+from tests import golden
+from tests.unit.setup.workstation import PASSWORD, Machine
+
+
+def mode(file: Path | str) -> int:
+    return Path(file).stat().st_mode & 0o777
+
+
+def test_from_an_address_to_settings_and_a_token_that_may_do_what_they_need(beside: Any) -> None:
+    async def scenario(machine: Machine) -> None:
+        machine.api.pve.state.contents["local"] = ["iso", "vztmpl"]
+        done = await machine.setup()
+        assert done.exit_code == 0, done.output
+        settings = machine.settings()
+        assert [n.name for n in settings.nodes.values()] == [
+            f"{p}-{n}" for p in ("manager", "worker") for n in (1, 2, 3)
+        ]
+        assert {node.host for node in settings.managers} == {"pve01", "pve02", "pve03"}
+        assert {name: host.datastore for name, host in settings.proxmox.hosts.items()}["pve02"] == "local-lvm"
+        assert "pvesm set local --content import,iso,snippets,vztmpl" in done.output
+
+        kept = machine.kept()
+        assert await machine.findings(kept["PROXMOX_VE_API_TOKEN"]) == {}
+        assert [mode(credentials.environment_file("prod")), mode(kept["PROXMOX_SWARM_SSH_KEY"])] == [0o600, 0o600]
+        assert ssl.create_default_context(cafile=kept["SSL_CERT_FILE"]).get_ca_certs()
+        secret = kept["PROXMOX_VE_API_TOKEN"].partition("=")[2]
+        assert PASSWORD not in done.output and secret not in done.output
+        assert PASSWORD not in credentials.environment_file("prod").read_text()
+
+    beside(scenario)
+
+
+def test_a_bundle_of_the_shell_s_own_is_pointed_at(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It would be used instead of the one that has the cluster's authority."""
+
+    async def scenario(machine: Machine) -> None:
+        monkeypatch.delenv("SSL_CERT_FILE", raising=False)
+        assert "unset SSL_CERT_FILE" not in (await machine.setup()).output
+        monkeypatch.setenv("SSL_CERT_FILE", "/etc/ssl/mine.pem")
+        assert "unset SSL_CERT_FILE" in (await machine.setup()).output
+
+    beside(scenario)
+
+
+def test_again_it_changes_only_what_differs(beside: Any) -> None:
+    async def scenario(machine: Machine) -> None:
+        await machine.setup()
+        before = machine.kept(), machine.settings()
+        again = await machine.setup()
+        assert "nothing to change" in again.output and (machine.kept(), machine.settings()) == before
+        machine.api.pve.access.roles["SwarmMachines"].remove("VM.Audit")
+        machine.api.pve.access.entries[:] = [e for e in machine.api.pve.access.entries if e["path"] != "/nodes"]
+        golden.check((await machine.findings(before[0]["PROXMOX_VE_API_TOKEN"]))["rights on /vms"], "VM.Audit")
+        third = await machine.setup()
+        shown = [line.strip() for line in third.output.splitlines() if line.startswith("  pve")]
+        assert shown == [
+            'pveum role modify SwarmMachines --append 1 --privs "VM.Audit"',
+            "pveum acl modify /nodes --users swarm@pve --roles SwarmDownload",
+        ]
+        assert await machine.findings(before[0]["PROXMOX_VE_API_TOKEN"]) == {}
+
+    beside(scenario)
+
+
+def test_a_token_that_is_gone_is_made_again(beside: Any) -> None:
+    """Removed on Proxmox VE, or from before it was installed anew: the one kept here opens nothing."""
+
+    async def scenario(machine: Machine) -> None:
+        await machine.setup()
+        before = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        machine.api.pve.access.users["swarm@pve"]["tokens"]["pulumi"]["value"] = "another"
+        await machine.setup()
+        after = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        assert after != before and await machine.findings(after) == {}
+
+    beside(scenario)
+
+
+def test_without_an_image_nobody_is_asked_in_vain(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    def unreachable(url: str) -> str:
+        raise requests.ConnectionError(f"no way to {url}")
+
+    monkeypatch.setattr("proxmox_swarm.setup.cloud_image._read", unreachable)
+
+    async def scenario(machine: Machine) -> None:
+        done = await machine.setup(image=None, vlan=4, subnet=None)
+        golden.check(done.exception, "no way to https://cloud.debian.org")
+
+    beside(scenario)
+
+
+def test_another_machine_gets_a_token_of_its_own(beside: Any) -> None:
+    """A colleague's workstation, a CI runner, another stack: none takes the token of who was there before."""
+
+    async def scenario(machine: Machine) -> None:
+        await machine.setup()
+        first = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        credentials.environment_file("prod").unlink()
+        printed = await machine.setup("--print")
+        assert "pveum user token add swarm@pve pulumi-2 --privsep 0" in printed.output
+        await machine.setup()
+        second = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        assert second.startswith("swarm@pve!pulumi-2=")
+        assert [await machine.findings(token) for token in (first, second)] == [{}, {}]
+        await machine.setup()
+        assert machine.kept()["PROXMOX_VE_API_TOKEN"] == second
+
+    beside(scenario)
+
+
+def test_a_storage_that_settings_misspell_is_named(beside: Any) -> None:
+    async def scenario(machine: Machine) -> None:
+        await machine.setup()
+        file = machine.folder / "Pulumi.prod.yaml"
+        file.write_text(file.read_text().replace("datastore: local-lvm", "datastore: local-lmv"))
+        again = await machine.setup()
+        assert isinstance(again.exception, CommandError) and "WRONG  storage local-lmv of pve02" in again.output
+        found = await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"])
+        golden.check(found["storage local-lmv of pve02"])
+
+    beside(scenario)
+
+
+def test_machines_in_a_pool_take_rights_on_it(beside: Any) -> None:
+    """Without them the provider sees them in none, and puts them there again at every run."""
+
+    async def scenario(machine: Machine) -> None:
+        await machine.setup()
+        await machine.api.call("POST", "pools", poolid="swarm")
+        token = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        file = machine.folder / "Pulumi.prod.yaml"
+        file.write_text(file.read_text().replace("  swarm:proxmox:\n", "  swarm:proxmox:\n    resourcePool: swarm\n"))
+        assert await machine.findings(token) == {"rights on /pool/swarm": "lacks Pool.Allocate, Pool.Audit"}
+        assert await machine.pools(token) == []
+        again = await machine.setup()
+        assert "pveum acl modify /pool/swarm --users swarm@pve --roles SwarmPool" in again.output
+        assert await machine.findings(token) == {}
+        assert await machine.pools(token) == ["swarm"]
+
+    beside(scenario)
+
+
+def test_the_commands_alone_change_nothing(beside: Any) -> None:
+    async def scenario(machine: Machine) -> None:
+        done = await machine.setup("--print")
+        assert done.exit_code == 0, done.output
+        assert "pveum user token add swarm@pve pulumi --privsep 0" in done.output
+        assert machine.api.pve.state.access.get("roles", {}) == {}
+
+    beside(scenario)
+
+
+@pytest.mark.parametrize(
+    ("answers", "said"),
+    [
+        ({"password": "wrong"}, []),
+        ({"fingerprint": "AB:CD"}, []),
+        ({"fingerprint": None}, ["fingerprint:"]),
+        ({"vlan": 4, "subnet": None}, ["subnet"]),
+        ({"subnet": "192.168.2.77/24"}, ["192.168.2.0/24"]),
+        ({"colour": "blue"}, ["colour"]),
+        ({"firstAddress": 250}, ["192.168.2.255"]),
+        ({"firstAddress": 250, "workers": 8}, ["255"]),
+        ({"firstAddress": 1}, ["192.168.2.1", "6"]),
+    ],
+)
+def test_what_cannot_be_is_said_and_nothing_is_made(beside: Any, answers: dict[str, Any], said: list[str]) -> None:
+    async def scenario(machine: Machine) -> None:
+        done = await machine.setup(**answers)
+        assert done.exit_code != 0, done.output
+        golden.check(done.exception, *said, volatile=r"(?:[0-9A-F]{2}:){31}[0-9A-F]{2}")
+        assert machine.api.pve.state.access.get("users", {}) == {}
+
+    beside(scenario)
+
+
+@pytest.mark.parametrize("fingerprint", [":".join(["AB"] * 32), None])
+def test_a_server_that_is_neither_pinned_nor_vouched_for_gets_no_password(beside: Any, fingerprint: str | None) -> None:
+    async def scenario(machine: Machine) -> None:
+        def log_in() -> None:
+            with pytest.raises(ProxmoxError, match=r"(?i)fingerprint|certificate"):
+                FirstLogin(f"https://{machine.host}", fingerprint, "root@pam", PASSWORD)
+
+        await asyncio.to_thread(log_in)
+        assert machine.api.pve.record.counts["requests"] == 0
+
+    beside(scenario)
+
+
+def test_the_example_of_answers_works(beside: Any) -> None:
+    answers = yaml.safe_load((Path(__file__).parents[3] / "examples" / "answers.yaml").read_text())
+    of_the_reader_s_own = {"host", "fingerprint"}
+
+    async def scenario(machine: Machine) -> None:
+        done = await machine.setup(**{key: said for key, said in answers.items() if key not in of_the_reader_s_own})
+        assert done.exit_code == 0, f"{done.output}{done.exception}"
+        settings = machine.settings()
+        (network,) = {(nic.vlan, nic.gateway) for node in settings.nodes.values() for nic in node.nics}
+        assert network == (answers["vlan"], answers["gateway"])
+        assert [node.memory for node in settings.workers] == [answers["memory"]] * answers["workers"]
+        assert settings.managers[0].address == f"192.168.4.{answers['firstAddress']}"
+
+    assert set(answers) >= of_the_reader_s_own
+    beside(scenario)
+
+
+@pytest.mark.parametrize(
+    ("typed", "endpoint"),
+    [
+        ("pve01", "https://pve01:8006"),
+        (" 192.168.2.11/ ", "https://192.168.2.11:8006"),
+        ("https://pve01.home.lan:443/#v1:0:18:4", "https://pve01.home.lan:443"),
+        ("fd00::11", "https://[fd00::11]:8006"),
+        ("[fd00::11]:8007", "https://[fd00::11]:8007"),
+    ],
+)
+def test_a_host_is_named_as_people_name_it(typed: str, endpoint: str) -> None:
+    assert endpoint_of(typed) == endpoint
+
+
+def test_a_key_with_a_passphrase_is_one_for_an_agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / ".ssh").mkdir()
+    words = ["ssh-keygen", "-q", "-t", "ed25519", "-f", str(tmp_path / ".ssh" / "id_ed25519"), "-N"]
+    subprocess.run([*words, "a phrase"], check=True)
+    with pytest.raises(CommandError, match="ssh-add"):
+        ssh_access.candidates({})
+
+
+def test_a_key_is_made_where_there_is_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (key,) = ssh_access.candidates({})
+    assert key.public.startswith("ssh-ed25519 ") and mode(key.file) == 0o600
+
+
+def test_the_newest_dated_image_with_its_digest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    digest = "0f" * 64
+    pages = {
+        "https://images/": '<a href="20260914-2601/"> <a href="20261201-2700/"> <a href="latest/">',
+        "https://images/20261201-2700/SHA512SUMS": f"{'11' * 64}  debian-13-generic-amd64.qcow2\n"
+        f"{digest}  debian-13-genericcloud-amd64-20261201-2700.qcow2\n",
+    }
+    monkeypatch.setattr("proxmox_swarm.setup.cloud_image._read", pages.__getitem__)
+    assert newest("https://images/") == {
+        "url": "https://images/20261201-2700/debian-13-genericcloud-amd64-20261201-2700.qcow2",
+        "sha512": digest,
+        "size": 3,
+    }

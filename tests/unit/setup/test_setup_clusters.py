@@ -1,0 +1,435 @@
+"""`proxmox-swarm setup` for the clusters that people have: each gets settings that would work there, or a word on why not."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from proxmox_swarm.lab.pve.core import Hardware
+from proxmox_swarm.lab.pve.faults import Fault
+from proxmox_swarm.lab.pve.storage.storages import Definition
+from proxmox_swarm.lab.pve.vms.properties import TIB
+from proxmox_swarm.proxmox import survey
+from proxmox_swarm.setup import network
+from tests import golden
+from tests.unit.lab.pve.support import GIB, Site
+from tests.unit.setup.workstation import Machine
+
+#: What the installer makes of `local`.
+INSTALLED = ("iso", "vztmpl", "backup")
+#: The network is the hosts' own: nothing is answered that `setup` can find.
+OWN = {"subnet": None, "gateway": None}
+
+
+#: What `setup` must print: a command or a setting as it is, or the names in one line of a message.
+Said = list[str | tuple[str, ...]]
+
+
+def check_output(output: str, said: Said) -> None:
+    for expected in said:
+        if isinstance(expected, str):
+            assert expected in output
+        else:
+            golden.check_lines(output, *expected)
+
+
+def host(number: int = 11, free: int = 60, **bridge: Any) -> Hardware:
+    """A host with one bridge and so many GiB of memory free."""
+    address = {"cidr": f"192.168.1.{number}/24", "gateway": "192.168.1.1"}
+    vmbr0 = {"iface": "vmbr0", "type": "bridge", "method": "static", "active": 1, "priority": 3, **address, **bridge}
+    return Hardware(
+        network=[{key: value for key, value in vmbr0.items() if value is not None}],
+        memory={"total": 128 * GIB, "used": (128 - free) * GIB},
+    )
+
+
+def hosts(count: int, **more: Any) -> dict[str, Hardware | None]:
+    return {f"pve{number}": host(10 + number, **more) for number in range(1, count + 1)}
+
+
+def stores(names: Mapping[str, Any], /, **definitions: tuple[str, tuple[str, ...]]) -> list[Definition]:
+    """Storages that all hosts have; ``_`` in a name is ``-``."""
+    return [Definition(name.replace("_", "-"), *what, tuple(names)) for name, what in definitions.items()]
+
+
+def full(*names: str, but: int = 0) -> dict[str, int]:
+    """A storage on these hosts with so many GiB left."""
+    return dict.fromkeys(names, 2 * TIB - but * GIB)
+
+
+LOCAL = ("dir", INSTALLED)
+LVM = ("lvmthin", ("images", "rootdir"))
+ZFS = ("zfspool", ("images", "rootdir"))
+ONE, TWO, THREE = hosts(1), hosts(2), hosts(3)
+
+CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
+    "one host": (
+        Site(ONE, stores(ONE, local=LOCAL, local_lvm=LVM)),
+        {},
+        [
+            "pve1: local-lvm, local",
+            "manager: 1 of 4 GiB on pve1",
+            "worker: 1 of 16 GiB on pve1",
+            "192.168.1.30 on vmbr0",
+        ],
+        [("manager", "pve1"), "pvesm set local --content backup,import,iso,snippets,vztmpl"],
+    ),
+    "two hosts": (
+        Site(TWO, stores(TWO, local=LOCAL, local_zfs=ZFS)),
+        {},
+        [
+            *("pve1: local-zfs, local", "pve2: local-zfs, local", "manager: 1 of 4 GiB on pve1"),
+            *("worker: 2 of 16 GiB on pve1 pve2", "192.168.1.30 on vmbr0"),
+        ],
+        [("manager", "pve1")],
+    ),
+    "a directory alone": (
+        Site(THREE, stores(THREE, local=LOCAL)),
+        {"workers": 0},
+        ["pve1: local, local", "pve2: local, local", "pve3: local, local", "manager: 3 of 4 GiB on pve1 pve2 pve3"],
+        ["pvesm set local --content backup,images,import,iso,snippets,vztmpl"],
+    ),
+    "Ceph": (
+        Site(
+            THREE,
+            stores(
+                THREE, local=LOCAL, cephfs=("cephfs", (*INSTALLED, "snippets", "import")), ceph_vm=("rbd", ("images",))
+            ),
+        ),
+        {"workers": 0},
+        ["pve1: ceph-vm, local", "pve2: ceph-vm, local", "pve3: ceph-vm, local"],
+        [],
+    ),
+    "Ceph, and local is full": (
+        Site(
+            THREE,
+            [
+                Definition("local", "dir", INSTALLED, tuple(THREE), full(*THREE)),
+                *stores(THREE, cephfs=("cephfs", INSTALLED), ceph_vm=("rbd", ("images",))),
+            ],
+        ),
+        {"workers": 0},
+        ["pve1: ceph-vm, cephfs", "pve2: ceph-vm, cephfs", "pve3: ceph-vm, cephfs"],
+        ["pvesm set cephfs --content"],
+    ),
+    "a file server with more room than the hosts' own disks": (
+        Site(
+            THREE,
+            [
+                *stores(THREE, local=LOCAL, nas=("nfs", ("images", "backup"))),
+                Definition("local-lvm", *LVM, tuple(THREE), full(*THREE, but=200)),
+            ],
+        ),
+        {"workers": 0},
+        ["pve1: local-lvm, local", "pve2: local-lvm, local", "pve3: local-lvm, local"],
+        [],
+    ),
+    "disks on a file server alone": (
+        Site(THREE, stores(THREE, local=LOCAL, nas=("nfs", ("images",)), san=("iscsi", ("images",)))),
+        {"workers": 0},
+        ["pve1: nas, local", "pve2: nas, local", "pve3: nas, local"],
+        [],
+    ),
+    "a full storage, and others on some hosts only": (
+        Site(
+            THREE,
+            [
+                *stores(THREE, local=LOCAL),
+                Definition("fast.ssd_1", "zfspool", ("images",), ("pve1", "pve3")),
+                Definition("local-lvm", *LVM, tuple(THREE), full("pve1", "pve3")),
+            ],
+        ),
+        {"workers": 0},
+        ["pve1: fast.ssd_1, local", "pve2: local-lvm, local", "pve3: fast.ssd_1, local"],
+        [],
+    ),
+    "one of four hosts has no room": (
+        Site(
+            (four := hosts(4)),
+            [*stores(four, local=LOCAL), Definition("local-lvm", "lvm", ("images",), tuple(four), full("pve2", but=3))],
+        ),
+        {"workers": 0},
+        ["pve1: local-lvm, local", "pve2: local, local", "manager: 3 of 4 GiB on pve1 pve2 pve3"],
+        [],
+    ),
+    "hosts of different size": (
+        Site(
+            (mixed := {"big": host(11, 100), "nuc": host(12, 8), "old": host(13, 2), "pi": host(14, 40)}),
+            stores(mixed, local=LOCAL, local_lvm=LVM),
+        ),
+        {},
+        ["manager: 3 of 4 GiB on big nuc pi", "worker: 2 of 16 GiB on big pi"],
+        [("old", "2.0 GiB")],
+    ),
+    "more workers than there is memory for": (
+        Site((small := hosts(1, free=8)), stores(small, local=LOCAL, local_lvm=LVM)),
+        {"workers": 4},
+        ["worker: 4 of 2 GiB on pve1"],
+        [("pve1", "8 GiB", "12")],
+    ),
+    "no memory free on any host": (
+        Site((tight := hosts(3, free=1)), stores(tight, local=LOCAL, local_lvm=LVM)),
+        {},
+        ["manager: 3 of 2 GiB on pve1 pve2 pve3"],
+        [("pve2", "1 GiB", "2")],
+    ),
+    "Btrfs, where the installer turns `local` off": (
+        Site(ONE, stores(ONE, local_btrfs=("btrfs", ("iso", "vztmpl", "images", "rootdir")))),
+        {"workers": 0},
+        ["pve1: local-btrfs, local-btrfs"],
+        ["pvesm set local-btrfs --content images,import,iso,rootdir,snippets,vztmpl"],
+    ),
+    "names that a file could take for something else": (
+        Site(
+            (odd := {"1e3": host(11), "no": host(12), "Worker-1": host(13)}),
+            stores(odd, local=LOCAL, a1=ZFS),
+        ),
+        {},
+        ["1e3: a1, local", "Worker-1: a1, local", "no: a1, local", "swarm-manager: 3 of 4 GiB on 1e3 Worker-1 no"],
+        ["'1e3': {", "'no': {"],
+    ),
+    "hosts on a VLAN of their own": (
+        Site(
+            {
+                "pve1": Hardware(
+                    [
+                        {"iface": "vmbr0", "type": "bridge", "method": "manual", "bridge_vlan_aware": 1, "priority": 3},
+                        {
+                            "iface": "vmbr0.7",
+                            "type": "vlan",
+                            "vlan-raw-device": "vmbr0",
+                            "vlan-id": 7,
+                            "cidr": "10.201.7.11/24",
+                            "gateway": "10.201.7.1",
+                            "method": "static",
+                            "priority": 4,
+                        },
+                    ]
+                )
+            },
+            stores(ONE, local=LOCAL, local_lvm=LVM),
+        ),
+        {"workers": 0},
+        ["10.201.7.30 on vmbr0 tag 7"],
+        ["addressPool: 10.101.0.0/16"],
+    ),
+    "a LAN that has all of 10.0.0.0/8": (
+        Site({"pve1": host(cidr="10.3.2.1/8", gateway="10.0.0.1")}, stores(ONE, local=LOCAL, local_lvm=LVM)),
+        {"workers": 0},
+        ["10.0.0.30 on vmbr0"],
+        ["addressPool: 172.31.0.0/16"],
+    ),
+    "IPv6 beside IPv4": (
+        Site(ONE, stores(ONE, local=LOCAL, local_lvm=LVM), {"pve1": "fd00::11"}),
+        {"workers": 0},
+        ["192.168.1.30 on vmbr0", "ssh fd00::11"],
+        ["https://[fd00::11]:8006"],
+    ),
+    "IPv6 alone": (
+        Site(
+            {"pve1": host(cidr=None, gateway=None, cidr6="fd00::11/64", gateway6="fd00::1")},
+            stores(ONE, local=LOCAL, local_lvm=LVM),
+            {"pve1": "fd00::11"},
+        ),
+        {"workers": 0, "subnet": "192.168.4.0/24", "gateway": "192.168.4.1"},
+        ["192.168.4.30 on vmbr0", "ssh fd00::11"],
+        ["https://[fd00::11]:8006"],
+    ),
+}
+
+
+def summary(settings: Any) -> list[str]:
+    """Settings in the words of the table."""
+    told = [f"{name}: {found.datastore}, {found.images}" for name, found in settings.proxmox.hosts.items()]
+    pools: dict[str, list[Any]] = {}
+    for node in settings.nodes.values():
+        pools.setdefault(node.pool, []).append(node)
+    for pool, nodes in pools.items():
+        on = " ".join(sorted({node.host for node in nodes}))
+        told.append(f"{pool}: {len(nodes)} of {nodes[0].memory:g} GiB on {on}")
+    nic = settings.managers[0].nics[0]
+    told.append(f"{nic.address} on {nic.bridge}" + (f" tag {nic.vlan}" if nic.vlan else ""))
+    return [*told, f"ssh {settings.proxmox.hosts[settings.managers[0].host].ssh[0]}"]
+
+
+@pytest.mark.parametrize(("site", "answers", "proposed", "said"), CLUSTERS.values(), ids=CLUSTERS)
+def test_each_kind_of_cluster_gets_settings_that_fit_it(
+    site: Site, answers: dict[str, Any], proposed: list[str], said: Said, beside: Any
+) -> None:
+    async def scenario(machine: Machine) -> None:
+        done = await machine.setup(**{**OWN, **answers})
+        assert done.exit_code == 0, f"{done.output}{done.exception}"
+        found = summary(machine.settings())
+        assert [line for line in proposed if line not in found] == [], found
+        check_output(done.output, said)
+        assert await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"]) == {}
+
+    beside(scenario, site)
+
+
+def off(*names: str, kind: Any = "host-down") -> list[Fault]:
+    return [Fault(kind, host=name) for name in names]
+
+
+LVM_THREE = stores(THREE, local=LOCAL, local_lvm=LVM)
+AWARE = hosts(3, bridge_vlan_aware=1)
+#: With something amiss: whether there are settings all the same, and what is said.
+AMISS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, Said]] = {
+    "a host is off": (
+        Site(THREE, LVM_THREE),
+        off("pve3"),
+        {},
+        True,
+        [("pve3",), ("manager", "pve1"), "rm -f Pulumi.prod.yaml"],
+    ),
+    "a host's API is dead": (
+        Site(THREE, LVM_THREE),
+        off("pve2", kind="api-down"),
+        {},
+        True,
+        [("pve2", "GET nodes/pve2/storage", "No route to host")],
+    ),
+    "no majority of the hosts": (
+        Site(TWO, stores(TWO, local=LOCAL, local_lvm=LVM)),
+        off("pve2"),
+        {},
+        True,
+        [("quorum", "pvecm status")],
+    ),
+    "every storage is full": (
+        Site(
+            ONE,
+            [
+                Definition("local", "dir", INSTALLED, ("pve1",), full("pve1", but=5)),
+                *stores(ONE, san=("iscsi", ("images",))),
+            ],
+        ),
+        [],
+        {},
+        False,
+        [("pve1", "20 GiB", "local", "5 GiB"), ("node",)],
+    ),
+    "no storage of files": (
+        Site(ONE, stores(ONE, tank=ZFS)),
+        [],
+        {},
+        False,
+        [("pve1", "1 GiB"), "pvesm set local --disable 0"],
+    ),
+    "no bridge of one name": (
+        Site({"pve1": host(11), "pve2": host(12, iface="vmbr1")}, stores(TWO, local=LOCAL, local_lvm=LVM)),
+        [],
+        {},
+        False,
+        [("pve1", "vmbr0", "pve2", "vmbr1")],
+    ),
+    "a VLAN on a plain bridge without a port": (
+        Site({**AWARE, "pve2": host(12)}, LVM_THREE),
+        [],
+        {"vlan": 4, "subnet": "192.168.4.0/24", "gateway": "192.168.4.1"},
+        False,
+        [("vmbr0", "pve2", "ifreload -a"), "`bridge-vlan-aware yes`", "`bridge-vids 2-4094`"],
+    ),
+    "an address that a host has": (
+        Site(THREE, LVM_THREE),
+        [],
+        {"firstAddress": 8},
+        False,
+        [("192.168.1.11", "6", "pve1")],
+    ),
+    "a network with too few addresses": (
+        Site({"pve1": host(cidr="192.168.1.2/29")}, stores(ONE, local=LOCAL, local_lvm=LVM)),
+        [],
+        {"workers": 5},
+        False,
+        [("192.168.1.0/29", "6", "workers")],
+    ),
+    "another bridge than there is": (
+        Site(THREE, LVM_THREE),
+        [],
+        {"bridge": "vmbr1"},
+        False,
+        [("bridge", "vmbr1", "vmbr0")],
+    ),
+}
+
+
+@pytest.mark.parametrize(("site", "faults", "answers", "is_written", "said"), AMISS.values(), ids=AMISS)
+def test_what_is_amiss_is_named_with_what_to_do(
+    site: Site, faults: list[Fault], answers: dict[str, Any], is_written: bool, said: Said, beside: Any
+) -> None:
+    async def scenario(machine: Machine) -> None:
+        for fault in faults:
+            machine.api.pve.faults.add(fault)
+        done = await machine.setup(**{**OWN, **answers})
+        text = f"{done.output}{done.exception}"
+        check_output(text, said)
+        assert (machine.folder / "Pulumi.prod.yaml").exists() == is_written
+        assert is_written or machine.api.pve.state.access.get("users", {}) == {}
+
+    beside(scenario, site)
+
+
+def test_addresses_at_which_somebody_answers_are_passed_over(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A printer or a NAS is no guest of Proxmox VE."""
+    there = {"192.168.1.32", "192.168.1.40"}
+    monkeypatch.setattr(network, "answering", lambda asked: [address for address in asked if address in there])
+
+    async def scenario(machine: Machine) -> None:
+        await machine.setup(**OWN)
+        assert [node.address for node in machine.settings().nodes.values()] == [f"192.168.1.{n}" for n in range(33, 39)]
+
+    beside(scenario, Site(THREE, LVM_THREE))
+
+
+def test_a_firewall_that_answers_for_everybody_is_named(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(network, "answering", lambda asked: asked)
+
+    async def scenario(machine: Machine) -> None:
+        done = await machine.setup(**OWN)
+        golden.check(str(done.exception), "22")
+
+    beside(scenario, Site(THREE, LVM_THREE))
+
+
+def test_a_certificate_that_signs_itself_is_trusted_from_then_on(beside: Any) -> None:
+    """One that somebody else has signed is not: its authority may be withdrawn, and not every library would take it."""
+    own, signed = (
+        {
+            "filename": "pveproxy-ssl.pem",
+            "san": ["127.0.0.1"],
+            "subject": "/CN=a",
+            "issuer": issuer,
+            "pem": f"PEM {issuer}",
+        }
+        for issuer in ("/CN=a", "/CN=b")
+    )
+    site = {
+        "pve1": dataclasses.replace(host(11), certificates=[own]),
+        "pve2": dataclasses.replace(host(12), certificates=[signed]),
+    }
+
+    async def scenario(machine: Machine) -> None:
+        await machine.setup(**OWN)
+        bundle = await asyncio.to_thread(Path(machine.kept()["SSL_CERT_FILE"]).read_text)
+        authority = machine.api.pve.certificates["pve-root-ca.pem"].strip()
+        assert [bundle.count(pem) for pem in (authority, "PEM /CN=a", "PEM /CN=b")] == [1, 1, 0]
+
+    beside(scenario, Site(site, stores(TWO, local=LOCAL, local_lvm=LVM)))
+
+
+@pytest.mark.parametrize(
+    ("names", "first"),
+    [
+        (["localhost", "127.0.0.1", "pve1", "pve1.home.lan"], "pve1.home.lan"),
+        (["cluster.home.lan", "PVE1.home.lan"], "pve1.home.lan"),
+        (["*.home.lan"], "pve1.home.lan"),
+    ],
+)
+def test_of_the_names_in_a_certificate_the_host_s_own_is_tried_first(names: list[str], first: str) -> None:
+    assert survey._names("pve1", [{"filename": "pveproxy-ssl.pem", "san": names}])[0] == first
