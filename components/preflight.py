@@ -7,7 +7,6 @@ Where plain Pulumi cannot make a change safely, the refusal names the command th
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Iterator
 
 import pulumi
@@ -16,9 +15,7 @@ import pulumi.runtime
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads import early_checks, handover, workload_checks
 from proxmox_swarm.components.internal.workloads.planned import Planned
-from proxmox_swarm.components.machines.proxmox import identities, rebuild
-from proxmox_swarm.proxmox.endpoint import has_credentials
-from proxmox_swarm.settings.derive import holder_name
+from proxmox_swarm.components.machines.proxmox import preflight as vms
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 
@@ -31,24 +28,12 @@ async def check(
     planned: Planned | None = None,
     taken_over: handover.Handover | None = None,
 ) -> None:
-    """Warn about what needs attention, and raise RunError with one line for each reason to refuse the run.
-
-    Proxmox VE is asked only if there are credentials for it.
-    """
-    # A renamed node looks like a removed one and a new one, so its advice comes alone.
-    problems = list(_renamed_nodes(settings, recorded))
-    if not problems and has_credentials():
-        from proxmox_swarm.components.machines.proxmox import host_checks  # loads the HTTP libraries
-
-        problems, warnings = await asyncio.to_thread(
-            host_checks.examine, settings, recorded, run.excluded, endpoint, preview=pulumi.runtime.is_dry_run()
-        )
-        for warning in warnings:
-            pulumi.log.warn(warning)
+    """Warn about what needs attention, and raise RunError with one line for each reason to refuse the run."""
+    problems = await vms.names_and_hosts(settings, recorded, run.excluded, endpoint)
     # A renamed host looks like a move of everything on it, so its advice comes alone.
-    problems = problems or [*_moved_data_disks(settings, recorded), *_swapped_managers(settings, recorded)]
+    problems = problems or [*vms.moved_data_disks(settings, recorded), *_swapped_managers(settings, recorded)]
     if not problems and not run.prepared:
-        problems = [*_protected(settings, recorded), *_abandoned_rebuilds(settings, recorded)]
+        problems = [*vms.protected(settings, recorded), *vms.abandoned_rebuilds(settings, recorded)]
     if planned is not None:
         for words, is_new in await asyncio.to_thread(workload_checks.examine, settings, planned, recorded, run.stacks):
             if is_new:
@@ -67,35 +52,6 @@ async def check(
         pulumi.log.warn(problem)
 
 
-def _renamed_nodes(settings: Settings, recorded: Recorded) -> Iterator[str]:
-    """A rename edits the state, which a program cannot do."""
-    claims = recorded.of("Claim")
-    renames = identities.renames(settings, claims)
-    for old, new in renames.items():
-        yield (
-            f"{new} is {old} in the state, and Pulumi would replace it. Run `proxmox-swarm up --stack {settings.stack}`, "
-            "which renames it and keeps its machine and data"
-        )
-    if not renames:
-        yield from identities.conflicts(settings, claims, recorded.vms)
-
-
-def _moved_data_disks(settings: Settings, recorded: Recorded) -> Iterator[str]:
-    """Pulumi would replace the VM that owns the disk."""
-    hosts, vms = recorded.of("HostState"), recorded.vms
-    for name, node in settings.nodes.items():
-        place = str((hosts.get(name, {}).get("disk") or {}).get("place"))
-        found = re.fullmatch(r"(\S+) on (\S+), VM (\d+)", place)
-        if node.data is None or found is None or (holder := vms.get(node.data.holder_name)) is None:
-            continue
-        datastores = {found[1], *(disk.get("datastoreId") for disk in holder.get("disks") or [])}
-        if (found[2], int(found[3])) != (node.host, node.data.holder_id) or node.data.datastore not in datastores:
-            yield (
-                f"the data disk of {name} in {place} cannot be moved, and all data on it would be lost. Restore host, "
-                "dataDatastore and dataId. To give the disk up, run `up` with `data: 0`, then declare the new one"
-            )
-
-
 def _swapped_managers(settings: Settings, recorded: Recorded) -> Iterator[str]:
     """A new manager joins through the declared managers, so one of them must have the swarm's state already."""
     members = recorded.of("Member")
@@ -107,42 +63,3 @@ def _swapped_managers(settings: Settings, recorded: Recorded) -> Iterator[str]:
             f"its state would be lost. Add {new[0]} and run `up` while {before[0]} is still a manager (an even number "
             f"needs guards: {{evenManagers: true}}). Remove {before[0]} with the next `up`"
         )
-
-
-def _protected(settings: Settings, recorded: Recorded) -> Iterator[str]:
-    """Pulumi refuses to delete what is protected only at the end of the run, after it has rebuilt or drained the node."""
-    if not settings.proxmox.protect:
-        return
-    vms = recorded.vms
-    for name in recorded.of("Claim"):
-        node = settings.nodes.get(name)
-        if node is None:
-            going, what = name, f"{name} is not in the settings any more: its VM, its data disk and all volumes there"
-        elif node.data is None and holder_name(name) in vms:
-            going, what = holder_name(name), f"{name} has no `data` any more: its data disk and all volumes on it"
-        else:
-            continue
-        yield (
-            f"{what} would be deleted, and are protected (proxmox.protect). "
-            f"To delete them: `proxmox-swarm up --stack {settings.stack} --remove {going}`"
-        )
-
-
-def _abandoned_rebuilds(settings: Settings, recorded: Recorded) -> Iterator[str]:
-    """A failed rebuild leaves the VM's first-boot file waiting for deletion. Going back would upload it, then delete it."""
-    first_boots, vms, last_hosts = recorded.of("FirstBoot"), recorded.vms, recorded.declared_hosts
-    for name, snippet in recorded.snippets.items():
-        node, first_boot, used = settings.nodes.get(name), first_boots.get(name), rebuild.file_of(vms.get(name, {}))
-        if node is None or first_boot is None or not used:
-            continue
-        unfinished = (
-            snippet["id"] != used
-            or first_boot["digest"] != rebuild.digest_in(used)
-            or snippet["nodeName"] != last_hosts.get(name, snippet["nodeName"])
-        )
-        if unfinished and rebuild.needs_other_file(settings, node, first_boot, snippet):
-            yield (
-                f"an earlier rebuild of {name} did not finish, and its settings have changed since. Pulumi could delete "
-                f"the first-boot file that its VM needs at every start. Run `proxmox-swarm up --stack {settings.stack}`, "
-                "which keeps that file"
-            )

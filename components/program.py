@@ -14,13 +14,13 @@ from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.components.internal.workloads.planned import plan
 from proxmox_swarm.components.internal.workloads.volumes import StackChange
 from proxmox_swarm.components.last_up import last_up
+from proxmox_swarm.components.machines.kinds import find_endpoint
 from proxmox_swarm.components.machines.proxmox import rebuild, stale_uploads
 from proxmox_swarm.components.outputs import outputs
 from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.components.workloads import Workloads
 from proxmox_swarm.providers.workarounds import debug_log, stack_traces
-from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.settings.run_options import RunOptions
 
 
@@ -37,7 +37,7 @@ async def declare() -> SwarmCluster:
     planned = plan(settings)
     run = RunOptions.of(os.environ)
     recorded = await read()
-    answering = endpoint.first_answering(settings.proxmox.endpoints)
+    answering = find_endpoint(settings)
     taken_over = handover.find(settings, planned, recorded, run.stacks)
     await preflight.check(settings, recorded, run, answering, planned, taken_over)
     change = StackChange.of(settings, planned, recorded, run.stacks)

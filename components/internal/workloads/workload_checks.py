@@ -12,12 +12,12 @@ from pydantic import SecretStr
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.components.internal.recorded import Outputs, Recorded
 from proxmox_swarm.components.internal.workloads.planned import Planned
+from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.compose.capacity import start_first, subnets
 from proxmox_swarm.compose.capacity.subnets import INGRESS, Range, Use
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
-from proxmox_swarm.proxmox.endpoint import has_credentials
 from proxmox_swarm.settings.daemon import address_pools
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.rules.networks import DEFAULT_ADDRESS_POOL

@@ -4,8 +4,10 @@ from typing import Any
 
 import pytest
 
+from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.support import power_cycle as steps
 from proxmox_swarm.providers.support.power_cycle import power_cycle
-from proxmox_swarm.proxmox import power
+from proxmox_swarm.proxmox import power, removal
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.swarm.engine.errors import MachineOff
 from tests.unit.providers.props import member
@@ -23,3 +25,15 @@ def test_a_failure_says_whether_the_vm_is_off(monkeypatch: pytest.MonkeyPatch, s
     monkeypatch.setattr(power, "power_of", lambda *_, **__: {"app-2": status})
     with pytest.raises(error, match="Cannot allocate memory"):
         power_cycle(member())
+
+
+def test_a_machine_without_control_is_never_looked_up_in_proxmox(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (power, removal):
+        monkeypatch.setattr(module, "Client", lambda *_, **__: pytest.fail("Proxmox VE was asked"))
+    props = {key: value for key, value in member().items() if key != "proxmox"}
+    assert not any(ask(props) for ask in (steps.is_booting, steps.is_pending, steps.is_deleted))
+    for step in (steps.wait_for_boot, steps.require_removable, steps.wait_until_free):
+        step(props)
+    with pytest.raises(OperationError) as refused:
+        power_cycle(props)
+    assert props["node"] in refused.value.target

@@ -1,0 +1,101 @@
+"""The refusals of ``components.preflight`` that concern VMs."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Collection, Iterator
+
+import pulumi
+import pulumi.runtime
+
+from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.machines.proxmox import identities, rebuild
+from proxmox_swarm.proxmox.endpoint import has_credentials
+from proxmox_swarm.settings.derive import holder_name
+from proxmox_swarm.settings.model import Settings
+
+
+async def names_and_hosts(
+    settings: Settings, recorded: Recorded, excluded: Collection[str], endpoint: str
+) -> list[str]:
+    """Find renamed nodes and problems with hosts. Proxmox VE is asked only if there are credentials for it."""
+    # A renamed node looks like a removed one and a new one, so its advice comes alone.
+    if (problems := list(_renamed_nodes(settings, recorded))) or not has_credentials():
+        return problems
+    from proxmox_swarm.components.machines.proxmox import host_checks  # loads the HTTP libraries
+
+    problems, warnings = await asyncio.to_thread(
+        host_checks.examine, settings, recorded, excluded, endpoint, preview=pulumi.runtime.is_dry_run()
+    )
+    for warning in warnings:
+        pulumi.log.warn(warning)
+    return problems
+
+
+def _renamed_nodes(settings: Settings, recorded: Recorded) -> Iterator[str]:
+    """A rename edits the state, which a program cannot do."""
+    claims = recorded.of("Claim")
+    renames = identities.renames(settings, claims)
+    for old, new in renames.items():
+        yield (
+            f"{new} is {old} in the state, and Pulumi would replace it. Run `proxmox-swarm up --stack {settings.stack}`, "
+            "which renames it and keeps its machine and data"
+        )
+    if not renames:
+        yield from identities.conflicts(settings, claims, recorded.vms)
+
+
+def moved_data_disks(settings: Settings, recorded: Recorded) -> Iterator[str]:
+    """Pulumi would replace the VM that owns the disk."""
+    hosts, vms = recorded.of("HostState"), recorded.vms
+    for name, node in settings.nodes.items():
+        place = str((hosts.get(name, {}).get("disk") or {}).get("place"))
+        found = re.fullmatch(r"(\S+) on (\S+), VM (\d+)", place)
+        if node.data is None or found is None or (holder := vms.get(node.data.holder_name)) is None:
+            continue
+        datastores = {found[1], *(disk.get("datastoreId") for disk in holder.get("disks") or [])}
+        if (found[2], int(found[3])) != (node.host, node.data.holder_id) or node.data.datastore not in datastores:
+            yield (
+                f"the data disk of {name} in {place} cannot be moved, and all data on it would be lost. Restore host, "
+                "dataDatastore and dataId. To give the disk up, run `up` with `data: 0`, then declare the new one"
+            )
+
+
+def protected(settings: Settings, recorded: Recorded) -> Iterator[str]:
+    """Pulumi refuses to delete what is protected only at the end of the run, after it has rebuilt or drained the node."""
+    if not settings.proxmox.protect:
+        return
+    vms = recorded.vms
+    for name in recorded.of("Claim"):
+        node = settings.nodes.get(name)
+        if node is None:
+            going, what = name, f"{name} is not in the settings any more: its VM, its data disk and all volumes there"
+        elif node.data is None and holder_name(name) in vms:
+            going, what = holder_name(name), f"{name} has no `data` any more: its data disk and all volumes on it"
+        else:
+            continue
+        yield (
+            f"{what} would be deleted, and are protected (proxmox.protect). "
+            f"To delete them: `proxmox-swarm up --stack {settings.stack} --remove {going}`"
+        )
+
+
+def abandoned_rebuilds(settings: Settings, recorded: Recorded) -> Iterator[str]:
+    """A failed rebuild leaves the VM's first-boot file waiting for deletion. Going back would upload it, then delete it."""
+    first_boots, vms, last_hosts = recorded.of("FirstBoot"), recorded.vms, recorded.declared_hosts
+    for name, snippet in recorded.snippets.items():
+        node, first_boot, used = settings.nodes.get(name), first_boots.get(name), rebuild.file_of(vms.get(name, {}))
+        if node is None or first_boot is None or not used:
+            continue
+        unfinished = (
+            snippet["id"] != used
+            or first_boot["digest"] != rebuild.digest_in(used)
+            or snippet["nodeName"] != last_hosts.get(name, snippet["nodeName"])
+        )
+        if unfinished and rebuild.needs_other_file(settings, node, first_boot, snippet):
+            yield (
+                f"an earlier rebuild of {name} did not finish, and its settings have changed since. Pulumi could delete "
+                f"the first-boot file that its VM needs at every start. Run `proxmox-swarm up --stack {settings.stack}`, "
+                "which keeps that file"
+            )
