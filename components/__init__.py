@@ -1,1 +1,1 @@
-"""Component resources: the graph of a cluster, and nothing but the graph."""
+"""Pulumi components: which resources a cluster has, and their order."""

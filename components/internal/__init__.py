@@ -1,1 +1,1 @@
-"""Parts of the components. Other projects use what is beside this folder."""
+"""Private parts of the components. The public modules are in the parent package."""

@@ -1,4 +1,4 @@
-"""Secrets and configs as the swarm has them: each content under a name of its own, and services told of the new name."""
+"""Secrets and configs. Each version has its own name in the swarm, and services refer to the current one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the stacks of one program make under the names that the swarm knows, so that others of them can use it too."""
+"""Networks, secrets and configs that one stack creates and other stacks of the program use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Machines under Proxmox VE's high availability: started on another host when theirs dies, and moved home afterwards."""
+"""Proxmox VE high availability: a VM starts on another host when its own fails, and moves back afterwards."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from proxmox_swarm.settings.model import Node, Settings
 STOPPED = "stopped"
 
 
-def keep(
+def register(
     settings: Settings,
     node: Node,
     ha: schema.Ha,
@@ -22,10 +22,10 @@ def keep(
     provider: pve.Provider,
     parent: pulumi.Resource,
 ) -> pve.Haresource:
-    """Put a node's machine under HA, and the owner of its data disk, which is never started but has to come along.
+    """Put a node's VM under HA, with the holder of its data disk, which is never started but must move with it.
 
-    ``machines`` are these, by their names, the node's own first. They prefer the node's host; the rule is the node's own, so
-    that it is left alone with it. Returns the resource of the node's machine.
+    ``machines`` are these VMs by name, the node's first. Each node has its own affinity rule, so that excluding the node
+    excludes the rule. Returns the HA resource of the node's VM.
     """
     found = [
         pve.Haresource(
@@ -38,7 +38,7 @@ def keep(
             opts=pulumi.ResourceOptions(
                 parent=parent,
                 provider=provider,
-                # A machine that is made anew leaves HA first: Proxmox VE drops what it knows of it together with the machine.
+                # A rebuilt VM leaves HA first: Proxmox VE deletes the HA resource together with the VM.
                 delete_before_replace=True,
                 replace_on_changes=["resourceId"],
                 ignore_changes=["comment", "failback", *_undeclared(ha)],
@@ -63,9 +63,10 @@ def keep(
 def keep_apart(
     settings: Settings, managers: Sequence[pve.Haresource | None], provider: pve.Provider, parent: pulumi.Resource
 ) -> None:
-    """Have no two managers on one host, if there is a host to spare: else one whose host dies would start nowhere.
+    """Keep managers on different hosts.
 
-    Nor where two are declared on one host, or some are not under HA with rules.
+    The rule needs a spare host, or a manager whose host fails could start nowhere. It is also left out if two managers
+    are declared on one host, or one is not under HA with rules.
     """
     kept = [resource for resource in managers if resource is not None]
     homes = {node.host for node in settings.managers if node.ha and node.ha.group is None}
@@ -74,7 +75,7 @@ def keep_apart(
 
 
 def _undeclared(ha: schema.Ha) -> list[str]:
-    """What people may set in Proxmox VE itself."""
+    """The limits that are not declared, which users may set in Proxmox VE."""
     limits = {"maxRestart": ha.max_restart, "maxRelocate": ha.max_relocate}
     return [name for name, value in limits.items() if value is None]
 
@@ -92,7 +93,7 @@ def _rule(
 ) -> pve.Harule:
     return pve.Harule(
         name,
-        # What Proxmox VE takes as an id has neither dots nor a digit in front.
+        # A rule id has no dots and does not start with a digit.
         rule=re.sub("[^a-z0-9_-]", "-", f"swarm-{settings.marker}-{name}"),
         type=type,
         resources=[resource.resource_id for resource in resources],

@@ -1,4 +1,4 @@
-"""The cloud image on each Proxmox VE host that runs a machine of ours."""
+"""The cloud image on each Proxmox VE host that runs a created VM."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ DOWNLOAD_SECONDS = 3600
 
 
 class HostImages:
-    """Downloads the image once a host, named by cluster and content: a shared name would be taken and later removed."""
+    """Downloads the image once per host. Its name includes the stack, so that no stack deletes another's image."""
 
     def __init__(self, settings: Settings, provider: pve.Provider, parent: pulumi.Resource) -> None:
         image = settings.proxmox.image
         path = PurePosixPath(urlsplit(image.url).path)
-        # The ending is what Proxmox VE reads the format from, whatever the one that serves the image calls it. Any other
-        # letters it replaces itself, and the provider does not find the file again.
+        # Proxmox VE reads the format from the extension. It replaces other characters itself, and the provider would
+        # then not find the file.
         file_name = f"{settings.marker}-{re.sub('[^a-zA-Z0-9_.-]', '_', path.stem)}-{image.sha512[:12]}.{image.kind}"
         self._files = {
             host: pve.download.File(

@@ -1,4 +1,4 @@
-"""The VM of a machine that was there before: imported as it is, and of all its properties only a few are ours to change."""
+"""The resource of an imported VM. The stack manages only its name, CPU cores and memory."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from proxmox_swarm.providers.nodes.claim import Claim
 from proxmox_swarm.settings.model import Node
 from proxmox_swarm.settings.run_options import RunOptions
 
-#: What stays as it was made. The names are the provider's (pulumi-proxmoxve, VmLegacy); what it does not read from
-#: Proxmox VE, such as ``rebootAfterUpdate``, is not among them.
-AS_FOUND = (
+#: Properties that are never changed, as pulumi-proxmoxve names them. Those that the provider does not read from
+#: Proxmox VE, such as ``rebootAfterUpdate``, are not listed.
+UNMANAGED = (
     "acpi",
     "agent.enabled",
     "agent.timeout",
@@ -74,7 +74,7 @@ AS_FOUND = (
 )
 
 
-def adopted_vm(
+def import_vm(
     name: str,
     node: Node,
     claim: Claim,
@@ -82,7 +82,7 @@ def adopted_vm(
     parent: pulumi.Resource,
     after: Sequence[pulumi.Resource],
 ) -> pve.VmLegacy:
-    """Import a VM that carries our marker already; see docs/architecture.md."""
+    """Import a VM after its claim has marked it."""
     return pve.VmLegacy(
         name,
         name=node.name,
@@ -92,7 +92,7 @@ def adopted_vm(
         stop_on_destroy=True,
         delete_unreferenced_disks_on_destroy=False,  # as for every VM, see virtual_machine.py
         reboot_after_update=False,
-        # Or each refresh would find other interfaces, those of containers, and wait long for an agent that is gone.
+        # Otherwise each refresh records the containers' interfaces, and waits for an agent that may be missing.
         agent={"wait_for_ip": {"disabled": True}},
         cpu={"cores": node.cpu},
         memory={"dedicated": round(node.memory * 1024)},
@@ -105,6 +105,6 @@ def adopted_vm(
             # the engine, which would then remove this one.
             import_=f"adopted/{node.vm_id}" if RunOptions.of(os.environ).import_machines else None,
             replacement_trigger=rebuild.ADOPTED,
-            ignore_changes=list(AS_FOUND),
+            ignore_changes=list(UNMANAGED),
         ),
     )

@@ -16,7 +16,7 @@ ENDING, OTHER_ENDING = ".yaml", "-b.yaml"
 
 
 def trigger(settings: Settings, node: Node) -> str:
-    """What a machine cannot take over while it lives. Each part is visible, so a preview shows why it rebuilds."""
+    """The VM's replacement trigger. It is readable, so that a preview shows the reason for a rebuild."""
     if node.adopted:
         return ADOPTED
     nics = ",".join(f"{nic.address}/{nic.prefix}@{nic.vlan}" for nic in node.nics)

@@ -1,4 +1,4 @@
-"""bpg's provider writes each first-boot file to a temporary file before it uploads it. A kill leaves that file behind."""
+"""Deletes the temporary copies of first-boot files that the Proxmox VE provider leaves when it is killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``VirtualMachine``: one machine on Proxmox VE, from its claim to the moment it can be logged in to."""
+"""``VirtualMachine``: the Proxmox VE resources of one node."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pulumi
 import pulumi_proxmoxve as pve
 
 from proxmox_swarm.components.machines.proxmox import high_availability, rebuild
-from proxmox_swarm.components.machines.proxmox.imported_vm import adopted_vm
+from proxmox_swarm.components.machines.proxmox.imported_vm import import_vm
 from proxmox_swarm.providers.nodes.claim import Claim
 from proxmox_swarm.providers.nodes.first_boot import FirstBoot
 from proxmox_swarm.settings.derive import keys_file_name
@@ -18,20 +18,20 @@ from proxmox_swarm.settings.model import DataDisk, Node, Settings
 
 BOOT_DISK = "scsi0"
 DATA_DISK = "scsi1"
-#: What people give a machine in Proxmox VE itself, and settings know nothing of: it stays. To take some of it away is more
-#: than the token may, and each run would fail on it. The names are the provider's (pulumi-proxmoxve, VmLegacy).
-BY_HAND = (
+#: Options that users set in Proxmox VE, as pulumi-proxmoxve names them. They are ignored: the token may not remove
+#: some of them, so every run would fail.
+MANUAL_OPTIONS = (
     "audioDevice",
     "cpu.affinity",
     "cpu.limit",
     "cpu.units",
-    "description",  # its notes: beside the claim's word, which stays, there is room for others
+    "description",  # the claim keeps its marker there; users may add notes
     "hookScriptFileId",
     "hostpcis",
     "protection",
     "rngs",
     "startup",  # unless it is declared
-    "tags",  # ours is there from the start, and the claim sees that it stays
+    "tags",  # the claim keeps the stack's tag
     "usbs",
     "vga",
     "virtiofs",
@@ -51,20 +51,20 @@ UNREFERENCED_DISKS = False
 
 @dataclass(frozen=True)
 class VirtualMachineArgs:
-    """What a machine is made of."""
+    """The arguments of ``VirtualMachine``."""
 
     settings: Settings
     node: Node
-    #: None, as the image, for a machine that is adopted: it has booted long ago
+    #: None for an imported VM, as is ``image``
     first_boot: FirstBoot | None
     provider: pve.Provider
     #: the image on the node's host, ready to be imported
     image: pve.download.File | None
     #: machines (bring-up) or members (later runs) that come before this one
     after: Sequence[pulumi.Resource]
-    #: Whether it is declared on the datastore of the last ``up``. If its disks are elsewhere, people have moved them.
+    #: Whether it is declared on the datastore of the last ``up``. Disks that a user moved then stay.
     same_datastore: bool = False
-    #: what comes before every part of the machine, its first-boot file too
+    #: dependencies of every part of the machine, including its first-boot file
     first: Sequence[pulumi.Resource] = ()
     #: Whether the SSH keys have changed since its first-boot file was rendered.
     rekeyed: bool = False
@@ -75,18 +75,18 @@ class VirtualMachineArgs:
 
 
 class VirtualMachine(pulumi.ComponentResource):
-    """A machine: its claim, its frozen first boot, the VM, and a data disk that outlives it.
+    """A VM with its claim, its first-boot file, and a data disk that outlives it.
 
     Output: ``machine``, the VM's id, unknown in preview exactly when the VM is being replaced.
-    A new image, another id, address, host or datastore, a data disk less or a higher ``generation`` replaces the VM; nothing
-    else does. An adopted machine is claimed and imported instead, and only a higher ``generation`` replaces it.
+    The VM is replaced for a new image, id, address, host, datastore or ``generation``, and when its data disk is removed.
+    An imported VM is replaced only for a higher ``generation``.
     """
 
     machine: pulumi.Output[str]
-    #: Where the data disk is, in words. Every preview knows it, and yet it is the output of the VM that owns the disk: before
-    #: Pulumi replaces that one, it asks whatever has it as an input, with the input unknown. That is where it is refused.
+    #: The data disk's location, as text. It is an output of the holder VM, so that before Pulumi replaces that VM it
+    #: checks ``HostState`` with this input unknown. ``HostState`` then refuses.
     data_disk: pulumi.Output[str] | None = None
-    #: its place in Proxmox VE's high availability, where it has one
+    #: the VM's HA resource, if any
     ha: pve.Haresource | None = None
 
     def __init__(self, name: str, args: VirtualMachineArgs, opts: pulumi.ResourceOptions | None = None) -> None:
@@ -95,12 +95,12 @@ class VirtualMachine(pulumi.ComponentResource):
         claim = self._claim(name, args)
         self._holders: dict[str, pve.VmLegacy] = {}
         if args.first_boot is None or args.image is None:
-            self.vm = adopted_vm(name, node, claim, args.provider, self, args.after)
+            self.vm = import_vm(name, node, claim, args.provider, self, args.after)
         else:
-            self.vm = self._make(name, args, claim, args.first_boot, args.image)
+            self.vm = self._create(name, args, claim, args.first_boot, args.image)
         if node.ha:
             machines = {name: self.vm, **self._holders}
-            self.ha = high_availability.keep(args.settings, node, node.ha, machines, args.provider, self)
+            self.ha = high_availability.register(args.settings, node, node.ha, machines, args.provider, self)
         self.machine = self.vm.id
         self.register_outputs({"machine": self.machine})
 
@@ -113,7 +113,7 @@ class VirtualMachine(pulumi.ComponentResource):
             addresses=[nic.address for nic in node.nics],
             endpoints=list(settings.proxmox.endpoints),
             insecure=settings.proxmox.insecure,
-            adopted=_description(settings, node) if node.adopted else None,
+            adopted=_expected_hardware(settings, node) if node.adopted else None,
             rebuilt=node.generation > 1,
             discard=list(node.discard),
             data_size=node.data.size if node.data else None,
@@ -122,7 +122,7 @@ class VirtualMachine(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(parent=self, depends_on=list(args.first), protect=settings.proxmox.protect),
         )
 
-    def _make(
+    def _create(
         self, name: str, args: VirtualMachineArgs, claim: Claim, first_boot: FirstBoot, image: pve.download.File
     ) -> pve.VmLegacy:
         settings, node = args.settings, args.node
@@ -203,11 +203,11 @@ class VirtualMachine(pulumi.ComponentResource):
                 replace_on_changes=["disks[0].datastoreId", *([] if node.data else ["disks[1]"])],
                 ignore_changes=[
                     HOST,
-                    *(option for option in BY_HAND if option != "startup" or node.startup is None),
+                    *(option for option in MANUAL_OPTIONS if option != "startup" or node.startup is None),
                     # For the first boot only; HostState applies later changes. A change here would give cloud-init a new
                     # instance id, so it would run again at the next start.
                     "initialization.dns",
-                    *(OWN_DISKS if args.same_datastore else ()),  # a machine that is made anew is made as declared
+                    *(OWN_DISKS if args.same_datastore else ()),  # a rebuild uses the declared datastore
                     *(f"disks[{index}].speed" for index in range(len(disks))),  # pulumi-proxmoxve issue 664
                     *(
                         ["disks[1].size"] if node.data else []
@@ -286,21 +286,21 @@ class VirtualMachine(pulumi.ComponentResource):
                 replace_on_changes=["disks[0].datastoreId"],
                 replacement_trigger=f"on host {node.host} only",
                 # An existing disk keeps its backup flag: a backup job may cover this VM and not the node.
-                ignore_changes=[HOST, *BY_HAND, "disks[0].speed", "disks[0].backup"],
+                ignore_changes=[HOST, *MANUAL_OPTIONS, "disks[0].speed", "disks[0].backup"],
             ),
         )
 
 
 def _notes(settings: Settings, marker: pulumi.Output[str]) -> pulumi.Output[str]:
-    """All on the marker's line: what stands on others is people's."""
+    """The VM's description. It is one line, because other lines belong to users."""
     if settings.proxmox.link is None:
         return marker
     link = settings.proxmox.link.replace(">", "%3E")  # notes are Markdown
     return pulumi.Output.concat(marker, f" <{link}>")
 
 
-def _description(settings: Settings, node: Node) -> dict[str, Any]:
-    """By what the claim knows a machine that was there before."""
+def _expected_hardware(settings: Settings, node: Node) -> dict[str, Any]:
+    """What the claim compares a VM with before it is imported."""
     return {
         "cpu": node.cpu,
         "memory": round(node.memory * 1024),

@@ -8,7 +8,7 @@ from typing import Any
 import pulumi_proxmoxve as pve
 import pytest
 
-from proxmox_swarm.components.machines.proxmox.imported_vm import AS_FOUND
+from proxmox_swarm.components.machines.proxmox.imported_vm import UNMANAGED
 from proxmox_swarm.settings import Settings
 from tests.unit.components.graph import Graph, bring_up, build, prod, rolling
 
@@ -66,7 +66,7 @@ def test_a_preview_without_a_way_to_the_api_imports_nothing(monkeypatch: pytest.
 def test_of_an_adopted_machine_every_property_is_left_as_found_or_ours_knowingly() -> None:
     graph = adopted("docker-app-2")
     vm = graph["VmLegacy docker-app-2"]
-    assert set(vm.request.ignoreChanges) == set(AS_FOUND)
+    assert set(vm.request.ignoreChanges) == set(UNMANAGED)
     ours = {"name", "nodeName", "vmId", "started", "agent", "cpu", "memory", "stopOnDestroy", "rebootAfterUpdate"}
     ours.add("deleteUnreferencedDisksOnDestroy")
     assert set(vm.inputs) == ours
@@ -76,7 +76,7 @@ def test_of_an_adopted_machine_every_property_is_left_as_found_or_ours_knowingly
         for name in inspect.signature(pve.VmLegacy._internal_init).parameters
         if name not in ("self", "resource_name", "opts", "__props__", "__self__")
     }
-    known = {path.split(".")[0] for path in AS_FOUND} | ours
+    known = {path.split(".")[0] for path in UNMANAGED} | ours
     unknown = {name for name in arguments - OF_THE_PROVIDER if _camel(name) not in known}
     assert unknown == set(), "the provider has new arguments: decide whether they are left as found"
 

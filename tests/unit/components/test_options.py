@@ -12,7 +12,7 @@ from google.protobuf.json_format import MessageToDict
 
 from proxmox_swarm.components.internal import shared_files
 from proxmox_swarm.components.machines.proxmox import rebuild
-from proxmox_swarm.components.machines.proxmox.virtual_machine import BY_HAND
+from proxmox_swarm.components.machines.proxmox.virtual_machine import MANUAL_OPTIONS
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.settings import Settings
 from tests.unit.components.graph import PRIVATE, SECRET, Graph, bring_up, build, prod, rolling, run
@@ -133,7 +133,7 @@ def test_only_what_a_living_machine_cannot_take_over_rebuilds_it(settings: Setti
 
 def test_what_the_provider_reads_back_differently_is_ignored() -> None:
     graph = bring_up()
-    always = {*BY_HAND, "nodeName"}
+    always = {*MANUAL_OPTIONS, "nodeName"}
     ignored = {vm.name: [key for key in vm.request.ignoreChanges if key not in always] for vm in graph.of("VmLegacy")}
     assert ignored["docker-app-1"] == ["initialization.dns", "disks[0].speed"]
     assert ignored["docker-infra-1-data"] == ["disks[0].speed", "disks[0].backup"]
