@@ -7,8 +7,8 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.proxmox import preflight
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.runner.backend import require_backend
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack_settings import read_settings

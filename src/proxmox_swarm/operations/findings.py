@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.proxmox.finding import Finding
+from proxmox_swarm.common.finding import Finding
 
 
 def lines(finding: Finding) -> str:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from proxmox_swarm.proxmox.finding import Finding
+from proxmox_swarm.common.finding import Finding
 
 #: The VLAN of untagged traffic, which a VLAN-aware bridge carries without being told.
 _DEFAULT_VLAN = 1

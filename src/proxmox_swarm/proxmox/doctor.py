@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from proxmox_swarm.common.finding import Finding as Finding
 from proxmox_swarm.proxmox.api.client import GIB, Ask, ProxmoxError
 from proxmox_swarm.proxmox.bridges import check_vlans
 from proxmox_swarm.proxmox.failover import obstacles
-from proxmox_swarm.proxmox.finding import Finding as Finding
 from proxmox_swarm.proxmox.grants import grant, role_changes
 from proxmox_swarm.proxmox.rights import ITSELF, privileges, release, wanted
 from proxmox_swarm.proxmox.storage_types import can_hold

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.proxmox.api.client import Ask, ProxmoxError
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.settings.model import Settings
 
 

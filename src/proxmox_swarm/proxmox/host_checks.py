@@ -6,8 +6,8 @@ import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.proxmox import name_servers
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.proxmox.shell import Shell, SshError
 from proxmox_swarm.settings.model import Node, Settings
 

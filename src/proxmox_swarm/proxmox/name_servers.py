@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from ipaddress import ip_address, ip_network
 
-from proxmox_swarm.proxmox.finding import Finding
+from proxmox_swarm.common.finding import Finding
 
 #: Answered by the Tailscale client on the host itself.
 _TAILSCALE = (ip_address("100.100.100.100"), ip_address("fd7a:115c:a1e0::53"))

@@ -10,12 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import chain
 from urllib.parse import urlsplit
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.proxmox import guest_checks, host_checks
 from proxmox_swarm.proxmox.api.client import Ask, Client, ProxmoxError
 from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.proxmox.api.contact import look
 from proxmox_swarm.proxmox.doctor import examine
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.proxmox.shell import Shell
 from proxmox_swarm.settings.model import Node, Settings
 

@@ -16,10 +16,10 @@ from urllib.parse import unquote, urlsplit
 import yaml
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.host.ssh.credentials import JUMP_VARIABLE, KEY_VARIABLE
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.proxmox.api.connection import user
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.runner.run import state_home
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import facts

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import CommandError, HostError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.host.ssh.connection import Connection, wait_for_ssh
 from proxmox_swarm.proxmox.api.client import GIB, Client, Guest
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.selftest import leftovers, workload
 from proxmox_swarm.selftest.plan import Plan
 from proxmox_swarm.selftest.project import Project

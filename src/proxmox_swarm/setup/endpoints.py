@@ -12,11 +12,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.operations.findings import lines
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.proxmox.api.contact import look
 from proxmox_swarm.proxmox.api.first_login import fingerprint_of
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.proxmox.survey import Host, Survey, bracketed
 from proxmox_swarm.setup.answers import say
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.proxmox.api.client import ProxmoxError
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.selftest import report
 
 

@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.proxmox.api.client import ProxmoxError
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.selftest import plan, run
 from proxmox_swarm.selftest.project import Project, cause
 from proxmox_swarm.selftest.steps import Skipped, Step

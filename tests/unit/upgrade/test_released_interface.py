@@ -150,7 +150,7 @@ def test_make_up_leaves_nodes_alone() -> None:
 
 
 def test_the_variables_of_a_shell_are_still_read() -> None:
-    folders = {path for path in ROOT.iterdir() if path.is_dir() and path.name not in ("tests", "docs", "src")}
+    folders = {path for path in ROOT.iterdir() if path.is_dir() and path.name not in ("tests", "docs")}
     code = "\n".join(
         file.read_text()
         for folder in folders

@@ -11,10 +11,10 @@ import typer
 
 from proxmox_swarm.cli.options import StackOption
 from proxmox_swarm.common import hints
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.operations.context import reach
 from proxmox_swarm.operations.doctor import findings
 from proxmox_swarm.operations.findings import lines
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.selftest.report import write_doctor_report
 
 app = typer.Typer()

@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 import requests
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.proxmox.api.connection import reason
 from proxmox_swarm.proxmox.api.transport import CONNECT_TIMEOUT, Session, bundle
 from proxmox_swarm.proxmox.endpoint import PROBE
-from proxmox_swarm.proxmox.finding import Finding
 
 #: Seconds that clocks may differ. Proxmox VE's hosts refuse each other's logins from five minutes on.
 CLOCK = 60

@@ -8,11 +8,10 @@ from contextlib import ExitStack
 from typing import Any, NamedTuple
 
 from proxmox_swarm.common.errors import HostError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.host.script import run_script, start_script
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.proxmox.api.contact import CLOCK
-from proxmox_swarm.proxmox.finding import Finding
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.swarm.engine.parallel import all_answers
 from proxmox_swarm.swarm.engine.ports import GOSSIP, PortSpec
@@ -20,6 +19,7 @@ from proxmox_swarm.swarm.engine.ports import GOSSIP, PortSpec
 CONNECT_TIMEOUT = 10.0
 PATIENCE = 3.0
 TIMEOUT = 90.0
+MAX_CLOCK_SKEW = 60
 
 
 class Probe(NamedTuple):
@@ -50,7 +50,7 @@ def _of_node(settings: Settings, name: str, told: Mapping[str, Any], status: str
     yield Finding(f"SSH to {name}")
     version = told["version"]
     yield Finding(f"Docker {version} on {name}") if version else Finding(f"Docker on {name}", "does not answer", status)
-    off = f"{told['ahead']:+.0f} s from this machine's" if abs(told["ahead"]) > CLOCK else ""
+    off = f"{told['ahead']:+.0f} s from this machine's" if abs(told["ahead"]) > MAX_CLOCK_SKEW else ""
     yield Finding(f"clock of {name}", off, "`timedatectl` here and there: certificates of the swarm go by it")
     dead = ", ".join(server for server, answers in told["dns"].items() if not answers)
     problem = (dead and f"no answer from {dead}") if told["dns"] else "no name server"

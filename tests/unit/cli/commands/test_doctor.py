@@ -6,7 +6,7 @@ import pytest
 from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands import doctor as module
-from proxmox_swarm.proxmox.finding import Finding
+from proxmox_swarm.common.finding import Finding
 
 
 @pytest.mark.parametrize(("problem", "status"), [("", 0), ("not there", 1)])
