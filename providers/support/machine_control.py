@@ -34,6 +34,8 @@ def control_of(props: Props) -> MachineControl | None:
     """The control of a resource's machine; None for a machine that is only reached by SSH."""
     if not props.get("proxmox"):
         return None
-    from proxmox_swarm.providers.nodes.vm_control import VmControl  # an unchanged preview does not need the API client
+    from proxmox_swarm.providers.support.vm_control import (
+        VmControl,  # an unchanged preview does not need the API client
+    )
 
     return VmControl(props)

@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pulumi
 
 from proxmox_swarm.components.internal.recorded import OURS, Outputs, Recorded
-from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, notices, removed_stacks
@@ -24,6 +23,9 @@ from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import volume_names, volumes
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.labels import STACK
+
+if TYPE_CHECKING:  # commands import this module, and do not need the Proxmox VE SDK
+    from proxmox_swarm.components.internal.workloads.planned import Planned
 
 _WORKLOADS = "::swarm:index:Workloads$"
 #: The fields of a service that say which volumes it mounts, and on which nodes.
