@@ -63,6 +63,13 @@ class InSwarm(TypedDict, Generic[S]):
     cluster_id: S
 
 
+class Workload(TypedDict, Generic[S]):
+    """The inputs that locate a workload's swarm. Another project gets the whole list of managers as one output."""
+
+    managers: Addresses
+    cluster_id: S
+
+
 class Provider(_Base, Generic[P]):  # type: ignore[misc]
     """Base of every dynamic provider here. ``P`` is the ``TypedDict`` of the resource's inputs and outputs.
 
@@ -170,9 +177,9 @@ def swarm_of(props: Props) -> Swarm:
     return Swarm(targets(props["managers"]), props["cluster_id"])
 
 
-def inputs_of(outputs: Props, declaration: type) -> dict[str, Any]:
-    """The outputs that the ``TypedDict`` ``declaration`` lists as inputs, for the result of a refresh."""
-    return {key: outputs[key] for key in declaration.__annotations__ if key in outputs}
+def inputs_of(outputs: Props, declaration: type, *more: str) -> dict[str, Any]:
+    """The outputs that the ``TypedDict`` ``declaration`` lists as inputs, and ``more``, for the result of a refresh."""
+    return {key: outputs[key] for key in (*declaration.__annotations__, *more) if key in outputs}
 
 
 def say(node: str, text: str) -> None:

@@ -5,11 +5,11 @@ The order is Pulumi's: the new version is made, the services are updated, the ol
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, cast
 
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, Provider, say, swarm_of
+from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
@@ -22,7 +22,19 @@ else:
     secrets_configs = Lazy("proxmox_swarm.swarm.objects.secrets_configs")
 
 
-class SecretOrConfigProvider(Provider):
+class Inputs(Workload[S], Generic[S]):
+    """``keep`` is how many old versions stay. ``labels`` are set when a version is created, and are not compared."""
+
+    version: S
+    labels: dict[str, str]
+    templating: NotRequired[str | None]
+    keep: NotRequired[int]
+
+
+State = Inputs[str]
+
+
+class SecretOrConfigProvider(Provider[State]):
     """Base of both. The content stays among the inputs, where Pulumi keeps it; no output holds it."""
 
     delete_before_replace = False
@@ -37,15 +49,15 @@ class SecretOrConfigProvider(Provider):
         """The content in base64."""
         raise NotImplementedError
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, _olds: State, news: State) -> CheckResult:
         """Refuse, in preview, what the engine would; and remember that this version is wanted."""
         if not is_unknown(news.get("version")):
             self._want(news)
         content = news.get(self.content)
         if is_unknown(content):
-            return CheckResult(news, [])
+            return CheckResult({**news}, [])
         size = len(self.encoded(str(content or "")).rstrip("=")) * 3 // 4
-        return CheckResult(news, [CheckFailure("", reason) for reason in self.objections(news[self.name], size)])
+        return CheckResult({**news}, [CheckFailure("", reason) for reason in self.objections(self._name(news), size)])
 
     @classmethod
     def objections(cls, name: str, size: int) -> list[str]:
@@ -55,28 +67,31 @@ class SecretOrConfigProvider(Provider):
         what = "more than the engine takes" if size else "no content"
         return [f"{name} has {what}: declare 1 to {cls.limit - 1} bytes."]
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Make this version, or find it made."""
         return CreateResult(self._want(props), self._put(props))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """What was recorded, unless the swarm says that it has no such version any more."""
         there = secrets_configs.exists(swarm_of(props), self.kind, id_)
         return ReadResult(None if there is False else id_, dict(props))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Have the same version in another swarm, or fewer old ones."""
-        outs = self._put(_news)
-        if _news["keep"] < _olds["keep"]:
-            self._collect(_news)
+        outs = self._put(news)
+        if news["keep"] < olds["keep"]:
+            self._collect(news)
         return UpdateResult(outs)
 
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+    def delete(self, _id: str, props: State) -> None:
         """Remove the versions that nobody declares any more but for those to keep; with the last declared one all of them."""
-        self._collect(_props)
+        self._collect(props)
 
-    def _collect(self, props: Props) -> None:
-        name = props[self.name]
+    def _name(self, props: Props) -> str:
+        return str(props[self.name])
+
+    def _collect(self, props: State) -> None:
+        name = self._name(props)
         wanted = declared_now.versions(self.kind, name)
         left = secrets_configs.collect(
             swarm_of(props), self.kind, name, besides=wanted, keep=max(wanted.values(), default=0)
@@ -84,17 +99,17 @@ class SecretOrConfigProvider(Provider):
         for version, reason in left.items():
             say(name, f"{version} is left until the next change: {reason}")
 
-    def _want(self, props: Props) -> str:
-        name = engine_name(props[self.name], props["version"])
-        declared_now.declare_version(self.kind, props[self.name], name, int(props["keep"]))
+    def _want(self, props: State) -> str:
+        name = engine_name(self._name(props), props["version"])
+        declared_now.declare_version(self.kind, self._name(props), name, props["keep"])
         return name
 
-    def _put(self, props: Props) -> dict[str, Any]:
+    def _put(self, props: State) -> dict[str, Any]:
         version = secrets_configs.SecretOrConfig(
             kind=self.kind,
-            name=props[self.name],
-            engine_name=engine_name(props[self.name], props["version"]),
-            data=self.encoded(props[self.content]),
+            name=self._name(props),
+            engine_name=engine_name(self._name(props), props["version"]),
+            data=self.encoded(cast(Props, props)[self.content]),
             labels=dict(props["labels"]),
             templating=props.get("templating") or "",
         )

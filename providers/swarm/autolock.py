@@ -2,37 +2,50 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, say, swarm_of, targets
+from proxmox_swarm.providers.support.base import InSwarm, Props, S, inputs_of, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
-from proxmox_swarm.providers.support.rotating import Rotating, rises
-from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.providers.support.rotating import Numbered, Rotating, rises
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import autolock
 else:
     autolock = Lazy("proxmox_swarm.swarm.cluster.autolock")
 
-INPUTS = ("managers", "cluster_id", "enabled", "generation", "timeout", "verdict")
 #: Always text, "" where there is none: what was never there could not have been marked a secret in state.
 SECRET = ("key", "previous_key")
 LOCKED = "locked"
 
 
-class AutolockProvider(Rotating):
+class Inputs(InSwarm[S], Generic[S]):
+    """``timeout`` is in seconds."""
+
+    enabled: bool
+    timeout: int
+
+
+class State(Inputs[str], Numbered):
+    """The inputs and outputs."""
+
+    verdict: str
+    key: str
+    previous_key: str
+
+
+class AutolockProvider(Rotating[State]):
     """Turns locking on and off, rotates the key, unlocks. Comes before everything that takes a quorum."""
 
     watched = ("enabled", "generation", "verdict", "managers", "cluster_id")
 
-    def setting(self, news: Props) -> str:
+    def setting(self, news: State) -> str:
         """The key in settings that the number comes from."""
         return "cluster.rotate.unlockKey"
 
-    def words(self, olds: Props, news: Props) -> str:
+    def words(self, olds: State, news: State) -> str:
         """What a change means, for a person who reads a preview."""
         steps = ["unlock the managers that are locked"] if olds.get("verdict") == LOCKED else []
         if olds.get("enabled") != news.get("enabled"):
@@ -42,17 +55,16 @@ class AutolockProvider(Rotating):
             steps.append("new unlock key")
         return "; ".join(steps)
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Lock the managers. Where that is not declared, a swarm whose managers are locked is refused."""
-        where = targets(props["managers"])
         if not props["enabled"]:
-            autolock.require_off(Swarm(where, props["cluster_id"]))
+            autolock.require_off(swarm_of(props))
             return CreateResult("autolock", _outputs(props))
-        lock = autolock.apply(Swarm(where, props["cluster_id"]), enabled=True, timeout=float(props["timeout"]))
+        lock = autolock.apply(swarm_of(props), enabled=True, timeout=props["timeout"])
         say("swarm", "autolock is on")
         return CreateResult("autolock", _outputs(props, key=lock.key))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """What is there; verdict ``locked`` while managers wait for their key. Where nobody answers, what was recorded.
 
         Managers that are off will be locked when they have started, so that counts as ``locked`` too.
@@ -70,26 +82,21 @@ class AutolockProvider(Rotating):
                 key=seen.lock.key,
                 previous=_previous(props, seen.lock.key),
             )
-        return ReadResult(id_, outputs, inputs={key: outputs[key] for key in INPUTS})
+        return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "generation", "verdict"))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Unlock the managers that are locked, with the keys that state holds; then bring locking to what is declared."""
-        where, cluster_id = targets(_news["managers"]), _news["cluster_id"]
-        timeout = float(_news["timeout"])
-        unlocked = autolock.unlock_to_a_quorum(
-            Swarm(where, cluster_id), [_olds["key"], _olds["previous_key"]], timeout=timeout
-        )
+        swarm, timeout = swarm_of(news), news["timeout"]
+        unlocked = autolock.unlock_to_a_quorum(swarm, [olds["key"], olds["previous_key"]], timeout=timeout)
         if unlocked:
             say("swarm", f"unlocked: {', '.join(unlocked)}")
-        lock = autolock.apply(
-            Swarm(where, cluster_id), enabled=bool(_news["enabled"]), rotate=rises(_olds, _news), timeout=timeout
-        )
-        if lock.key != _olds["key"]:
-            before = "unlock key rotated" if _olds["key"] else "autolock is on"
+        lock = autolock.apply(swarm, enabled=news["enabled"], rotate=rises(olds, news), timeout=timeout)
+        if lock.key != olds["key"]:
+            before = "unlock key rotated" if olds["key"] else "autolock is on"
             say("swarm", before if lock.enabled else "autolock is off")
-        return UpdateResult(_outputs(_news, key=lock.key, previous=_previous(_olds, lock.key)))
+        return UpdateResult(_outputs(news, key=lock.key, previous=_previous(olds, lock.key)))
 
-    def _differs(self, key: str, olds: Props, news: Props) -> bool:
+    def _differs(self, key: str, olds: State, news: State) -> bool:
         # Who the managers are matters to a refresh, which asks them; only while there is a lock to ask about.
         return super()._differs(key, olds, news) and (key != "managers" or bool(news.get("enabled")))
 
@@ -98,7 +105,7 @@ def _outputs(props: Props, *, key: str = "", previous: str = "") -> dict[str, An
     return {**props, "key": key, "previous_key": previous}
 
 
-def _previous(props: Props, key: str) -> str:
+def _previous(props: State, key: str) -> str:
     """The key before this one: a manager that was off when it changed still needs it."""
     return str(props["key"] if props["key"] not in ("", key) else props["previous_key"])
 
@@ -114,25 +121,10 @@ class Autolock(Resource, module="swarm", name="Autolock"):
         self,
         name: str,
         *,
-        managers: list[dict[str, pulumi.Input[str]]],
-        cluster_id: pulumi.Input[str],
-        enabled: bool,
         number: int,
-        timeout: int,
         opts: pulumi.ResourceOptions | None = None,
+        **inputs: Unpack[Inputs[pulumi.Input[str]]],
     ) -> None:
-        super().__init__(
-            AutolockProvider(),
-            name,
-            {
-                "managers": managers,
-                "cluster_id": cluster_id,
-                "enabled": enabled,
-                "generation": number,
-                "timeout": timeout,
-                "verdict": "ok",
-                "key": None,
-                "previous_key": None,
-            },
-            pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=list(SECRET))),
-        )
+        opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=list(SECRET)))
+        outputs = {"verdict": "ok", "key": None, "previous_key": None}
+        super().__init__(AutolockProvider(), name, {**inputs, "generation": number, **outputs}, opts)

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support.base import Props, say, swarm_of, targets
+from proxmox_swarm.providers.support.base import InSwarm, S, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
-from proxmox_swarm.providers.support.rotating import Rotating, rises
-from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.providers.support.rotating import Numbered, Rotating, rises
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import rotation
@@ -19,17 +18,29 @@ else:
     rotation = Lazy("proxmox_swarm.swarm.cluster.rotation")
 
 #: How long a refresh waits for an election to end before it keeps the digest that was last recorded.
-PATIENCE = 5.0
+READ_TIMEOUT = 5.0
 
 
-class CaRotationProvider(Rotating):
+class Inputs(InSwarm[S], Generic[S]):
+    """``timeout`` is in seconds."""
+
+    timeout: int
+
+
+class State(Inputs[str], Numbered):
+    """The inputs and outputs."""
+
+    ca_digest: str
+
+
+class CaRotationProvider(Rotating[State]):
     """Rotates, and waits until every node has a certificate of the new CA."""
 
-    def setting(self, news: Props) -> str:
+    def setting(self, news: State) -> str:
         """The key in settings that the number comes from."""
         return "cluster.rotate.ca"
 
-    def words(self, olds: Props, news: Props) -> str:
+    def words(self, olds: State, news: State) -> str:
         """What a change means, for a person who reads a preview."""
         asked = rises(olds, news)
         return (
@@ -38,31 +49,31 @@ class CaRotationProvider(Rotating):
             else ""
         )
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Remember the number and the CA that is there. Nothing is rotated."""
         digest = rotation.ca_digest(swarm_of(props))
         return CreateResult("ca", _outputs(props, digest))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """The CA that is there; the recorded one where no manager answers."""
         try:
-            digest = rotation.ca_digest(swarm_of(props), patience=PATIENCE)
+            digest = rotation.ca_digest(swarm_of(props), patience=READ_TIMEOUT)
         except OperationError as error:
             say("swarm", f"root CA not read: {str(error).splitlines()[0]}")
             digest = props["ca_digest"]
         return ReadResult(id_, _outputs(props, digest))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Rotate once, however much higher the number is; a rotation that is under way is taken to its end."""
-        managers, cluster_id = targets(_news["managers"]), _news["cluster_id"]
-        if not rises(_olds, _news):
-            return UpdateResult(_outputs(_news, rotation.ca_digest(Swarm(managers, cluster_id))))
-        digest = rotation.rotate_ca(Swarm(managers, cluster_id), timeout=float(_news["timeout"]), told=say)
+        swarm = swarm_of(news)
+        if not rises(olds, news):
+            return UpdateResult(_outputs(news, rotation.ca_digest(swarm)))
+        digest = rotation.rotate_ca(swarm, timeout=news["timeout"], told=say)
         say("swarm", f"root CA rotated, both join tokens with it: {digest[:8]}…")
-        return UpdateResult(_outputs(_news, digest))
+        return UpdateResult(_outputs(news, digest))
 
 
-def _outputs(props: Props, digest: str) -> dict[str, Any]:
+def _outputs(props: State, digest: str) -> dict[str, Any]:
     return {**props, "ca_digest": digest}
 
 
@@ -75,21 +86,8 @@ class CaRotation(Resource, module="swarm", name="CaRotation"):
         self,
         name: str,
         *,
-        managers: list[dict[str, pulumi.Input[str]]],
-        cluster_id: pulumi.Input[str],
         number: int,
-        timeout: int,
         opts: pulumi.ResourceOptions | None = None,
+        **inputs: Unpack[Inputs[pulumi.Input[str]]],
     ) -> None:
-        super().__init__(
-            CaRotationProvider(),
-            name,
-            {
-                "managers": managers,
-                "cluster_id": cluster_id,
-                "generation": number,
-                "timeout": timeout,
-                "ca_digest": None,
-            },
-            opts,
-        )
+        super().__init__(CaRotationProvider(), name, {**inputs, "generation": number, "ca_digest": None}, opts)

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.nodes import lost_mount
-from proxmox_swarm.providers.support.base import Props, Provider, say, targets
+from proxmox_swarm.providers.support.base import Address, InSwarm, Provider, say, targets
 from proxmox_swarm.providers.support.lazy import Lazy
-from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.swarm.engine.managers import Swarm
 
 if TYPE_CHECKING:
@@ -19,20 +19,35 @@ else:
     bootstrap = Lazy("proxmox_swarm.swarm.cluster.bootstrap")
 
 
-class ClusterProvider(Provider):
+class Init(TypedDict):
+    """The options of ``swarm init``. ``data_path`` has each node's data path address."""
+
+    address_pool: list[str]
+    subnet_size: int
+    data_path_port: int
+    data_path: NotRequired[dict[str, str]]
+
+
+class State(InSwarm[str]):
+    """The inputs and outputs."""
+
+    init: Init
+    join_timeout: int
+    verdict: str
+
+
+class ClusterProvider(Provider[State]):
     """Adopts or initialises. Ordinary edits of the settings change nothing here."""
 
     watched = ("managers", "verdict")
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Probe every declared manager; adopt the swarm they agree on, or initialise on the first."""
-        facts = bootstrap.find_or_init(
-            targets(props["managers"]), _init_options(props), deadline=float(props["join_timeout"])
-        )
+        facts = bootstrap.find_or_init(targets(props["managers"]), _init_options(props), deadline=props["join_timeout"])
         say(facts.init_node, f"swarm {facts.cluster_id[:4]} {'initialised' if facts.created else 'adopted'}")
         return CreateResult(facts.cluster_id, _outputs(props, facts.cluster_id, "ok"))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """Ask the managers for the swarm they are in. Managers that do not answer are a verdict, never 'gone'.
 
         Locked ones are no verdict on the swarm: it is ``Autolock``, which comes after it, that unlocks them.
@@ -40,19 +55,19 @@ class ClusterProvider(Provider):
         view = bootstrap.read_cluster(Swarm(targets(props["managers"]), id_))
         return ReadResult(id_, _outputs(props, id_, "ok" if view.verdict == "locked" else view.verdict))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Remember the managers that are declared now; the swarm must be the same one, or wait for ``Autolock``."""
-        managers = targets(_news["managers"])
+        managers = targets(news["managers"])
         view = bootstrap.read_cluster(Swarm(managers, _id))
         if view.verdict == "unreachable" and lost_mount.rescue(managers):
             view = bootstrap.read_cluster(Swarm(managers, _id))
         if view.verdict != "locked":
             view.require()
-        return UpdateResult(_outputs(_news, _id, "ok"))
+        return UpdateResult(_outputs(news, _id, "ok"))
 
 
-def _init_options(props: Props) -> bootstrap.InitOptions:
-    values = plain(props["init"])
+def _init_options(props: State) -> bootstrap.InitOptions:
+    values = props["init"]
     return bootstrap.InitOptions(
         address_pool=tuple(values["address_pool"]),
         subnet_size=values["subnet_size"],
@@ -61,7 +76,7 @@ def _init_options(props: Props) -> bootstrap.InitOptions:
     )
 
 
-def _outputs(props: Props, cluster_id: str, verdict: str) -> dict[str, Any]:
+def _outputs(props: State, cluster_id: str, verdict: str) -> dict[str, Any]:
     return {**props, "cluster_id": cluster_id, "verdict": verdict}
 
 
@@ -75,30 +90,12 @@ class Cluster(Resource, module="swarm", name="Cluster"):
         self,
         name: str,
         *,
-        managers: list[dict[str, pulumi.Input[str]]],
-        address_pool: list[str],
-        subnet_size: int,
-        data_path_port: int,
-        data_path: dict[str, str],
+        managers: Sequence[Address],
         join_timeout: int,
         opts: pulumi.ResourceOptions | None = None,
+        **init: Unpack[Init],
     ) -> None:
-        super().__init__(
-            ClusterProvider(),
-            name,
-            {
-                "managers": managers,
-                "init": {
-                    "address_pool": address_pool,
-                    "subnet_size": subnet_size,
-                    "data_path_port": data_path_port,
-                    "data_path": data_path,
-                },
-                "join_timeout": join_timeout,
-                "verdict": "ok",
-                "cluster_id": None,
-            },
-            opts,
-        )
+        inputs = {"managers": managers, "init": init, "join_timeout": join_timeout}
+        super().__init__(ClusterProvider(), name, {**inputs, "verdict": "ok", "cluster_id": None}, opts)
         # The same value. The id stays known in a preview that updates the cluster; the output would not.
         self.cluster_id = self.id

@@ -6,16 +6,15 @@ Fields that are not declared are left as they are. Members come after it, so tha
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, Provider, swarm_of, targets
+from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
-from proxmox_swarm.swarm.engine.managers import Swarm
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import cluster_settings
@@ -35,46 +34,60 @@ INIT_ONLY = {
 }
 
 
-class ClusterSettingsProvider(Provider):
+class Inputs(InSwarm[S], Generic[S]):
+    """``fields`` are applied. ``init`` is recorded, to refuse a change of it: see ``INIT_ONLY``."""
+
+    fields: dict[str, Any]
+    init: dict[str, Any]
+    guards: dict[str, bool]
+
+
+class State(Inputs[str]):
+    """``away`` has the managers that the last refresh found unreachable."""
+
+    away: list[str]
+
+
+class ClusterSettingsProvider(Provider[State]):
     """Applies the declared fields by reading the whole spec, changing them, and writing it whole."""
 
     watched = ("fields", "managers")
+    defaults: ClassVar[Props] = {"guards": {}, "init": {}, "away": ()}
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, olds: State, news: State) -> CheckResult:
         """Refuse, in preview, what no ``up`` could do: see :func:`_fixed` and :func:`plan_guard.objections`.
 
         Failures name no property: Pulumi would print the whole of its value before the reason.
         """
-        guards = plain(news.get("guards")) or {}
         if managers := _addresses(news):
-            declared_now.declare_managers(managers, plain(_olds.get("away")) or ())
+            declared_now.declare_managers(managers, olds["away"])
         reasons = [
-            *_fixed(plain(_olds.get("init")) or {}, plain(news.get("init"))),
-            *plan_guard.objections(_addresses(_olds), managers, fewer=guards.get("fewer_managers", False)),
+            *_fixed(plain(olds["init"]), plain(news.get("init"))),
+            *plan_guard.objections(_addresses(olds), managers, fewer=news["guards"].get("fewer_managers", False)),
         ]
-        return CheckResult(news, [CheckFailure("", reason) for reason in reasons])
+        return CheckResult({**news}, [CheckFailure("", reason) for reason in reasons])
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Apply the declared fields."""
         return CreateResult("settings", _apply(props))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """Read the declared fields as the swarm has them; the recorded ones where no manager answers.
 
         The managers that are out of reach are recorded as ``away``, for what a preview says of the quorum.
         """
-        managers, cluster_id = targets(props["managers"]), props["cluster_id"]
-        actual = cluster_settings.observe(Swarm(managers, cluster_id), plain(props["fields"]))
+        swarm = swarm_of(props)
+        actual = cluster_settings.observe(swarm, plain(props["fields"]))
         outputs = {key: value for key, value in props.items() if key != "away"}
         if actual is not None:
             outputs["fields"] = actual
-            if away := inventory.out_of_reach(Swarm(managers, cluster_id)):
+            if away := inventory.out_of_reach(swarm):
                 outputs["away"] = away
         return ReadResult(id_, outputs, inputs=outputs)
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Apply the declared fields."""
-        return UpdateResult(_apply(_news))
+        return UpdateResult(_apply(news))
 
 
 def _fixed(old: dict[str, Any], new: Any) -> Iterator[str]:
@@ -90,13 +103,13 @@ def _fixed(old: dict[str, Any], new: Any) -> Iterator[str]:
             )
 
 
-def _addresses(props: Props) -> dict[str, str]:
+def _addresses(props: State) -> dict[str, str]:
     """The managers' addresses by name; they come from settings and are always known."""
     managers = props.get("managers")
     return {manager["node"]: manager["address"] for manager in managers} if isinstance(managers, list) else {}
 
 
-def _apply(props: Props) -> dict[str, Any]:
+def _apply(props: State) -> dict[str, Any]:
     fields = cluster_settings.apply(swarm_of(props), plain(props["fields"]))
     return {**props, "fields": fields}
 
@@ -105,19 +118,6 @@ class ClusterSettings(Resource, module="swarm", name="ClusterSettings"):
     """Swarm-wide settings, by the names of settings/model.py."""
 
     def __init__(
-        self,
-        name: str,
-        *,
-        managers: list[dict[str, pulumi.Input[str]]],
-        cluster_id: pulumi.Input[str],
-        fields: dict[str, Any],
-        init: dict[str, Any],
-        guards: dict[str, bool],
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs[pulumi.Input[str]]]
     ) -> None:
-        super().__init__(
-            ClusterSettingsProvider(),
-            name,
-            {"managers": managers, "cluster_id": cluster_id, "fields": fields, "init": init, "guards": guards},
-            opts,
-        )
+        super().__init__(ClusterSettingsProvider(), name, {**inputs}, opts)

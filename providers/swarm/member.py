@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support import only_manager, plan_words
-from proxmox_swarm.providers.support.base import Props, Provider, say, swarm_of, target, targets
+from proxmox_swarm.providers.support.base import InSwarm, OnNode, Props, Provider, S, inputs_of, say, swarm_of, target
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import (
     is_pending,
@@ -19,8 +19,7 @@ from proxmox_swarm.providers.support.power_cycle import (
 )
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
-from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
+from proxmox_swarm.swarm.membership.member import Availability, MemberSpec, MemberState, Role, Verdict
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.membership import lifecycle, maintenance
@@ -28,32 +27,39 @@ else:
     maintenance = Lazy("proxmox_swarm.swarm.membership.maintenance")
     lifecycle = Lazy("proxmox_swarm.swarm.membership.lifecycle")
 
-INPUTS = (
-    "node",
-    "address",
-    "user",
-    "host_key",
-    "managers",
-    "cluster_id",
-    "role",
-    "availability",
-    "labels",
-    "machine",
-    "hardware",
-    "data_path_port",
-    "data_path",
-    "deadlines",
-    "proxmox",
-    "adopted",
-    "verdict",
-)
-#: What may be found otherwise than it was declared. Outputs hold both, or a second refresh would take drift for declared.
+#: Fields that can drift. Outputs hold the declared and the found value, or a second refresh would take drift for declared.
 DECLARED = ("role", "availability", "labels")
 #: Hardware that Proxmox VE lists as pending until it is in force. The rest is applied by the guest, when it boots.
 SHOWN_AS_PENDING = {"cpu", "cpu_type", "memory"}
 
 
-class MemberProvider(Provider):
+class Inputs(OnNode[S], InSwarm[S], Generic[S]):
+    """``proxmox`` is None for a machine without power control."""
+
+    role: Role
+    availability: Availability
+    labels: dict[str, str]
+    machine: S
+    hardware: dict[str, Any]
+    data_path_port: int
+    data_path: str
+    deadlines: dict[str, int]
+    proxmox: dict[str, Any] | None
+    adopted: NotRequired[bool]
+
+
+class State(Inputs[str]):
+    """``imported_as`` is the host name that an adopted node had. For ``declared`` see ``DECLARED``."""
+
+    verdict: Verdict
+    detail: str
+    node_id: str
+    engine_id: str
+    imported_as: str
+    declared: dict[str, Any]
+
+
+class MemberProvider(Provider[State]):
     """Joins, adopts, changes in place, and leaves in good order.
 
     ``machine`` is the VM's id: unknown exactly when the VM is being replaced, and then so is the member.
@@ -62,141 +68,149 @@ class MemberProvider(Provider):
 
     watched = ("role", "availability", "labels", "verdict", "machine", "hardware", "managers")
     replacing = ("machine",)
+    defaults: ClassVar[Props] = {
+        **dict.fromkeys(("data_path", "detail", "engine_id", "imported_as"), ""),
+        "adopted": False,
+        "declared": {},
+        "hardware": {},
+    }
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, olds: State, news: State) -> CheckResult:
         """Remember that the node is declared still, and whether it may join: as a new, rebuilt or unhealthy member."""
         declared_now.declare_member(news["node"])
-        if _olds.get("verdict") not in ("ok", "drifted"):
+        if olds.get("verdict") not in ("ok", "drifted"):
             unknown_outputs.expect_change("node_id", news["node"])
-        return CheckResult(news, [])
+        return CheckResult({**news}, [])
 
-    def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
-        """As every provider's, and in words what it means for the node: preview shows them.
+    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+        """Compare, and describe the node's steps for the preview.
 
         Pulumi asks with an unknown ``machine`` before it deletes a VM, in a preview and in `up`. Raises RebuildRefused then,
         where the swarm would be lost with that VM.
         """
-        found = super().diff(_id, _olds, _news)
-        if is_unknown(_news.get("machine")) and only_manager.is_only(_olds):
-            say(_news["node"], only_manager.require_saved(_olds))
+        found = super().diff(_id, olds, news)
+        if is_unknown(news.get("machine")) and only_manager.is_only(olds):
+            say(news["node"], only_manager.require_saved(olds))
             return found
         if found.changes:
-            if words := plan_words.of_member(_olds, _news, declared_now.away()):
-                say(_news["node"], words)
-            declared_now.mark_reconciled(_news["node"])
+            if words := plan_words.of_member(olds, news, declared_now.away()):
+                say(news["node"], words)
+            declared_now.mark_reconciled(news["node"])
         return found
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Join with a token fetched at this moment, or adopt a node that is in this swarm already."""
         state = lifecycle.reconcile(
-            swarm_of(props), _spec(props), join_timeout=_deadline(props, "join"), role_timeout=_deadline(props, "role")
+            swarm_of(props),
+            _spec(props),
+            join_timeout=props["deadlines"]["join"],
+            role_timeout=props["deadlines"]["role"],
         )
         say(props["node"], f"{state.role} {state.availability}")
         return CreateResult(props["node"], _declared(props, state))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """A verdict on the member. A host that does not answer is a verdict too, and never 'gone'."""
-        spec = _spec({**props, **(props.get("declared") or {})})
+        spec = _spec(self.load({**props, **props["declared"]}))
         state = lifecycle.observe(swarm_of(props), spec, props["node_id"], last=_state(props))
         outputs = _outputs(props, state)
-        return ReadResult(id_, outputs, inputs={key: outputs[key] for key in INPUTS if key in outputs})
+        return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "verdict"))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Bring the member to what is declared, in place, whatever became of it.
 
         Where only the list of managers is another one it is written down, and the node is not asked: it may be down.
         """
-        if _news.get("adopted") and _olds.get("imported_as"):
-            _news = {**_news, "imported_as": _olds["imported_as"]}
-        if [key for key in self.watched if self._differs(key, _olds, _news)] == ["managers"]:
-            return UpdateResult(_declared(_news, _state(_olds)))
-        spec = _spec(_news, formerly=(_olds.get("declared") or {}).get("labels") or {})
-        managers = targets(_news["managers"])
-        leaving = declared_now.leaving(_olds["managers"])
-        if _olds["verdict"] == "unreachable":  # this run may have started it
-            wait_for_boot(_news)
-        if _needs_power_cycle(_olds, _news):
-            wait_until_free(_news)
+        if news["adopted"] and olds["imported_as"]:
+            news = self.load({**news, "imported_as": olds["imported_as"]})
+        if [key for key in self.watched if self._differs(key, olds, news)] == ["managers"]:
+            return UpdateResult(_declared(news, _state(olds)))
+        spec = _spec(news, formerly=olds["declared"].get("labels") or {})
+        leaving = declared_now.leaving(olds["managers"])
+        if olds["verdict"] == "unreachable":  # this run may have started it
+            wait_for_boot(news)
+        if _needs_power_cycle(olds, news):
+            wait_until_free(news)
             say(spec.target.node, "power cycle: drain, off, on, activate")
             maintenance.with_node_drained(
-                Swarm(managers, _news["cluster_id"]),
+                swarm_of(news),
                 spec.target,
-                lambda: power_cycle(_news),
-                drain_timeout=_deadline(_news, "drain"),
-                back_timeout=_deadline(_news, "boot"),
+                lambda: power_cycle(news),
+                drain_timeout=news["deadlines"]["drain"],
+                back_timeout=news["deadlines"]["boot"],
                 retiring=leaving,
             )
         state = lifecycle.reconcile(
-            Swarm(managers, _news["cluster_id"]),
+            swarm_of(news),
             spec,
-            _state(_olds),
-            join_timeout=_deadline(_news, "join"),
-            role_timeout=_deadline(_news, "role"),
+            _state(olds),
+            join_timeout=news["deadlines"]["join"],
+            role_timeout=news["deadlines"]["role"],
             retiring=leaving,
         )
-        return UpdateResult(_declared(_news, state))
+        return UpdateResult(_declared(news, state))
 
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+    def delete(self, _id: str, props: State) -> None:
         """Drain, wait for its tasks, demote, leave, remove; every step can be taken again after a kill.
 
         The only manager does not leave: its engine is stopped, and its next machine continues as the same node.
         """
         # The machine goes next, and a node that has left comes back only by being made anew.
-        require_removable(_props)
-        wait_until_free(_props)
-        leaving = declared_now.leaving(_props["managers"])
-        if only_manager.is_only(_props) and target(_props) not in leaving:
-            only_manager.stop_for_rebuild(_props)
+        require_removable(props)
+        wait_until_free(props)
+        leaving = declared_now.leaving(props["managers"])
+        if only_manager.is_only(props) and target(props) not in leaving:
+            only_manager.stop_for_rebuild(props)
             return
-        say(_props["node"], "drain, leave")
+        say(props["node"], "drain, leave")
         lifecycle.remove(
-            swarm_of(_props),
-            _spec(_props),
-            _props["node_id"],
-            drain_timeout=_deadline(_props, "drain"),
-            role_timeout=_deadline(_props, "role"),
+            swarm_of(props),
+            _spec(props),
+            props["node_id"],
+            drain_timeout=props["deadlines"]["drain"],
+            role_timeout=props["deadlines"]["role"],
             retiring=leaving,
         )
 
 
-def _needs_power_cycle(olds: Props, news: Props) -> bool:
+def _needs_power_cycle(olds: State, news: State) -> bool:
     """Whether changed hardware is not in force yet: the machine may have been started since its VM was changed."""
-    old, new = plain(olds.get("hardware")) or {}, plain(news["hardware"])
+    old, new = plain(olds["hardware"]), plain(news["hardware"])
     changed = {key for key in {*old, *new} if old.get(key) != new.get(key)}
     return bool(changed) and (not changed <= SHOWN_AS_PENDING or is_pending(news))
 
 
-def _spec(props: Props, *, formerly: Props | None = None) -> MemberSpec:
+def _spec(props: State, *, formerly: Props | None = None) -> MemberSpec:
     return MemberSpec(
         target=target(props),
         role=props["role"],
         availability=props["availability"],
         labels=dict(props["labels"]),
-        data_path_port=int(props["data_path_port"]),
-        data_path=props.get("data_path") or "",
-        adopted=bool(props.get("adopted")),
+        data_path_port=props["data_path_port"],
+        data_path=props["data_path"],
+        adopted=props["adopted"],
         undeclared=tuple(sorted(set(formerly or {}) - set(props["labels"]))),
-        imported_as=props.get("imported_as") or "",
+        imported_as=props["imported_as"],
     )
 
 
-def _state(props: Props) -> MemberState:
+def _state(props: State) -> MemberState:
     return MemberState(
         verdict=props["verdict"],
-        detail=props.get("detail") or "",
+        detail=props["detail"],
         node_id=props["node_id"],
         role=props["role"],
         availability=props["availability"],
         labels=dict(props["labels"]),
-        engine_id=props.get("engine_id") or "",
+        engine_id=props["engine_id"],
     )
 
 
-def _outputs(props: Props, state: MemberState) -> dict[str, Any]:
+def _outputs(props: State, state: MemberState) -> dict[str, Any]:
     return {
         **{key: value for key, value in props.items() if key != "leaderless"},
         **({"leaderless": True} if state.leaderless else {}),
-        **({"imported_as": state.hostname} if props.get("adopted") and state.hostname else {}),
+        **({"imported_as": state.hostname} if props["adopted"] and state.hostname else {}),
         "verdict": state.verdict,
         "detail": state.detail,
         "node_id": state.node_id,
@@ -207,12 +221,8 @@ def _outputs(props: Props, state: MemberState) -> dict[str, Any]:
     }
 
 
-def _declared(props: Props, state: MemberState) -> dict[str, Any]:
-    return {**_outputs(props, state), "declared": {key: props[key] for key in DECLARED}}
-
-
-def _deadline(props: Props, name: str) -> float:
-    return float(props["deadlines"][name])
+def _declared(props: State, state: MemberState) -> dict[str, Any]:
+    return {**_outputs(props, state), "declared": {key: value for key, value in props.items() if key in DECLARED}}
 
 
 class Member(Resource, module="swarm", name="Member"):
@@ -230,51 +240,7 @@ class Member(Resource, module="swarm", name="Member"):
     labels: pulumi.Output[dict[str, str]]
 
     def __init__(
-        self,
-        name: str,
-        *,
-        node: str,
-        address: str,
-        user: str,
-        host_key: pulumi.Input[str],
-        managers: list[dict[str, pulumi.Input[str]]],
-        cluster_id: pulumi.Input[str],
-        role: str,
-        availability: str,
-        labels: dict[str, str],
-        machine: pulumi.Input[str],
-        hardware: dict[str, Any],
-        data_path_port: int,
-        data_path: str,
-        deadlines: dict[str, int],
-        proxmox: dict[str, Any],
-        adopted: bool = False,
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs[pulumi.Input[str]]]
     ) -> None:
-        super().__init__(
-            MemberProvider(),
-            name,
-            {
-                "node": node,
-                "address": address,
-                "user": user,
-                "host_key": host_key,
-                "managers": managers,
-                "cluster_id": cluster_id,
-                "role": role,
-                "availability": availability,
-                "labels": labels,
-                "machine": machine,
-                "hardware": hardware,
-                "data_path_port": data_path_port,
-                "data_path": data_path,
-                "deadlines": deadlines,
-                "proxmox": proxmox,
-                "adopted": adopted or None,
-                "verdict": "ok",
-                "detail": None,
-                "node_id": None,
-                "engine_id": None,
-            },
-            opts,
-        )
+        outputs = {"verdict": "ok", "detail": None, "node_id": None, "engine_id": None}
+        super().__init__(MemberProvider(), name, {**inputs, "adopted": inputs.get("adopted") or None, **outputs}, opts)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, TypedDict, TypeVar, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
@@ -13,7 +13,7 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.errors import HostError, HostKeyMismatch, OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support import only_manager
-from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target
+from proxmox_swarm.providers.support.base import Address, OnNode, Props, Provider, say, target
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import is_deleted, power_of
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
@@ -25,70 +25,87 @@ else:
 
 T = TypeVar("T")
 #: The secret output. Always text, "" where there is none: what was never there could not have been marked a secret in state.
-COPY = "copy"
+COPY: Final = "copy"
 
 
-class SavedStateProvider(Provider):
+class Inputs(TypedDict):
+    """``rebuilt_for`` has the settings that replace the machine. ``proxmox`` is None without power control."""
+
+    data_path: str
+    rebuilt_for: dict[str, Any]
+    established: bool
+    proxmox: dict[str, Any] | None
+
+
+class State(Inputs, OnNode[str]):
+    """The inputs and outputs."""
+
+    copy: str
+    copy_id: str
+
+
+class SavedStateProvider(Provider[State]):
     """Copies the state when a setting changes that replaces the VM. The VM depends on it, so Pulumi records the copy first.
 
     Whether the VM is really replaced is known only later, to ``only_manager.require_saved``. A needless copy does no harm.
     """
 
     watched = ("rebuilt_for",)
+    defaults: ClassVar[Props] = {"data_path": ""}
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, olds: State, news: State) -> CheckResult:
         """Note which manager is declared; before a create, which a preview does not call, also whether it can be saved."""
-        declared = only_manager.Declared(news["node"], news["address"], news.get("data_path") or "")
+        declared = only_manager.Declared(news["node"], news["address"], news["data_path"])
         only_manager.declared = declared
-        if not _olds and news["established"]:
+        if not olds and news["established"]:
             _save(declared, news, news, mark=False)
-        return CheckResult(news, [])
+        return CheckResult({**news}, [])
 
-    def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
+    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """A change also where an earlier run has saved the state and left the old machine in place.
 
         Raises RebuildRefused.
         """
-        found = super().diff(_id, _olds, _news)
+        found = super().diff(_id, olds, news)
         changes = bool(found.changes)
         declared = only_manager.declared
         if declared is None:  # a refresh
             return DiffResult(changes=changes)
-        _recall(declared, _olds)
+        _recall(declared, olds)
         if declared.copy is not None and not changes:
             try:
-                changes = _on_machine(_olds, _news, rebuild.is_waiting)
+                changes = _on_machine(olds, news, rebuild.is_waiting)
             except OperationError as error:
                 declared.problem = error
         if changes:
-            _save(declared, _olds, _news, mark=False)
-            if _olds.get("rebuilt_for"):  # else the machine has never answered, and what is recorded may not be built
-                _refuse_early(declared, _olds)
+            _save(declared, olds, news, mark=False)
+            if olds.get("rebuilt_for"):  # else the machine has never answered, and what is recorded may not be built
+                _refuse_early(declared, olds)
         return DiffResult(changes=changes, replaces=found.replaces)
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Save the state of a swarm that exists already: nothing tells whether this run also replaces the VM."""
         empty = {**props, COPY: "", "copy_id": ""}
         if not props["established"]:
             return CreateResult(props["node"], empty)
-        outputs = _record(empty, props)
+        outputs = _record(self.load(empty), props)
         unread = only_manager.declared is not None and isinstance(only_manager.declared.problem, HostError)
         return CreateResult(props["node"], {**outputs, "rebuilt_for": None} if unread else outputs)
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """Drop the copy once the swarm runs without it."""
         try:
             finished = bool(props[COPY]) and rebuild.is_finished(target(props))
         except OperationError:
             finished = False
-        return ReadResult(id_, {**props, COPY: ""} if finished else props)
+        return ReadResult(id_, {**props, COPY: ""} if finished else {**props})
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Save the state."""
-        return UpdateResult(_record(_olds, _news))
+        return UpdateResult(_record(olds, news))
 
 
-def _refuse_early(declared: only_manager.Declared, olds: Props) -> None:
+def _refuse_early(declared: only_manager.Declared, olds: State) -> None:
     """Refuse another address, and a machine that cannot be read.
 
     By the VM's turn its first-boot file is replaced, and undoing the change would then make Pulumi delete the file that the
@@ -100,7 +117,7 @@ def _refuse_early(declared: only_manager.Declared, olds: Props) -> None:
         raise only_manager.unreadable(olds, declared.problem)
 
 
-def _record(olds: Props, news: Props) -> dict[str, Any]:
+def _record(olds: State, news: State) -> dict[str, Any]:
     """Outputs with a new copy. Without state an earlier copy is kept; after a failure, the next run tries again."""
     declared = only_manager.declared
     assert declared is not None  # noqa: S101 - Pulumi checks first
@@ -113,13 +130,13 @@ def _record(olds: Props, news: Props) -> dict[str, Any]:
     return {**news, **{key: olds.get(key) for key in kept}}
 
 
-def _recall(declared: only_manager.Declared, olds: Props) -> None:
+def _recall(declared: only_manager.Declared, olds: State) -> None:
     """Note the copy that Pulumi's state holds."""
     declared.copy = rebuild.Copy.of(olds[COPY]) if olds[COPY] else None
     declared.copy_id, declared.current, declared.problem = olds["copy_id"], False, None
 
 
-def _save(declared: only_manager.Declared, olds: Props, news: Props, *, mark: bool) -> rebuild.Copy | None:
+def _save(declared: only_manager.Declared, olds: State, news: State, *, mark: bool) -> rebuild.Copy | None:
     """Take a copy, and note the outcome in ``declared``."""
     if is_unknown(olds["host_key"]):  # in a preview, while its first boot is rendered again
         declared.current = True
@@ -137,7 +154,7 @@ def _save(declared: only_manager.Declared, olds: Props, news: Props, *, mark: bo
     return copy
 
 
-def _on_machine(olds: Props, news: Props, action: Callable[[Target], T]) -> T:
+def _on_machine(olds: State, news: State, action: Callable[[Target], T]) -> T:
     """Run ``action`` on the machine that is there now. An adopted one may have another host key than its successor."""
     at = target(olds) if olds.get("rebuilt_for") else replace(target(olds), address=news["address"])
     try:
@@ -154,26 +171,7 @@ class SavedState(Resource, module="swarm", name="SavedState"):
     copy_id: pulumi.Output[str]
 
     def __init__(
-        self,
-        name: str,
-        *,
-        at: Address,
-        data_path: str,
-        rebuilt_for: dict[str, Any],
-        established: bool,
-        proxmox: dict[str, Any],
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, *, at: Address, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs]
     ) -> None:
-        super().__init__(
-            SavedStateProvider(),
-            name,
-            {
-                **at,
-                "data_path": data_path,
-                "rebuilt_for": rebuilt_for,
-                "established": established,
-                "proxmox": proxmox,
-                "copy_id": None,
-            },
-            pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=[COPY])),
-        )
+        opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=[COPY]))
+        super().__init__(SavedStateProvider(), name, {**at, **inputs, "copy_id": None}, opts)

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, say, swarm_of
+from proxmox_swarm.providers.support.base import InSwarm, S, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
-from proxmox_swarm.providers.support.rotating import Rotating, rises
+from proxmox_swarm.providers.support.rotating import Numbered, Rotating, rises
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import rotation
@@ -17,27 +17,37 @@ else:
     rotation = Lazy("proxmox_swarm.swarm.cluster.rotation")
 
 
-class TokenRotationProvider(Rotating):
+class Inputs(InSwarm[S], Generic[S]):
+    """``role`` is ``manager`` or ``worker``."""
+
+    role: str
+
+
+class State(Inputs[str], Numbered):
+    """No token is recorded."""
+
+
+class TokenRotationProvider(Rotating[State]):
     """Rotates. No token, and nothing made from one, is kept: whoever joins reads it from a manager at that moment."""
 
-    def setting(self, news: Props) -> str:
+    def setting(self, news: State) -> str:
         """The key in settings that the number comes from."""
         return f"cluster.rotate.{news.get('role')}"
 
-    def words(self, olds: Props, news: Props) -> str:
+    def words(self, olds: State, news: State) -> str:
         """What a change means, for a person who reads a preview."""
         return f"new join token for {news['role']}s; the old one is refused from then on" if rises(olds, news) else ""
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Remember the number. Nothing is rotated: a new swarm has new tokens, and an adopted one keeps its own."""
         return CreateResult(props["role"], dict(props))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Rotate once, however much higher the number is."""
-        if rises(_olds, _news):
-            rotation.rotate_token(swarm_of(_news), _news["role"])
-            say("swarm", f"join token of {_news['role']}s rotated")
-        return UpdateResult(dict(_news))
+        if rises(olds, news):
+            rotation.rotate_token(swarm_of(news), news["role"])
+            say("swarm", f"join token of {news['role']}s rotated")
+        return UpdateResult(dict(news))
 
 
 class TokenRotation(Resource, module="swarm", name="TokenRotation"):
@@ -47,15 +57,8 @@ class TokenRotation(Resource, module="swarm", name="TokenRotation"):
         self,
         name: str,
         *,
-        managers: list[dict[str, pulumi.Input[str]]],
-        cluster_id: pulumi.Input[str],
-        role: str,
         number: int,
         opts: pulumi.ResourceOptions | None = None,
+        **inputs: Unpack[Inputs[pulumi.Input[str]]],
     ) -> None:
-        super().__init__(
-            TokenRotationProvider(),
-            name,
-            {"managers": managers, "cluster_id": cluster_id, "role": role, "generation": number},
-            opts,
-        )
+        super().__init__(TokenRotationProvider(), name, {**inputs, "generation": number}, opts)

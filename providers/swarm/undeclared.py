@@ -41,11 +41,11 @@ class UndeclaredProvider(Provider[State]):
     watched = ("policy", "removing", "addresses")
     defaults: ClassVar[Props] = {"nodes": []}
 
-    def diff(self, _id: str, _olds: State, _news: State) -> DiffResult:
+    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """A change where something is there to be removed, or where the policy is another one."""
-        found = super().diff(_id, _olds, _news)
-        if found.changes and _news.get("policy") == REMOVE:
-            for node in _olds["nodes"]:
+        found = super().diff(_id, olds, news)
+        if found.changes and news.get("policy") == REMOVE:
+            for node in olds["nodes"]:
                 demote = "demote, " if node["role"] == "manager" else ""
                 say(
                     node["hostname"],
@@ -64,24 +64,24 @@ class UndeclaredProvider(Provider[State]):
             nodes = props["nodes"]
         removing = [node["id"] for node in nodes] if props["policy"] == REMOVE else []
         outputs = {**props, "nodes": nodes, "removing": removing}
-        return ReadResult(id_, outputs, inputs={**inputs_of(outputs, Inputs), "removing": removing})
+        return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "removing"))
 
-    def update(self, _id: str, _olds: State, _news: State) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Remove what was recorded, if the policy is to remove, and look again."""
-        if _news["policy"] == REMOVE:
+        if news["policy"] == REMOVE:
             removed = undeclared.remove(
-                swarm_of(_news),
-                [node["id"] for node in _olds["nodes"]],
-                _news["addresses"],
-                _news["members"],
-                drain_timeout=_news["deadlines"]["drain"],
-                role_timeout=_news["deadlines"]["role"],
+                swarm_of(news),
+                [node["id"] for node in olds["nodes"]],
+                news["addresses"],
+                news["members"],
+                drain_timeout=news["deadlines"]["drain"],
+                role_timeout=news["deadlines"]["role"],
             )
             for name in removed:
                 say("removed", name)
         # Members that leave by this very plan are still there.
-        leaving = [address for address in _olds["addresses"] if address not in _news["addresses"]]
-        return UpdateResult({**_news, "nodes": _look(_news, leaving) or []})
+        leaving = [address for address in olds["addresses"] if address not in news["addresses"]]
+        return UpdateResult({**news, "nodes": _look(news, leaving) or []})
 
 
 def _look(props: State, more: Sequence[str] = ()) -> list[dict[str, str]] | None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Unpack
+
 import pulumi
 from pulumi.dynamic import Resource
 
-from proxmox_swarm.providers.support.base import Addresses
-from proxmox_swarm.providers.support.secret_or_config import SecretOrConfigProvider
+from proxmox_swarm.providers.support.secret_or_config import Inputs, SecretOrConfigProvider
 
 
 class ConfigProvider(SecretOrConfigProvider):
@@ -27,36 +28,16 @@ class ConfigProvider(SecretOrConfigProvider):
 class Config(Resource, module="swarm", name="Config"):
     """A config whose name in the swarm is ``versioned.engine_name(config_name, version)``, which is its id too.
 
-    ``version`` is ``versioned_names.plain`` of data and templating, ``keep`` how many old versions stay.
-    ``labels`` are given when a version is made, and are no change by themselves.
+    ``version`` is ``versioned_names.plain`` of data and templating.
     """
 
     def __init__(
         self,
         name: str,
         *,
-        managers: Addresses,
-        cluster_id: pulumi.Input[str],
         config_name: str,
-        version: pulumi.Input[str],
         data: pulumi.Input[str],
-        templating: str | None,
-        labels: dict[str, str],
-        keep: int = 0,
         opts: pulumi.ResourceOptions | None = None,
+        **inputs: Unpack[Inputs[pulumi.Input[str]]],
     ) -> None:
-        super().__init__(
-            ConfigProvider(),
-            name,
-            {
-                "managers": managers,
-                "cluster_id": cluster_id,
-                "config_name": config_name,
-                "version": version,
-                "data": data,
-                "templating": templating,
-                "labels": labels,
-                "keep": keep,
-            },
-            opts,
-        )
+        super().__init__(ConfigProvider(), name, {"keep": 0, **inputs, "config_name": config_name, "data": data}, opts)

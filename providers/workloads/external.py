@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, swarm_of
+from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, inputs_of, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.swarm.objects import external_use
@@ -18,75 +18,75 @@ if TYPE_CHECKING:
 else:
     external = Lazy("proxmox_swarm.swarm.objects.external")
 
-INPUTS = ("managers", "cluster_id", "stack", "used", "missing")
+
+class Inputs(Workload[S], Generic[S]):
+    """``used`` has, by kind and name, the services that use it: see :mod:`proxmox_swarm.swarm.objects.external_use`."""
+
+    stack: str
+    used: Mapping[str, Mapping[str, Sequence[str]]]
 
 
-class ExternalProvider(Provider):
-    """``missing`` is what a refresh did not find any more: a preview says it, and the next ``up`` looks again."""
+class State(Inputs[str]):
+    """``missing`` is what a refresh did not find any more: a preview reports it, and the next ``up`` looks again."""
+
+    missing: list[str]
+
+
+class ExternalProvider(Provider[State]):
+    """Checks that the objects exist, and never changes them."""
 
     watched = ("used", "cluster_id", "missing")
+    defaults: ClassVar[Props] = {"missing": []}
 
-    def _differs(self, key: str, olds: Props, news: Props) -> bool:
+    def _differs(self, key: str, olds: State, news: State) -> bool:
         if key == "used":  # whoever uses it
             return external_use.names(olds["used"]) != external_use.names(news["used"])
         return super()._differs(key, olds, news)
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, olds: State, news: State) -> CheckResult:
         """Say, the first time, what is taken for there; and that a network which was ours until now stays."""
         used = news["used"]
         for network in used.get("networks") or ():
             declared_now.declare_version("networks", network, network, 0)
-        if not _olds:
+        if not olds:
             listed = external_use.names(used)
             say(news["stack"], f"has to be in the swarm: {', '.join(listed)}. {external_use.ways(used, listed)}")
-        return CheckResult(news, [])
+        return CheckResult({**news}, [])
 
-    def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
-        """As every provider's, and in words what is gone."""
-        used = _news["used"]
-        if gone := [what for what in _olds.get("missing") or () if what in external_use.names(used)]:
-            say(_news["stack"], f"not in the swarm any more: {', '.join(gone)}. {external_use.ways(used, gone)}")
-        return super().diff(_id, _olds, _news)
+    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+        """Compare, and report what is missing."""
+        used = news["used"]
+        if gone := [what for what in olds["missing"] if what in external_use.names(used)]:
+            say(news["stack"], f"not in the swarm any more: {', '.join(gone)}. {external_use.ways(used, gone)}")
+        return super().diff(_id, olds, news)
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Look, before anything of the stack is changed."""
         return CreateResult(props["stack"], _found(props))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """Look again; what was recorded stays where no manager answers."""
         gone = external.missing(swarm_of(props), props["used"])
-        outputs = {**props, "missing": (props.get("missing") or []) if gone is None else gone}
-        return ReadResult(id_, outputs, inputs={key: outputs[key] for key in INPUTS})
+        outputs = {**props, "missing": props["missing"] if gone is None else gone}
+        return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "missing"))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Look for what is used now."""
-        return UpdateResult(_found(_news))
+        return UpdateResult(_found(news))
 
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+    def delete(self, _id: str, _props: State) -> None:
         """It is not ours."""
 
 
-def _found(props: Props) -> dict[str, Any]:
+def _found(props: State) -> dict[str, Any]:
     external.require(swarm_of(props), props["stack"], props["used"])
     return {**props, "missing": []}
 
 
 class External(Resource, module="swarm", name="External"):
-    """``used`` has, by kind and name, the services that use it: see :mod:`proxmox_swarm.swarm.objects.external_use`."""
+    """The external networks, secrets and configs of one stack."""
 
     def __init__(
-        self,
-        name: str,
-        *,
-        managers: Addresses,
-        cluster_id: pulumi.Input[str],
-        stack: str,
-        used: Mapping[str, Mapping[str, Sequence[str]]],
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs[pulumi.Input[str]]]
     ) -> None:
-        super().__init__(
-            ExternalProvider(),
-            name,
-            {"managers": managers, "cluster_id": cluster_id, "stack": stack, "used": used, "missing": []},
-            opts,
-        )
+        super().__init__(ExternalProvider(), name, {**inputs, "missing": []}, opts)

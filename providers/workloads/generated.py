@@ -9,37 +9,42 @@ from typing import Any
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props
-from proxmox_swarm.providers.support.rotating import Rotating
+from proxmox_swarm.providers.support.rotating import Numbered, Rotating
 
 #: Nothing that a shell, a URL or a configuration file would take for more than text.
 ALPHABET = string.ascii_letters + string.digits
 
 
-class GeneratedProvider(Rotating):
+class State(Numbered):
+    """The inputs."""
+
+    length: int
+
+
+class GeneratedProvider(Rotating[State]):
     """Makes a value at first, and another one for each higher number."""
 
     watched = ("generation", "length")
 
-    def setting(self, news: Props) -> str:
+    def setting(self, news: State) -> str:
         """The key in settings that the number comes from."""
         return "generate"
 
-    def words(self, olds: Props, news: Props) -> str:
+    def words(self, olds: State, news: State) -> str:
         """Nothing: what uses the value shows the change."""
         return ""
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """The first value."""
         return CreateResult("generated", _made(props))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Another value."""
-        return UpdateResult(_made(_news))
+        return UpdateResult(_made(news))
 
 
-def _made(props: Props) -> dict[str, Any]:
-    return {**props, "value": "".join(secrets.choice(ALPHABET) for _ in range(int(props["length"])))}
+def _made(props: State) -> dict[str, Any]:
+    return {**props, "value": "".join(secrets.choice(ALPHABET) for _ in range(props["length"]))}
 
 
 class Generated(Resource, module="swarm", name="Generated"):

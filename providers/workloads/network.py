@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic, NotRequired, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support import predecessors
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, swarm_of, targets
+from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, say, swarm_of
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import plain
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, network_fields
 from proxmox_swarm.swarm.services.labels import STACK
 
@@ -25,30 +24,45 @@ else:
     networks = Lazy("proxmox_swarm.swarm.objects.networks")
 
 
-class NetworkProvider(Provider):
+class Inputs(Workload[S], Generic[S]):
+    """The inputs besides ``network_spec.FIELDS``."""
+
+    network_name: str
+    predecessors: NotRequired[Mapping[str, Any] | None]
+
+
+class State(Inputs[str]):
+    """Earlier releases did not record ``ipam_driver``."""
+
+    ingress: bool
+    ipam_driver: str
+    network_id: str
+
+
+class NetworkProvider(Provider[State]):
     """The engine changes no network: it is replaced, and the services on it with it."""
 
     watched = ("network_name", *FIELDS, "cluster_id")
     replacing = ("network_name", *FIELDS)
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, _olds: State, news: State) -> CheckResult:
         """Refuse to take over a subnet in a run with ``--target``."""
         declared_now.declare_network(news["network_name"])
-        return CheckResult(news, predecessors.objections(news["network_name"], news.get(predecessors.KEY) or {}))
+        return CheckResult({**news}, predecessors.objections(news["network_name"], news.get("predecessors") or {}))
 
-    def _differs(self, key: str, olds: Props, news: Props) -> bool:
+    def _differs(self, key: str, olds: State, news: State) -> bool:
         if key == "ipam_driver":
             # One made before this was recorded has the engine's own, whatever its file says, and stays.
-            return key in olds and olds[key] != (news.get(key) or IPAM)
+            return key in olds and olds.get(key) != (news.get("ipam_driver") or IPAM)
         if key == "labels":  # which of the stacks that share it declares it is no change
-            olds, news = _of_no_stack(olds), _of_no_stack(news)
+            olds, news = self.load(_of_no_stack(olds)), self.load(_of_no_stack(news))
         return super()._differs(key, olds, news)
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Create it, or adopt one that is as declared."""
         return CreateResult(props["network_name"], _made(props))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """The network as it is; what was recorded where no manager answers."""
         found = networks.observe(swarm_of(props), props["network_name"], _fields(props))
         if found is None:
@@ -61,34 +75,34 @@ class NetworkProvider(Provider):
             outputs["ipam_driver"] = fields.get("ipam_driver", IPAM)
         return ReadResult(id_ if network_id else None, outputs, inputs=inputs)
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Have the same in another swarm."""
-        return UpdateResult(_made(_news))
+        return UpdateResult(_made(news))
 
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+    def delete(self, _id: str, props: State) -> None:
         """Remove it when nobody uses it. The ingress network stays: without one the swarm publishes no port.
 
         So does one that is declared no more while a Compose file calls it external: it is somebody else's from now on.
         """
-        if _props["ingress"]:
-            say(_props["network_name"], "the ingress network stays as it is")
-        elif declared_now.versions("networks", _props["network_name"]):
-            say(_props["network_name"], "this network stays as it is: a stack uses it as external")
+        if props["ingress"]:
+            say(props["network_name"], "the ingress network stays as it is")
+        elif declared_now.versions("networks", props["network_name"]):
+            say(props["network_name"], "this network stays as it is: a stack uses it as external")
         else:
             # Pulumi deletes a service on two replaced networks before the first, but does not wait for that at the second.
-            replaced = declared_now.has_network(_props["network_name"])
-            networks.remove(swarm_of(_props), _props["network_id"], wait_for_services=replaced)
+            replaced = declared_now.has_network(props["network_name"])
+            networks.remove(swarm_of(props), props["network_id"], wait_for_services=replaced)
 
 
 def _fields(props: Props) -> dict[str, Any]:
     return network_fields({key: plain(props.get(key)) for key in FIELDS})
 
 
-def _made(props: Props) -> dict[str, Any]:
-    managers, name = targets(props["managers"]), props["network_name"]
+def _made(props: State) -> dict[str, Any]:
+    swarm, name = swarm_of(props), props["network_name"]
     if olds := plain(props.get(predecessors.KEY)):
-        handover.to_network(Swarm(managers, props["cluster_id"]), name, olds, predecessors.report)
-    network_id = networks.make(Swarm(managers, props["cluster_id"]), name, _fields(props))
+        handover.to_network(swarm, name, olds, predecessors.report)
+    network_id = networks.make(swarm, name, _fields(props))
     return {**predecessors.without(props), "ipam_driver": props.get("ipam_driver") or IPAM, "network_id": network_id}
 
 
@@ -106,23 +120,8 @@ class Network(Resource, module="swarm", name="Network"):
         self,
         name: str,
         *,
-        managers: Addresses,
-        cluster_id: pulumi.Input[str],
-        network_name: str,
         body: dict[str, Any],
-        predecessors: Mapping[str, Any] | None = None,
         opts: pulumi.ResourceOptions | None = None,
+        **inputs: Unpack[Inputs[pulumi.Input[str]]],
     ) -> None:
-        super().__init__(
-            NetworkProvider(),
-            name,
-            {
-                "managers": managers,
-                "cluster_id": cluster_id,
-                "network_name": network_name,
-                **network_fields(body),
-                "predecessors": predecessors,
-                "network_id": None,
-            },
-            opts,
-        )
+        super().__init__(NetworkProvider(), name, {**inputs, **network_fields(body), "network_id": None}, opts)

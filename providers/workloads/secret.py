@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Unpack
+
 import pulumi
 from pulumi.dynamic import Resource
 
-from proxmox_swarm.providers.support.base import Addresses
-from proxmox_swarm.providers.support.secret_or_config import SecretOrConfigProvider
+from proxmox_swarm.providers.support.secret_or_config import Inputs, SecretOrConfigProvider
 from proxmox_swarm.swarm.objects import secret_text
 
 
@@ -28,36 +29,18 @@ class SecretProvider(SecretOrConfigProvider):
 class Secret(Resource, module="swarm", name="Secret"):
     """A secret whose name in the swarm is ``versioned.engine_name(secret_name, version)``, which is its id too.
 
-    ``version`` is :func:`~proxmox_swarm.swarm.objects.versioned_names.keyed` of value and templating, ``keep`` how many old
-    versions stay. ``labels`` are given when a version is made, and are no change by themselves.
+    ``version`` is :func:`~proxmox_swarm.swarm.objects.versioned_names.keyed` of value and templating.
     """
 
     def __init__(
         self,
         name: str,
         *,
-        managers: Addresses,
-        cluster_id: pulumi.Input[str],
         secret_name: str,
-        version: pulumi.Input[str],
         value: pulumi.Input[str],
-        labels: dict[str, str],
-        templating: str | None = None,
-        keep: int = 0,
         opts: pulumi.ResourceOptions | None = None,
+        **inputs: Unpack[Inputs[pulumi.Input[str]]],
     ) -> None:
-        super().__init__(
-            SecretProvider(),
-            name,
-            {
-                "managers": managers,
-                "cluster_id": cluster_id,
-                "secret_name": secret_name,
-                "version": pulumi.Output.unsecret(pulumi.Output.from_input(version)),  # made from a secret, and none
-                "value": pulumi.Output.secret(value),
-                "labels": labels,
-                "templating": templating,
-                "keep": keep,
-            },
-            opts,
-        )
+        version = pulumi.Output.unsecret(pulumi.Output.from_input(inputs["version"]))  # made from a secret, but not one
+        own = {"secret_name": secret_name, "version": version, "value": pulumi.Output.secret(value)}
+        super().__init__(SecretProvider(), name, {"keep": 0, **inputs, **own}, opts)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
@@ -13,7 +13,7 @@ from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support import predecessors
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say, swarm_of, targets
+from proxmox_swarm.providers.support.base import Addresses, Props, Provider, S, Workload, say, swarm_of, targets
 from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import init_failed
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
@@ -39,56 +39,80 @@ DEPLOYED = "deployed"
 _unreachable: set[str] = set()
 
 
-class ServiceProvider(Provider):
+class Inputs(Workload[S], Generic[S]):
+    """The inputs besides the service's own fields."""
+
+    network_ids: Sequence[S]
+    #: In seconds.
+    timeout: int
+    #: The number of tasks that is enough where no node would take the rest.
+    accept: NotRequired[int | None]
+    #: The login to the image's registry, as the engine takes it.
+    auth: NotRequired[S | None]
+
+
+class State(Inputs[str]):
+    """The fields that the provider reads itself, and the outputs. The other fields pass through ``_fields``."""
+
+    name: str
+    image: str
+    networks: Sequence[str]
+    nodes: Sequence[Props]
+    written: dict[str, Any]
+    trouble: str
+    warning: str
+
+
+class ServiceProvider(Provider[State]):
     """Writes the spec, waits for the service to converge, and reports one that fails to as existing but not working."""
 
     replacing = ("name", "mode", "network_ids")
+    defaults: ClassVar[Props] = {"accept": None, "nodes": (), "networks": (), "written": {}}
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, olds: State, news: State) -> CheckResult:
         """Refuse labels of ours that would be without effect, and a changed image that no node can get."""
-        inputs = {key: value for key, value in news.items() if key != PREVIEW}
+        inputs = self.load({key: value for key, value in news.items() if key != PREVIEW})
         failures = [CheckFailure("labels", why) for why in labels.objections(news.get("labels"))]
         taken = plain(news.get(predecessors.KEY)) or {}
         failures += predecessors.objections(
             str(news.get("name")), {**taken.get("removed", {}), **taken.get("ports", {})}
         )
-        if _olds and _olds.get("image") != news.get("image"):
+        if olds and olds.get("image") != news.get("image"):
             # A refusal here ends the whole run. An update looks for itself, but a replacement begins with the deletion.
-            replaced = any(self._differs(key, _olds, inputs) for key in self.replacing)
-            if (replaced or news.get(PREVIEW)) and (why := _unavailable(_olds, inputs, replaced=replaced)):
+            replaced = any(self._differs(key, olds, inputs) for key in self.replacing)
+            if (replaced or news.get(PREVIEW)) and (why := _unavailable(olds, inputs, replaced=replaced)):
                 failures.append(CheckFailure("image", why))
-        return CheckResult(inputs, failures)
+        return CheckResult({**inputs}, failures)
 
-    def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
-        """As every provider's; and the warning that the last refresh has left."""
-        if warning := _olds.get("warning"):
+    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+        """Compare, and print the warning that the last refresh recorded."""
+        if warning := olds.get("warning"):
             say(_id, f"warning: {warning}")
-        return super().diff(_id, _olds, _news)
+        return super().diff(_id, olds, news)
 
-    def watching(self, olds: Props, news: Props) -> Iterable[str]:
+    def watching(self, olds: State, news: State) -> Iterable[str]:
         """Every field. Managers matter when none is left of those on record."""
         left_alone = {"replicas"} if labels.has_external_replicas(news) else set()
         fields = sorted({*olds, *news} - {*BESIDE, *FOUND, predecessors.KEY, "__provider"} - left_alone)
-        known = {manager["node"] for manager in olds.get("managers") or ()}
-        gone = known.isdisjoint(manager["node"] for manager in news.get("managers") or ())
+        gone = _manager_names(olds).isdisjoint(_manager_names(news))
         # A new login is handed over, for which no task restarts; only a job would run again.
         login = ["auth"] if news.get("auth") and not str(news.get("mode")).endswith("-job") else []
         return [*fields, "cluster_id", "network_ids", *login, *(["managers"] if gone else [])]
 
-    def _differs(self, key: str, olds: Props, news: Props) -> bool:
+    def _differs(self, key: str, olds: State, news: State) -> bool:
         return _replaced(olds, news) if key == "network_ids" else super()._differs(key, olds, news)
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Make it, or make one of that name what is declared; its image stays where that runs."""
         return CreateResult(props["name"], _apply(props, renew=False, repair=True))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """The service as it is, field by field; what was recorded where no manager answers."""
         found = deploy.observe(
             swarm_of(props),
             _fields(props),
-            plain(props.get("written")) or {},
-            accept=plain(props.get("accept")),
+            plain(props["written"]),
+            accept=props["accept"],
             long_running=_kept_running(props),
         )
         if found is None:
@@ -105,42 +129,46 @@ class ServiceProvider(Provider):
             init_failed.report(id_, outputs, f"service {id_}: {found.trouble}", inputs=inputs)
         return ReadResult(id_, outputs, inputs=inputs)
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Write the whole spec. A tag is looked up again where it is another one, or what it stood for never ran."""
-        renew = _olds.get("image") != _news.get("image")
-        same = all(_olds.get(key) == _news.get(key) for key in ("entrypoint", "command"))
-        long_running = same and not renew and _kept_running(_olds)
-        return UpdateResult(_apply(_news, renew=renew, repair=bool(_olds.get("trouble")), long_running=long_running))
+        renew = olds.get("image") != news.get("image")
+        same = all(olds.get(key) == news.get(key) for key in ("entrypoint", "command"))
+        long_running = same and not renew and _kept_running(olds)
+        return UpdateResult(_apply(news, renew=renew, repair=bool(olds.get("trouble")), long_running=long_running))
 
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+    def delete(self, _id: str, props: State) -> None:
         """Remove it. Its volumes belong to the stack: a replacement begins with this, too."""
-        deploy.remove(swarm_of(_props), _id)
+        deploy.remove(swarm_of(props), _id)
 
 
-def _fields(props: Props) -> dict[str, Any]:
+def _fields(props: State) -> dict[str, Any]:
     return {key: value for key, value in plain(props).items() if key not in (*BESIDE, *FOUND, predecessors.KEY)}
 
 
-def _replaced(olds: Props, news: Props) -> bool:
+def _manager_names(props: Props) -> set[str]:
+    return {manager["node"] for manager in props.get("managers") or ()}
+
+
+def _replaced(olds: State, news: State) -> bool:
     """Whether a network that the service stays on is another one now. One that comes or goes is an ordinary change."""
     new = news.get("network_ids")
     if not isinstance(new, Sequence) or isinstance(new, str):
         return is_unknown(new)
     lost = {*(olds.get("network_ids") or ())} - {network for network in new if not is_unknown(network)}
-    left = {*(olds.get("networks") or ())} - {*(news.get("networks") or ())}
+    left = {*olds["networks"]} - {*news["networks"]}
     return len(lost) > len(left)
 
 
-def _kept_running(outputs: Props) -> bool:
+def _kept_running(outputs: State) -> bool:
     """Whether tasks were running at the end of the last deployment, as those of a server do."""
-    return bool(((outputs.get("written") or {}).get(DEPLOYED) or {}).get("running"))
+    return bool((outputs["written"].get(DEPLOYED) or {}).get("running"))
 
 
-def _unavailable(olds: Props, news: Props, *, replaced: bool) -> str:
+def _unavailable(olds: State, news: State, *, replaced: bool) -> str:
     """Why no node can get the new image; "" if one can, or if that cannot be known now."""
     if is_unknown([news.get("image"), news.get("auth")]) or olds["cluster_id"] in _unreachable:
         return ""
-    known = {**olds, **{key: value for key, value in news.items() if not is_unknown(value)}}
+    known: dict[str, Any] = {**olds, **{key: value for key, value in news.items() if not is_unknown(value)}}
     fields = {key: known[key] for key in ("name", "image", "constraints") if key in news and key in known}
     try:
         image_check.check(
@@ -158,31 +186,30 @@ def _unavailable(olds: Props, news: Props, *, replaced: bool) -> str:
     return ""
 
 
-def _take_over(props: Props) -> None:
+def _take_over(props: State) -> None:
     """Free the ports and data that other services hold, unless the new one could not start for lack of its image."""
     if taken := plain(props.get(predecessors.KEY)):
         swarm = swarm_of(props)
-        image_check.check(swarm, _fields(props), auth=props.get("auth") or "", hosts=targets(props.get("nodes") or ()))
+        image_check.check(swarm, _fields(props), auth=props.get("auth") or "", hosts=targets(props["nodes"]))
         handover.to_service(swarm, props["name"], taken, predecessors.report)
 
 
-def _apply(props: Props, *, renew: bool, repair: bool = False, long_running: bool = False) -> dict[str, Any]:
+def _apply(props: State, *, renew: bool, repair: bool = False, long_running: bool = False) -> dict[str, Any]:
     """Deploy the service; what is recorded of it. One that fails to converge is reported, and recorded too."""
     _take_over(props)
-    props = predecessors.without(props)
     written, waiting = deploy.write(
         swarm_of(props),
         _fields(props),
-        limit=Deadline.after(float(props["timeout"])),
-        accept=plain(props.get("accept")),
+        limit=Deadline.after(props["timeout"]),
+        accept=props["accept"],
         auth=props.get("auth") or "",
         renew=renew,
         repair=repair,
-        hosts=targets(props.get("nodes") or ()),
+        hosts=targets(props["nodes"]),
     )
     # The rest of it is the same after most changes, and `hooks.afterUp` has to run after each.
     deployed = {"at": datetime.now(UTC).isoformat(), "running": long_running}
-    outputs = {**props, "written": {**written, DEPLOYED: deployed}}
+    outputs = {**predecessors.without(props), "written": {**written, DEPLOYED: deployed}}
     waiting.long_running = long_running
     waiting.report = partial(say, props["name"])
     try:
@@ -211,37 +238,13 @@ class Service(Resource, module="swarm", name="Service"):
         self,
         name: str,
         *,
-        managers: Addresses,
-        cluster_id: pulumi.Input[str],
         fields: dict[str, Any],
-        network_ids: Sequence[pulumi.Input[str]],
-        timeout: int,
-        accept: int | None = None,
-        auth: pulumi.Input[str] | None = None,
         nodes: Addresses | None = None,
         predecessors: pulumi.Input[Mapping[str, Any]] | None = None,
         opts: pulumi.ResourceOptions | None = None,
+        **inputs: Unpack[Inputs[pulumi.Input[str]]],
     ) -> None:
-        """``timeout`` in seconds. ``accept``: so many tasks do where no node would take the rest.
-
-        ``auth``: the log-in to the image's registry, as the engine takes it. ``nodes``: the hosts on which volumes and
-        images are checked.
-        """
-        super().__init__(
-            ServiceProvider(),
-            name,
-            {
-                **fields,
-                "managers": managers,
-                "cluster_id": cluster_id,
-                "network_ids": network_ids,
-                "timeout": timeout,
-                "accept": accept,
-                "auth": auth,
-                "nodes": nodes,
-                "predecessors": predecessors,
-                "written": None,
-                **({PREVIEW: True} if pulumi.runtime.is_dry_run() else {}),
-            },
-            opts,
-        )
+        """``nodes`` are the hosts on which volumes and images are checked."""
+        preview = {PREVIEW: True} if pulumi.runtime.is_dry_run() else {}
+        props = {**fields, **inputs, "nodes": nodes, "predecessors": predecessors, "written": None, **preview}
+        super().__init__(ServiceProvider(), name, props, opts)

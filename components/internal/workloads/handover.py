@@ -183,7 +183,7 @@ def _name(urn: str) -> str:
 
 def _differs(outputs: Outputs, fields: network_spec.Fields) -> bool:
     news = {"network_name": outputs["network_name"], **fields}
-    return bool(NetworkProvider().diff("", dict(outputs), news).replaces)
+    return bool(NetworkProvider().diff("", NetworkProvider.load(outputs), NetworkProvider.load(news)).replaces)
 
 
 def _attached(network: str, deployed: succession.Objects) -> list[str]:

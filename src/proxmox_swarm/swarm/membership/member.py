@@ -14,6 +14,8 @@ from proxmox_swarm.host.target import Target
 Verdict = Literal[
     "ok", "drifted", "not_ready", "left", "rebuilt", "removed", "foreign", "pending", "locked", "error", "unreachable"
 ]
+Role = Literal["manager", "worker"]
+Availability = Literal["active", "pause", "drain"]
 
 
 @dataclass(frozen=True)
@@ -27,8 +29,8 @@ class MemberSpec:
     """
 
     target: Target
-    role: Literal["manager", "worker"]
-    availability: Literal["active", "pause", "drain"] = "active"
+    role: Role
+    availability: Availability = "active"
     labels: Mapping[str, str] = field(default_factory=dict)
     data_path_port: int = 4789
     data_path: str = ""

@@ -11,7 +11,7 @@ from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support import only_manager
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
-from proxmox_swarm.providers.swarm.member import INPUTS, Member, MemberProvider
+from proxmox_swarm.providers.swarm.member import Inputs, Member, MemberProvider
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power, removal
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError, VmNotFree
@@ -182,7 +182,7 @@ def test_read_finds_no_change(domain: Domain) -> None:
     result = PROVIDER.read("app-2", outputs)
     assert result.id == "app-2"
     assert result.outs == outputs
-    assert result.inputs == {key: outputs[key] for key in INPUTS if key in outputs}
+    assert result.inputs == {key: outputs[key] for key in (*Inputs.__annotations__, "verdict") if key in outputs}
     (call,) = domain.calls
     assert call == ("observe", (SWARM, SPEC, "n2"), {"last": OK})
 
