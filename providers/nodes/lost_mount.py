@@ -6,31 +6,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from proxmox_swarm.common.errors import CommandFailed, HostError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support.base import say
-from proxmox_swarm.providers.support.lazy import Lazy
-
-if TYPE_CHECKING:
-    from proxmox_swarm.host import data_disk
-    from proxmox_swarm.host.ssh import connection
-    from proxmox_swarm.swarm.engine import parallel
-else:
-    connection = Lazy("proxmox_swarm.host.ssh.connection")
-    data_disk = Lazy("proxmox_swarm.host.data_disk")
-    parallel = Lazy("proxmox_swarm.swarm.engine.parallel")
 
 CONNECT_TIMEOUT = 5.0
 
 
 def rescue(managers: Sequence[Target]) -> bool:
     """Mount the disk and start the engine on each such manager; whether there was one."""
+    from proxmox_swarm.swarm.engine import parallel
+
     return any(parallel.all_answers(_rescue, list(managers)))
 
 
 def _rescue(manager: Target) -> bool:
+    from proxmox_swarm.host import data_disk
+    from proxmox_swarm.host.ssh import connection
+
     try:
         with connection.connect(manager, CONNECT_TIMEOUT) as ssh:
             rescued = data_disk.rescue(ssh)

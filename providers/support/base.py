@@ -27,7 +27,9 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers import state_paths
 from proxmox_swarm.providers.workarounds import changed_keys, slow_exit, thread_limit, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import Properties, is_unknown, plain
-from proxmox_swarm.swarm.engine.managers import Swarm
+
+if TYPE_CHECKING:
+    from proxmox_swarm.swarm.engine.managers import Swarm
 
 Props = Mapping[str, Any]
 #: How a node is reached, as resources are given it: ``node``, ``address``, ``user``, ``host_key``.
@@ -174,6 +176,8 @@ def targets(entries: Iterable[Props]) -> list[Target]:
 
 def swarm_of(props: Props) -> Swarm:
     """The swarm that a resource's properties locate."""
+    from proxmox_swarm.swarm.engine.managers import Swarm
+
     return Swarm(targets(props["managers"]), props["cluster_id"])
 
 

@@ -8,21 +8,11 @@ from typing import TYPE_CHECKING, Any
 from proxmox_swarm.common.errors import DiskAbsent
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support.base import Props, say, target, targets
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import power_cycle, wait_until_free
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host import data_disk, docker_install
     from proxmox_swarm.host import state as host_state
-    from proxmox_swarm.host.ssh import connection
     from proxmox_swarm.host.ssh.connection import Connection
-    from proxmox_swarm.swarm.membership import maintenance
-else:
-    connection = Lazy("proxmox_swarm.host.ssh.connection")
-    data_disk = Lazy("proxmox_swarm.host.data_disk")
-    docker_install = Lazy("proxmox_swarm.host.docker_install")
-    host_state = Lazy("proxmox_swarm.host.state")
-    maintenance = Lazy("proxmox_swarm.swarm.membership.maintenance")
 
 #: A disk that can be added to a running machine is there at once.
 HOT_PLUG = 5.0
@@ -31,6 +21,8 @@ DISK = 30.0
 
 def with_node_drained(props: Props, action: Callable[[], None], leaving: Sequence[Target]) -> None:
     """What stops the engine is done with the node drained."""
+    from proxmox_swarm.swarm.membership import maintenance
+
     maintenance.restart_engine(
         target(props),
         targets(props["managers"]),
@@ -43,6 +35,9 @@ def with_node_drained(props: Props, action: Callable[[], None], leaving: Sequenc
 
 def renew_engine(ssh: Connection, props: Props, spec: host_state.HostSpec, leaving: Sequence[Target]) -> dict[str, Any]:
     """Put the declared engine in the place of the one that is there, and apply the rest in the same absence."""
+    from proxmox_swarm.host import docker_install
+    from proxmox_swarm.host import state as host_state
+
     version, limit = props["docker"], float(props["deadlines"]["boot"])
     docker_install.fetch(ssh, version, timeout=limit)
     found: dict[str, Any] = {}
@@ -59,6 +54,8 @@ def mount(
     ssh: Connection, props: Props, disk: Props, former: str | None, leaving: Sequence[Target], *, patience: float
 ) -> None:
     """Mount the data disk. What it gets or gains while it runs, the machine may show at its next start: then that is now."""
+    from proxmox_swarm.host import data_disk
+    from proxmox_swarm.host.ssh import connection
 
     def out(action: Callable[[], None]) -> None:
         say(props["node"], "Docker's volumes move to the data disk")

@@ -13,14 +13,11 @@ from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host import public_keys
 from proxmox_swarm.host.public_keys import PREFIX, KeyChange, fingerprints
 from proxmox_swarm.providers.support.base import Props, say
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:
     from proxmox_swarm.host import authorized_keys
     from proxmox_swarm.host.ssh.connection import Connection
-else:
-    authorized_keys = Lazy("proxmox_swarm.host.authorized_keys")
 
 AUTHORIZED = "authorized"
 
@@ -59,6 +56,8 @@ def announce(olds: Props, news: Props, *, rebuilt: bool = False) -> bool:
 
 def observe(ssh: Connection, props: Props) -> dict[str, Any]:
     """The outputs for a refresh; none where the file cannot be read, so that the recorded ones stay."""
+    from proxmox_swarm.host import authorized_keys
+
     try:
         return _outputs(authorized_keys.observe(ssh, ours=_first(props), cloud_init=not props.get("adopted")))
     except HostError as error:
@@ -68,6 +67,8 @@ def observe(ssh: Connection, props: Props) -> dict[str, Any]:
 
 def apply(ssh: Connection, props: Props) -> dict[str, Any]:
     """Add and revoke keys, and return the outputs. Raises HostError."""
+    from proxmox_swarm.host import authorized_keys
+
     if not props.get("keys"):
         return {}
     before, now = authorized_keys.apply(ssh, props["keys"], ours=_first(props), cloud_init=not props.get("adopted"))

@@ -11,14 +11,11 @@ from typing import TYPE_CHECKING
 
 from proxmox_swarm.common.errors import HostError, OperationError
 from proxmox_swarm.providers.support.base import Props, target
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import is_deleted
 from proxmox_swarm.swarm.engine.errors import RebuildRefused
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.recovery import rebuild
-else:
-    rebuild = Lazy("proxmox_swarm.swarm.recovery.rebuild")
 
 KEPT = (
     "its machine is replaced and continues as the same node, with the swarm's state; meanwhile the swarm has no manager"
@@ -105,6 +102,8 @@ def unreadable(recorded: Props, problem: OperationError) -> RebuildRefused:
 
 def stop_for_rebuild(member: Props) -> None:
     """Stop the manager's engine before its VM is deleted. Raises RebuildRefused, HostError."""
+    from proxmox_swarm.swarm.recovery import rebuild
+
     require_saved(member)
     if declared is not None and declared.copy is not None and not is_deleted(member):
         rebuild.stop(target(member), declared.copy)

@@ -10,16 +10,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, cast
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, UpdateResult
 
 from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, say, swarm_of
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 from proxmox_swarm.swarm.objects.versioned_names import engine_name
 
 if TYPE_CHECKING:
-    from proxmox_swarm.swarm.objects import secrets_configs
     from proxmox_swarm.swarm.objects.secrets_configs import Kind
-else:
-    secrets_configs = Lazy("proxmox_swarm.swarm.objects.secrets_configs")
 
 
 class Inputs(Workload[S], Generic[S]):
@@ -73,6 +69,8 @@ class SecretOrConfigProvider(Provider[State]):
 
     def read(self, id_: str, props: State) -> ReadResult:
         """What was recorded, unless the swarm says that it has no such version any more."""
+        from proxmox_swarm.swarm.objects import secrets_configs
+
         there = secrets_configs.exists(swarm_of(props), self.kind, id_)
         return ReadResult(None if there is False else id_, dict(props))
 
@@ -91,6 +89,8 @@ class SecretOrConfigProvider(Provider[State]):
         return str(props[self.name])
 
     def _collect(self, props: State) -> None:
+        from proxmox_swarm.swarm.objects import secrets_configs
+
         name = self._name(props)
         wanted = declared_now.versions(self.kind, name)
         left = secrets_configs.collect(
@@ -105,6 +105,8 @@ class SecretOrConfigProvider(Provider[State]):
         return name
 
     def _put(self, props: State) -> dict[str, Any]:
+        from proxmox_swarm.swarm.objects import secrets_configs
+
         version = secrets_configs.SecretOrConfig(
             kind=self.kind,
             name=self._name(props),

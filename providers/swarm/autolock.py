@@ -2,19 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, Unpack
+from typing import Any, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support.base import InSwarm, Props, S, inputs_of, say, swarm_of
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.rotating import Numbered, Rotating, rises
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.cluster import autolock
-else:
-    autolock = Lazy("proxmox_swarm.swarm.cluster.autolock")
 
 #: Always text, "" where there is none: what was never there could not have been marked a secret in state.
 SECRET = ("key", "previous_key")
@@ -57,6 +51,8 @@ class AutolockProvider(Rotating[State]):
 
     def create(self, props: State) -> CreateResult:
         """Lock the managers. Where that is not declared, a swarm whose managers are locked is refused."""
+        from proxmox_swarm.swarm.cluster import autolock
+
         if not props["enabled"]:
             autolock.require_off(swarm_of(props))
             return CreateResult("autolock", _outputs(props))
@@ -69,6 +65,8 @@ class AutolockProvider(Rotating[State]):
 
         Managers that are off will be locked when they have started, so that counts as ``locked`` too.
         """
+        from proxmox_swarm.swarm.cluster import autolock
+
         seen = autolock.observe(swarm_of(props))
         if seen.locked:
             say("swarm", f"locked: {', '.join(seen.locked)}")
@@ -86,6 +84,8 @@ class AutolockProvider(Rotating[State]):
 
     def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Unlock the managers that are locked, with the keys that state holds; then bring locking to what is declared."""
+        from proxmox_swarm.swarm.cluster import autolock
+
         swarm, timeout = swarm_of(news), news["timeout"]
         unlocked = autolock.unlock_to_a_quorum(swarm, [olds["key"], olds["previous_key"]], timeout=timeout)
         if unlocked:

@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, Unpack
+from typing import Any, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import InSwarm, S, say, swarm_of
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.rotating import Numbered, Rotating, rises
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.cluster import rotation
-else:
-    rotation = Lazy("proxmox_swarm.swarm.cluster.rotation")
 
 #: How long a refresh waits for an election to end before it keeps the digest that was last recorded.
 READ_TIMEOUT = 5.0
@@ -51,11 +45,15 @@ class CaRotationProvider(Rotating[State]):
 
     def create(self, props: State) -> CreateResult:
         """Remember the number and the CA that is there. Nothing is rotated."""
+        from proxmox_swarm.swarm.cluster import rotation
+
         digest = rotation.ca_digest(swarm_of(props))
         return CreateResult("ca", _outputs(props, digest))
 
     def read(self, id_: str, props: State) -> ReadResult:
         """The CA that is there; the recorded one where no manager answers."""
+        from proxmox_swarm.swarm.cluster import rotation
+
         try:
             digest = rotation.ca_digest(swarm_of(props), patience=READ_TIMEOUT)
         except OperationError as error:
@@ -65,6 +63,8 @@ class CaRotationProvider(Rotating[State]):
 
     def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Rotate once, however much higher the number is; a rotation that is under way is taken to its end."""
+        from proxmox_swarm.swarm.cluster import rotation
+
         swarm = swarm_of(news)
         if not rises(olds, news):
             return UpdateResult(_outputs(news, rotation.ca_digest(swarm)))

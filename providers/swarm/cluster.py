@@ -9,14 +9,10 @@ import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.nodes import lost_mount
-from proxmox_swarm.providers.support.base import Address, InSwarm, Provider, say, targets
-from proxmox_swarm.providers.support.lazy import Lazy
-from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.providers.support.base import Address, InSwarm, Provider, say, swarm_of, targets
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import bootstrap
-else:
-    bootstrap = Lazy("proxmox_swarm.swarm.cluster.bootstrap")
 
 
 class Init(TypedDict):
@@ -43,6 +39,8 @@ class ClusterProvider(Provider[State]):
 
     def create(self, props: State) -> CreateResult:
         """Probe every declared manager; adopt the swarm they agree on, or initialise on the first."""
+        from proxmox_swarm.swarm.cluster import bootstrap
+
         facts = bootstrap.find_or_init(targets(props["managers"]), _init_options(props), deadline=props["join_timeout"])
         say(facts.init_node, f"swarm {facts.cluster_id[:4]} {'initialised' if facts.created else 'adopted'}")
         return CreateResult(facts.cluster_id, _outputs(props, facts.cluster_id, "ok"))
@@ -52,21 +50,27 @@ class ClusterProvider(Provider[State]):
 
         Locked ones are no verdict on the swarm: it is ``Autolock``, which comes after it, that unlocks them.
         """
-        view = bootstrap.read_cluster(Swarm(targets(props["managers"]), id_))
+        from proxmox_swarm.swarm.cluster import bootstrap
+
+        view = bootstrap.read_cluster(swarm_of({**props, "cluster_id": id_}))
         return ReadResult(id_, _outputs(props, id_, "ok" if view.verdict == "locked" else view.verdict))
 
-    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+    def update(self, id_: str, _olds: State, news: State) -> UpdateResult:
         """Remember the managers that are declared now; the swarm must be the same one, or wait for ``Autolock``."""
-        managers = targets(news["managers"])
-        view = bootstrap.read_cluster(Swarm(managers, _id))
-        if view.verdict == "unreachable" and lost_mount.rescue(managers):
-            view = bootstrap.read_cluster(Swarm(managers, _id))
+        from proxmox_swarm.swarm.cluster import bootstrap
+
+        swarm = swarm_of({**news, "cluster_id": id_})
+        view = bootstrap.read_cluster(swarm)
+        if view.verdict == "unreachable" and lost_mount.rescue(swarm.managers):
+            view = bootstrap.read_cluster(swarm)
         if view.verdict != "locked":
             view.require()
-        return UpdateResult(_outputs(news, _id, "ok"))
+        return UpdateResult(_outputs(news, id_, "ok"))
 
 
 def _init_options(props: State) -> bootstrap.InitOptions:
+    from proxmox_swarm.swarm.cluster import bootstrap
+
     values = props["init"]
     return bootstrap.InitOptions(
         address_pool=tuple(values["address_pool"]),

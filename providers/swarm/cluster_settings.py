@@ -6,24 +6,14 @@ Fields that are not declared are left as they are. Members come after it, so tha
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Unpack
+from typing import Any, ClassVar, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, swarm_of
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.cluster import cluster_settings
-    from proxmox_swarm.swarm.quorum import plan_guard
-    from proxmox_swarm.swarm.status import inventory
-else:
-    cluster_settings = Lazy("proxmox_swarm.swarm.cluster.cluster_settings")
-    inventory = Lazy("proxmox_swarm.swarm.status.inventory")
-    plan_guard = Lazy("proxmox_swarm.swarm.quorum.plan_guard")
 
 #: What only ``swarm init`` can set, and for each node its join, by the keys that people write below ``cluster``.
 INIT_ONLY = {
@@ -59,6 +49,8 @@ class ClusterSettingsProvider(Provider[State]):
 
         Failures name no property: Pulumi would print the whole of its value before the reason.
         """
+        from proxmox_swarm.swarm.quorum import plan_guard
+
         if managers := _addresses(news):
             declared_now.declare_managers(managers, olds["away"])
         reasons = [
@@ -76,6 +68,9 @@ class ClusterSettingsProvider(Provider[State]):
 
         The managers that are out of reach are recorded as ``away``, for what a preview says of the quorum.
         """
+        from proxmox_swarm.swarm.cluster import cluster_settings
+        from proxmox_swarm.swarm.status import inventory
+
         swarm = swarm_of(props)
         actual = cluster_settings.observe(swarm, plain(props["fields"]))
         outputs = {key: value for key, value in props.items() if key != "away"}
@@ -110,6 +105,8 @@ def _addresses(props: State) -> dict[str, str]:
 
 
 def _apply(props: State) -> dict[str, Any]:
+    from proxmox_swarm.swarm.cluster import cluster_settings
+
     fields = cluster_settings.apply(swarm_of(props), plain(props["fields"]))
     return {**props, "fields": fields}
 

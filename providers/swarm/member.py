@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, Unpack
+from typing import Any, ClassVar, Generic, NotRequired, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support import only_manager, plan_words
 from proxmox_swarm.providers.support.base import InSwarm, OnNode, Props, Provider, S, inputs_of, say, swarm_of, target
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import (
     is_pending,
     power_cycle,
@@ -20,12 +19,6 @@ from proxmox_swarm.providers.support.power_cycle import (
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.membership.member import Availability, MemberSpec, MemberState, Role, Verdict
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.membership import lifecycle, maintenance
-else:
-    maintenance = Lazy("proxmox_swarm.swarm.membership.maintenance")
-    lifecycle = Lazy("proxmox_swarm.swarm.membership.lifecycle")
 
 #: Fields that can drift. Outputs hold the declared and the found value, or a second refresh would take drift for declared.
 DECLARED = ("role", "availability", "labels")
@@ -100,6 +93,8 @@ class MemberProvider(Provider[State]):
 
     def create(self, props: State) -> CreateResult:
         """Join with a token fetched at this moment, or adopt a node that is in this swarm already."""
+        from proxmox_swarm.swarm.membership import lifecycle
+
         state = lifecycle.reconcile(
             swarm_of(props),
             _spec(props),
@@ -111,6 +106,8 @@ class MemberProvider(Provider[State]):
 
     def read(self, id_: str, props: State) -> ReadResult:
         """A verdict on the member. A host that does not answer is a verdict too, and never 'gone'."""
+        from proxmox_swarm.swarm.membership import lifecycle
+
         spec = _spec(self.load({**props, **props["declared"]}))
         state = lifecycle.observe(swarm_of(props), spec, props["node_id"], last=_state(props))
         outputs = _outputs(props, state)
@@ -121,6 +118,8 @@ class MemberProvider(Provider[State]):
 
         Where only the list of managers is another one it is written down, and the node is not asked: it may be down.
         """
+        from proxmox_swarm.swarm.membership import lifecycle, maintenance
+
         if news["adopted"] and olds["imported_as"]:
             news = self.load({**news, "imported_as": olds["imported_as"]})
         if [key for key in self.watched if self._differs(key, olds, news)] == ["managers"]:
@@ -155,6 +154,8 @@ class MemberProvider(Provider[State]):
 
         The only manager does not leave: its engine is stopped, and its next machine continues as the same node.
         """
+        from proxmox_swarm.swarm.membership import lifecycle
+
         # The machine goes next, and a node that has left comes back only by being made anew.
         require_removable(props)
         wait_until_free(props)

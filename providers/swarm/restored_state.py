@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, Unpack
+from typing import Any, Generic, TypedDict, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
@@ -10,16 +10,8 @@ from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, Updat
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support import only_manager
 from proxmox_swarm.providers.support.base import Address, OnNode, Provider, S, say, target
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import is_booting, wait_for_boot
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.engine import access
-    from proxmox_swarm.swarm.recovery import rebuild
-else:
-    access = Lazy("proxmox_swarm.swarm.engine.access")
-    rebuild = Lazy("proxmox_swarm.swarm.recovery.rebuild")
 
 
 class Inputs(TypedDict, Generic[S]):
@@ -57,6 +49,8 @@ class RestoredStateProvider(Provider[State]):
 
     def read(self, id_: str, props: State) -> ReadResult:
         """Verdict ``unreachable`` where the engine does not answer: `up` then waits for a machine that it starts."""
+        from proxmox_swarm.swarm.engine import access
+
         answers = access.get_local_swarm_info(access.SSH, target(props)) is not None
         return ReadResult(id_, {**props, "verdict": "ok" if answers else "unreachable"})
 
@@ -67,6 +61,8 @@ class RestoredStateProvider(Provider[State]):
 
 
 def _start(props: State, *, restore: bool) -> None:
+    from proxmox_swarm.swarm.recovery import rebuild
+
     at, deadlines = target(props), props["deadlines"]
     copy = only_manager.declared.copy if restore and only_manager.declared is not None else None
     wait_for_boot(props)

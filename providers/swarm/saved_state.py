@@ -14,14 +14,11 @@ from proxmox_swarm.common.errors import HostError, HostKeyMismatch, OperationErr
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support import only_manager
 from proxmox_swarm.providers.support.base import Address, OnNode, Props, Provider, say, target
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.power_cycle import is_deleted, power_of
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.recovery import rebuild
-else:
-    rebuild = Lazy("proxmox_swarm.swarm.recovery.rebuild")
 
 T = TypeVar("T")
 #: The secret output. Always text, "" where there is none: what was never there could not have been marked a secret in state.
@@ -66,6 +63,8 @@ class SavedStateProvider(Provider[State]):
 
         Raises RebuildRefused.
         """
+        from proxmox_swarm.swarm.recovery import rebuild
+
         found = super().diff(_id, olds, news)
         changes = bool(found.changes)
         declared = only_manager.declared
@@ -94,6 +93,8 @@ class SavedStateProvider(Provider[State]):
 
     def read(self, id_: str, props: State) -> ReadResult:
         """Drop the copy once the swarm runs without it."""
+        from proxmox_swarm.swarm.recovery import rebuild
+
         try:
             finished = bool(props[COPY]) and rebuild.is_finished(target(props))
         except OperationError:
@@ -132,12 +133,16 @@ def _record(olds: State, news: State) -> dict[str, Any]:
 
 def _recall(declared: only_manager.Declared, olds: State) -> None:
     """Note the copy that Pulumi's state holds."""
+    from proxmox_swarm.swarm.recovery import rebuild
+
     declared.copy = rebuild.Copy.of(olds[COPY]) if olds[COPY] else None
     declared.copy_id, declared.current, declared.problem = olds["copy_id"], False, None
 
 
 def _save(declared: only_manager.Declared, olds: State, news: State, *, mark: bool) -> rebuild.Copy | None:
     """Take a copy, and note the outcome in ``declared``."""
+    from proxmox_swarm.swarm.recovery import rebuild
+
     if is_unknown(olds["host_key"]):  # in a preview, while its first boot is rendered again
         declared.current = True
         return None

@@ -2,19 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, Unpack
+from typing import Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support.base import InSwarm, S, say, swarm_of
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.support.rotating import Numbered, Rotating, rises
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.cluster import rotation
-else:
-    rotation = Lazy("proxmox_swarm.swarm.cluster.rotation")
 
 
 class Inputs(InSwarm[S], Generic[S]):
@@ -44,6 +38,8 @@ class TokenRotationProvider(Rotating[State]):
 
     def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Rotate once, however much higher the number is."""
+        from proxmox_swarm.swarm.cluster import rotation
+
         if rises(olds, news):
             rotation.rotate_token(swarm_of(news), news["role"])
             say("swarm", f"join token of {news['role']}s rotated")

@@ -3,18 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, ClassVar, Generic, Unpack
+from typing import ClassVar, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, inputs_of, say, swarm_of
-from proxmox_swarm.providers.support.lazy import Lazy
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.membership import undeclared
-else:
-    undeclared = Lazy("proxmox_swarm.swarm.membership.undeclared")
 
 REMOVE = "remove"
 
@@ -68,6 +62,8 @@ class UndeclaredProvider(Provider[State]):
 
     def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Remove what was recorded, if the policy is to remove, and look again."""
+        from proxmox_swarm.swarm.membership import undeclared
+
         if news["policy"] == REMOVE:
             removed = undeclared.remove(
                 swarm_of(news),
@@ -85,6 +81,8 @@ class UndeclaredProvider(Provider[State]):
 
 
 def _look(props: State, more: Sequence[str] = ()) -> list[dict[str, str]] | None:
+    from proxmox_swarm.swarm.membership import undeclared
+
     addresses = [*props["addresses"], *more]
     return undeclared.find(swarm_of(props), addresses, props["members"])
 

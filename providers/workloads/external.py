@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Unpack
+from typing import Any, ClassVar, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, inputs_of, say, swarm_of
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.swarm.objects import external_use
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.objects import external
-else:
-    external = Lazy("proxmox_swarm.swarm.objects.external")
 
 
 class Inputs(Workload[S], Generic[S]):
@@ -66,6 +60,8 @@ class ExternalProvider(Provider[State]):
 
     def read(self, id_: str, props: State) -> ReadResult:
         """Look again; what was recorded stays where no manager answers."""
+        from proxmox_swarm.swarm.objects import external
+
         gone = external.missing(swarm_of(props), props["used"])
         outputs = {**props, "missing": props["missing"] if gone is None else gone}
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "missing"))
@@ -79,6 +75,8 @@ class ExternalProvider(Provider[State]):
 
 
 def _found(props: State) -> dict[str, Any]:
+    from proxmox_swarm.swarm.objects import external
+
     external.require(swarm_of(props), props["stack"], props["used"])
     return {**props, "missing": []}
 

@@ -3,25 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Generic, NotRequired, Unpack
+from typing import Any, Generic, NotRequired, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support import predecessors
 from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, say, swarm_of
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, network_fields
 from proxmox_swarm.swarm.services.labels import STACK
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.objects import networks
-    from proxmox_swarm.swarm.services import handover
-else:
-    handover = Lazy("proxmox_swarm.swarm.services.handover")
-    networks = Lazy("proxmox_swarm.swarm.objects.networks")
 
 
 class Inputs(Workload[S], Generic[S]):
@@ -64,6 +56,8 @@ class NetworkProvider(Provider[State]):
 
     def read(self, id_: str, props: State) -> ReadResult:
         """The network as it is; what was recorded where no manager answers."""
+        from proxmox_swarm.swarm.objects import networks
+
         found = networks.observe(swarm_of(props), props["network_name"], _fields(props))
         if found is None:
             return ReadResult(id_, dict(props))
@@ -84,6 +78,8 @@ class NetworkProvider(Provider[State]):
 
         So does one that is declared no more while a Compose file calls it external: it is somebody else's from now on.
         """
+        from proxmox_swarm.swarm.objects import networks
+
         if props["ingress"]:
             say(props["network_name"], "the ingress network stays as it is")
         elif declared_now.versions("networks", props["network_name"]):
@@ -99,6 +95,9 @@ def _fields(props: Props) -> dict[str, Any]:
 
 
 def _made(props: State) -> dict[str, Any]:
+    from proxmox_swarm.swarm.objects import networks
+    from proxmox_swarm.swarm.services import handover
+
     swarm, name = swarm_of(props), props["network_name"]
     if olds := plain(props.get(predecessors.KEY)):
         handover.to_network(swarm, name, olds, predecessors.report)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, Unpack
+from typing import Any, ClassVar, Generic, NotRequired, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
@@ -14,17 +14,9 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support import predecessors
 from proxmox_swarm.providers.support.base import Addresses, Props, Provider, S, Workload, say, swarm_of, targets
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import init_failed
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.services import labels
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.services import deploy, handover, image_check
-else:
-    deploy = Lazy("proxmox_swarm.swarm.services.deploy")
-    handover = Lazy("proxmox_swarm.swarm.services.handover")
-    image_check = Lazy("proxmox_swarm.swarm.services.image_check")
 
 #: What is no field of the service itself. Only older states have ``volumes``.
 BESIDE = ("managers", "cluster_id", "network_ids", "timeout", "accept", "auth", "volumes", "nodes")
@@ -108,6 +100,8 @@ class ServiceProvider(Provider[State]):
 
     def read(self, id_: str, props: State) -> ReadResult:
         """The service as it is, field by field; what was recorded where no manager answers."""
+        from proxmox_swarm.swarm.services import deploy
+
         found = deploy.observe(
             swarm_of(props),
             _fields(props),
@@ -138,6 +132,8 @@ class ServiceProvider(Provider[State]):
 
     def delete(self, _id: str, props: State) -> None:
         """Remove it. Its volumes belong to the stack: a replacement begins with this, too."""
+        from proxmox_swarm.swarm.services import deploy
+
         deploy.remove(swarm_of(props), _id)
 
 
@@ -166,6 +162,8 @@ def _kept_running(outputs: State) -> bool:
 
 def _unavailable(olds: State, news: State, *, replaced: bool) -> str:
     """Why no node can get the new image; "" if one can, or if that cannot be known now."""
+    from proxmox_swarm.swarm.services import image_check
+
     if is_unknown([news.get("image"), news.get("auth")]) or olds["cluster_id"] in _unreachable:
         return ""
     known: dict[str, Any] = {**olds, **{key: value for key, value in news.items() if not is_unknown(value)}}
@@ -188,6 +186,8 @@ def _unavailable(olds: State, news: State, *, replaced: bool) -> str:
 
 def _take_over(props: State) -> None:
     """Free the ports and data that other services hold, unless the new one could not start for lack of its image."""
+    from proxmox_swarm.swarm.services import handover, image_check
+
     if taken := plain(props.get(predecessors.KEY)):
         swarm = swarm_of(props)
         image_check.check(swarm, _fields(props), auth=props.get("auth") or "", hosts=targets(props["nodes"]))
@@ -196,6 +196,8 @@ def _take_over(props: State) -> None:
 
 def _apply(props: State, *, renew: bool, repair: bool = False, long_running: bool = False) -> dict[str, Any]:
     """Deploy the service; what is recorded of it. One that fails to converge is reported, and recorded too."""
+    from proxmox_swarm.swarm.services import deploy
+
     _take_over(props)
     written, waiting = deploy.write(
         swarm_of(props),

@@ -3,21 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, ClassVar, Generic, Unpack, cast
+from typing import ClassVar, Generic, Unpack, cast
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support.base import Addresses, Props, Provider, S, Workload, say, swarm_of, targets
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.services import deploy, own_volumes
-else:
-    deploy = Lazy("proxmox_swarm.swarm.services.deploy")
-    own_volumes = Lazy("proxmox_swarm.swarm.services.own_volumes")
 
 
 class Inputs(Workload[S], Generic[S]):
@@ -66,6 +59,8 @@ class VolumesProvider(Provider[State]):
 
     def create(self, props: State) -> CreateResult:
         """Record the volumes; or remove them, if their stack was removed before it had this resource."""
+        from proxmox_swarm.swarm.services import deploy
+
         if services := props["removed_services"]:
             for service in services:
                 deploy.remove(swarm_of(props), service)
@@ -84,6 +79,8 @@ class VolumesProvider(Provider[State]):
 
 
 def _remove(props: State, kept: Iterable[str]) -> None:
+    from proxmox_swarm.swarm.services import own_volumes
+
     nodes = targets(cast(Sequence[Props], props["nodes"]))
     for node in own_volumes.remove(swarm_of(props), props["owned"], kept, nodes):
         say(props["stack"], f"{node} did not answer: its volumes are still there")
