@@ -1,6 +1,9 @@
-"""Dynamic providers, one resource a file: props to a dataclass, a call to the domain, outputs back.
+"""Dynamic providers, one resource a file. Each passes its typed properties to ``swarm``, ``host`` or ``proxmox``.
 
-No rules of swarm here. The names of files and provider classes are part of Pulumi's state: see ``state_paths``.
+The names of files and provider classes are part of Pulumi's state: see ``state_paths``.
+
+Import those three packages inside the function that calls them. The program and the provider process both import every
+provider, and an unchanged preview calls almost nothing of them.
 """
 
 import sys

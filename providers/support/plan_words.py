@@ -1,4 +1,4 @@
-"""What a change of a member means, in the words people use for it. Shown by ``pulumi preview`` under the member."""
+"""Describe the change of a member for ``pulumi preview``."""
 
 from __future__ import annotations
 
@@ -40,19 +40,19 @@ class Rule(Protocol):
         """See :mod:`proxmox_swarm.swarm.quorum.majority`."""
 
 
-def of_member(olds: Mapping[str, Any], news: Mapping[str, Any], away: Collection[str] = ()) -> str:
+def of_member(olds: Mapping[str, Any], news: Mapping[str, Any], offline: Collection[str] = ()) -> str:
     """The steps that take a member from ``olds`` to ``news`` (resource properties); empty when there are none.
 
-    ``away`` names the managers that were found out of reach.
+    ``offline`` names the managers that the last refresh found unreachable.
     """
     if is_unknown(news.get("machine")) or olds.get("machine") != news.get("machine"):
-        return _replaced(olds, news, away)
+        return _replaced(olds, news, offline)
     verdict = str(olds.get("verdict") or "ok")
     steps = []
     if verdict != "ok":
         steps.append(f"{verdict} ({olds.get('detail') or 'no detail'}): {VERDICTS.get(verdict, 'repaired')}")
     if changed := _hardware(olds.get("hardware"), news.get("hardware")):
-        steps.append(f"drain, power cycle ({', '.join(changed)}), activate{_margin(olds, news, away, can_pause)}")
+        steps.append(f"drain, power cycle ({', '.join(changed)}), activate{_margin(olds, news, offline, can_pause)}")
     # What was declared, where drift hides it, is what this plan changes.
     before = {**olds, **(olds.get("declared") or {})} if verdict != "ok" else olds
     if before.get("role") != news.get("role"):
@@ -63,28 +63,28 @@ def of_member(olds: Mapping[str, Any], news: Mapping[str, Any], away: Collection
     return "; ".join(steps)
 
 
-def _replaced(olds: Mapping[str, Any], news: Mapping[str, Any], away: Collection[str]) -> str:
+def _replaced(olds: Mapping[str, Any], news: Mapping[str, Any], offline: Collection[str]) -> str:
     demote = "demote, " if olds.get("role") == "manager" else ""
-    margin = _margin(olds, news, away, can_remove)
+    margin = _margin(olds, news, offline, can_remove)
     return f"drain, {demote}leave; its machine is replaced; joins as {news.get('role')}{margin}"
 
 
-def _margin(olds: Mapping[str, Any], news: Mapping[str, Any], away: Collection[str], rule: Rule) -> str:
-    """What a manager's absence leaves of the quorum, beside those that are away; ``rule`` says whether it is refused then."""
+def _margin(olds: Mapping[str, Any], news: Mapping[str, Any], offline: Collection[str], rule: Rule) -> str:
+    """Describe the quorum without this manager and the offline ones. ``rule`` decides whether that is refused."""
     listed = news.get("managers")
     managers = [manager["node"] for manager in listed] if isinstance(listed, list) else []
     if olds.get("role") != "manager" or not managers:
         return ""
-    others = [name for name in managers if name in away and name != news["node"]]
+    others = [name for name in managers if name in offline and name != news["node"]]
     here = len(managers) - len(others)
     words = f"; meanwhile {Quorum(len(managers), here - 1)}"
-    if others and news["node"] not in away and rule(Quorum(len(managers), here), reachable=True) is not None:
+    if others and news["node"] not in offline and rule(Quorum(len(managers), here), reachable=True) is not None:
         words += f": refused until {', '.join(others)} {'is' if len(others) == 1 else 'are'} back"
     return words
 
 
 def _hardware(before: object, after: object) -> list[str]:
-    """In words what the machine takes over when it is powered off and on."""
+    """Name the hardware changes that need a power cycle."""
     old, new = plain(before) or {}, plain(after) or {}
     if not isinstance(old, Mapping) or not isinstance(new, Mapping):  # not known yet
         return []

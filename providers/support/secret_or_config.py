@@ -82,7 +82,7 @@ class SecretOrConfigProvider(Provider[State]):
         return UpdateResult(outs)
 
     def delete(self, _id: str, props: State) -> None:
-        """Remove the versions that nobody declares any more but for those to keep; with the last declared one all of them."""
+        """Remove undeclared versions beyond ``keep``. If no version is declared, remove all."""
         self._collect(props)
 
     def _name(self, props: Props) -> str:

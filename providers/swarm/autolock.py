@@ -61,7 +61,7 @@ class AutolockProvider(Rotating[State]):
         return CreateResult("autolock", _outputs(props, key=lock.key))
 
     def read(self, id_: str, props: State) -> ReadResult:
-        """What is there; verdict ``locked`` while managers wait for their key. Where nobody answers, what was recorded.
+        """Read the lock, or keep the record if no manager answers. The verdict is ``locked`` while one waits for its key.
 
         Managers that are off will be locked when they have started, so that counts as ``locked`` too.
         """

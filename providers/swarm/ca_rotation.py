@@ -55,7 +55,7 @@ class CaRotationProvider(Rotating[State]):
         from proxmox_swarm.swarm.cluster import rotation
 
         try:
-            digest = rotation.ca_digest(swarm_of(props), patience=READ_TIMEOUT)
+            digest = rotation.ca_digest(swarm_of(props), timeout=READ_TIMEOUT)
         except OperationError as error:
             say("swarm", f"root CA not read: {str(error).splitlines()[0]}")
             digest = props["ca_digest"]
@@ -68,7 +68,7 @@ class CaRotationProvider(Rotating[State]):
         swarm = swarm_of(news)
         if not rises(olds, news):
             return UpdateResult(_outputs(news, rotation.ca_digest(swarm)))
-        digest = rotation.rotate_ca(swarm, timeout=news["timeout"], told=say)
+        digest = rotation.rotate_ca(swarm, timeout=news["timeout"], report=say)
         say("swarm", f"root CA rotated, both join tokens with it: {digest[:8]}…")
         return UpdateResult(_outputs(news, digest))
 

@@ -156,7 +156,7 @@ class MemberProvider(Provider[State]):
         """
         from proxmox_swarm.swarm.membership import lifecycle
 
-        # The machine goes next, and a node that has left comes back only by being made anew.
+        # The machine goes next, and a node that has left comes back only by a rebuild.
         require_removable(props)
         wait_until_free(props)
         leaving = declared_now.leaving(props["managers"])
@@ -229,7 +229,7 @@ def _declared(props: State, state: MemberState) -> dict[str, Any]:
 class Member(Resource, module="swarm", name="Member"):
     """A node of the swarm. Outputs: ``node_id`` (the swarm's), ``verdict`` with ``detail``, and what was found.
 
-    ``engine_id`` is how a rebuilt machine is told from one that left.
+    ``engine_id`` distinguishes a rebuilt machine from one that left.
     """
 
     node_id: pulumi.Output[str]

@@ -1,4 +1,4 @@
-"""``External``: what a stack uses and somebody else has put into the swarm. It is looked for, and never touched."""
+"""``External``: the objects that a stack uses but does not manage."""
 
 from __future__ import annotations
 

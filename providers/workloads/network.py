@@ -74,9 +74,9 @@ class NetworkProvider(Provider[State]):
         return UpdateResult(_made(news))
 
     def delete(self, _id: str, props: State) -> None:
-        """Remove it when nobody uses it. The ingress network stays: without one the swarm publishes no port.
+        """Remove it once it is unused. The ingress network stays: without one the swarm publishes no port.
 
-        So does one that is declared no more while a Compose file calls it external: it is somebody else's from now on.
+        So does one that a Compose file now declares as external.
         """
         from proxmox_swarm.swarm.objects import networks
 

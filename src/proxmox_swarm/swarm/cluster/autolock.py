@@ -29,7 +29,7 @@ TIMEOUT = 90.0
 #: /info after 20 s only.
 JUDGE = 60.0
 #: How long a refresh waits for an election to end.
-PATIENCE = 5.0
+ELECTION_TIMEOUT = 5.0
 #: A manager must not leave by itself: it would stay in raft and count in every majority.
 NO_KEY = (
     "Run `up`: it tries the previous key as well. For an older key run `proxmox-swarm unlock --stack NAME --key-from-stdin`. "
@@ -56,7 +56,7 @@ class Seen:
 
 def observe(swarm: Swarm) -> Seen:
     """What is there. Raises nothing that a host or an engine can cause."""
-    limit = swarm.deadline(PATIENCE)
+    limit = swarm.deadline(ELECTION_TIMEOUT)
     lock: Lock | None = None
     try:
         engine = swarm.manager(limit).engine
@@ -138,7 +138,7 @@ def unlock_to_a_quorum(swarm: Swarm, keys: Sequence[str], *, timeout: float) -> 
         opened, refused = _unlock_all(swarm, keys)
         names += opened
         try:
-            swarm.manager(swarm.deadline(min(PATIENCE, limit.left)))
+            swarm.manager(swarm.deadline(min(ELECTION_TIMEOUT, limit.left)))
         except NoManager as error:
             if limit.over:
                 raise (refused or error) from error
@@ -150,7 +150,7 @@ def unlock_to_a_quorum(swarm: Swarm, keys: Sequence[str], *, timeout: float) -> 
 def live_key(swarm: Swarm) -> str:
     """The current key, from any working manager; "" without such a manager or without a key."""
     try:
-        limit = swarm.deadline(PATIENCE)
+        limit = swarm.deadline(ELECTION_TIMEOUT)
         return persist(swarm.manager(limit).engine.swarm_unlock_key, limit)
     except OperationError:
         return ""

@@ -26,7 +26,7 @@ TOKENS = {"worker": ("Worker", "rotateWorkerToken"), "manager": ("Manager", "rot
 def rotate_token(swarm: Swarm, role: str) -> None:
     """Give the swarm another join token for a role; the old one is refused from then on, members notice nothing.
 
-    The token is seen by nobody. Raises NoManager, EngineError, LockBusy, RotationFailed where the engine kept the old one.
+    The token is not returned. Raises NoManager, EngineError, LockBusy, RotationFailed where the engine kept the old one.
     """
     kind, flag = TOKENS[role]
     with cluster_lock(swarm.id, f"rotating the join token of {role}s", swarm.clock):
@@ -51,17 +51,17 @@ def rotate_token(swarm: Swarm, role: str) -> None:
             )
 
 
-def ca_digest(swarm: Swarm, *, patience: float = TIMEOUT) -> str:
+def ca_digest(swarm: Swarm, *, timeout: float = TIMEOUT) -> str:
     """The digest of the swarm's root CA, as join tokens carry it. Raises NoManager, EngineError."""
-    limit = swarm.deadline(patience)
+    limit = swarm.deadline(timeout)
     return _digest(persist(swarm.manager(limit).engine.swarm_inspect, limit))
 
 
-def rotate_ca(swarm: Swarm, *, timeout: float, told: Callable[[str, str], None]) -> str:
+def rotate_ca(swarm: Swarm, *, timeout: float, report: Callable[[str, str], None]) -> str:
     """Give the swarm a new root CA and wait until every node has a certificate of it; the new CA's digest.
 
-    A rotation that is under way already, from a run that was killed or by hand, is waited for, not begun anew. Both join
-    tokens change at its end. ``told`` gets the name of what it is about, a node or "swarm", and how far that is. While a
+    A rotation that is under way already, from a run that was killed or by hand, is waited for, not started again. Both join
+    tokens change at its end. ``report`` gets the name of what it is about, a node or "swarm", and how far that is. While a
     node is down a rotation would not end: that is refused. Raises RotationFailed, NoManager, EngineError, LockBusy.
     """
     with cluster_lock(swarm.id, "rotating the root CA", swarm.clock):
@@ -70,10 +70,10 @@ def rotate_ca(swarm: Swarm, *, timeout: float, told: Callable[[str, str], None])
         _refuse_unless_all_are_up(engine, swarm.access)
         before = persist(engine.swarm_inspect, limit)
         if before["RootRotationInProgress"]:
-            told("swarm", "a rotation of the root CA is already in progress; waiting for its end")
+            report("swarm", "a rotation of the root CA is already in progress; waiting for its end")
         else:
             _begin(engine, _force_rotate(before), limit)
-        return _await_end(swarm, limit, told)
+        return _await_end(swarm, limit, report)
 
 
 def _begin(engine: EngineApi, count: int, limit: Deadline) -> None:
@@ -88,7 +88,7 @@ def _begin(engine: EngineApi, count: int, limit: Deadline) -> None:
     persist(once, limit)
 
 
-def _await_end(swarm: Swarm, limit: Deadline, told: Callable[[str, str], None]) -> str:
+def _await_end(swarm: Swarm, limit: Deadline, report: Callable[[str, str], None]) -> str:
     done: set[str] = set()
     missing: list[Json] = []
 
@@ -103,7 +103,7 @@ def _await_end(swarm: Swarm, limit: Deadline, told: Callable[[str, str], None]) 
         for node in everyone:
             if node not in missing and node["ID"] not in done:
                 done.add(node["ID"])
-                told(nodes.hostname_of(node), "has its certificate of the new CA")
+                report(nodes.hostname_of(node), "has its certificate of the new CA")
         return None if inspected["RootRotationInProgress"] else _digest(inspected)
 
     digest = limit.poll(ended, 0.5)

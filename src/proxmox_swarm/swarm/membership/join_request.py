@@ -68,16 +68,16 @@ def _require_ports(access: Access, spec: MemberSpec, manager: Manager, peers: Se
     """
     encrypted = _has_encrypted_networks(manager, limit)
     ports = PortSpec(spec.role == "manager", spec.data_path_port, spec.data_path, encrypted)
-    patience = Deadline.after(min(LETTING_GO, limit.left), access.clock)
+    grace = Deadline.after(min(LETTING_GO, limit.left), access.clock)
     may_restart = not spec.adopted
     while closed := access.closed_ports(spec.target, manager.target, peers, ports):
         held = all(port.endswith(HELD) for port in closed)
-        if held and not patience.over:
+        if held and not grace.over:
             access.clock.sleep(1)
         elif held and may_restart:
             access.stop_engine(spec.target)
             access.start_engine(spec.target)
-            may_restart, patience = False, Deadline.after(min(LETTING_GO, limit.left), access.clock)
+            may_restart, grace = False, Deadline.after(min(LETTING_GO, limit.left), access.clock)
         else:
             firewalls = "Open them in the firewalls between these nodes"
             itself = "Another program on the node uses them: find it with `ss -tulpn` there and stop it"

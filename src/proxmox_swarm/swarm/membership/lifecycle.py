@@ -1,4 +1,4 @@
-"""What becomes of a member: reconciled with its declaration, observed, removed."""
+"""Reconcile, observe and remove a member of the swarm."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from proxmox_swarm.swarm.quorum.roles import demote, half_demoted, is_worker, pr
 __all__ = ["observe", "reconcile", "remove"]
 
 #: How long an engine that is starting, or in trouble, is left to itself before the swarm is asked whether it knows it.
-PATIENCE = 5.0
+SETTLE_TIMEOUT = 5.0
 
 
 def reconcile(
@@ -54,7 +54,7 @@ def reconcile(
     engine = swarm.access.engine(spec.target)
     others = [target for target in swarm.managers if target.address != spec.target.address]
     try:
-        local = _await_engine(engine, limit, swarm.deadline(min(PATIENCE, join_timeout)))
+        local = _await_engine(engine, limit, swarm.deadline(min(SETTLE_TIMEOUT, join_timeout)))
     except HostError:
         if spec.role == "worker" and former_id:
             # That it does not answer is the news; what else is wrong the next run tells.
@@ -62,7 +62,7 @@ def reconcile(
                 _demote_absent(swarm, spec, former_id, role_timeout)
         raise
     if local.state == "locked" and _unlock(swarm.through(others), spec, former_id, local, limit):
-        local = _await_engine(engine, limit, swarm.deadline(min(PATIENCE, join_timeout)))
+        local = _await_engine(engine, limit, swarm.deadline(min(SETTLE_TIMEOUT, join_timeout)))
     if local.state != "inactive":
         known = _find_own_node(swarm, spec, local, former_id, limit)
         if known is not None:
@@ -89,8 +89,8 @@ def reconcile(
     return replace(state, hostname=spec.hostname or local.hostname)
 
 
-def _await_engine(engine: EngineApi, limit: Deadline, patience: Deadline) -> LocalSwarm:
-    """The engine's place, once dockerd answers; one that is starting or in trouble gets until ``patience`` to settle."""
+def _await_engine(engine: EngineApi, limit: Deadline, settle: Deadline) -> LocalSwarm:
+    """Wait for dockerd and return its swarm state. An engine in state pending or error is polled until ``settle``."""
     last: LocalSwarm | OperationError | None = None
 
     def ask() -> LocalSwarm | None:
@@ -102,7 +102,7 @@ def _await_engine(engine: EngineApi, limit: Deadline, patience: Deadline) -> Loc
         except OperationError as error:
             last = error
             return None
-        return None if local.state in ("pending", "error") and not patience.over else local
+        return None if local.state in ("pending", "error") and not settle.over else local
 
     found = limit.poll(ask) or last
     if isinstance(found, LocalSwarm):
@@ -140,8 +140,8 @@ def _unlock(swarm: Swarm, spec: MemberSpec, former_id: str, local: LocalSwarm, l
 
 def _demote_absent(swarm: Swarm, spec: MemberSpec, node_id: str, timeout: float) -> None:
     """A node that is to be a manager no longer leaves raft although its host does not answer: it counts in every majority."""
-    manager = swarm.manager(swarm.deadline(PATIENCE), avoid=node_id)
-    node = nodes.get(manager.engine, node_id, swarm.deadline(PATIENCE))
+    manager = swarm.manager(swarm.deadline(SETTLE_TIMEOUT), avoid=node_id)
+    node = nodes.get(manager.engine, node_id, swarm.deadline(SETTLE_TIMEOUT))
     if node is not None and (nodes.in_raft(node) or nodes.role_of(node) == "manager"):
         demote(swarm, node_id, timeout, where=str(spec.target))
 

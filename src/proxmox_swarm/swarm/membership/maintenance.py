@@ -112,7 +112,7 @@ def _cluster_lock_of(access: Access, managers: Sequence[Target], purpose: str) -
 
 
 @contextlib.contextmanager
-def _exclusive(swarm: Swarm, target: Target, patience: float) -> Iterator[None]:
+def _exclusive(swarm: Swarm, target: Target, timeout: float) -> Iterator[None]:
     """The locks under which this node may be out."""
     purpose = f"maintenance of {target}"
     local = get_local_swarm_info(swarm.access, target)
@@ -122,7 +122,7 @@ def _exclusive(swarm: Swarm, target: Target, patience: float) -> Iterator[None]:
             yield
     else:
         with (
-            cluster_lock(swarm.id, purpose, swarm.clock, patience),
+            cluster_lock(swarm.id, purpose, swarm.clock, timeout),
             leadership.may_change(swarm, purpose),
         ):
             yield

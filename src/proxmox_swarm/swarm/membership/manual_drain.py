@@ -49,7 +49,7 @@ def volumes_left(swarm: Swarm, target: Target) -> dict[str, list[str]]:
 def drain(swarm: Swarm, target: Target, reason: str, *, timeout: float) -> None:
     """Drain the node that the engine at ``target`` is, at once, and wait until its tasks have ended.
 
-    Raises DrainTimeout, NoManager, and SwarmError where it cannot be told which node that is.
+    Raises DrainTimeout, NoManager, and SwarmError if the node cannot be identified.
     """
     manager, node = _node(swarm, target)
 
@@ -63,7 +63,7 @@ def drain(swarm: Swarm, target: Target, reason: str, *, timeout: float) -> None:
 def undrain(swarm: Swarm, target: Target, availability: str) -> str | None:
     """End a drain by hand: the node gets ``availability`` again. Returns the reason it had, None when there was none.
 
-    Raises NoManager, and SwarmError where it cannot be told which node the engine at ``target`` is.
+    Raises NoManager, and SwarmError if the node at ``target`` cannot be identified.
     """
     manager, node = _node(swarm, target)
     reason = reason_of(node)

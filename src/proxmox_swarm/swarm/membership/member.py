@@ -46,7 +46,7 @@ class MemberSpec:
 
 @dataclass(frozen=True)
 class MemberState:
-    """What was found: a verdict, its reason in words, and the member as the swarm has it.
+    """What was found: a verdict, its reason, and the member as the swarm has it.
 
     ``engine_id`` is the engine's own id, which a rebuilt machine does not share. ``hostname`` is the one that it was
     left with. ``leaderless``: it answers, and counts as unreachable only because no manager does.

@@ -46,13 +46,13 @@ def remove(
     local = _identify(swarm, target, node_id)
     known = [*swarm.managers, target]
     _require_other_manager(swarm, target, local, node_id)
-    patience = swarm.deadline(min(role_timeout, ELECTION))
-    manager = other_manager(swarm.through(known), node_id, patience, str(target))
+    limit = swarm.deadline(min(role_timeout, ELECTION))
+    manager = other_manager(swarm.through(known), node_id, limit, str(target))
     if local is not None and not _is_node(local, node_id):
-        everyone = nodes.list_nodes(manager.engine, patience)
+        everyone = nodes.list_nodes(manager.engine, limit)
         if nodes.identity_owner(everyone, local, node_id, partial(heartbeat.missed_after, manager.engine)) is not None:
             _leave(swarm.access, target, local.node_id, force=True)
-    node = nodes.get(manager.engine, node_id, patience)
+    node = nodes.get(manager.engine, node_id, limit)
     if node is None:
         # Removed before, by us or by hand; the engine does not notice that by itself and may take itself for a manager.
         _leave_if_node(swarm.access, target, local, node_id, force=True)
@@ -62,8 +62,8 @@ def remove(
         with cluster_lock(swarm.id, f"removing {target}", swarm.clock):
             retire_dead(swarm.through(known), node_id, role_timeout, str(target), retiring)
             # Looked at again: while we waited for our turn another manager may have gone.
-            patience = swarm.deadline(ELECTION)
-            everyone = reachability.list_nodes(swarm.access, manager.engine, known, patience, besides=node_id)
+            limit = swarm.deadline(ELECTION)
+            everyone = reachability.list_nodes(swarm.access, manager.engine, known, limit, besides=node_id)
             node = nodes.find(everyone, node_id) or node
             if nodes.in_raft(node):
                 guard(everyone, node, str(target), surely_dead=dead)

@@ -12,7 +12,7 @@ from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.membership.drain import drain
 from proxmox_swarm.swarm.membership.removal import drop_node
 
-PATIENCE = 20.0
+MANAGER_TIMEOUT = 20.0
 
 
 def find(swarm: Swarm, addresses: Collection[str], members: Collection[str] = ()) -> list[dict[str, str]] | None:
@@ -21,7 +21,7 @@ def find(swarm: Swarm, addresses: Collection[str], members: Collection[str] = ()
     Each has ``id``, ``hostname``, ``address`` and ``role``. What an earlier machine left at a declared address is no part
     of it: that member's own verdict tells of it.
     """
-    limit = swarm.deadline(PATIENCE)
+    limit = swarm.deadline(MANAGER_TIMEOUT)
     try:
         engine = swarm.manager(limit).engine
         everyone = persist(engine.nodes, limit)
@@ -52,7 +52,7 @@ def remove(
     """Drain, demote and remove these nodes, one after the other, as far as they exist and are still not declared.
 
     Their machines cannot be reached from here: an engine that runs there goes on believing that it is a member, and
-    nothing is scheduled on it any more. Returns what was removed, in words. Raises QuorumAtRisk, DrainTimeout, NoManager,
+    nothing is scheduled on it any more. Returns a line for each removed node. Raises QuorumAtRisk, DrainTimeout, NoManager,
     RoleTimeout, EngineError, LockBusy.
     """
     removed = []

@@ -23,7 +23,7 @@ from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState, Verdi
 #: them until its next one. So much longer than they do themselves.
 SETTLE_MARGIN = 2.0
 #: How long a refresh waits for an election to end before it calls the managers unreachable.
-PATIENCE = 5.0
+ELECTION_TIMEOUT = 5.0
 
 
 def observe(swarm: Swarm, spec: MemberSpec, node_id: str, *, last: MemberState | None = None) -> MemberState:
@@ -43,7 +43,7 @@ def observe(swarm: Swarm, spec: MemberSpec, node_id: str, *, last: MemberState |
 
 def _missed_after(swarm: Swarm) -> float:
     try:
-        manager = swarm.manager(swarm.deadline(PATIENCE))
+        manager = swarm.manager(swarm.deadline(ELECTION_TIMEOUT))
     except OperationError:
         return heartbeat.DEFAULT_MISSED_AFTER
     return heartbeat.missed_after(manager.engine)
@@ -57,7 +57,7 @@ def _observe_once(swarm: Swarm, spec: MemberSpec, node_id: str, last: MemberStat
         try:
             if side == "own":
                 return local_swarm(swarm.access.engine(spec.target).info())
-            return swarm.manager(swarm.deadline(PATIENCE))
+            return swarm.manager(swarm.deadline(ELECTION_TIMEOUT))
         except OperationError as error:
             return error
 
@@ -115,7 +115,7 @@ def _list_nodes(manager: Manager | OperationError, access: Access) -> tuple[list
     if isinstance(manager, OperationError):
         return [], manager
     try:
-        return nodes.list_nodes(manager.engine, Deadline.after(PATIENCE, access.clock)), None
+        return nodes.list_nodes(manager.engine, Deadline.after(ELECTION_TIMEOUT, access.clock)), None
     except OperationError as error:
         return [], error
 
@@ -132,7 +132,7 @@ def judge(
     recorded_engine: str = "",
     ghosts: Sequence[Json] = (),
 ) -> tuple[Verdict | Literal["leaderless"], str]:
-    """The verdict on a member, and its reason in words.
+    """The verdict on a member, and its reason.
 
     ``own`` is what its engine says, ``node`` its object in the swarm, where a manager ``listed`` any. Without a manager a
     member that seems well is "leaderless". ``cluster_on_disk`` reads the swarm's id from the certificate below the engine's

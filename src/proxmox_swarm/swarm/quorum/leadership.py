@@ -3,7 +3,7 @@
 A manager that has not heard of a new leader yet passes requests on to the former one, which passes them on once more; the
 leader then takes the first manager for the one who asked, and a node may get a certificate in that manager's name (swarmkit's
 raft proxy, see docs/troubleshooting.md). So what may change the leader excludes, on this machine, what makes a
-worker register anew, and gives way only when every manager has heard of the new leader.
+worker register again, and gives way only when every manager has heard of the new leader.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 
 #: A new leader tells all others with its first heartbeat, after a second; a busy machine is late.
 SETTLED = 5.0
-PATIENCE = 60.0
+ELECTION_TIMEOUT = 60.0
 
 
 def may_change(swarm: Swarm, purpose: str) -> AbstractContextManager[None]:
-    """For what may change the leader: a manager's absence, a demotion. Raises LockBusy."""
+    """The exclusive lock for what may change the leader: a manager's absence, a demotion. Raises LockBusy."""
     return cluster_lock(_name(swarm.id), purpose, swarm.clock)
 
 
 def stays(swarm: Swarm, purpose: str) -> AbstractContextManager[None]:
-    """For what makes a worker register anew: its restart, its join. Any number of them goes on together. Raises LockBusy."""
+    """The shared lock for what makes a worker register again: a restart or a join. Raises LockBusy."""
     return cluster_lock(_name(swarm.id), purpose, swarm.clock, shared=True)
 
 
@@ -40,14 +40,14 @@ def leader_of(everyone: list[Json]) -> str:
 
 def address_of_leader(swarm: Swarm) -> str:
     """Where the leader is, "" where there is none. Raises NoManager, EngineError."""
-    limit = swarm.deadline(PATIENCE)
+    limit = swarm.deadline(ELECTION_TIMEOUT)
     everyone = nodes.list_nodes(swarm.manager(limit).engine, limit)
     return next((nodes.address_of(node) for node in everyone if node["ID"] == leader_of(everyone)), "")
 
 
 def settle(engine: EngineApi, former: str, clock: Clock) -> None:
     """Where the leader is not ``former`` any more, wait until it has been the same for some seconds. Raises nothing."""
-    limit = Deadline.after(PATIENCE, clock)
+    limit = Deadline.after(ELECTION_TIMEOUT, clock)
     with suppress(OperationError):
         seen, since = leader_of(nodes.list_nodes(engine, limit)), clock.now()
         while seen != former and clock.now() - since < SETTLED and not limit.over:
@@ -61,7 +61,7 @@ def step_down(swarm: Swarm, target: Target, node_id: str) -> str:
     """Stop the engine of the leader, and wait until the others have another one; its id.
 
     An engine that is back before the others have noticed gets what they pass on to their leader, and keeps it until there is
-    a new one, to which it passes it on. Raises HostError, and NoManager where the others elect nobody: it then runs again.
+    a new one, to which it passes it on. Raises HostError, and NoManager if the others elect no leader: it is then restarted.
     """
     swarm.access.stop_engine(target)
 
@@ -72,18 +72,18 @@ def step_down(swarm: Swarm, target: Target, node_id: str) -> str:
         except OperationError:
             return None
 
-    found = swarm.deadline(PATIENCE).poll(elsewhere, 0.5)
+    found = swarm.deadline(ELECTION_TIMEOUT).poll(elsewhere, 0.5)
     if found is None:
         swarm.access.start_engine(target)
         raise NoManager(
             "moving the leadership to another manager",
             target=str(target),
-            cause=f"the other managers did not elect a leader in {PATIENCE:.0f} s",
+            cause=f"the other managers did not elect a leader in {ELECTION_TIMEOUT:.0f} s",
             hint="Check that 2377/tcp is open between them, then run this again. dockerd on this node was restarted; nothing "
             "else was changed.",
         )
     settle(found.engine, node_id, swarm.clock)
-    return leader_of(nodes.list_nodes(found.engine, swarm.deadline(PATIENCE)))
+    return leader_of(nodes.list_nodes(found.engine, swarm.deadline(ELECTION_TIMEOUT)))
 
 
 def _name(cluster_id: str) -> str:

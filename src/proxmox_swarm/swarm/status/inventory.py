@@ -37,9 +37,9 @@ class Inventory:
     nodes: tuple[NodeEntry, ...]
 
 
-def read_inventory(swarm: Swarm, *, patience: float = 10) -> Inventory:
+def read_inventory(swarm: Swarm, *, timeout: float = 10) -> Inventory:
     """The nodes, sorted by host name, from any manager that answers. Raises NoManager, EngineError."""
-    limit = swarm.deadline(patience)
+    limit = swarm.deadline(timeout)
     manager = swarm.manager(limit)
     return inventory_of(swarm.id, nodes.list_nodes(manager.engine, limit))
 

@@ -96,12 +96,12 @@ def rotated(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, ...]]:
     def rotate_token(handle: Any, role: str) -> None:
         calls.append((handle.managers, handle.id, role))
 
-    def rotate_ca(handle: Any, *, timeout: float, told: Any) -> str:
-        told("app-1", "certificate of the new CA")
+    def rotate_ca(handle: Any, *, timeout: float, report: Any) -> str:
+        report("app-1", "certificate of the new CA")
         calls.append((handle.managers, handle.id, timeout))
         return ca_digest(handle)
 
-    def ca_digest(handle: Any, *, patience: float = 0) -> str:
+    def ca_digest(handle: Any, *, timeout: float = 0) -> str:
         return f"digest {len(calls)}"
 
     monkeypatch.setattr(rotation, "rotate_token", rotate_token)

@@ -69,7 +69,7 @@ def test_without_a_manager_nothing_is_rotated(world: World) -> None:
 def rotate(world: World, cluster_id: str, timeout: float = 60) -> tuple[str, list[str]]:
     told: list[str] = []
     digest = rotation.rotate_ca(
-        Swarm(world.targets(*MANAGERS), cluster_id, world), timeout=timeout, told=lambda name, _: told.append(name)
+        Swarm(world.targets(*MANAGERS), cluster_id, world), timeout=timeout, report=lambda name, _: told.append(name)
     )
     return digest, told
 
