@@ -83,7 +83,7 @@ def test_a_rotation_waits_for_a_node_that_a_new_leader_has_not_heard(
 ) -> None:
     unheard(100)
     managers = world.targets("a", "b", "c")
-    rotation.rotate_ca(Swarm(managers, swarm.id, world), timeout=300, told=lambda *_: None)
+    rotation.rotate_ca(Swarm(managers, swarm.id, world), timeout=300, report=lambda *_: None)
     assert swarm.forced == 1
 
 
