@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from importlib import import_module
+from typing import Literal
+
 import pulumi
 
-from proxmox_swarm.components.internal import node_firewall, node_hooks, node_mounts, shared_files
+from proxmox_swarm.components.features import FEATURES
 from proxmox_swarm.components.machines.base import Machine, Resources
-from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
 from proxmox_swarm.providers.nodes.host_state import HostState
 from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.swarm.restored_state import RestoredState
@@ -40,16 +42,24 @@ class SwarmNode:
         self.established = established
         self.is_only_manager = self.spec.role == "manager" and len(managers) == 1
         #: Resources that may install packages after the join. apt serves one caller at a time.
-        self.installing: list[pulumi.Resource] = []
-        self.file_server: GlusterServer | None = None
+        self.installing: Resources = []
+        #: The resources of each host feature, by its name.
+        self.features: dict[str, list[pulumi.Resource]] = {feature.name: [] for feature in FEATURES}
         self._replaced_engine = replaced_engine
         self._data_path = self.spec.data_path_address(self.settings.cluster.data_path)
         self._saved: SavedState | None = None
 
     @property
     def at(self) -> dict[str, pulumi.Input[str]]:
-        """The address for host features. It changes when the machine was recreated, so that they are applied again."""
-        return {**self.address, "recreated": self.host.recreated}
+        """The inputs of every host feature. They change with the machine, so that the feature is applied again."""
+        return {**self.address, "machine": self.machine.id, "recreated": self.host.recreated}
+
+    def options(self, after: Resources, *, always_remove: bool = False) -> pulumi.ResourceOptions:
+        """The options of a host feature. Its removal is skipped when the machine is deleted, unless ``always_remove``."""
+        with_machine = None if always_remove else self.machine.resource
+        return pulumi.ResourceOptions(
+            parent=self.parent, depends_on=list(after), deleted_with=with_machine, delete_before_replace=True
+        )
 
     def declare_machine(self, after: Resources) -> None:
         """Declare the machine."""
@@ -100,7 +110,8 @@ class SwarmNode:
 
     def prepare(self, after: Resources) -> Resources:
         """Declare what the node needs before it runs tasks. Returns everything that its membership waits for."""
-        after = self._before_join([self.host, *after])
+        after = [self.host, *after]
+        after = [*after, *self._declare_features("before_join", after)]
         if self._saved is None:
             return after
         # Last, because the swarm starts its tasks as soon as it has its state.
@@ -138,29 +149,15 @@ class SwarmNode:
             adopted=machine.adopted,
             opts=opts,
         )
-        self._after_join()
+        self.installing = self._declare_features("after_join", [self.member])
         return self.member
 
-    def _before_join(self, after: Resources) -> Resources:
-        settings, spec, machine = self.settings, self.spec, self.machine
-        on_machine = pulumi.ResourceOptions(
-            parent=self.parent, depends_on=list(after), deleted_with=machine.resource, delete_before_replace=True
-        )
-        if settings.os.firewall is not None:
-            managers = self.managers if self.established else []
-            own = node_firewall.make(settings, settings.os.firewall, spec, self.at, machine.id, managers, on_machine)
-            # The node's own firewall comes first: it refuses rules that would lock this run out.
-            after = [*after, own, *machine.firewall([*after, own])]
-        if self.name in settings.file_servers:
-            opts = pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=list(after)))
-            self.file_server = shared_files.serve(settings, spec, self.at, machine.id, opts)
-            # Both install packages, and a mount is removed before its server.
-            on_machine = pulumi.ResourceOptions.merge(on_machine, pulumi.ResourceOptions(depends_on=[self.file_server]))
-            after = [*after, self.file_server]
-        after = [*after, *node_mounts.make(settings, spec, self.at, machine.id, on_machine)]
-        opts = pulumi.ResourceOptions(parent=self.parent, depends_on=list(after), delete_before_replace=True)
-        return [*after, *node_hooks.before_join(settings, spec, self.at, machine.id, opts)]
-
-    def _after_join(self) -> None:
-        opts = pulumi.ResourceOptions(parent=self.parent, depends_on=[self.member], delete_before_replace=True)
-        self.installing += node_hooks.in_swarm(self.settings, self.spec, self.at, self.machine.id, opts)
+    def _declare_features(self, phase: Literal["before_join", "after_join"], after: Resources) -> Resources:
+        """Declare the host features of one phase, each after those before it."""
+        made: list[pulumi.Resource] = []
+        for feature in FEATURES:
+            if declare := getattr(import_module(f"proxmox_swarm.components.features.{feature.name}"), phase, None):
+                resources = declare(self, [*after, *made])
+                self.features[feature.name] += resources
+                made += resources
+        return made

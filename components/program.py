@@ -8,7 +8,8 @@ import pulumi
 import pulumi.runtime
 
 from proxmox_swarm.components import preflight
-from proxmox_swarm.components.internal import engine_upgrade, shared_files, ssh_keys
+from proxmox_swarm.components.features import glusterfs
+from proxmox_swarm.components.internal import engine_upgrade, ssh_keys
 from proxmox_swarm.components.internal.recorded import read
 from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.components.internal.workloads.planned import plan
@@ -60,7 +61,7 @@ async def declare() -> SwarmCluster:
         rekeyed=await ssh_keys.check(settings, recorded, run.excluded),
         file_endings={name: rebuild.file_ending(node, recorded) for name, node in settings.nodes.items()},
         file_stems={name: rebuild.file_stem(settings, name, recorded) for name in settings.nodes},
-        folders=shared_files.folders(settings, planned.services),
+        folders=glusterfs.folders(settings, planned.services),
         engines=await engine_upgrade.find(settings) if last.established else None,
     )
     workloads = Workloads(settings, cluster, only=run.stacks, planned=planned, change=change, handover=taken_over)

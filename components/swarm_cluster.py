@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import pulumi
 
-from proxmox_swarm.components.internal import cluster_features, order
+from proxmox_swarm.components.features import glusterfs, hook
+from proxmox_swarm.components.internal import order
 from proxmox_swarm.components.machines.base import Context, Resources
 from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.manager_quorum import ManagerQuorum
@@ -83,7 +84,8 @@ class SwarmCluster(pulumi.ComponentResource):
         for platform in context.platforms.values():
             platform.finish()
 
-        self._volumes = cluster_features.declare(settings, self.nodes, folders or {}, self, self.cluster)
+        with_cluster = pulumi.ResourceOptions(parent=self, deleted_with=self.cluster)
+        self._volumes = glusterfs.volumes(settings, self.nodes, folders or {}, with_cluster)
         self.undeclared = self.quorum.find_undeclared(self.members, parent=self)
         self.ca = self.quorum.rotate_ca([*self.members.values(), self.undeclared])
         self.register_outputs({"clusterId": self.cluster.cluster_id})
@@ -170,4 +172,4 @@ class SwarmCluster(pulumi.ComponentResource):
 
     def run_after_up(self, services: Sequence[Service]) -> None:
         """Declare the nodes' ``afterUp`` hooks, which wait for these services and for all members."""
-        cluster_features.after_up(self.settings, self.nodes, self.members, services, self)
+        hook.after_up(self.nodes, self.members, services)

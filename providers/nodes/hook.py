@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, OperationError
+from proxmox_swarm.host.features import hook as shell
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target
-from proxmox_swarm.providers.support.lazy import Lazy
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
-
-if TYPE_CHECKING:
-    from proxmox_swarm.host.features import hook as shell
-else:
-    shell = Lazy("proxmox_swarm.host.features.hook")
 
 #: So many of the last lines that a hook wrote are shown.
 SHOWN = 10
@@ -102,7 +97,6 @@ class _Hook(Resource):
         name: str,
         *,
         at: Address,
-        machine: pulumi.Input[str],
         run: str | None,
         undo: str | None = None,
         there: pulumi.Input[str] | None = None,
@@ -117,7 +111,7 @@ class _Hook(Resource):
 
         ``parts``: ``there`` with the nodes' names for their ids, which a preview compares where ``there`` is unknown.
         """
-        props: dict[str, Any] = {**at, "machine": machine, "run": run, "undo": undo, "there": there, "parts": parts}
+        props: dict[str, Any] = {**at, "run": run, "undo": undo, "there": there, "parts": parts}
         props |= {"moments": dict(self.MOMENTS), "timeout": timeout, "local": local or None, "env": dict(env) or None}
         if secrets:
             props["secrets"] = pulumi.Output.secret(dict(secrets))

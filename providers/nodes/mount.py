@@ -2,116 +2,70 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any, NotRequired, TypedDict, Unpack
 
-import pulumi
-from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
+from pulumi import Output, ResourceOptions
+from pulumi.dynamic import Resource
 
-from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support.base import Address, Props, Provider, say
-from proxmox_swarm.providers.support.lazy import Lazy
-from proxmox_swarm.providers.support.on_node import as_found, log_in
-from proxmox_swarm.providers.workarounds import declared_now
-
-if TYPE_CHECKING:
-    from proxmox_swarm.host.features import mount
-else:
-    mount = Lazy("proxmox_swarm.host.features.mount")
+from proxmox_swarm.host.features import mount
+from proxmox_swarm.host.ssh.connection import Connection
+from proxmox_swarm.providers.support.base import Address, OnNode, say
+from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
 
-class MountProvider(Provider):
-    """``in_force`` is false where a refresh found something else on the node."""
+class Inputs(TypedDict):
+    """The fields of :class:`proxmox_swarm.host.features.mount.Mount`."""
 
-    watched = ("source", "type", "options", "client", "key", "machine", "recreated", "in_force")
-    replacing = ("machine",)
-
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
-        """Remember that this node is to have it still."""
-        declared_now.declare_version("mount", news["node"], news["path"], 0)
-        return CheckResult(news, [])
-
-    def create(self, props: dict[str, Any]) -> CreateResult:
-        """Before the node joins, or while it works."""
-        return CreateResult(f"{props['node']}:{props['path']}", _put(props))
-
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
-        """Whether it is as declared; what was recorded stays where the node does not answer."""
-        return as_found(
-            id_, props, f"mount {props['path']}", lambda ssh: {"in_force": mount.in_force(ssh, _mount(props))}
-        )
-
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
-        """As declared now."""
-        return UpdateResult(_put(_news))
-
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
-        """Unmount it. It fails where something uses it, but for a machine that is being replaced."""
-        try:
-            with log_in(_props) as ssh:
-                mount.remove(ssh, _props["path"])
-        except OperationError as error:
-            if _props["path"] not in declared_now.versions("mount", _props["node"]):
-                raise
-            say(_props["node"], f"{_props['path']} not unmounted: {str(error).splitlines()[0]}")
+    source: str
+    path: str
+    type: str
+    options: str
+    client: NotRequired[str | None]
+    key: NotRequired[str | None]
+    later: NotRequired[bool | None]
+    install_timeout: int
 
 
-def _put(props: Props) -> dict[str, Any]:
-    with log_in(props) as ssh:
-        away = mount.put(ssh, _mount(props), install_timeout=float(props["install_timeout"]))
-    if away:
-        waits = f"containers with {props['path']} wait for it ({away})"
-        say("swarm", f"{props['source']} does not answer {props['node']}: {waits}")
-    return {**props, "in_force": True}
+class State(OnNode[str], Inputs):
+    """The properties that the provider gets."""
 
 
-def _mount(props: Props) -> mount.Mount:
-    return mount.Mount(
-        props["source"],
-        props["path"],
-        props["type"],
-        props["options"],
-        props.get("client"),
-        props.get("key"),
-        later=bool(props.get("later")),
-    )
+class MountProvider(HostFeatureProvider[State]):
+    """Manages a systemd automount."""
+
+    feature, title = "mount", "mount {path}"
+    watched = ("source", "type", "options", "client", "key")
+
+    def instance(self, props: State) -> str:
+        """A node has one resource per path."""
+        return props["path"]
+
+    def apply_on(self, ssh: Connection, props: State, _previous: State | None) -> None:
+        """Set up the mount. A server that is offline is reported, and is not an error."""
+        if offline := mount.apply(ssh, _mount(props), install_timeout=props["install_timeout"]):
+            waits = f"containers with {props['path']} wait for it ({offline})"
+            say("swarm", f"{props['source']} does not answer {props['node']}: {waits}")
+
+    def check_on(self, ssh: Connection, props: State) -> list[str]:
+        """Check the units, without contacting the server."""
+        return mount.check(ssh, _mount(props))
+
+    def remove_from(self, ssh: Connection, props: State) -> None:
+        """Unmount it. Fails while it is in use."""
+        mount.remove(ssh, props["path"])
+
+
+def _mount(props: State) -> mount.Mount:
+    fields = (props["source"], props["path"], props["type"], props["options"], props.get("client"), props.get("key"))
+    return mount.Mount(*fields, later=bool(props.get("later")))
 
 
 class Mount(Resource, module="swarm", name="Mount"):
-    """The fields of :class:`proxmox_swarm.host.features.mount.Mount`, on one node; ``user`` is the node's own."""
+    """One mount on one node."""
 
-    def __init__(
-        self,
-        name: str,
-        *,
-        at: Address,
-        machine: pulumi.Input[str],
-        source: str,
-        path: str,
-        type: str,
-        options: str,
-        client: str | None,
-        key: str | None,
-        install_timeout: int,
-        later: bool = False,
-        opts: pulumi.ResourceOptions | None = None,
-    ) -> None:
-        super().__init__(
-            MountProvider(),
-            name,
-            {
-                **at,
-                "machine": machine,
-                "source": source,
-                "path": path,
-                "type": type,
-                "options": options,
-                "client": client,
-                "key": pulumi.Output.secret(key) if key else None,
-                "install_timeout": install_timeout,
-                "later": later or None,
-                "in_force": True,
-            },
-            pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=["key"]))
-            if key
-            else opts,
-        )
+    def __init__(self, name: str, at: Address, opts: ResourceOptions, **inputs: Unpack[Inputs]) -> None:
+        props: dict[str, Any] = {**at, **inputs, "in_force": True}
+        if key := inputs.get("key"):
+            props["key"] = Output.secret(key)
+            opts = ResourceOptions.merge(opts, ResourceOptions(additional_secret_outputs=["key"]))
+        super().__init__(MountProvider(), name, props, opts)

@@ -1,93 +1,59 @@
-"""``VirtualIp``: a manager that is ready to hold the cluster's one address."""
+"""``VirtualIp``: a manager that can hold the cluster's virtual IP."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import NotRequired, TypedDict, Unpack
 
-import pulumi
-from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
+from pulumi import ResourceOptions
+from pulumi.dynamic import Resource
 
-from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support.base import Address, Props, Provider, say
-from proxmox_swarm.providers.support.lazy import Lazy
-from proxmox_swarm.providers.support.on_node import as_found, log_in
-
-if TYPE_CHECKING:
-    from proxmox_swarm.host.features import virtual_ip
-else:
-    virtual_ip = Lazy("proxmox_swarm.host.features.virtual_ip")
+from proxmox_swarm.host.features import virtual_ip
+from proxmox_swarm.host.ssh.connection import Connection
+from proxmox_swarm.providers.support.base import Address, OnNode, say
+from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
 
-class VirtualIpProvider(Provider):
-    """``in_force`` is false where a refresh found something else on the node."""
+class Inputs(TypedDict):
+    """One of ``peers``, the managers' addresses, holds ``virtual``. ``port`` must answer on that manager."""
 
-    watched = ("virtual", "prefix", "port", "peers", "address", "machine", "recreated", "in_force")
-    replacing = ("machine",)
-
-    def create(self, props: dict[str, Any]) -> CreateResult:
-        """Have the node ready to take the address."""
-        return CreateResult(props["node"], _hold(props))
-
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
-        """Whether it is as declared; what was recorded stays where the node does not answer."""
-        return as_found(
-            id_, props, "virtual IP", lambda ssh: {"in_force": virtual_ip.holds(ssh, props["address"], _texts(props))}
-        )
-
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
-        """As declared now."""
-        return UpdateResult(_hold(_news))
-
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
-        """The others take the address at once; a node that does not answer does not hold it."""
-        try:
-            with log_in(_props) as ssh:
-                virtual_ip.release(ssh, _props["address"])
-        except OperationError as error:
-            say(_props["node"], f"virtual IP not released: {str(error).splitlines()[0]}")
+    virtual: str
+    prefix: int
+    port: NotRequired[int | None]
+    peers: list[str]
+    install_timeout: int
 
 
-def _hold(props: Props) -> dict[str, Any]:
-    with log_in(props) as ssh:
-        virtual_ip.hold(ssh, props["address"], _texts(props), install_timeout=float(props["install_timeout"]))
-    say(props["node"], f"ready to hold {props['virtual']}")
-    return {**props, "in_force": True}
+class State(OnNode[str], Inputs):
+    """The properties that the provider gets."""
 
 
-def _texts(props: Props) -> tuple[str, str]:
-    own, port = props["address"], props.get("port")
-    config = virtual_ip.configuration(own, list(props["peers"]), props["virtual"], int(props["prefix"]))
-    return config, virtual_ip.check(own, int(port) if port else None)
+class VirtualIpProvider(HostFeatureProvider[State]):
+    """Runs keepalived on a manager."""
+
+    feature, title = "virtual_ip", "virtual IP"
+    watched = ("virtual", "prefix", "port", "peers", "address")
+
+    def apply_on(self, ssh: Connection, props: State, _previous: State | None) -> None:
+        """Configure and start keepalived."""
+        virtual_ip.apply(ssh, _texts(props), install_timeout=props["install_timeout"])
+        say(props["node"], f"ready to hold {props['virtual']}")
+
+    def check_on(self, ssh: Connection, props: State) -> list[str]:
+        """Check the service and its configuration."""
+        return virtual_ip.check(ssh, _texts(props))
+
+    def remove_from(self, ssh: Connection, _props: State) -> None:
+        """Stop keepalived, so that another manager takes the address at once."""
+        virtual_ip.remove(ssh)
+
+
+def _texts(props: State) -> tuple[str, str]:
+    config = virtual_ip.configuration(props["address"], props["peers"], props["virtual"], props["prefix"])
+    return config, virtual_ip.health_check(props["address"], props.get("port"))
 
 
 class VirtualIp(Resource, module="swarm", name="VirtualIp"):
-    """``virtual`` is the address that one of ``peers`` has, all managers' own; ``port`` has to answer on that one."""
+    """keepalived on one manager."""
 
-    def __init__(
-        self,
-        name: str,
-        *,
-        at: Address,
-        machine: pulumi.Input[str],
-        virtual: str,
-        prefix: int,
-        port: int | None,
-        peers: list[str],
-        install_timeout: int,
-        opts: pulumi.ResourceOptions | None = None,
-    ) -> None:
-        super().__init__(
-            VirtualIpProvider(),
-            name,
-            {
-                **at,
-                "machine": machine,
-                "virtual": virtual,
-                "prefix": prefix,
-                "port": port,
-                "peers": peers,
-                "install_timeout": install_timeout,
-                "in_force": True,
-            },
-            opts,
-        )
+    def __init__(self, name: str, at: Address, opts: ResourceOptions, **inputs: Unpack[Inputs]) -> None:
+        super().__init__(VirtualIpProvider(), name, {**at, **inputs, "in_force": True}, opts)

@@ -13,7 +13,7 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.components.internal import node_firewall
+from proxmox_swarm.components.features import firewall
 from proxmox_swarm.components.machines.base import Machine
 from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.stack_config import encrypted_env
@@ -58,7 +58,7 @@ def plan(settings: Settings) -> Planned:
     _require_encryption(settings, specs)
     warnings = [*capacity.risks(specs.values(), nodes, settings.docker.version), *advised]
     if settings.os.firewall is not None:
-        warnings += node_firewall.closed_ports(settings.os.firewall, services)
+        warnings += firewall.closed_ports(settings.os.firewall, services)
     return Planned(nodes, specs, warnings, capacity.totals(services, nodes))
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 
+from proxmox_swarm.host.remote.shared.files import MARK
+
 DAEMON = "/etc/docker/daemon.json"
 RESOLVED = "/etc/systemd/resolved.conf.d/50-proxmox-swarm.conf"
 RESOLV = "/etc/resolv.conf"
@@ -16,7 +18,6 @@ PRUNE = "proxmox-swarm-prune"
 PRUNE_TIMER = f"/etc/systemd/system/{PRUNE}.timer"
 PRUNE_SERVICE = f"/etc/systemd/system/{PRUNE}.service"
 
-MARK = "Managed by proxmox-swarm"
 HEAD = f"# {MARK}: change the settings, not this file.\n"
 
 #: ``docker context create … host=ssh://user@node`` runs `docker system dial-stdio` there as that user. The socket stays

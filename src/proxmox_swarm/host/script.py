@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from importlib import resources
 from types import TracebackType
@@ -79,6 +79,13 @@ def run_script(
     """
     result = connection.run(ARGV, input=payload(name, args), sudo=sudo, timeout=timeout)
     return _answer(connection, what, result.code, result.stdout, result.stderr)
+
+
+def run_feature(
+    connection: Connection, feature: str, action: str, args: Mapping[str, Any], *, what: str, timeout: float
+) -> Any:
+    """Run one action (``apply``, ``check``, ``remove``) of ``remote/features/<feature>.py``; see :func:`run_script`."""
+    return run_script(connection, f"features/{feature}", {**args, "action": action}, what=what, timeout=timeout)
 
 
 def run_with_data(

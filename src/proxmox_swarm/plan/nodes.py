@@ -6,52 +6,31 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from proxmox_swarm.components.features import BY_TYPE, FEATURES
 from proxmox_swarm.host.public_keys import PREFIX
 from proxmox_swarm.host.state import RELOADABLE
 from proxmox_swarm.plan.fields import changed
 from proxmox_swarm.plan.model import Change, Field, Impact
-from proxmox_swarm.runner.state import MEMBER, MOUNT, OURS, VM
+from proxmox_swarm.runner.state import MEMBER, OURS, VM
 
 HOST_STATE = f"{OURS}HostState"
-VIRTUAL_IP = f"{OURS}VirtualIp"
-FIREWALL = f"{OURS}Firewall"
 VM_FIREWALL = f"{OURS}VmFirewall"
 #: Nothing is said of it: it comes and goes with its node, or with that one's firewall.
 FIREWALL_PEER = f"{OURS}FirewallPeer"
-LDAP = f"{OURS}Ldap"
-FILE_SERVER = f"{OURS}GlusterServer"
 HA = "proxmoxve:index/haresource:Haresource"
 #: What a step on these means for the node.
 MEANING = {
-    (VIRTUAL_IP, "create"): "may hold the virtual IP",
-    (VIRTUAL_IP, "delete"): "holds the virtual IP no more",
-    (FIREWALL, "delete"): "no firewall any more: all is open",
     (VM_FIREWALL, "create"): "its VM gets the firewall's rules in Proxmox VE, too",
     (VM_FIREWALL, "update"): "its VM's firewall in Proxmox VE is updated",
     (VM_FIREWALL, "delete"): "its VM has no firewall in Proxmox VE any more",
-    (FILE_SERVER, "create"): "keeps a copy of GlusterFS's volumes",
-    (FILE_SERVER, "delete"): "serves GlusterFS's volumes no more; its copies stay",
     (HA, "create"): "starts on another host from now on if its own dies",
     (HA, "update"): "other settings of its high availability",
     (HA, "delete"): "stays down from now on if its host dies",
-    (LDAP, "create"): "people from the LDAP directory may log in",
-    (LDAP, "delete"): "people from the LDAP directory may log in no more",
 }
 #: What the parts of a node are called.
-PARTS = {
-    VM: "VM",
-    HOST_STATE: "host settings",
-    FIREWALL: "firewall",
-    VIRTUAL_IP: "virtual IP",
-    MOUNT: "mount",
-    LDAP: "LDAP login",
-    FILE_SERVER: "GlusterFS server",
-}
+PARTS = {VM: "VM", HOST_STATE: "host settings", **{kind: feature.title for kind, feature in BY_TYPE.items()}}
 #: Inputs whose update changes only Pulumi's state.
 RECORDS = {"deleteUnreferencedDisksOnDestroy"}
-#: What of a mount people declare.
-MOUNTED = ("source", "type", "options")
-HOOKS = (f"{OURS}BeforeJoin", f"{OURS}InSwarm", f"{OURS}AfterUp")
 #: Verdicts on a member that does no work: how what is said of it begins.
 AILING = (
     "unreachable (",
@@ -104,12 +83,8 @@ def of_node(name: str, steps: Sequence[Step], said: Sequence[str], pinned: Seque
         return Change(Impact.DATA if lost else Impact.DOWN, "node", (name,), words + _down(pinned), fields)
     restarts = [key for key in _daemon(fields) if key not in RELOADABLE]
     also = ["its engine restarts, with all containers on it, in its turn"] if restarts else []
+    also += dict.fromkeys(_features(steps))
     also += [words for (kind, step), words in MEANING.items() if operation.get((kind, name)) == step]
-    also += [
-        f"mounts {s.new['source']} at {s.new['path']}" for s in steps if (s.kind, s.operation) == (MOUNT, "create")
-    ]
-    also += [f"unmounts {s.old['path']}" for s in steps if (s.kind, s.operation) == (MOUNT, "delete")]
-    also += ["runs hooks"] if any(s.kind in HOOKS and s.operation in ("create", "update") for s in steps) else []
     words = "; ".join([*said, *also])
     if lost:
         return Change(Impact.DATA, "node", (name,), words, fields)
@@ -120,6 +95,14 @@ def of_node(name: str, steps: Sequence[Step], said: Sequence[str], pinned: Seque
     if not words and not fields:
         words = "; ".join(_updates(steps))
     return Change(Impact.CHANGE, "node", (name,), words or "changed in place", fields) if words or fields else None
+
+
+def _features(steps: Sequence[Step]) -> Iterable[str]:
+    """What the steps on host features mean, in the order of the features."""
+    for feature in FEATURES:
+        for operation, text in feature.plan.items():
+            found = [step for step in steps if BY_TYPE.get(step.kind) is feature and step.operation == operation]
+            yield from (text.format_map(step.new or step.old) for step in found)
 
 
 def _updates(steps: Iterable[Step]) -> Iterable[str]:
@@ -138,13 +121,9 @@ def _fields(steps: Iterable[Step]) -> Iterable[Field]:
             yield from (f for f in changed(step.old, step.new) if f.path.partition(".")[0] in DECLARED)
         elif step.kind == VM and step.new.get("startup"):
             yield from changed(_startup(step.old), _startup(step.new))
-        elif step.kind == VIRTUAL_IP:
-            yield from (f for f in changed(step.old, step.new) if f.path in ("virtual", "port"))
-        elif step.kind == MOUNT:
-            at = f"{step.new['path']} "
-            yield from (replace(f, path=at + f.path) for f in changed(step.old, step.new) if f.path in MOUNTED)
-        elif step.kind == LDAP:
-            yield from (f for f in changed(step.old, step.new) if f.path.startswith(("directory.", "differing")))
+        elif feature := BY_TYPE.get(step.kind):
+            shown = (f for f in changed(step.old, step.new) if f.path.startswith(feature.shown))
+            yield from (replace(f, path=feature.shown_as.format_map(step.new) + f.path) for f in shown)
         elif step.kind == HOST_STATE:
             yield from changed(step.old.get("wanted") or {}, step.new.get("wanted") or {})
             yield from changed(_disk(step.old), _disk(step.new))

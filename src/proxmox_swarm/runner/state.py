@@ -14,7 +14,6 @@ FIRST_BOOT = f"{OURS}FirstBoot"
 HOST_STATE = f"{OURS}HostState"
 MEMBER = f"{OURS}Member"
 CLUSTER = f"{OURS}Cluster"
-MOUNT = f"{OURS}Mount"
 PROXMOX = "proxmoxve:"
 Json = dict[str, Any]
 

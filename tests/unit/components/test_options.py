@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from google.protobuf.json_format import MessageToDict
 
-from proxmox_swarm.components.internal import shared_files
+from proxmox_swarm.components.features import glusterfs
 from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.components.machines.proxmox.virtual_machine import MANUAL_OPTIONS
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
@@ -328,7 +328,7 @@ def test_folders_of_stacks_are_made_on_the_volume_that_they_are_on() -> None:
         service("/mnt/shared/volume", kind="volume"),
         {"TaskTemplate": {"ContainerSpec": {}}},
     ]
-    found = shared_files.folders(settings, services)
+    found = glusterfs.folders(settings, services)
     assert found == {"shared": ["a/b", "wiki"]}
     endpoint = settings.proxmox.endpoints[0]
     graph = run(lambda: SwarmCluster("prod", settings, endpoint=endpoint, established=True, folders=found))

@@ -1,12 +1,21 @@
 from __future__ import annotations
 
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import asyncssh
 import pytest
 
+from proxmox_swarm.host.remote.shared import undo
 from tests.unit.host.ssh_server import DIAL, FakeDocker, Server
+
+
+@pytest.fixture(autouse=True)
+def own_undo_record(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep host features away from this machine's /var/lib and systemd."""
+    monkeypatch.setattr(undo, "RECORD", tmp_path_factory.mktemp("var-lib") / "proxmox-swarm/features.json")
+    monkeypatch.setattr(undo, "run", lambda *argv: subprocess.CompletedProcess(argv, 1, "", ""))
 
 
 @pytest.fixture

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.host.remote import data_disk
+from proxmox_swarm.host.remote.shared import commands
 from tests import golden
 
 SERIAL = "data-1"
@@ -35,6 +36,7 @@ class Machine:
             folder.mkdir(parents=True)
         for name, value in {"BY_ID": self.by_id, "UNITS": self.units, "DOCKER": self.docker, "run": self.run}.items():
             monkeypatch.setattr(data_disk, name, value)
+        monkeypatch.setattr(commands, "run", self.run)
         monkeypatch.setattr(data_disk, "BY_UUID", self.link.parent, raising=False)
         monkeypatch.setattr(data_disk, "UDEV_TIMEOUT", 0, raising=False)
 
@@ -145,7 +147,7 @@ def released(machine: Machine) -> Path:
     machine.main()
     machine.joins()
     volume(machine.docker / "volumes", "db", "rows")
-    data_disk.write(f"{machine.root}/mnt", machine.by_id / f"scsi-0QEMU_QEMU_HARDDISK_{SERIAL}", volumes=True)
+    data_disk.write_units(f"{machine.root}/mnt", machine.by_id / f"scsi-0QEMU_QEMU_HARDDISK_{SERIAL}", volumes=True)
     unit = machine.units / data_disk.unit_of(f"{machine.root}/mnt")
     machine.log.clear()
     return unit
@@ -283,7 +285,7 @@ def test_a_node_at_work_is_asked_for_first_and_its_volumes_are_copied(machine: M
 def test_until_all_is_copied_dockerd_has_its_volumes_where_they_were(machine: Machine, broken: str) -> None:
     machine.plug()
     volume(machine.docker / "volumes", "db", "rows")
-    data_disk.write(f"{machine.root}/mnt", machine.link, volumes=False)
+    data_disk.write_units(f"{machine.root}/mnt", machine.link, volumes=False)
     machine.fails = broken
     with pytest.raises(SystemExit):
         machine.main()

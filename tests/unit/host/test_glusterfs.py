@@ -14,6 +14,7 @@ from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.remote.features import gluster_server, gluster_volume
+from proxmox_swarm.host.remote.shared import commands, packages
 from proxmox_swarm.host.target import Target
 from tests import golden
 
@@ -53,10 +54,10 @@ class Node:
         return subprocess.CompletedProcess(argv, code, out, "Host not connected" if code else "")
 
     def put(self) -> list[str]:
-        return list(gluster_server.main({**self.args, "action": "put", "timeout": 1})["renewed"])
+        return list(gluster_server.main({**self.args, "action": "apply", "timeout": 1}))
 
     def in_force(self) -> bool:
-        return bool(gluster_server.main({**self.args, "action": "look"})["in_force"])
+        return not gluster_server.main({**self.args, "action": "check"})
 
 
 @pytest.fixture
@@ -67,10 +68,11 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         "OTHERS": tmp_path / "var",
         "is_made": lambda *_: there.made,
         "is_brick": there.bricks.__contains__,
-        "PATIENCE": 0,
+        "PEER_TIMEOUT": 0,
     }.items():
         monkeypatch.setattr(gluster_server, name, value)
-    monkeypatch.setattr(gluster_server.packages, "need", lambda *_: None)
+    monkeypatch.setattr(commands, "run", there.run)
+    monkeypatch.setattr(packages, "need", lambda *_: None)
     monkeypatch.setattr(gluster_server.time, "sleep", lambda _: None)
     return there
 
@@ -124,7 +126,7 @@ def test_somebody_s_files_and_servers_are_left_alone(node: Node) -> None:
     with golden.raises(SystemExit, "shared"):
         node.put()
     (node.root / "var/vols/media").mkdir(parents=True)
-    other = {**node.args, "files": {f"{node.root}/elsewhere": ""}, "action": "put", "timeout": 1}
+    other = {**node.args, "files": {f"{node.root}/elsewhere": ""}, "action": "apply", "timeout": 1}
     with golden.raises(SystemExit, "media"):
         gluster_server.main(other)
 
@@ -215,35 +217,35 @@ def pool(monkeypatch: pytest.MonkeyPatch) -> Pool:
 
 def test_a_volume_is_made_once_its_servers_know_each_other(pool: Pool) -> None:
     pool.refusals = 2
-    pool.do("put")
+    pool.do("apply")
     assert pool.log == ["create", "create", "create", "set", "start", "start"]
-    assert pool.do("look") == {"in_force": True}
+    assert pool.do("check") == []
     assert pool.options["auth.allow"] == "10.0.12.30,10.0.12.40,10.0.12.41,10.0.12.42", "the nodes, and nobody else"
     assert (pool.options["cluster.quorum-type"], pool.options["cluster.server-quorum-type"]) == ("auto", "server")
     pool.log.clear()
-    pool.do("put")
+    pool.do("apply")
     assert pool.log == []
     pool.options["auth.allow"] = "*"
-    assert pool.do("look") == {"in_force": False}
+    assert pool.do("check") == ["shared"]
     with golden.raises(SystemExit, "10.0.12.99:/b"):
-        pool.do("put", bricks=["10.0.12.99:/b"])
+        pool.do("apply", bricks=["10.0.12.99:/b"])
 
 
 def test_a_volume_that_only_some_servers_run_is_started_on_all(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
-    pool.do("put")
+    pool.do("apply")
     pool.heard = 2
-    assert pool.do("look") == {"in_force": False}
-    assert pool.do("put") == {"served": 3}
+    assert pool.do("check") == ["shared"]
+    assert pool.do("apply") == 3
     monkeypatch.setattr(gluster_volume, "CONNECTING", 0.1)
     pool.away, pool.heard = 1, 2
-    assert pool.do("put") == {"served": 2}, "one that is down hears of it when it is back"
+    assert pool.do("apply") == 2, "one that is down hears of it when it is back"
 
 
 def test_a_volume_in_use_is_not_stopped_and_a_stopped_one_starts_with_its_files(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(gluster_volume, "UNMOUNTING", 0)
-    pool.do("put")
+    pool.do("apply")
     pool.mounts = 2
     with golden.raises(SystemExit, "2"):
         pool.do("remove")
@@ -252,7 +254,7 @@ def test_a_volume_in_use_is_not_stopped_and_a_stopped_one_starts_with_its_files(
     pool.do("remove")
     pool.do("remove")
     assert pool.log[-1] == "stop" and pool.log.count("stop") == 1
-    pool.do("put")
+    pool.do("apply")
     assert pool.state == "Started" and pool.log.count("create") == 1
 
 
@@ -266,11 +268,11 @@ def test_a_volume_in_use_is_not_stopped_and_a_stopped_one_starts_with_its_files(
     ],
 )
 def test_a_server_is_needed_while_others_lack_files(pool: Pool, copies: tuple[str, ...], found: Any) -> None:
-    pool.do("put")
+    pool.do("apply")
     pool.copies = dict(zip(BRICKS, copies, strict=True))
-    assert pool.do("copying") == {"away": found[0], "files": found[1]}
+    assert pool.do("copying") == tuple(found)
     pool.runs = False
-    assert pool.do("copying") == {"away": [], "files": 0}
+    assert pool.do("copying") == ([], 0)
 
 
 @pytest.fixture

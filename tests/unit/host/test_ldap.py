@@ -10,7 +10,7 @@ import pytest
 
 from proxmox_swarm.host.features import ldap
 from proxmox_swarm.host.remote.features import ldap as remote
-from proxmox_swarm.host.remote.shared import manager, packages
+from proxmox_swarm.host.remote.shared import commands, manager, packages
 from tests import golden
 
 DIRECTORY = ldap.Directory(
@@ -132,18 +132,19 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         "PROFILES": tmp_path,
         "INSTALLED": tmp_path / "packages",
         "STATE": tmp_path / "sss",
-        "PATIENCE": 0,
+        "GROUP_TIMEOUT": 0,
         "run": there.run,
         "asked_by_pam": lambda: True,
     }.items():
         monkeypatch.setattr(remote, name, value)
+    monkeypatch.setattr(commands, "run", there.run)
     monkeypatch.setattr(manager, "run", there.run)
     monkeypatch.setattr(packages, "release", lambda: {"ID": "debian"})
     return there
 
 
 def wanted(text: str) -> dict[str, object]:
-    return {"do": "admit", "files": {str(remote.CONFIG): [text, 0o600]}, "groups": ["admins"]}
+    return {"action": "apply", "files": {str(remote.CONFIG): [text, 0o600]}, "groups": ["admins"]}
 
 
 def test_what_is_in_force_is_not_restarted(node: Node) -> None:
@@ -151,13 +152,13 @@ def test_what_is_in_force_is_not_restarted(node: Node) -> None:
     assert "systemctl enable --now sssd.service" in node.did
     node.did.clear()
     assert remote.main(wanted(SSSD)) == []
-    assert node.did == ["systemctl is-active sssd.service"] * 2
+    assert node.did == ["systemctl is-active sssd.service"]
 
 
 def test_a_hand_edit_is_seen_and_so_is_a_file_that_others_may_read(node: Node) -> None:
     remote.main(wanted(SSSD))
     remote.CONFIG.chmod(0o644)
-    assert remote.main({**wanted(SSSD), "do": "look"}) == [str(remote.CONFIG)]
+    assert remote.main({**wanted(SSSD), "action": "check"}) == [str(remote.CONFIG)]
     remote.main(wanted(SSSD))
     assert remote.CONFIG.stat().st_mode & 0o777 == 0o600
 
@@ -184,14 +185,14 @@ def test_passwords_stay_remembered_until_it_is_another_directory(node: Node) -> 
 def test_somebody_s_own_sssd_is_left_alone(node: Node) -> None:
     remote.CONFIG.write_text("[sssd]\n")
     with golden.raises(SystemExit):
-        remote.main({"do": "install", "timeout": 1})
-    remote.main({"do": "dismiss", "files": {str(remote.CONFIG): [None, 0]}, "timeout": 1})
+        remote.main({"action": "install", "files": {}, "timeout": 1})
+    remote.main({"action": "remove", "files": {str(remote.CONFIG): [None, 0]}, "timeout": 1})
     assert remote.CONFIG.read_text() == "[sssd]\n" and node.did == []
 
 
 def test_what_was_installed_goes_with_it(node: Node) -> None:
     remote.main(wanted(SSSD))
     remote.INSTALLED.write_text("sssd-ldap\nsssd-common\n")
-    remote.main({"do": "dismiss", "files": {str(remote.CONFIG): [None, 0]}, "timeout": 1})
+    remote.main({"action": "remove", "files": {str(remote.CONFIG): [None, 0]}, "timeout": 1})
     assert node.did[-1] == "dpkg --purge sssd-ldap sssd-common"
     assert not remote.CONFIG.exists() and not remote.INSTALLED.exists()

@@ -13,10 +13,11 @@ import pytest
 from proxmox_swarm.host.features import mount as host_mount
 from proxmox_swarm.host.features.mount import Mount, units
 from proxmox_swarm.host.remote.features import mount as remote
+from proxmox_swarm.host.remote.shared import commands, packages
 from tests import golden
 
 MEDIA = "nas:/export/media"
-#: A connection that only `Node.run_script` would look at.
+#: A connection that only `Node.run_feature` would look at.
 CONN: Any = None
 
 
@@ -68,10 +69,10 @@ class Node:
         self.tell()
         return subprocess.CompletedProcess(argv, code, out, "")
 
-    def run_script(self, _conn: Any, name: str, args: dict[str, Any], **_: Any) -> dict[str, Any]:
+    def run_feature(self, _conn: Any, name: str, action: str, args: dict[str, Any], **_: Any) -> dict[str, Any]:
         """As it arrives there: JSON."""
-        assert name == "features/mount"
-        return remote.main(json.loads(json.dumps(args)))
+        assert name == "mount"
+        return remote.main(json.loads(json.dumps({**args, "action": action})))
 
     def systemctl(self, verb: str, *names: str) -> tuple[int, str]:
         links = [
@@ -106,10 +107,10 @@ class Node:
         return 0, ""
 
     def put(self, source: str = MEDIA, kind: str = "nfs", **fields: Any) -> str:
-        return host_mount.put(CONN, Mount(source, self.path, kind, **fields), install_timeout=5)
+        return host_mount.apply(CONN, Mount(source, self.path, kind, **fields), install_timeout=5)
 
     def in_force(self, source: str = MEDIA, kind: str = "nfs", **fields: Any) -> bool:
-        return host_mount.in_force(CONN, Mount(source, self.path, kind, **fields))
+        return not host_mount.check(CONN, Mount(source, self.path, kind, **fields))
 
     def remove(self) -> None:
         host_mount.remove(CONN, self.path)
@@ -118,11 +119,12 @@ class Node:
 @pytest.fixture
 def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node(tmp_path)
-    mine = {"UNITS": there.units, "PROCESSES": there.processes, "PATIENCE": 0.0, "LOCK": tmp_path / "lock"}
+    mine = {"UNITS": there.units, "PROCESSES": there.processes, "BUSY_TIMEOUT": 0.0, "LOCK": tmp_path / "lock"}
     for name, value in {**mine, "run": there.run}.items():
         monkeypatch.setattr(remote, name, value)
-    monkeypatch.setattr(remote.packages, "need", lambda *asked: there.installed.append(asked))
-    monkeypatch.setattr(host_mount, "run_script", there.run_script)
+    monkeypatch.setattr(commands, "run", there.run)
+    monkeypatch.setattr(packages, "need", lambda *asked: there.installed.append(asked[:3]))
+    monkeypatch.setattr(host_mount, "run_feature", there.run_feature)
     monkeypatch.setattr(host_mount, "KEYS", str(there.keys))
     return there
 
@@ -242,7 +244,7 @@ def test_a_key_is_in_a_file_that_only_root_reads(node: Node) -> None:
     assert file.read_text() == "two==", "as it was"
     assert "two==" not in repr(Mount(MEDIA, "/mnt/a", "ceph", key="two=="))
     node.remove()
-    assert [*node.keys.iterdir()] == []
+    assert not node.keys.exists()
 
 
 def test_a_change_that_fails_is_taken_back(node: Node) -> None:

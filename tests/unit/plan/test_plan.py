@@ -14,15 +14,9 @@ from pulumi.runtime import rpc
 from proxmox_swarm.plan.fields import UNKNOWN
 from proxmox_swarm.plan.model import Change, Field, Impact, Plan
 from proxmox_swarm.plan.nodes import (
-    FILE_SERVER,
-    FIREWALL,
     FIREWALL_PEER,
     HA,
-    HOOKS,
     HOST_STATE,
-    LDAP,
-    MOUNT,
-    VIRTUAL_IP,
     VM_FIREWALL,
     Step,
     of_node,
@@ -34,6 +28,11 @@ from proxmox_swarm.plan.services import SERVICE, USED
 from proxmox_swarm.runner.state import CLUSTER, MEMBER, OURS, VM
 from tests import golden
 from tests.unit.plan.record import GOLDEN, PREVIEWS, ROOT, SCENARIOS, state
+
+MOUNT, FIREWALL, FILE_SERVER, LDAP, VIRTUAL_IP = (
+    f"{OURS}{kind}" for kind in ("Mount", "Firewall", "GlusterServer", "Ldap", "VirtualIp")
+)
+HOOKS = (f"{OURS}BeforeJoin", f"{OURS}InSwarm", f"{OURS}AfterUp")
 
 RECORDED: dict[str, Any] = json.loads(gzip.decompress(PREVIEWS.read_bytes()))
 STATE = state()["deployment"]

@@ -9,14 +9,14 @@ from typing import Any
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host.features.firewall_rules import CHAIN
 from proxmox_swarm.host.files import HEAD
-from proxmox_swarm.host.script import run_script
+from proxmox_swarm.host.script import run_feature
 from proxmox_swarm.host.ssh.connection import Connection, log_in_anew
 
 TIMEOUT = 90.0
 #: For the new connection. A first packet that is lost is sent again after 1, 3 and 7 seconds.
 LOGIN = 15.0
-#: After so many seconds without a word the node itself takes the rules back.
-PATIENCE = 60
+#: Seconds after which the node reverts rules that were not confirmed.
+TRIAL_TIMEOUT = 60
 
 LOADER = f"""\
 #!/bin/sh
@@ -55,12 +55,12 @@ WantedBy=multi-user.target
 """
 
 
-def put(conn: Connection, rules: Mapping[str, str], *, guests: Sequence[str] = ()) -> None:
-    """Have the node go by these rules. ``guests`` count as its swarm's nodes for an hour.
+def apply(conn: Connection, rules: Mapping[str, str], *, guests: Sequence[str] = ()) -> None:
+    """Load these rules. ``guests`` count as its swarm's nodes for an hour.
 
     Raises HostError. Where nobody could log in any more the former rules are back, by the node itself if need be.
     """
-    trial = {"rules": rules, "loader": LOADER, "address": conn.target.address, "patience": PATIENCE}
+    trial = {"rules": rules, "loader": LOADER, "address": conn.target.address, "timeout": TRIAL_TIMEOUT}
     _do(conn, "try", "trying the firewall's rules", **trial)
     try:
         log_in_anew(conn.target, LOGIN)
@@ -73,17 +73,17 @@ def put(conn: Connection, rules: Mapping[str, str], *, guests: Sequence[str] = (
             cause=f"no new login gets through them ({error.cause.partition(chr(10))[0]})",
             hint="The former rules are back. Add the address that you come from to os.firewall.ssh, then run `up` again.",
         ) from error
-    _do(conn, "keep", "keeping the firewall's rules", unit=UNIT)
+    _do(conn, "apply", "keeping the firewall's rules", unit=UNIT)
     admit(conn, guests)
 
 
-def in_force(conn: Connection, rules: Mapping[str, str]) -> bool:
-    """Whether the node goes by these rules. Raises HostError."""
-    return bool(_do(conn, "look", "reading the firewall's rules", rules=rules)["in_force"])
+def check(conn: Connection, rules: Mapping[str, str]) -> list[str]:
+    """Return what differs from these rules. Raises HostError."""
+    return list(_do(conn, "check", "reading the firewall's rules", rules=rules))
 
 
 def remove(conn: Connection) -> None:
-    """Open all again, and leave nothing. Raises HostError."""
+    """Remove the rules, so that all ports are open. Raises HostError."""
     _do(conn, "remove", "removing the firewall")
 
 
@@ -93,8 +93,5 @@ def admit(conn: Connection, guests: Sequence[str]) -> None:
         _do(conn, "admit", "letting a node through the firewall", guests=list(guests))
 
 
-def _do(conn: Connection, action: str, what: str, **args: Any) -> dict[str, Any]:
-    found: dict[str, Any] = run_script(
-        conn, "features/firewall", {"action": action, **args}, what=what, timeout=TIMEOUT
-    )
-    return found
+def _do(conn: Connection, action: str, what: str, **args: Any) -> Any:
+    return run_feature(conn, "firewall", action, args, what=what, timeout=TIMEOUT)

@@ -11,7 +11,7 @@ from uuid import NAMESPACE_DNS, uuid5
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.files import HEAD
-from proxmox_swarm.host.script import run_script
+from proxmox_swarm.host.script import run_feature
 from proxmox_swarm.host.ssh.connection import Connection, connect
 from proxmox_swarm.host.target import Target
 
@@ -21,7 +21,7 @@ UNIT = "/etc/systemd/system/glusterd.service.d/50-proxmox-swarm.conf"
 PORTS = ("24007:24008", "49152:49251")
 #: For the steps of one change, each of which may wait for other servers.
 TIMEOUT = 600.0
-LOOK = 60.0
+CHECK_TIMEOUT = 60.0
 
 
 @dataclass(frozen=True)
@@ -69,48 +69,36 @@ def identity(node: str) -> str:
     return str(uuid5(NAMESPACE_DNS, node))
 
 
-def serve(conn: Connection, server: Server, *, install_timeout: float) -> list[str]:
-    """Have the node keep its copies; the volumes of which it had none any more, and gets one from the others.
-
-    Raises HostError.
-    """
-    args = {**_args(server), "action": "put", "timeout": install_timeout}
-    what = "serving GlusterFS"
-    found = run_script(conn, "features/gluster_server", args, what=what, timeout=install_timeout + TIMEOUT)
-    return list(found["renewed"])
+def apply(conn: Connection, server: Server, *, install_timeout: float) -> list[str]:
+    """Run the server. Return the volumes whose brick was lost and is healed from the others. Raises HostError."""
+    args, timeout = {**_args(server), "timeout": install_timeout}, install_timeout + TIMEOUT
+    return list(run_feature(conn, "gluster_server", "apply", args, what="serving GlusterFS", timeout=timeout))
 
 
-def serves(conn: Connection, server: Server) -> bool:
-    """Whether it does, with this set-up. Raises HostError."""
-    args = {**_args(server), "action": "look"}
-    return bool(
-        run_script(conn, "features/gluster_server", args, what="looking at GlusterFS", timeout=LOOK)["in_force"]
-    )
+def check(conn: Connection, server: Server) -> list[str]:
+    """Return what is not as declared on the server. Raises HostError."""
+    what = "looking at GlusterFS"
+    return list(run_feature(conn, "gluster_server", "check", _args(server), what=what, timeout=CHECK_TIMEOUT))
 
 
-def stop_serving(conn: Connection, server: Server) -> None:
-    """Stop it; the copies stay in their folder. Raises HostError."""
-    args = {**_args(server), "action": "remove"}
-    run_script(conn, "features/gluster_server", args, what="stopping GlusterFS", timeout=TIMEOUT)
+def remove(conn: Connection, server: Server) -> None:
+    """Stop and remove the server. Its bricks stay. Raises HostError."""
+    run_feature(conn, "gluster_server", "remove", _args(server), what="stopping GlusterFS", timeout=TIMEOUT)
 
 
-def start(conn: Connection, volume: Volume, folders: Sequence[str]) -> int:
-    """Have the volume, running and with these folders, by one of its servers; how many copies there are at this moment.
-
-    Raises HostError.
-    """
-    what = f"starting GlusterFS's volume {volume.name}"
-    return int(_volume(conn, "put", what, volume, TIMEOUT, folders=list(folders))["served"])
+def apply_volume(conn: Connection, volume: Volume, folders: Sequence[str]) -> int:
+    """Start the volume and create these folders in it. Return how many bricks are online. Raises HostError."""
+    return int(_volume(conn, "apply", "starting", volume, TIMEOUT, folders=list(folders)))
 
 
-def runs(conn: Connection, volume: Volume) -> bool:
-    """Whether it does, as declared. Raises HostError."""
-    return bool(_volume(conn, "look", f"looking at GlusterFS's volume {volume.name}", volume, LOOK)["in_force"])
+def check_volume(conn: Connection, volume: Volume) -> list[str]:
+    """Return what is not as declared about the volume. Raises HostError."""
+    return list(_volume(conn, "check", "looking at", volume, CHECK_TIMEOUT))
 
 
-def stop(conn: Connection, volume: Volume) -> None:
-    """Stop it; fails where somebody has it mounted. Its files stay where they are. Raises HostError."""
-    _volume(conn, "remove", f"stopping GlusterFS's volume {volume.name}", volume, TIMEOUT)
+def remove_volume(conn: Connection, volume: Volume) -> None:
+    """Stop the volume; its files stay. Raises HostError, also while it is mounted."""
+    _volume(conn, "remove", "stopping", volume, TIMEOUT)
 
 
 def await_copies(target: Target, timeout: float, say: Callable[[str], None]) -> None:
@@ -120,7 +108,7 @@ def await_copies(target: Target, timeout: float, say: Callable[[str], None]) -> 
     """
     limit, best = Deadline.after(timeout), None
     try:
-        conn = connect(target, LOOK)
+        conn = connect(target, CHECK_TIMEOUT)
     except Unreachable:
         return
     with conn:
@@ -141,16 +129,16 @@ def await_copies(target: Target, timeout: float, say: Callable[[str], None]) -> 
 
 
 def _copying(conn: Connection) -> tuple[list[str], int]:
-    """The copies that are away, and how many files are still to be copied."""
-    asked = {"action": "copying"}
-    found = run_script(conn, "features/gluster_volume", asked, what="looking at GlusterFS's copies", timeout=TIMEOUT)
-    return found["away"], found["files"]
+    """Return the offline bricks and the number of files that wait for healing."""
+    what = "looking at GlusterFS's copies"
+    offline, files = run_feature(conn, "gluster_volume", "copying", {}, what=what, timeout=TIMEOUT)
+    return offline, files
 
 
-def _volume(conn: Connection, action: str, what: str, volume: Volume, timeout: float, **more: Any) -> dict[str, Any]:
-    args = {**more, "action": action, "name": volume.name, "bricks": sorted(volume.bricks), "options": volume.options}
-    found: dict[str, Any] = run_script(conn, "features/gluster_volume", args, what=what, timeout=timeout)
-    return found
+def _volume(conn: Connection, action: str, verb: str, volume: Volume, timeout: float, **more: Any) -> Any:
+    args = {**more, "name": volume.name, "bricks": sorted(volume.bricks), "options": volume.options}
+    what = f"{verb} GlusterFS's volume {volume.name}"
+    return run_feature(conn, "gluster_volume", action, args, what=what, timeout=timeout)
 
 
 def _args(server: Server) -> dict[str, Any]:

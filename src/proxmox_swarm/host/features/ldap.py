@@ -7,10 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from proxmox_swarm.host.files import HEAD
-from proxmox_swarm.host.script import run_script
+from proxmox_swarm.host.script import run_feature, run_script
 from proxmox_swarm.host.ssh.connection import Connection
 
 CONFIG = "/etc/sssd/sssd.conf"
@@ -117,8 +116,8 @@ def files(directory: Directory, local: str) -> dict[str, tuple[str | None, int]]
     }
 
 
-def admit(conn: Connection, directory: Directory, *, install_timeout: float) -> list[str]:
-    """Have people log in with their account from the directory; returns its servers that do not answer.
+def apply(conn: Connection, directory: Directory, *, install_timeout: float) -> list[str]:
+    """Set up logins from the directory. Return its servers that do not answer.
 
     A directory that cannot be used as declared is found out before anything is changed. Raises HostError.
     """
@@ -133,28 +132,19 @@ def admit(conn: Connection, directory: Directory, *, install_timeout: float) -> 
         "groups": list(directory.login),
     }
     found = run_script(conn, "features/ldap_check", asked, what="asking the LDAP directory", timeout=TIMEOUT)
-    _run(conn, "installing SSSD", {"do": "install", "timeout": install_timeout}, install_timeout + TIMEOUT)
-    args = {"do": "admit", "files": files(directory, conn.target.user), "groups": list(directory.login)}
-    _run(conn, "setting up logins from the LDAP directory", args, TIMEOUT)
+    args = {"files": files(directory, conn.target.user), "groups": list(directory.login), "timeout": install_timeout}
+    run_feature(conn, "ldap", "install", args, what="installing SSSD", timeout=install_timeout + TIMEOUT)
+    run_feature(conn, "ldap", "apply", args, what="setting up logins from the LDAP directory", timeout=TIMEOUT)
     return list(found["away"])
 
 
-def differing(conn: Connection, directory: Directory) -> list[str]:
-    """What of it is not on the node as declared, in words. Raises HostError."""
-    args = {"do": "look", "files": files(directory, conn.target.user)}
-    return list(_run(conn, "reading the set-up of logins from the LDAP directory", args, TIMEOUT))
+def check(conn: Connection, directory: Directory) -> list[str]:
+    """Return the files and units that are not as declared. Raises HostError."""
+    args, what = {"files": files(directory, conn.target.user)}, "reading the set-up of logins from the LDAP directory"
+    return list(run_feature(conn, "ldap", "check", args, what=what, timeout=TIMEOUT))
 
 
-def dismiss(conn: Connection) -> None:
-    """Let nobody from the directory in any more, and leave nothing but people's homes. Raises HostError."""
-    absent = dict.fromkeys((CONFIG, CA, SUDO, SSHD, UNIT, HOMES), (None, 0))
-    _run(
-        conn,
-        "removing logins from the LDAP directory",
-        {"do": "dismiss", "files": absent, "timeout": TIMEOUT},
-        2 * TIMEOUT,
-    )
-
-
-def _run(conn: Connection, what: str, args: dict[str, Any], timeout: float) -> Any:
-    return run_script(conn, "features/ldap", args, what=what, timeout=timeout)
+def remove(conn: Connection) -> None:
+    """Remove logins from the directory. Home directories stay. Raises HostError."""
+    args = {"files": dict.fromkeys((CONFIG, CA, SUDO, SSHD, UNIT, HOMES), (None, 0)), "timeout": TIMEOUT}
+    run_feature(conn, "ldap", "remove", args, what="removing logins from the LDAP directory", timeout=2 * TIMEOUT)

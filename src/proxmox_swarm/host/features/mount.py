@@ -11,15 +11,15 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from proxmox_swarm.host.files import HEAD
-from proxmox_swarm.host.script import run_script
+from proxmox_swarm.host.script import run_feature
 from proxmox_swarm.host.ssh.connection import Connection
 
 #: So long whoever looks into the folder waits for the server, each time.
-PATIENCE = 30
+MOUNT_TIMEOUT = 30
 #: For containers that are ending, and for looking around.
 TIMEOUT = 120.0
 #: Ceph shuts out a node that it has not heard of for minutes: without the first the mount would stay dead. The second is how
-#: long unmounting may wait, too, as it does on Linux 6.12 for writes that have ended; systemd ends it after `PATIENCE`.
+#: long unmounting may wait, too, as it does on Linux 6.12 for writes that have ended; systemd ends it after `MOUNT_TIMEOUT`.
 CEPH_OPTIONS = ("recover_session=clean", "mount_timeout=20")
 
 
@@ -68,7 +68,7 @@ StartLimitIntervalSec=0
 What={_literal(mount.source)}
 Where={mount.path}
 Type={mount.type}
-{options}TimeoutSec={PATIENCE}
+{options}TimeoutSec={MOUNT_TIMEOUT}
 """,
         "automount": f"""\
 {HEAD}[Unit]
@@ -84,8 +84,8 @@ RequiredBy=docker.service
     }
 
 
-def put(conn: Connection, mount: Mount, *, install_timeout: float) -> str:
-    """Have it mounted whenever it is looked at, from now on; returns why it is not mounted yet where its server is away.
+def apply(conn: Connection, mount: Mount, *, install_timeout: float) -> str:
+    """Set up the automount. If the server is offline, return the error; otherwise "".
 
     Where the server refuses, or something uses what is mounted there now, all stays as it was. Raises HostError.
     """
@@ -98,19 +98,19 @@ def put(conn: Connection, mount: Mount, *, install_timeout: float) -> str:
         "later": mount.later,
         "timeout": install_timeout,
     }
-    found = _run(conn, "put", f"mounting {mount.source} at", mount.path, args, install_timeout + 2 * TIMEOUT)
-    return str(found["away"])
+    found = _run(conn, "apply", f"mounting {mount.source} at", mount.path, args, install_timeout + 2 * TIMEOUT)
+    return str(found)
 
 
-def in_force(conn: Connection, mount: Mount) -> bool:
-    """Whether it is set up as declared. The server is not asked, and may be away. Raises HostError."""
-    return bool(_run(conn, "look", "looking at the mount", mount.path, _declared(mount), TIMEOUT)["in_force"])
+def check(conn: Connection, mount: Mount) -> list[str]:
+    """Return what is not as declared. The server is not contacted. Raises HostError."""
+    return list(_run(conn, "check", "looking at the mount", mount.path, _declared(mount), TIMEOUT))
 
 
 def remove(conn: Connection, path: str) -> None:
-    """Unmount it for good. Raises HostError, where something uses it with what that is."""
+    """Unmount it and remove its units. Raises HostError, which names the users of a busy mount."""
     args = {"texts": {_key_file(path): None, "mount": None, "automount": None}}
-    _run(conn, "remove", "unmounting", path, args, TIMEOUT)
+    _run(conn, "remove", "unmounting", path, args, 2 * TIMEOUT)
 
 
 def _key_file(path: str) -> str:
@@ -136,7 +136,5 @@ def _literal(text: str) -> str:
     return text.replace("%", "%%")
 
 
-def _run(conn: Connection, action: str, what: str, path: str, args: dict[str, Any], timeout: float) -> dict[str, Any]:
-    asked = {"action": action, "path": path, **args}
-    found: dict[str, Any] = run_script(conn, "features/mount", asked, what=f"{what} {path}", timeout=timeout)
-    return found
+def _run(conn: Connection, action: str, what: str, path: str, args: dict[str, Any], timeout: float) -> Any:
+    return run_feature(conn, "mount", action, {"path": path, **args}, what=f"{what} {path}", timeout=timeout)

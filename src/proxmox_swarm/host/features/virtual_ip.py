@@ -6,10 +6,9 @@ The address stays where it is until that node fails the check, so a node that co
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from proxmox_swarm.host.files import HEAD
-from proxmox_swarm.host.script import run_script
+from proxmox_swarm.host.script import run_feature
 from proxmox_swarm.host.ssh.connection import Connection
 
 #: In the texts, the interface that has the node's own address: only the node knows its name.
@@ -56,28 +55,28 @@ vrrp_instance swarm {{
 """
 
 
-def check(own: str, port: int | None) -> str:
+def health_check(own: str, port: int | None) -> str:
     """The program that says whether a node may hold the address: its engine runs and, with ``port``, something answers."""
     answers = f" && exec 3<>/dev/tcp/{own}/{port}" if port else ""
     return f"#!/bin/bash\n{HEAD}systemctl is-active --quiet docker.service{answers}\n"
 
 
-def hold(conn: Connection, own: str, texts: tuple[str, str], *, install_timeout: float) -> None:
-    """Have keepalived run with this configuration and check, installed where it is absent. Raises HostError."""
-    args = {"change": True, "address": own, "config": texts[0], "check": texts[1], "timeout": install_timeout}
-    run_script(conn, "features/virtual_ip", args, what="holding the virtual IP", timeout=install_timeout + TIMEOUT)
+def apply(conn: Connection, texts: tuple[str, str], *, install_timeout: float) -> None:
+    """Install keepalived and run it with this configuration and health check. Raises HostError."""
+    args = {**_args(conn, texts), "timeout": install_timeout}
+    run_feature(conn, "virtual_ip", "apply", args, what="holding the virtual IP", timeout=install_timeout + TIMEOUT)
 
 
-def holds(conn: Connection, own: str, texts: tuple[str, str]) -> bool:
-    """Whether keepalived runs with this configuration and check. Raises HostError."""
-    args = {"change": False, "address": own}
-    found: dict[str, Any] = run_script(
-        conn, "features/virtual_ip", args, what="reading the virtual IP's set-up", timeout=TIMEOUT
-    )
-    return bool(found["running"]) and (found["config"], found["check"]) == texts
+def check(conn: Connection, texts: tuple[str, str]) -> list[str]:
+    """Return what differs from this configuration and health check. Raises HostError."""
+    what = "reading the virtual IP's set-up"
+    return list(run_feature(conn, "virtual_ip", "check", _args(conn, texts), what=what, timeout=TIMEOUT))
 
 
-def release(conn: Connection, own: str) -> None:
-    """Leave the address to others, for good. Raises HostError."""
-    args = {"change": True, "address": own, "config": None, "check": None, "timeout": TIMEOUT}
-    run_script(conn, "features/virtual_ip", args, what="releasing the virtual IP", timeout=2 * TIMEOUT)
+def remove(conn: Connection) -> None:
+    """Release the address and remove keepalived. Raises HostError."""
+    run_feature(conn, "virtual_ip", "remove", {}, what="releasing the virtual IP", timeout=2 * TIMEOUT)
+
+
+def _args(conn: Connection, texts: tuple[str, str]) -> dict[str, str]:
+    return {"address": conn.target.address, "config": texts[0], "script": texts[1]}

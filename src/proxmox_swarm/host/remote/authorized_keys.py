@@ -13,12 +13,13 @@ import json
 import os
 import pwd
 import re
-import secrets
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
+
+from proxmox_swarm.host.remote.shared import files
 
 #: Which keys are ours. A mark in authorized_keys itself would not last: cloud-init rewrites the lines of its keys.
 RECORD = Path("/var/lib/proxmox-swarm/authorized-keys.json")
@@ -72,23 +73,11 @@ def read(path: Path) -> list[str]:
 
 
 def write(path: Path, text: str) -> None:
-    """Replace a file atomically, mode 0600. Neither the file nor its folder may be a link."""
+    """Replace a file, mode 0600. Neither the file nor its folder may be a link."""
     for part in (path.parent, path):
         if part.is_symlink():
             raise Refused(f"{part} is a symbolic link")
-    folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-    new = f".{path.name}.{secrets.token_hex(8)}"
-    try:
-        with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder), "wb") as file:
-            file.write(text.encode(errors="surrogateescape"))
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(new, path.name, src_dir_fd=folder, dst_dir_fd=folder)
-        os.fsync(folder)
-    finally:
-        with suppress(FileNotFoundError):
-            os.unlink(new, dir_fd=folder)
-        os.close(folder)
+    files.write(path, text, 0o600, follow_folder=False)
 
 
 def from_user_data(found: dict[str, str]) -> dict[str, str]:
@@ -116,7 +105,6 @@ def reconcile(args: dict[str, Any]) -> dict[str, Any]:
         ours.update(by_data(added))
     if added or removed:
         # The record first: after a crash between the two, no key of ours passes for one added by hand.
-        RECORD.parent.mkdir(parents=True, exist_ok=True)
         write(RECORD, json.dumps({**record, args["user"]: list(ours.values())}))
         lines = [*(line for line in lines if line not in removed), *added]
         with as_account(account):

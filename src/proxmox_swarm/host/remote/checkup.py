@@ -13,13 +13,14 @@ import re
 import select
 import socket
 import struct
-import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+
+from proxmox_swarm.host.remote.shared.commands import run
 
 #: What a probe begins with, behind the eight bytes that are the header of UDP and of ESP.
 MARK = b"psdr"
@@ -85,7 +86,7 @@ def resolves(server: str, patience: float) -> bool:
 def engine() -> str:
     """The version of a dockerd that runs. One that was stopped is not asked: its socket would start it."""
     ask = "systemctl is-active --quiet docker.service && timeout 10 docker version --format '{{.Server.Version}}'"
-    return subprocess.run(["sh", "-c", ask], check=False, capture_output=True, text=True).stdout.strip()
+    return run("sh", "-c", ask).stdout.strip()
 
 
 def main(args: dict[str, Any]) -> Any:

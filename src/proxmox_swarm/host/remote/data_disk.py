@@ -22,17 +22,19 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import time
 from pathlib import Path
 from typing import Any
+
+from proxmox_swarm.host.remote.shared.commands import must, run
+from proxmox_swarm.host.remote.shared.files import MARK, write
 
 BY_ID = Path("/dev/disk/by-id")
 BY_UUID = Path("/dev/disk/by-uuid")
 #: Seconds for udev to link a new file system.
 UDEV_TIMEOUT = 60.0
 UNITS = Path("/etc/systemd/system")
-OURS = "# Managed by proxmox-swarm\n"
+OURS = f"# {MARK}\n"
 GUARD = "docker.service.d/50-proxmox-swarm-data.conf"
 DOCKER = Path("/var/lib/docker")
 #: On the data disk.
@@ -47,19 +49,6 @@ BACK = "proxmox-swarm-docker-back.timer"
 
 class AbsentError(SystemExit):
     """No disk carries the serial number, or it does not show its size."""
-
-
-def run(*argv: str, timeout: float | None = 300) -> subprocess.CompletedProcess[str]:
-    """Run a program, keep what it says."""
-    return subprocess.run(argv, check=False, capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL)
-
-
-def must(*argv: str, timeout: float | None = 300) -> str:
-    """Run a program that has to succeed."""
-    result = run(*argv, timeout=timeout)
-    if result.returncode != 0:
-        raise SystemExit(f"{' '.join(argv)}: {(result.stderr or result.stdout).strip()}")
-    return result.stdout.strip()
 
 
 def serials() -> dict[Path, str]:
@@ -165,18 +154,7 @@ def is_stranded(mount: str) -> bool:
     return run("systemctl", "is-active", ENGINE[1]).stdout.strip() != "active"
 
 
-def replace(path: Path, text: str) -> None:
-    """Write a unit atomically and durably: dockerd does not start with half of one."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(f"{path.name}~")
-    with new.open("w") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    new.replace(path)
-
-
-def write(mount: str, device: Path, *, volumes: bool) -> None:
+def write_units(mount: str, device: Path, *, volumes: bool) -> None:
     """The units that mount the disk, and the volumes' folder on it, and have dockerd wait for them."""
     where = DOCKER / "volumes"
     head = f"{OURS}[Unit]\nBefore=docker.service\n"
@@ -187,13 +165,8 @@ def write(mount: str, device: Path, *, volumes: bool) -> None:
     if volumes:
         bind = f"[Mount]\nWhat={mount}/{FOLDER}\nWhere={where}\nType=none\nOptions=bind\n"
         texts[unit_of(str(where))] = f"{head}RequiresMountsFor={mount}\n{bind}{tail}"
-    changed = False
-    for name, text in texts.items():
-        path = UNITS / name
-        if not path.exists() or path.read_text() != text:
-            replace(path, text)
-            changed = True
-    if changed:
+    changed = [write(UNITS / name, text) for name, text in texts.items()]
+    if any(changed):
         must("systemctl", "daemon-reload")
 
 
@@ -240,7 +213,7 @@ def take_volumes(mount: str, device: Path) -> None:
         for volume in folder.glob("[0-9a-f]" * 64):
             shutil.rmtree(volume)
     folder.mkdir(mode=0o701, exist_ok=True)
-    write(mount, device, volumes=True)
+    write_units(mount, device, volumes=True)
     if own:
         put_aside(volumes)
     volumes.mkdir(mode=0o701, parents=True, exist_ok=True)
@@ -256,7 +229,7 @@ def mount_disk(device: Path, mount: str, former: str, *, stranded: bool = False)
     link = by_uuid(device, mounted=bool(source))
     Path(mount).mkdir(parents=True, exist_ok=True)
     along = bool(former) and are_at(former)
-    write(mount, link, volumes=along or stranded or are_at(mount))
+    write_units(mount, link, volumes=along or stranded or are_at(mount))
     unit = unit_of(str(DOCKER / "volumes"))
     if along:
         must("systemctl", "stop", unit)

@@ -14,6 +14,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared.commands import run
+
 DAEMON = Path("/etc/docker/daemon.json")
 CERTIFICATE = "swarm/certificates/swarm-node.crt"
 
@@ -39,7 +41,7 @@ def disk(path: Path, mounted: bool) -> dict[str, Any] | None:
 def output(*argv: str) -> str:
     """What a program prints; "" if it is missing or hangs."""
     try:
-        done = subprocess.run(argv, check=False, capture_output=True, text=True, timeout=5, stdin=subprocess.DEVNULL)
+        done = run(*argv, timeout=5)
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return done.stdout.strip()

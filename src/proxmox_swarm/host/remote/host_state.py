@@ -30,13 +30,14 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared.commands import run
 from proxmox_swarm.host.remote.shared.dnf import Dnf
+from proxmox_swarm.host.remote.shared.files import MARK, is_foreign, read, write
 
 DAEMON = Path("/etc/docker/daemon.json")
 PENDING = Path("/run/proxmox-swarm-dockerd-restart-pending")
 #: Docker is being installed, or its installation was cut short; see docker_install.
 UNFINISHED = Path("/var/lib/proxmox-swarm/docker-install-unfinished")
-MARK = "Managed by proxmox-swarm"
 RESOLVED = Path("/etc/systemd/resolved.conf.d/50-proxmox-swarm.conf")
 RESOLV = Path("/etc/resolv.conf")
 RESOLV_BEFORE = Path("/etc/resolv.conf.before-proxmox-swarm")
@@ -50,37 +51,9 @@ RELOAD_TIMEOUT = 10.0
 INSTALL_TIMEOUT = 180.0
 
 
-def run(*argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-    """Run a program, keep what it says."""
-    return subprocess.run(argv, check=False, capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL)
-
-
 def dockerd() -> str | None:
     """Where dockerd is: Docker's packages put it into /usr/bin, Debian's into /usr/sbin."""
     return shutil.which("dockerd", path="/usr/bin:/usr/sbin:/usr/local/bin:/usr/local/sbin")
-
-
-def read(path: Path) -> str | None:
-    """A file's text, or None."""
-    try:
-        return path.read_text(errors="replace")
-    except (FileNotFoundError, NotADirectoryError):
-        return None
-
-
-def write(path: Path, text: str | None, mode: int = 0o644) -> bool:
-    """Make a file be like this (None: absent), whole or not at all; whether that changed anything."""
-    if read(path) == text and (text is None or (not path.is_symlink() and path.stat().st_mode & 0o777 == mode)):
-        return False
-    if text is None:
-        path.unlink()
-        return True
-    path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(path.name + ".proxmox-swarm-new")
-    new.write_text(text)
-    new.chmod(mode)
-    new.replace(path)
-    return True
 
 
 def resolved_runs() -> bool:
@@ -316,7 +289,7 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
         for path, (text, mode) in args["files"].items():
             if path == args["timer"]:
                 set_timer(Path(path), text)
-            elif path not in args["spare"] or MARK in (read(Path(path)) or MARK):
+            elif path not in args["spare"] or not is_foreign(Path(path)):
                 write(Path(path), text, mode)
         set_names(args["resolved"], args["resolv"], running)
         outcome = set_daemon(args)

@@ -35,6 +35,8 @@ import time
 from pathlib import Path
 from typing import IO, Any
 
+from proxmox_swarm.host.remote.shared.commands import run
+
 SOCKET = "/var/run/docker.sock"
 GUARD = "proxmox-swarm-docker-back"
 MARK = "proxmox-swarm-recovery"
@@ -44,11 +46,6 @@ COPIED = "proxmox-swarm-copied"
 #: What a manager needs to start as the same node. ``worker`` has only the tasks of this machine's containers.
 IDENTITY = (STATE, "state.json", "certificates", "raft")
 COPY_ATTEMPTS = 20
-
-
-def run(*argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-    """Run a program, keep what it says."""
-    return subprocess.run(argv, check=False, capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL)
 
 
 def units() -> list[str]:

@@ -30,6 +30,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared.commands import run
+
 DATA = "_data"
 #: What a volume's name has behind it while it is not there as a whole.
 ARRIVING = ".proxmox-swarm-arriving"
@@ -117,7 +119,7 @@ def measure(data: Path, *, contents: bool) -> dict[str, Any]:
 
 def docker(*argv: str) -> str:
     """What the Docker CLI answers."""
-    done = subprocess.run(["docker", *argv], capture_output=True, text=True, check=False, stdin=subprocess.DEVNULL)
+    done = run("docker", *argv, timeout=None)
     if done.returncode != 0:
         raise SystemExit(f"docker {' '.join(argv[:2])}: {done.stderr.strip()}")
     return done.stdout.strip()

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field, replace
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.components.features import BY_TYPE, FEATURES
 from proxmox_swarm.proxmox.api.client import Client
 from proxmox_swarm.proxmox.hosts import absent, whereabouts
 from proxmox_swarm.runner.state import (
     FIRST_BOOT,
     MEMBER,
-    MOUNT,
     OURS,
     PROXMOX,
     VM,
@@ -32,7 +32,7 @@ from proxmox_swarm.runner.state import (
     node_of,
     resources_of,
 )
-from proxmox_swarm.settings.derive import keys_file_name, mount_name
+from proxmox_swarm.settings.derive import keys_file_name
 from proxmox_swarm.settings.model import Settings
 
 #: What the URNs of a node's resources have in front of their type; stacks, overlays and secrets may have a node's name.
@@ -133,7 +133,7 @@ def on_hosts(state: Json, hosts: Mapping[str, str], located: Mapping[str, str] |
             nodes[node] = offline[0]
     parts = [r for r in resources_of(state) if r["type"].startswith(PROXMOX)]
     there = [r for r in parts if host_of(r) in hosts or node_of(r) in nodes]
-    return Exclusions(hosts, nodes, tuple(dict.fromkeys([*nodes, *map(name_of, there), *_mounts(state, nodes)])))
+    return Exclusions(hosts, nodes, tuple(dict.fromkeys([*nodes, *map(name_of, there), *_features(state, nodes)])))
 
 
 def with_requested(settings: Settings, state: Json, excluded: Exclusions, names: Iterable[str]) -> Exclusions:
@@ -146,26 +146,26 @@ def with_requested(settings: Settings, state: Json, excluded: Exclusions, names:
             known = ", ".join(name for name in settings.nodes if name in made) or "none"
             raise CommandError(f"{node} cannot be excluded: {why}. Those that can: {known}")
     here = [name for name in excluded.nodes if name in settings.nodes]
-    names = [*excluded.names, *_all_of(settings, state, requested), *_undone(settings, here)]
+    names = [*excluded.names, *_all_of(settings, state, requested), *_declared_names(settings, here)]
     return replace(excluded, requested=requested, names=tuple(dict.fromkeys(names)))
 
 
 def _all_of(settings: Settings, state: Json, nodes: Collection[str]) -> list[str]:
     """The names of all resources that are a node's own."""
     parts = [name_of(r) for r in resources_of(state) if r["type"].startswith(PROXMOX) and node_of(r) in nodes]
-    return [*nodes, *parts, *_mounts(state, nodes), *_undone(settings, nodes)]
+    return [*nodes, *parts, *_features(state, nodes), *_declared_names(settings, nodes)]
 
 
-def _mounts(state: Json, nodes: Collection[str]) -> list[str]:
-    """Network mounts: a node may have several, so they are not called as it is."""
-    return [name_of(r) for r in resources_of(state) if r["type"] == MOUNT and node_of(r) in nodes]
+def _features(state: Json, nodes: Collection[str]) -> list[str]:
+    """The names of the nodes' host features. Not all are named after their node."""
+    return [name_of(r) for r in resources_of(state) if r["type"] in BY_TYPE and node_of(r) in nodes]
 
 
-def _undone(settings: Settings, nodes: Iterable[str]) -> list[str]:
-    """What is not in the state where it is declared meanwhile: the VMs that own data disks, mounts, SSH keys."""
+def _declared_names(settings: Settings, nodes: Iterable[str]) -> list[str]:
+    """The resources that may not be in the state yet: holders of data disks, host features, SSH keys."""
     holders = [data.holder_name for name in nodes if (data := settings.nodes[name].data)]
-    mounts = [mount_name(name, mount.path) for name in nodes for mount in settings.mounts]
-    return [*holders, *mounts, *map(keys_file_name, nodes)]
+    features = [name for node in nodes for feature in FEATURES for name in feature.names(settings, node)]
+    return [*holders, *features, *map(keys_file_name, nodes)]
 
 
 def require_excludable(settings: Settings, state: Json, excluded: Exclusions) -> None:

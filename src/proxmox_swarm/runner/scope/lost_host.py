@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from proxmox_swarm.components.features import BY_TYPE
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.runner.state import (
     MEMBER,
@@ -19,25 +20,7 @@ from proxmox_swarm.runner.state import (
 )
 
 #: What stands for a node's machine besides what Proxmox VE has: made anew with the next one.
-OF_THE_MACHINE = (
-    *(
-        f"{OURS}{kind}"
-        for kind in (
-            "Claim",
-            "HostState",
-            "Firewall",
-            "VmFirewall",
-            "Mount",
-            "Ldap",
-            "VirtualIp",
-            "GlusterServer",
-            "BeforeJoin",
-            "InSwarm",
-            "AfterUp",
-        )
-    ),
-    MEMBER,
-)
+OF_THE_MACHINE = (*(f"{OURS}{kind}" for kind in ("Claim", "HostState", "VmFirewall")), *BY_TYPE, MEMBER)
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,7 @@ from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import firewall
 from proxmox_swarm.host.features.firewall_rules import rules
 from proxmox_swarm.host.remote.features import firewall as remote
+from proxmox_swarm.host.remote.shared import commands
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.settings.schema import Firewall
@@ -82,24 +83,24 @@ class Node:
     def __init__(self) -> None:
         self.did: list[str] = []
 
-    def run_script(self, _: Any, name: str, args: dict[str, Any], **__: Any) -> dict[str, Any]:
-        assert name == "features/firewall"
-        self.did.append(args["action"])
+    def run_feature(self, _: Any, name: str, action: str, *_args: Any, **__: Any) -> dict[str, Any]:
+        assert name == "firewall"
+        self.did.append(action)
         return {}
 
 
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node()
-    monkeypatch.setattr(firewall, "run_script", there.run_script)
+    monkeypatch.setattr(firewall, "run_feature", there.run_feature)
     return there
 
 
 def test_rules_stay_once_a_new_login_has_come_through_them(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(firewall, "log_in_anew", lambda *_: node.did.append("login"))
-    firewall.put(Connection(TARGET), RULES)
-    firewall.put(Connection(TARGET), RULES, guests=["10.0.4.32"])
-    assert node.did == ["try", "login", "keep", "try", "login", "keep", "admit"]
+    firewall.apply(Connection(TARGET), RULES)
+    firewall.apply(Connection(TARGET), RULES, guests=["10.0.4.32"])
+    assert node.did == ["try", "login", "apply", "try", "login", "apply", "admit"]
 
 
 def test_rules_that_lock_us_out_are_taken_back(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -108,7 +109,7 @@ def test_rules_that_lock_us_out_are_taken_back(node: Node, monkeypatch: pytest.M
 
     monkeypatch.setattr(firewall, "log_in_anew", refuse)
     with golden.raises(HostError, "app-1", "port 22 does not answer", "os.firewall.ssh"):
-        firewall.put(Connection(TARGET), RULES)
+        firewall.apply(Connection(TARGET), RULES)
     assert node.did == ["try", "undo"]
 
 
@@ -131,13 +132,14 @@ class System:
 @pytest.fixture
 def system(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> System:
     there = System()
+    monkeypatch.setattr(commands, "run", there.run)
     monkeypatch.setattr(remote, "run", there.run)
     for name, file in (("LOADER", "load"), ("RULES", "kept"), ("TRIAL", "trial"), ("UNIT", "boot.service")):
         monkeypatch.setattr(remote, name, tmp_path / file)
     return there
 
 
-TRY = {"action": "try", "rules": RULES, "loader": "#!/bin/sh\n", "address": "10.0.4.30", "patience": 60}
+TRY = {"action": "try", "rules": RULES, "loader": "#!/bin/sh\n", "address": "10.0.4.30", "timeout": 60}
 
 
 def test_the_node_takes_rules_back_by_itself(system: System) -> None:
@@ -169,22 +171,22 @@ def test_a_node_whose_own_interface_counts_as_docker_s_is_refused(system: System
 
 def test_what_is_kept_comes_back_at_boot_and_all_of_it_goes(system: System, tmp_path: Path) -> None:
     remote.main(TRY)
-    remote.main({"action": "keep", "unit": "[Unit]\n"})
-    assert remote.read(remote.RULES) == RULES and "systemctl enable boot.service" in system.ran
+    remote.main({"action": "apply", "unit": "[Unit]\n"})
+    assert remote.read_rules(remote.RULES) == RULES and "systemctl enable boot.service" in system.ran
     remote.main({"action": "remove"})
     assert "load kept" in system.ran and list(tmp_path.iterdir()) == []
 
 
 def test_the_kernel_s_rules_are_compared_as_iptables_writes_them(system: System, monkeypatch: Any) -> None:
     remote.main(TRY)
-    remote.main({"action": "keep", "unit": "[Unit]\n"})
-    look = {"action": "look", "rules": RULES}
-    assert remote.main(look) == {"in_force": True}
-    assert remote.main({**look, "rules": {"iptables": "other"}}) == {"in_force": False}
+    remote.main({"action": "apply", "unit": "[Unit]\n"})
+    look = {"action": "check", "rules": RULES}
+    assert remote.main(look) == []
+    assert remote.main({**look, "rules": {"iptables": "other"}}) == ["rules"]
 
     def run(*argv: str) -> subprocess.CompletedProcess[str]:
         there = "-A PREROUTING -j PROXMOX-SWARM\n" if argv[0] == "unshare" else ":PREROUTING ACCEPT [5:300]\n"
         return subprocess.CompletedProcess(argv, 0, there, "")
 
     monkeypatch.setattr(remote, "run", run)
-    assert remote.main(look) == {"in_force": False}, "flushed by hand"
+    assert remote.main(look) == ["rules"], "flushed by hand"

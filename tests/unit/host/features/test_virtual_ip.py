@@ -5,17 +5,17 @@ from __future__ import annotations
 import json
 import subprocess
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from proxmox_swarm.host.features import virtual_ip
 from proxmox_swarm.host.remote.features import virtual_ip as remote
+from proxmox_swarm.host.remote.shared import commands
 from tests import golden
 
 OWN, OTHERS = "10.0.4.31", ["10.0.4.30", "10.0.4.31", "10.0.4.32"]
-TEXTS = (virtual_ip.configuration(OWN, OTHERS, "10.0.4.20", 24), virtual_ip.check(OWN, 443))
-WANTED = {"change": True, "address": OWN, "config": TEXTS[0], "check": TEXTS[1], "timeout": 1}
+TEXTS = (virtual_ip.configuration(OWN, OTHERS, "10.0.4.20", 24), virtual_ip.health_check(OWN, 443))
+WANTED = {"action": "apply", "address": OWN, "config": TEXTS[0], "script": TEXTS[1], "timeout": 1}
 
 
 class Node:
@@ -46,6 +46,7 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         "run": there.run,
     }.items():
         monkeypatch.setattr(remote, name, value)
+    monkeypatch.setattr(commands, "run", there.run)
     monkeypatch.setattr(remote.packages, "need", lambda *_: None)
     return there
 
@@ -55,8 +56,7 @@ def test_it_runs_with_the_interface_that_has_the_node_s_address(node: Node) -> N
     text = remote.CONFIG.read_text()
     assert "interface ens19\n" in text and "unicast_src_ip 10.0.4.31\n" in text
     assert "10.0.4.31\n    }" not in text and "        10.0.4.30\n        10.0.4.32\n    }" in text, "no peer of itself"
-    found = remote.main({"change": False, "address": OWN})
-    assert (found["config"], found["check"], found["running"]) == (*TEXTS, True)
+    assert remote.main({**WANTED, "action": "check"}) == []
 
 
 def test_what_is_in_force_is_not_restarted(node: Node) -> None:
@@ -64,7 +64,7 @@ def test_what_is_in_force_is_not_restarted(node: Node) -> None:
     node.did.clear()
     remote.main(WANTED)
     assert "stop" not in node.did
-    other = {**WANTED, "check": virtual_ip.check(OWN, 80)}
+    other = {**WANTED, "script": virtual_ip.health_check(OWN, 80)}
     remote.main(other)
     assert node.did == ["start", "stop", "start"]
 
@@ -72,14 +72,14 @@ def test_what_is_in_force_is_not_restarted(node: Node) -> None:
 def test_a_hand_edit_is_seen(node: Node) -> None:
     remote.main(WANTED)
     remote.CONFIG.write_text(remote.CONFIG.read_text().replace("nopreempt\n", ""))
-    assert remote.main({"change": False, "address": OWN})["config"] != TEXTS[0]
+    assert remote.main({**WANTED, "action": "check"}) == [str(remote.CONFIG)]
 
 
 def test_somebody_s_own_keepalived_is_left_alone(node: Node) -> None:
     remote.CONFIG.write_text("vrrp_instance mine {}\n")
     with golden.raises(SystemExit):
         remote.main(WANTED)
-    remote.main({**WANTED, "config": None, "check": None})
+    remote.main({"action": "remove"})
     assert remote.CONFIG.read_text() == "vrrp_instance mine {}\n" and node.did == []
 
 
@@ -87,12 +87,6 @@ def test_one_that_does_not_run_says_why(node: Node) -> None:
     node.starts = False
     with golden.raises(SystemExit, "reason", "keepalived"):
         remote.main(WANTED)
-
-
-def test_nothing_is_left_when_it_is_released(node: Node) -> None:
-    remote.main(WANTED)
-    released: dict[str, Any] = remote.main({**WANTED, "config": None, "check": None})
-    assert released == {"config": None, "check": None, "running": False}
 
 
 def test_under_selinux_the_check_is_where_keepalived_may_run_it(
@@ -104,6 +98,6 @@ def test_under_selinux_the_check_is_where_keepalived_may_run_it(
     config = TEXTS[0].replace(virtual_ip.CHECK, str(remote.CHECK))
     remote.main({**WANTED, "config": config})
     assert f'script "{script}"' in remote.CONFIG.read_text() and not remote.CHECK.exists()
-    assert remote.main({"change": False, "address": OWN}) == {"config": config, "check": TEXTS[1], "running": True}
-    remote.main({**WANTED, "config": None, "check": None})
+    assert remote.main({**WANTED, "config": config, "action": "check"}) == []
+    remote.main({"action": "remove"})
     assert not script.exists()

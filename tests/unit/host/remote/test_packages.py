@@ -193,8 +193,8 @@ def test_what_red_hats_relatives_lack_is_refused_before_any_command(node: Node) 
     for ask in (
         lambda: packages.need(*PROGRAMS["ceph"], 5),
         lambda: packages.need(*PROGRAMS["glusterfs"], 5),
-        lambda: gluster_server.main({"action": "put", "timeout": 5}),
-        lambda: ldap.main({"do": "install", "timeout": 5}),
+        lambda: gluster_server.main({"action": "apply", "files": {}, "timeout": 5}),
+        lambda: ldap.main({"action": "install", "files": {}, "timeout": 5}),
     ):
         with golden.raises(SystemExit, "rocky 9.6"):
             ask()

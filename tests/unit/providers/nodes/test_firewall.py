@@ -9,6 +9,7 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.providers.nodes import firewall
 from proxmox_swarm.providers.support import on_node
+from proxmox_swarm.providers.workarounds import declared_now
 from tests import golden
 from tests.unit.providers.props import MANAGERS, manager
 
@@ -40,7 +41,7 @@ class Nodes:
     def __exit__(self, *_: object) -> None:
         return None
 
-    def put(self, node: str, _: object, *, guests: list[str]) -> None:
+    def apply(self, node: str, _: object, *, guests: list[str]) -> None:
         self.did.append((node, "put", *guests))
 
     def admit(self, node: str, guests: list[str]) -> None:
@@ -49,14 +50,14 @@ class Nodes:
     def remove(self, node: str) -> None:
         self.did.append((node, "remove"))
 
-    def in_force(self, *_: object) -> bool:
-        return self.found
+    def check(self, *_: object) -> list[str]:
+        return [] if self.found else ["rules"]
 
 
 @pytest.fixture
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Nodes:
     there = Nodes()
-    monkeypatch.setattr(firewall, "connection", there)
+    monkeypatch.setattr(declared_now, "_members", set())
     monkeypatch.setattr(on_node, "connection", there)
     monkeypatch.setattr(firewall, "firewall", there)
     return there

@@ -52,13 +52,12 @@ class Nodes:
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Nodes:
     there = Nodes()
     monkeypatch.setattr(on_node, "connection", there)
-    monkeypatch.setattr(gluster_volume, "connection", there)
-    monkeypatch.setattr(declared_now, "_versions", {})
+    monkeypatch.setattr(declared_now, "_features", set())
     answers: dict[str, Callable[..., Any]] = {
-        "start": lambda *_: there.served,
-        "runs": lambda *_: there.found,
-        "stop": lambda *_: None,
-        "serve": lambda *_, install_timeout: ["shared"],
+        "apply_volume": lambda *_: there.served,
+        "check_volume": lambda *_: [] if there.found else ["shared"],
+        "remove_volume": lambda *_: None,
+        "apply": lambda *_, install_timeout: ["shared"],
     }
     for name, answer in answers.items():
         monkeypatch.setattr(glusterfs, name, answer)

@@ -43,12 +43,12 @@ class Node:
     def __exit__(self, *_: object) -> None:
         return None
 
-    def put(self, _: object, declared: Mount, install_timeout: float) -> str:
+    def apply(self, _: object, declared: Mount, install_timeout: float) -> str:
         self.put_last = declared
         return self.away
 
-    def in_force(self, *_: object) -> bool:
-        return self.found
+    def check(self, *_: object) -> list[str]:
+        return [] if self.found else ["/mnt/media"]
 
     def remove(self, _: object, path: str) -> None:
         if self.unmount_error:
@@ -61,7 +61,8 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node()
     monkeypatch.setattr(on_node, "connection", there)
     monkeypatch.setattr(mount, "mount", there)
-    monkeypatch.setattr(declared_now, "_versions", {})
+    monkeypatch.setattr(declared_now, "_features", set())
+    monkeypatch.setattr(declared_now, "_members", {"app-2"})
     return there
 
 

@@ -23,7 +23,7 @@ from proxmox_swarm.runner.scope.exclusions import (
     with_requested,
     without_order,
 )
-from proxmox_swarm.runner.state import MOUNT
+from proxmox_swarm.runner.state import OURS
 from proxmox_swarm.settings import Settings, load, read_stack_file, schema
 from tests import golden
 from tests.unit.runner.states import IMAGE, PREFIX, VM, Json, dangling, find, image, of_node, references, urn
@@ -96,7 +96,7 @@ def test_any_node_is_left_alone_by_wish_with_all_that_is_its_own(
 
 def test_network_mounts_wait_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
     for name in ("docker-app-1", "docker-app-2"):
-        there = {"urn": urn(MOUNT, f"{name}:/mnt/old"), "type": MOUNT, "inputs": {"node": name}}
+        there = {"urn": urn(f"{OURS}Mount", f"{name}:/mnt/old"), "type": f"{OURS}Mount", "inputs": {"node": name}}
         state["resources"].append(there)
     left = on_hosts(state, OFFLINE)
     assert ("Mount", "docker-app-2:/mnt/old") in excluded(left, state)
@@ -106,6 +106,16 @@ def test_network_mounts_wait_with_their_node(declared: Callable[..., Settings], 
     settings = replace(settings, os=settings.os.model_copy(update={"mounts": [new]}))
     names = with_requested(settings, state, left, ["docker-app-1"]).names
     assert {"docker-app-1:/mnt/old", "docker-app-1:/mnt/new", "docker-app-2:/mnt/new"} <= set(names)
+
+
+def test_the_cluster_s_hooks_wait_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
+    kind, name = f"{OURS}InSwarm", "docker-app-2:cluster"
+    state["resources"].append({"urn": urn(kind, name), "type": kind, "inputs": {"node": "docker-app-2"}})
+    left = on_hosts(state, OFFLINE)
+    assert ("InSwarm", name) in excluded(left, state)
+    settings = declared()
+    settings = replace(settings, cluster=settings.cluster.model_copy(update={"hooks": schema.Hooks(afterJoin="true")}))
+    assert "docker-app-1:cluster" in with_requested(settings, state, left, ["docker-app-1"]).names
 
 
 def test_what_else_has_the_nodes_name_is_worked_on(state: Json) -> None:

@@ -1,21 +1,25 @@
-"""Load the firewall's rules for a trial, keep them or take them back, take them away; or say whether they are in force.
+"""Apply, check or remove the firewall rules. ``action`` is one of:
 
-``args``: ``action``, which is one of
-``try`` (``rules`` {program: text}, ``loader``, ``address`` of this node, ``patience``: after so many seconds the former rules
-come back unless these are kept), ``keep`` (``unit``: text of the one that loads them at each boot), ``undo``, ``remove``,
-``admit`` (``guests``: addresses that count as nodes for an hour, where there is a firewall),
-``look`` (``rules``). Result: ``in_force``, for ``look`` alone.
+- ``try``: load ``rules`` {program: text} with the script ``loader``. The previous rules return after ``timeout`` seconds.
+  ``address`` is the node's own.
+- ``apply``: keep the rules on trial, and load them at each boot with ``unit``. ``undo``: go back to the previous rules.
+- ``check``: return what differs from ``rules``.
+- ``remove``.
+- ``admit``: treat the addresses in ``guests`` as nodes for an hour.
 """
 
 from __future__ import annotations
 
-import json
 import shutil
-import subprocess
 import tempfile
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared import undo
+from proxmox_swarm.host.remote.shared.commands import interface, run
+from proxmox_swarm.host.remote.shared.files import write
+
+FEATURE = "firewall"
 LOADER = Path("/usr/local/lib/proxmox-swarm/firewall")
 RULES = Path("/etc/proxmox-swarm-firewall")
 TRIAL = Path("/run/proxmox-swarm-firewall")
@@ -27,13 +31,8 @@ INSIDE = ("docker", "br-")
 SAVE = "iptables-save -t mangle; ip6tables-save -t mangle 2>/dev/null || true"
 
 
-def run(*argv: str) -> subprocess.CompletedProcess[str]:
-    """Run a program, keep what it says."""
-    return subprocess.run(argv, check=False, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-
-
 def load(folder: Path) -> None:
-    """Have the kernel go by the rules in this folder, by none where there are none."""
+    """Load the rules in this folder into the kernel. An empty folder unloads ours."""
     done = run(str(LOADER), str(folder))
     if done.returncode != 0:
         raise SystemExit(
@@ -41,60 +40,50 @@ def load(folder: Path) -> None:
         )
 
 
-def write(folder: Path, rules: dict[str, str]) -> None:
-    """The rules as files of a folder, which has no others."""
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir(parents=True)
-    for program, text in rules.items():
-        (folder / program).write_text(text)
+def write_rules(folder: Path, rules: dict[str, str]) -> None:
+    """Write the rules to a folder, one file per program, and delete its other files."""
+    for program in {*read_rules(folder), *rules}:
+        write(folder / program, rules.get(program))
 
 
-def read(folder: Path) -> dict[str, str]:
+def read_rules(folder: Path) -> dict[str, str]:
     """The rules in a folder."""
-    return {file.name: file.read_text() for file in folder.iterdir()} if folder.exists() else {}
-
-
-def interface(address: str) -> str:
-    """The interface that has this address, "" for none."""
-    listed: list[dict[str, Any]] = json.loads(run("ip", "-json", "-4", "address").stdout or "[]")
-    names = [str(e["ifname"]) for e in listed if any(a.get("local") == address for a in e.get("addr_info", ()))]
-    return names[0] if names else ""
+    return {file.name: file.read_text() for file in folder.glob("[!.]*")}
 
 
 def try_out(args: dict[str, Any]) -> None:
-    """Load the rules, with a timer that takes them back whatever becomes of whoever called this."""
+    """Load the rules, with a timer that takes them back even if the caller loses its connection."""
     name = interface(args["address"])
     if name.startswith(INSIDE):
         raise SystemExit(
             f"the node's own interface {name} is named like a bridge of Docker's, and would stay open: rename it"
         )
-    LOADER.parent.mkdir(parents=True, exist_ok=True)
-    LOADER.write_text(args["loader"])
-    LOADER.chmod(0o755)
-    write(TRIAL, args["rules"])
+    undo.begin(FEATURE, [LOADER.parent])
+    write(LOADER, args["loader"], 0o755)
+    write_rules(TRIAL, args["rules"])
     run("systemctl", "stop", f"{UNDO}.timer")
-    timer = ("--collect", f"--on-active={args['patience']}", "--timer-property=AccuracySec=1s", f"--unit={UNDO}")
+    timer = ("--collect", f"--on-active={args['timeout']}", "--timer-property=AccuracySec=1s", f"--unit={UNDO}")
     done = run("systemd-run", *timer, "/bin/sh", str(LOADER), str(RULES))  # by the shell, for SELinux
     if done.returncode != 0:
         raise SystemExit(f"{done.stderr.strip()}\nno timer to take the rules back, so they are not tried")
     try:
         load(TRIAL)
     except SystemExit:
-        undo()
+        revert()
         raise
 
 
-def undo() -> None:
+def revert() -> None:
     """Back to the rules that were kept last."""
     run("systemctl", "stop", f"{UNDO}.timer")
     load(RULES)
 
 
-def keep(unit: str) -> None:
-    """The rules on trial are the rules, from now on and after each boot."""
-    write(RULES, read(TRIAL))
-    undo()  # the timer may have been faster
-    UNIT.write_text(unit)
+def apply(unit: str) -> None:
+    """Keep the rules on trial, and load them at each boot."""
+    write_rules(RULES, read_rules(TRIAL))
+    revert()  # the timer may have been faster
+    write(UNIT, unit)
     run("systemctl", "daemon-reload")
     done = run("systemctl", "enable", UNIT.name)
     if done.returncode != 0:
@@ -102,16 +91,17 @@ def keep(unit: str) -> None:
 
 
 def remove() -> None:
-    """Leave nothing."""
+    """Unload the rules and delete their files and unit."""
     shutil.rmtree(RULES, ignore_errors=True)
     if LOADER.exists():
-        undo()
+        revert()
     if UNIT.exists():
         run("systemctl", "disable", UNIT.name)
         UNIT.unlink()
         run("systemctl", "daemon-reload")
     shutil.rmtree(TRIAL, ignore_errors=True)
     LOADER.unlink(missing_ok=True)
+    undo.finish(FEATURE)
 
 
 def admit(guests: list[str]) -> None:
@@ -122,38 +112,38 @@ def admit(guests: list[str]) -> None:
 
 
 def ours(saved: str) -> list[str]:
-    """Of what iptables-save tells, the lines that concern our chains."""
+    """Return the lines of iptables-save that concern our chains."""
     return [line for line in saved.splitlines() if "PROXMOX-SWARM" in line]
 
 
-def in_force(rules: dict[str, str]) -> bool:
+def is_in_force(rules: dict[str, str]) -> bool:
     """Whether the kernel goes by these rules, and will after a reboot.
 
     Each version of iptables writes them in its own way: so it is asked how it writes these, in an empty network namespace.
     """
-    if not LOADER.exists() or read(RULES) != rules or run("systemctl", "is-enabled", UNIT.name).returncode != 0:
+    if not LOADER.exists() or read_rules(RULES) != rules or run("systemctl", "is-enabled", UNIT.name).returncode != 0:
         return False
     with tempfile.TemporaryDirectory() as folder:
-        write(Path(folder, "rules"), rules)
+        write_rules(Path(folder, "rules"), rules)
         wanted = run("unshare", "--net", "sh", "-ec", f'"$0" "$1"; {SAVE}', str(LOADER), f"{folder}/rules")
     if wanted.returncode != 0:
         raise SystemExit(f"{wanted.stderr.strip()}\nthe rules cannot be compared")
     return ours(wanted.stdout) == ours(run("sh", "-c", SAVE).stdout)
 
 
-def main(args: dict[str, Any]) -> dict[str, Any]:
-    """Do what ``action`` says."""
+def main(args: dict[str, Any]) -> Any:
+    """Run the ``action``."""
     action = args["action"]
+    if action == "check":
+        return [] if is_in_force(args["rules"]) else ["rules"]
     if action == "try":
         try_out(args)
-    elif action == "keep":
-        keep(args["unit"])
+    elif action == "apply":
+        apply(args["unit"])
     elif action == "undo":
-        undo()
+        revert()
     elif action == "remove":
         remove()
     elif action == "admit":
         admit(args["guests"])
-    else:
-        return {"in_force": in_force(args["rules"])}
-    return {}
+    return None

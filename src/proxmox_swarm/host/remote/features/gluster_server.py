@@ -1,12 +1,11 @@
-"""Have this node keep its copy of GlusterFS's volumes, or do so no more; or say whether it does.
+"""Apply, check or remove a GlusterFS server, as ``action`` says.
 
-``args``: ``action`` (``put``, ``remove``, ``look``), ``files`` {path: text} of the set-up; but for ``remove`` also ``folder``
-(on the data disk), ``bricks`` {volume: folder}, ``uuid`` and ``address`` of this node, ``peers`` {uuid: address}; for ``put``
-the ``timeout`` of an installation. Result: of ``put``, ``renewed``: the volumes whose copy was lost with its disk, and comes
-from the others now; of ``look``, ``in_force``.
+All take ``files`` {path: text}. ``apply`` and ``check`` also take ``folder`` (on the data disk), ``bricks`` {volume: folder},
+the node's ``uuid`` and ``address``, and ``peers`` {uuid: address}; ``apply`` the ``timeout`` of an installation. ``apply``
+returns the volumes whose brick was lost and is being healed; ``check`` returns what differs.
 
-Who a server is, and which others there are, is written down before it starts, as in GlusterFS's own procedure for a host
-that was lost. So a node that is made anew is the same server, and no run that breaks off leaves a pool half joined.
+The server's identity and peers are written before it starts, as in GlusterFS's own procedure for replacing a host. So a
+rebuilt node is the same server, and an interrupted run leaves no half-joined pool.
 """
 
 from __future__ import annotations
@@ -20,29 +19,22 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.host.remote.shared import packages
-from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared import undo
+from proxmox_swarm.host.remote.shared.commands import is_active, journal, must, run
+from proxmox_swarm.host.remote.shared.files import is_ours, read, write
 
+FEATURE = "glusterfs"
 UNIT = "glusterd.service"
 #: Red Hat's relatives have none in their own repositories.
 PACKAGE = {"deb": "glusterfs-server"}
-MARK = "Managed by proxmox-swarm"
 #: Where the distribution's set-up has what it knows.
 OTHERS = Path("/var/lib/glusterd")
 VOLUME_ID = "trusted.glusterfs.volume-id"
 #: Beside a copy until the others have noted what it lacks: a run may break off.
 RENEWING = "renewing"
 #: For the other servers to be connected, both ways.
-PATIENCE = 60.0
+PEER_TIMEOUT = 60.0
 PORT = 24007
-
-
-def must(*argv: str, timeout: float = 120) -> str:
-    """Run a program that has to succeed."""
-    done = run(*argv, timeout=timeout)
-    if done.returncode != 0:
-        raise SystemExit(f"{done.stderr.strip() or done.stdout.strip()}\n{' '.join(argv)} failed")
-    return done.stdout.strip()
 
 
 def own_files(args: dict[str, Any]) -> dict[Path, str]:
@@ -64,23 +56,21 @@ def has(file: Path, text: str) -> bool:
 
 def as_declared(args: dict[str, Any]) -> bool:
     """Whether all files are as they should be."""
-    setup = all(Path(path).exists() and Path(path).read_text() == text for path, text in args["files"].items())
+    setup = all(read(Path(path)) == text for path, text in args["files"].items())
     return setup and all(has(file, text) for file, text in own_files(args).items())
 
 
-def write(args: dict[str, Any]) -> None:
+def configure(args: dict[str, Any]) -> None:
     """Write all files, which glusterd reads when it starts."""
     for path, text in args["files"].items():
-        Path(path).parent.mkdir(parents=True, exist_ok=True)
-        Path(path).write_text(text)
+        write(Path(path), text)
     # Without it a server with a name counts as one of the oldest version.
     version = re.search(r"\d+", must("glusterd", "--version"))
     level = f"operating-version={int(version[0]) * 10000 if version else 1}\n"
     for file, text in own_files(args).items():
         if not has(file, text):
             file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            file.touch(mode=0o600)
-            file.write_text(text + (level if file.name == "glusterd.info" else ""))
+            write(file, text + (level if file.name == "glusterd.info" else ""), 0o600)
 
 
 def start() -> None:
@@ -89,8 +79,7 @@ def start() -> None:
     must("systemctl", "enable", UNIT)
     run("systemctl", "reset-failed", UNIT)
     if run("systemctl", "start", UNIT, timeout=330).returncode != 0:
-        said = run("journalctl", "-u", UNIT, "-n", "10", "--no-pager", "-o", "cat").stdout.strip()
-        raise SystemExit(f"{said}\nglusterd does not start: see /var/log/glusterfs/glusterd.log")
+        raise SystemExit(f"{journal(UNIT)}\nglusterd does not start: see /var/log/glusterfs/glusterd.log")
 
 
 def gluster(*words: str) -> subprocess.CompletedProcess[str]:
@@ -112,7 +101,7 @@ def is_made(volume: str, peers: Iterable[str]) -> bool:
 
 def until_done(*words: str, before: tuple[str, ...] = ()) -> None:
     """Ask for something until it is done: servers need a while to connect, and to tell each other what there is."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + PEER_TIMEOUT
     while True:
         if before:
             gluster(*before)
@@ -157,21 +146,23 @@ def bricks_of(args: dict[str, Any]) -> dict[str, Path]:
     return {name: Path(folder) for name, folder in args["bricks"].items()}
 
 
-def put(args: dict[str, Any]) -> list[str]:
-    """As declared; the volumes whose copy is made anew."""
+def apply(args: dict[str, Any]) -> list[str]:
+    """Install, configure and start glusterd. Return the volumes whose brick is rebuilt."""
     known = [entry.name for kind in ("vols", "peers") for entry in OTHERS.glob(f"{kind}/*")]
     if known and not all(Path(path).exists() for path in args["files"]):
         raise SystemExit(
             f"this node serves GlusterFS for somebody else ({known[0]}). Take that away, or name other nodes"
         )
-    packages.need("glusterd", PACKAGE, args["timeout"])
+    if not any(Path(path).exists() for path in args["files"]):
+        undo.begin(FEATURE, [Path(path).parent for path in args["files"]], [UNIT])
+    undo.install(FEATURE, "glusterd", PACKAGE, args["timeout"])
     bricks = bricks_of(args)
     Path(args["folder"]).mkdir(mode=0o700, parents=True, exist_ok=True)
     for brick in bricks.values():
         brick.mkdir(parents=True, exist_ok=True)  # glusterd looks for it when it starts
     if not as_declared(args):
         run("systemctl", "stop", UNIT)
-        write(args)
+        configure(args)
     start()
     renewed = []
     for name, brick in bricks.items():
@@ -187,21 +178,22 @@ def put(args: dict[str, Any]) -> list[str]:
 
 
 def remove(args: dict[str, Any]) -> None:
-    """Stop it for good. Copies, and what it knows of them, stay where they are."""
-    ours = [Path(path) for path in args["files"] if Path(path).exists() and MARK in Path(path).read_text()]
+    """Undo :func:`apply`. The bricks and glusterd's state stay on the data disk."""
+    ours = [Path(path) for path in args["files"] if is_ours(Path(path))]
     if ours:
         must("systemctl", "disable", "--now", UNIT, timeout=330)
         for file in ours:
             file.unlink()
         must("systemctl", "daemon-reload")
+    undo.finish(FEATURE)
 
 
-def main(args: dict[str, Any]) -> dict[str, Any]:
-    """Do what ``action`` says."""
-    if args["action"] == "remove":
-        remove(args)
-        return {}
-    if args["action"] == "look":
-        active = run("systemctl", "is-active", UNIT).stdout.strip() == "active"
-        return {"in_force": active and as_declared(args) and not any(map(is_lost, bricks_of(args).values()))}
-    return {"renewed": put(args)}
+def check(args: dict[str, Any]) -> list[str]:
+    """Return the unit and the bricks that are not as declared."""
+    lost = [str(brick) for brick in bricks_of(args).values() if is_lost(brick)]
+    return lost if is_active(UNIT) and as_declared(args) else [UNIT, *lost]
+
+
+def main(args: dict[str, Any]) -> Any:
+    """Run the ``action``."""
+    return {"apply": apply, "check": check, "remove": remove}[args["action"]](args)

@@ -1,24 +1,23 @@
-"""Have a volume of GlusterFS run as declared, or stop it; or say what is still copied. On one of its servers.
+"""Apply, check or remove (stop) the GlusterFS volume ``name``, on one of its servers, as ``action`` says.
 
-``args``: ``action`` (``put``, ``look``, ``remove``, ``copying``); but for ``copying`` also ``name``; for ``put`` and ``look``
-``bricks`` [address:folder] and ``options``; for ``put`` the ``folders`` that are to be in it. Result: of ``put``, ``served``:
-how many copies are; of ``look``, ``in_force``; of ``copying``, ``away``: copies of any volume that do not answer, and
-``files``: how many others lack.
+``apply`` and ``check`` take ``bricks`` [address:folder] and ``options``. ``apply`` also takes the ``folders`` to create in
+the volume, and returns how many bricks are online; ``check`` returns what differs. The action ``copying`` returns the
+offline bricks of all volumes and the number of files that wait for healing.
 """
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
 import tempfile
 import time
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
+from proxmox_swarm.host.remote.shared.commands import must, run
+
 #: For all servers to know each other.
-PATIENCE = 60.0
+PEER_TIMEOUT = 60.0
 CONNECTING = 20.0
 #: For all nodes to unmount it, which may wait half a minute for containers to end.
 UNMOUNTING = 45.0
@@ -26,15 +25,7 @@ UNMOUNTING = 45.0
 
 def gluster(*words: str) -> str:
     """Have this node's glusterd do something."""
-    done = subprocess.run(
-        ("gluster", "--mode=script", *words),
-        check=False,
-        capture_output=True,
-        text=True,
-        timeout=300,
-        stdin=subprocess.DEVNULL,
-        env={**os.environ, "LC_ALL": "C"},
-    )
+    done = run("gluster", "--mode=script", *words, timeout=300)
     if done.returncode != 0:
         raise SystemExit(f"{(done.stderr or done.stdout).strip()}\ngluster {' '.join(words[:3])} failed")
     return done.stdout
@@ -64,7 +55,7 @@ def is_started(volume: ElementTree.Element) -> bool:
 
 def create(name: str, bricks: list[str]) -> None:
     """Make it; servers that have just started take a moment to know each other. An attempt that failed left marks."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + PEER_TIMEOUT
     while name not in volumes():
         try:
             gluster("volume", "create", name, "replica", str(len(bricks)), *bricks, "force")
@@ -95,24 +86,16 @@ def await_servers(number: int) -> None:
 def make_folders(name: str, folders: list[str]) -> None:
     """Have these folders in the volume. It is mounted for that at a place that nobody else looks into."""
     with tempfile.TemporaryDirectory(dir="/run") as place:
-        done = subprocess.run(
-            ("mount", "-t", "glusterfs", f"localhost:/{name}", place),
-            check=False,
-            capture_output=True,
-            text=True,
-            timeout=60,
-        )
-        if done.returncode != 0:
-            raise SystemExit(f"{(done.stderr or done.stdout).strip()}\nmounting {name} to make its folders failed")
+        must("mount", "-t", "glusterfs", f"localhost:/{name}", place, timeout=60)
         try:
             for folder in folders:
                 Path(place, folder).mkdir(parents=True, exist_ok=True)
         finally:
-            subprocess.run(("umount", place), check=True, timeout=60)
+            must("umount", place, timeout=60)
 
 
-def put(name: str, bricks: list[str], options: dict[str, str], folders: list[str]) -> int:
-    """As declared; how many copies are served."""
+def apply(name: str, bricks: list[str], options: dict[str, str], folders: list[str]) -> int:
+    """Create, configure and start the volume. Return how many bricks are online."""
     await_servers(len(bricks))
     create(name, bricks)
     volume = volumes()[name]
@@ -167,16 +150,15 @@ def copying() -> tuple[list[str], int]:
     return away, files
 
 
-def main(args: dict[str, Any]) -> dict[str, Any]:
-    """Do what ``action`` says."""
+def main(args: dict[str, Any]) -> Any:
+    """Run the ``action``."""
     if args["action"] == "copying":
-        away, files = copying()
-        return {"away": away, "files": files}
+        return copying()
     name = args["name"]
+    if args["action"] == "check":
+        volume = volumes().get(name)
+        return [] if volume is not None and not differing(volume, args["options"]) and online(name) > 0 else [name]
     if args["action"] == "remove":
         remove(name)
-        return {}
-    if args["action"] == "look":
-        volume = volumes().get(name)
-        return {"in_force": volume is not None and not differing(volume, args["options"]) and online(name) > 0}
-    return {"served": put(name, args["bricks"], args["options"], args["folders"])}
+        return None
+    return apply(name, args["bricks"], args["options"], args["folders"])

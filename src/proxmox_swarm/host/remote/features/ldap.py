@@ -1,24 +1,28 @@
-"""Have people from an LDAP directory log in here, by SSSD, or no more; or tell what is not as declared.
+"""Apply, check or remove logins from an LDAP directory (SSSD). ``action`` is one of:
 
-``args``: ``do`` and what it takes. ``install`` the packages, within ``timeout``. ``admit`` people: ``files`` {path: [text or
-null (absent), mode]} in place and in force, ``groups`` found. ``dismiss`` them: the same ``files``, all absent, and the
-packages gone within ``timeout``. ``look``: ``files`` again. Result: what is not as declared, in words.
+- ``install``: install the packages within ``timeout``.
+- ``apply``: write ``files`` {path: [text or null, mode]}, and wait until SSSD finds ``groups``.
+- ``check``: return what differs from ``files``.
+- ``remove``: delete ``files`` and purge the packages within ``timeout``.
 """
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared import packages, undo
 from proxmox_swarm.host.remote.shared.apt import Apt
-from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared.commands import is_active, journal, run
+from proxmox_swarm.host.remote.shared.files import is_foreign, is_ours, matches, read, write
 
+FEATURE = "ldap"
+UNIT = "sssd.service"
 PACKAGES = ("sssd-ldap", "libnss-sss", "libpam-sss")
 #: The packages that came with these, which go with them.
 INSTALLED = Path("/var/lib/proxmox-swarm/ldap-packages")
@@ -32,35 +36,10 @@ SOCKETS = ("sssd-nss.socket", "sssd-pam.socket", "sssd-pam-priv.socket", "sssd-s
 #: What of nsswitch.conf is about people.
 KINDS = ("passwd", "group", "shadow")
 STATE = Path("/var/lib/sss")
-MARK = "Managed by proxmox-swarm"
 #: For SSSD to find the groups after its start.
-PATIENCE = 20.0
+GROUP_TIMEOUT = 20.0
 
 Files = dict[str, tuple["str | None", int]]
-
-
-def read(path: Path) -> str | None:
-    """A file's text, or None."""
-    return path.read_text(errors="replace") if path.exists() else None
-
-
-def write(path: Path, text: str | None, mode: int) -> None:
-    """Make a file be like this (None: absent), whole or not at all, and never readable to more than it says."""
-    if text is None:
-        path.unlink(missing_ok=True)
-        return
-    path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(f".{path.name}.new")  # which none of the programs reads that take whole folders
-    new.unlink(missing_ok=True)
-    with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-        file.write(text)
-    new.chmod(mode)
-    new.replace(path)
-
-
-def is_as(path: Path, text: str | None, mode: int) -> bool:
-    """Whether a file is like this."""
-    return read(path) == text and (text is None or path.stat().st_mode & 0o777 == mode)
 
 
 def with_sss(text: str) -> str:
@@ -88,18 +67,13 @@ def asked_by_pam() -> bool:
     )
 
 
-def runs() -> bool:
-    """Whether SSSD does."""
-    return run("systemctl", "is-active", "sssd.service").stdout.strip() == "active"
-
-
-def differing(files: Files) -> list[str]:
-    """What is not as declared."""
-    found = [path for path, wanted in files.items() if not is_as(Path(path), *wanted)]
+def check(files: Files) -> list[str]:
+    """Return the files and the unit that are not as declared."""
+    found = [path for path, wanted in files.items() if not matches(Path(path), *wanted)]
     checks: dict[str, Callable[[], bool]] = {
         str(NSSWITCH): lambda: sss_is_last(read(NSSWITCH) or ""),
         f"{PAM}/common-*": asked_by_pam,
-        "sssd.service": runs,
+        UNIT: lambda: is_active(UNIT),
     }
     return found + [what for what, holds in checks.items() if not holds()]
 
@@ -115,11 +89,13 @@ def package_manager(timeout: float) -> Apt:
     return found
 
 
-def install(timeout: float) -> None:
-    """Have the packages, and remember which ones are new here."""
-    if MARK not in (read(CONFIG) or MARK):
-        raise SystemExit(f"{CONFIG} is somebody else's. Take it away, or access.ldap out of the settings")
+def install(files: Files, timeout: float) -> None:
+    """Install the packages, and record which ones are new."""
+    if is_foreign(CONFIG):
+        raise SystemExit(f"{CONFIG} is not managed by proxmox-swarm. Delete it, or remove access.ldap")
     apt = package_manager(timeout)
+    if not is_ours(CONFIG):
+        undo.begin(FEATURE, [Path(path).parent for path in files], [UNIT, *SOCKETS])
     absent = apt.absent(PACKAGES)
     if not absent:
         return
@@ -145,13 +121,13 @@ def directory(config: str | None) -> list[str]:
 
 
 def forget() -> None:
-    """Leave nothing of what SSSD has been told."""
+    """Delete SSSD's cache."""
     for remembered in STATE.glob("db/*.ldb"):
         remembered.unlink()
 
 
-def put(files: Files) -> None:
-    """Have these files in place and in force."""
+def activate(files: Files) -> None:
+    """Write these files, and restart or reload what reads them."""
     config = files[str(CONFIG)][0]
     other = directory(config) != directory(read(CONFIG))
     for path, (text, mode) in files.items():
@@ -170,7 +146,7 @@ def put(files: Files) -> None:
 
 def unknown(groups: list[str]) -> list[str]:
     """The groups that SSSD does not find, once it had its time."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + GROUP_TIMEOUT
     while left := [name for name in groups if run("getent", "-s", "sss", "group", name).returncode != 0]:
         if time.monotonic() > end:
             return left
@@ -178,25 +154,24 @@ def unknown(groups: list[str]) -> list[str]:
     return []
 
 
-def admit(files: Files, groups: list[str]) -> None:
-    """Bring everything to what is declared; what was there before comes back where SSSD cannot work with it."""
+def apply(files: Files, groups: list[str]) -> None:
+    """Set up logins. If SSSD cannot work with the new files, the previous ones are restored."""
     before: Files = {}
     for name in files:
         path = Path(name)
         before[name] = (read(path), path.stat().st_mode & 0o777 if path.exists() else 0)
     try:
-        put(files)
+        activate(files)
         if left := unknown(groups):
-            said = run("journalctl", "-u", "sssd.service", "-n", "10", "--no-pager", "-o", "cat").stdout.strip()
             raise SystemExit(
-                f"{said}\nSSSD does not find group {', '.join(left)}, and nobody could log in. What was there before is "
-                "back in place. Look into /var/log/sssd, correct access.ldap, then run `up` again"
+                f"{journal(UNIT)}\nSSSD does not find group {', '.join(left)}, and nobody could log in. "
+                "What was there before is back in place. Look into /var/log/sssd, correct access.ldap, then run `up` again"
             )
     except SystemExit:
-        put(before)
+        activate(before)
         raise
     if not sss_is_last(names := read(NSSWITCH) or ""):
-        write(NSSWITCH, with_sss(names), 0o644)
+        undo.replace(FEATURE, NSSWITCH, with_sss(names))
     if not asked_by_pam():
         run("pam-auth-update", "--enable", "sss", HOMES)
     if not asked_by_pam():
@@ -206,31 +181,35 @@ def admit(files: Files, groups: list[str]) -> None:
         )
 
 
-def dismiss(files: Files, timeout: float) -> None:
-    """Leave nothing but what others use too, and people's homes."""
+def remove(files: Files, timeout: float) -> None:
+    """Undo :func:`install` and :func:`apply`. Home directories stay."""
     if (PROFILES / HOMES).exists():
         run("pam-auth-update", "--package", "--remove", HOMES)
     run("systemctl", "disable", "sssd.service")
-    put(files)
+    activate(files)
+    undo.finish(FEATURE)  # restores nsswitch.conf before the packages edit it
     if not (names := (read(INSTALLED) or "").split()):
         return
     package_manager(timeout).purge(names)
     if not shutil.which("sssd", path="/usr/sbin"):
         shutil.rmtree(STATE, ignore_errors=True)  # names of people, for every program to look at
     INSTALLED.unlink()
+    with suppress(OSError):  # not empty
+        INSTALLED.parent.rmdir()
 
 
 def main(args: dict[str, Any]) -> list[str]:
-    """Do what ``args`` asks for, if anything, and report how things are."""
-    files: Files = {path: (text, mode) for path, (text, mode) in args.get("files", {}).items()}
-    if args["do"] == "install":
-        install(args["timeout"])
-    elif args["do"] == "dismiss":
-        ours = INSTALLED.exists() or any(Path(path).exists() for path in files)
-        if ours and MARK in (read(CONFIG) or MARK):
-            dismiss(files, args["timeout"])
-    else:
-        if args["do"] == "admit" and differing(files):
-            admit(files, args["groups"])
-        return differing(files)
+    """Run the ``action``."""
+    files: Files = {path: (text, mode) for path, (text, mode) in args["files"].items()}
+    action = args["action"]
+    if action == "check":
+        return check(files)
+    if action == "install":
+        install(files, args["timeout"])
+    elif action == "apply" and check(files):
+        apply(files, args["groups"])
+    elif action == "remove":
+        if (INSTALLED.exists() or any(Path(path).exists() for path in files)) and not is_foreign(CONFIG):
+            remove(files, args["timeout"])
+        undo.finish(FEATURE)  # after an apply that failed early
     return []

@@ -1,17 +1,15 @@
-"""Have a network file system mounted when its folder is looked into, or no more; or say whether it is as declared.
+"""Apply, check or remove an automount of a network file system at ``path``, as ``action`` says.
 
-``args``: ``action`` (``put``, ``remove``, ``look``), ``path``, and ``texts`` {``mount``, ``automount``, the path of the file
-with the key: text, or None where there is to be none}; but for ``remove`` also ``source``; for ``put`` the ``program`` that
-mounts it, its ``package`` and the ``timeout`` of an installation, ``servers`` [[name, port]] to ask where the program fails
-alike for one that is away and one that refuses, and whether it is tried ``later``, by whoever looks into the folder first.
-Result: of ``put``, ``away``: what was said where the server does not answer, "" where it does; of ``look``, ``in_force``.
+``texts`` has the text (null: absent) of ``mount``, ``automount`` and the key file, which is named by its path. ``check`` also
+takes ``source``, and returns what differs. ``apply`` also takes the mount ``program``, its ``package``, the ``timeout`` of an
+installation, ``servers`` [[name, port]] to probe after a failure, and ``later`` (do not mount now). It returns the error if
+the server is offline, otherwise "".
 """
 
 from __future__ import annotations
 
 import fcntl
 import json
-import os
 import re
 import socket
 import time
@@ -20,27 +18,20 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.host.remote.shared import packages
-from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared import undo
+from proxmox_swarm.host.remote.shared.commands import is_active, must, run
+from proxmox_swarm.host.remote.shared.files import MARK, read, write
 
 UNITS = Path("/etc/systemd/system")
-MARK = "Managed by proxmox-swarm"
 PROCESSES = Path("/proc")
+FSTAB = Path("/etc/fstab")
 #: The package manager and systemd are asked for one mount at a time.
 LOCK = Path("/run/proxmox-swarm-mount.lock")
 #: For what uses a mount to end by itself, as containers of a service that was just changed.
-PATIENCE = 30.0
+BUSY_TIMEOUT = 30.0
 
 Texts = dict[str, "str | None"]
 Servers = Sequence[tuple[str, int]]
-
-
-def must(*argv: str, timeout: float = 60) -> str:
-    """Run a program that has to succeed."""
-    done = run(*argv, timeout=timeout)
-    if done.returncode != 0:
-        raise SystemExit(f"{done.stderr.strip()}\n{' '.join(argv)} failed")
-    return done.stdout.strip()
 
 
 def unit(path: str, kind: str) -> Path:
@@ -53,10 +44,9 @@ def file_of(path: str, name: str) -> Path:
     return Path(name) if name.startswith("/") else unit(path, name)
 
 
-def read(path: str, names: Iterable[str]) -> Texts:
+def read_texts(path: str, names: Iterable[str]) -> Texts:
     """The texts of these files as they are."""
-    files = {name: file_of(path, name) for name in names}
-    return {name: file.read_text() if file.exists() else None for name, file in files.items()}
+    return {name: read(file_of(path, name)) for name in names}
 
 
 def mounted(path: str) -> dict[str, str]:
@@ -78,7 +68,7 @@ def source_at(path: str) -> str:
 def users(path: str) -> list[str]:
     """What uses a mount: services, other containers, processes of the node itself."""
     found = set()
-    if run("systemctl", "is-active", "docker.service").stdout.strip() == "active":
+    if is_active("docker.service"):
         running = run("/usr/bin/docker", "ps", "--quiet").stdout.split()
         for container in json.loads(run("/usr/bin/docker", "inspect", *running).stdout) if running else ():
             if any(f"{mount.get('Source')}/".startswith(f"{path}/") for mount in container["Mounts"]):
@@ -96,9 +86,9 @@ def users(path: str) -> list[str]:
     return sorted(found)
 
 
-def let_go(path: str) -> None:
-    """Have nothing mounted there any more, not even on demand."""
-    end = time.monotonic() + PATIENCE
+def unmount(path: str) -> None:
+    """Unmount the folder and stop its automount. Raises SystemExit while it is in use."""
+    end = time.monotonic() + BUSY_TIMEOUT
     while using := users(path):
         if time.monotonic() > end:
             raise SystemExit(
@@ -114,17 +104,10 @@ def let_go(path: str) -> None:
     must("systemctl", "stop", unit(path, "mount").name, automount, timeout=90)
 
 
-def write(path: str, texts: Texts) -> None:
-    """Have these files, or none."""
+def install_units(path: str, texts: Texts) -> None:
+    """Write or delete the files, and start the automount if there is one."""
     for name, text in texts.items():
-        file = file_of(path, name)
-        # Made anew each time, so that nobody has a key open who may not read it.
-        file.unlink(missing_ok=True)
-        if text is not None:
-            file.parent.mkdir(exist_ok=True)
-            mode = 0o600 if name.startswith("/") else 0o644
-            with os.fdopen(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w") as out:
-                out.write(text)
+        write(file_of(path, name), text, 0o600 if name.startswith("/") else 0o644)
     must("systemctl", "daemon-reload")
     if texts["automount"] is not None:
         must("systemctl", "enable", unit(path, "automount").name)
@@ -132,15 +115,15 @@ def write(path: str, texts: Texts) -> None:
             must("systemctl", "start", unit(path, "automount").name)
 
 
-def in_force(path: str, texts: Texts, source: str) -> bool:
+def is_in_force(path: str, texts: Texts, source: str) -> bool:
     """Whether the folder leads to this source, or nowhere, now and after a reboot."""
     there = mounted(path)
     enabled = run("systemctl", "is-enabled", unit(path, "automount").name).returncode == 0
-    return read(path, texts) == texts and enabled and ("autofs" in there or source in there.values())
+    return read_texts(path, texts) == texts and enabled and ("autofs" in there or source in there.values())
 
 
 def answers(server: tuple[str, int]) -> bool:
-    """Whether somebody listens there."""
+    """Whether the port accepts connections."""
     try:
         socket.create_connection(server, timeout=5).close()
     except OSError:
@@ -149,7 +132,7 @@ def answers(server: tuple[str, int]) -> bool:
 
 
 def attempt(path: str, servers: Servers) -> str:
-    """Mount it; what was said where the server does not answer. Raises SystemExit where it refuses."""
+    """Mount it. Return the error if the server is offline; raise SystemExit if it refuses."""
     name = unit(path, "mount").name
     if run("systemctl", "start", name, timeout=90).returncode == 0:
         return ""
@@ -164,48 +147,59 @@ def attempt(path: str, servers: Servers) -> str:
     )
 
 
-def put(path: str, texts: Texts, source: str, servers: Servers = (), *, later: bool = False) -> str:
-    """As declared, or as it was."""
-    before = read(path, texts)
-    if in_force(path, texts, source):
+def apply(path: str, texts: Texts, source: str, servers: Servers = (), *, later: bool = False) -> str:
+    """Set up the mount. If the server refuses it, the previous one is restored."""
+    before = read_texts(path, texts)
+    if is_in_force(path, texts, source):
         return "" if later else attempt(path, servers)
     there = [text for kind in ("mount", "automount") if (text := before[kind]) is not None]
     if any(MARK not in text for text in there):
-        raise SystemExit(f"{unit(path, 'mount')} is somebody else's. Take it away, or the mount out of os.mounts")
+        raise SystemExit(
+            f"{unit(path, 'mount')} is not managed by proxmox-swarm. Delete it, or remove it from os.mounts"
+        )
     if there:
-        let_go(path)
+        unmount(path)
     elif (other := source_at(path)) not in ("", source):
         raise SystemExit(f"{other} is mounted there by somebody else. Unmount it, and take its line out of /etc/fstab")
     elif not other and Path(path).is_dir() and (hidden := sorted(entry.name for entry in Path(path).iterdir())):
         raise SystemExit(f"the folder holds {', '.join(hidden[:3])}, which would be hidden. Move that away")
     try:
-        write(path, texts)
+        install_units(path, texts)
         return "" if later else attempt(path, servers)
     except SystemExit:
-        let_go(path)
-        write(path, before)
+        unmount(path)
+        install_units(path, before)
         raise
 
 
 def remove(path: str, absent: Texts) -> None:
-    """Leave nothing, so that a container which still wants the folder does not start."""
-    if any(MARK in (text or "") for text in read(path, absent).values()):
-        let_go(path)
-        write(path, absent)
-        with suppress(OSError):  # it may hold files of somebody else's
+    """Undo :func:`apply`. Without the folder, a container that still binds it does not start."""
+    units = read_texts(path, absent)
+    ours = any(MARK in (text or "") for text in units.values())
+    if ours:
+        unmount(path)
+        install_units(path, absent)
+    # The user may have come to rely on the client for mounts of their own.
+    kind = re.search(r"^Type=(nfs|\w+)", units["mount"] or "", re.MULTILINE)
+    others = f"{read(FSTAB)}\n{read(PROCESSES / 'self/mountinfo')}"
+    in_use = kind and re.search(rf"^[^#\n]*\s(fuse\.)?{kind[1]}4?\s", others, re.MULTILINE)
+    if not undo.finish(f"mount {path}", keep_packages=bool(in_use)) and ours:
+        with suppress(OSError):  # not empty
             Path(path).rmdir()
 
 
-def main(args: dict[str, Any]) -> dict[str, Any]:
-    """Do what ``action`` says."""
-    path = args["path"]
+def main(args: dict[str, Any]) -> Any:
+    """Run the ``action``."""
+    path, texts = args["path"], args["texts"]
     with LOCK.open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
+        if args["action"] == "check":
+            return [] if is_in_force(path, texts, args["source"]) else [path]
         if args["action"] == "remove":
-            remove(path, args["texts"])
-            return {}
-        if args["action"] == "look":
-            return {"in_force": in_force(path, args["texts"], args["source"])}
-        packages.need(args["program"], args["package"], args["timeout"])
-        servers = [(name, port) for name, port in args["servers"]]
-        return {"away": put(path, args["texts"], args["source"], servers, later=args["later"])}
+            remove(path, texts)
+            return None
+        if not unit(path, "mount").exists() and not mounted(path):  # looking into a mount may block
+            links = [UNITS / "docker.service.requires", UNITS / "remote-fs.target.wants"]
+            undo.begin(f"mount {path}", [Path(path), *links, *(file_of(path, name).parent for name in texts)])
+        undo.install(f"mount {path}", args["program"], args["package"], args["timeout"])
+        return apply(path, texts, args["source"], [(name, port) for name, port in args["servers"]], later=args["later"])

@@ -1,42 +1,27 @@
-"""Run keepalived with our configuration, or take it away.
+"""Apply, check or remove keepalived's configuration, as ``action`` says.
 
-``args``: ``address`` of this node; ``change``, and then ``config`` and ``check`` (texts; null: none) and ``timeout`` of an
-installation. ``@INTERFACE@`` in a text is the interface that has the address. Result: ``config`` and ``check`` as they are,
-``running``.
+``apply`` and ``check`` take the node's ``address`` and the texts ``config`` and ``script``; ``@INTERFACE@`` stands for the
+interface with that address. ``apply`` also takes the ``timeout`` of an installation. ``check`` returns what differs.
 """
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.host.remote.shared import packages
-from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared import packages, undo
+from proxmox_swarm.host.remote.shared.commands import interface, is_active, journal, run
 from proxmox_swarm.host.remote.shared.dnf import Dnf
+from proxmox_swarm.host.remote.shared.files import is_foreign, is_ours, read, write
 
+FEATURE = "virtual_ip"
 CONFIG = Path("/etc/keepalived/keepalived.conf")
 CHECK = Path("/usr/local/lib/proxmox-swarm/answers")
 #: On Red Hat's relatives: SELinux lets only keepalived's scripts in this folder ask systemd and connect to any port.
 UNCONFINED_CHECK = Path("/usr/libexec/keepalived/proxmox-swarm-answers")
 PACKAGE = {"deb": "keepalived", "rpm": "keepalived"}
-MARK = "Managed by proxmox-swarm"
 INTERFACE = "@INTERFACE@"
 UNIT = "keepalived.service"
-
-
-def read(path: Path) -> str | None:
-    """A file's text, or None."""
-    return path.read_text() if path.exists() else None
-
-
-def interface(address: str) -> str:
-    """The interface that has this address."""
-    listed: list[dict[str, Any]] = json.loads(run("ip", "-json", "-4", "address").stdout or "[]")
-    for entry in listed:
-        if any(found.get("local") == address for found in entry.get("addr_info", ())):
-            return str(entry["ifname"])
-    raise SystemExit(f"no interface has the address {address}")
 
 
 def is_sample() -> bool:
@@ -45,47 +30,56 @@ def is_sample() -> bool:
     return isinstance(manager, Dnf) and manager.is_as_shipped(CONFIG)
 
 
-def hold(args: dict[str, Any], script: Path) -> None:
-    """Bring keepalived to run with these texts; it is restarted where one of them changed."""
-    there = read(CONFIG)
-    if there and MARK not in there and not is_sample():
-        raise SystemExit(f"{CONFIG} is somebody else's. Take it away, or cluster.virtualIp out of the settings")
-    packages.need("keepalived", PACKAGE, args["timeout"])
-    config, check = args["config"].replace(INTERFACE, interface(args["address"])), args["check"]
-    config = config.replace(str(CHECK), str(script))
-    if (there, read(script)) != (config, check):
-        script.parent.mkdir(parents=True, exist_ok=True)
-        script.write_text(check)
-        script.chmod(0o755)
-        CONFIG.parent.mkdir(parents=True, exist_ok=True)
-        CONFIG.write_text(config)
+def script_path() -> Path:
+    """Return where the health check script belongs on this system."""
+    return UNCONFINED_CHECK if isinstance(packages.find(), Dnf) else CHECK
+
+
+def wanted(args: dict[str, Any]) -> dict[Path, str]:
+    """Return the texts of both files for this node."""
+    name, script = interface(args["address"]), script_path()
+    if not name:
+        raise SystemExit(f"no interface has the address {args['address']}")
+    return {script: args["script"], CONFIG: args["config"].replace(INTERFACE, name).replace(str(CHECK), str(script))}
+
+
+def apply(args: dict[str, Any]) -> None:
+    """Install and start keepalived. It restarts only if a file changes."""
+    if is_foreign(CONFIG) and not is_sample():
+        raise SystemExit(f"{CONFIG} is not managed by proxmox-swarm. Delete it, or remove cluster.virtualIp")
+    texts, script = wanted(args), script_path()
+    if not is_ours(CONFIG):
+        undo.begin(FEATURE, [CONFIG.parent, script.parent], [UNIT])
+    undo.install(FEATURE, "keepalived", PACKAGE, args["timeout"])
+    if any(read(path) != text for path, text in texts.items()):
+        write(script, texts[script], 0o755)
+        if is_ours(CONFIG) or not CONFIG.exists():
+            write(CONFIG, texts[CONFIG])
+        else:
+            undo.replace(FEATURE, CONFIG, texts[CONFIG])
         run("systemctl", "stop", UNIT)
     run("systemctl", "enable", UNIT)
     run("systemctl", "start", UNIT)
-    if run("systemctl", "is-active", UNIT).stdout.strip() != "active":
-        said = run("journalctl", "-u", UNIT, "-n", "10", "--no-pager", "-o", "cat").stdout.strip()
-        raise SystemExit(f"{said}\nkeepalived does not run: see journalctl -u keepalived")
+    if not is_active(UNIT):
+        raise SystemExit(f"{journal(UNIT)}\nkeepalived does not run: see journalctl -u keepalived")
 
 
-def release(script: Path) -> None:
-    """Stop it and leave nothing."""
-    if MARK in (read(CONFIG) or ""):
+def check(args: dict[str, Any]) -> list[str]:
+    """Return the files and the unit that are not as declared."""
+    return [str(path) for path, text in wanted(args).items() if read(path) != text] + (
+        [] if is_active(UNIT) else [UNIT]
+    )
+
+
+def remove(_: dict[str, Any]) -> None:
+    """Stop keepalived, which releases the address, and undo :func:`apply`."""
+    if is_ours(CONFIG):
         run("systemctl", "disable", "--now", UNIT)
         CONFIG.unlink()
-    script.unlink(missing_ok=True)
+    write(script_path(), None)
+    undo.finish(FEATURE)
 
 
-def main(args: dict[str, Any]) -> dict[str, Any]:
-    """Change what ``args`` asks for, if anything, and report how things are."""
-    script = UNCONFINED_CHECK if isinstance(packages.find(), Dnf) else CHECK
-    if args["change"]:
-        if args["config"] is None:
-            release(script)
-        else:
-            hold(args, script)
-    config = read(CONFIG)
-    if config and "config" not in args:
-        config = config.replace(f"interface {interface(args['address'])}\n", f"interface {INTERFACE}\n")
-        config = config.replace(str(script), str(CHECK))
-    running = run("systemctl", "is-active", UNIT).stdout.strip() == "active"
-    return {"config": config, "check": read(script), "running": running}
+def main(args: dict[str, Any]) -> Any:
+    """Run the ``action``."""
+    return {"apply": apply, "check": check, "remove": remove}[args["action"]](args)

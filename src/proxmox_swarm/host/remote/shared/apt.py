@@ -7,7 +7,8 @@ import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from proxmox_swarm.host.remote.shared.manager import PackageManager, numbers, write
+from proxmox_swarm.host.remote.shared.files import write
+from proxmox_swarm.host.remote.shared.manager import PackageManager, numbers
 
 ETC = Path("/etc/apt")
 REBOOT = Path("/run/reboot-required")

@@ -8,7 +8,8 @@ import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from proxmox_swarm.host.remote.shared.manager import PackageManager, numbers, write
+from proxmox_swarm.host.remote.shared.files import write
+from proxmox_swarm.host.remote.shared.manager import PackageManager, numbers
 
 CONFIG = Path("/etc/dnf/dnf.conf")
 REPOSITORIES = Path("/etc/yum.repos.d")
@@ -57,6 +58,16 @@ class Dnf(PackageManager):
         """A version that is named is installed, be it an older one."""
         options = [*([HELD_TOO] if replace else []), *(["--downloadonly"] if download_only else [])]
         self._must(*DNF, "install", "--setopt=install_weak_deps=False", *options, *names)
+
+    def would_add(self, names: Iterable[str]) -> list[str]:
+        """dnf itself tracks the dependencies that it installs."""
+        return list(names)
+
+    def purge(self, names: Iterable[str]) -> None:
+        """Ask rpm first: dnf would also remove the packages that depend on these."""
+        for name in names:
+            if self._attempt("rpm", "--erase", "--test", name).returncode == 0:
+                self._attempt(*DNF, "remove", name)
 
     def hold(self, names: Sequence[str]) -> None:
         """Excluded in dnf.conf: that counts for every repository, and for dnf-automatic."""

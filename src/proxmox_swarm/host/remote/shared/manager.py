@@ -28,15 +28,6 @@ def numbers(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", version)]
 
 
-def write(path: Path, text: str) -> None:
-    """A file for everybody to read, whole or not at all: half of one would stop the package manager."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(f"{path.name}~")
-    new.write_text(text)
-    new.chmod(0o644)
-    new.replace(path)
-
-
 class PackageManager(ABC):
     """The package manager of a ``system`` (/etc/os-release), with ``timeout`` seconds for all that is asked of it.
 
@@ -75,6 +66,14 @@ class PackageManager(ABC):
     @abstractmethod
     def install(self, names: Iterable[str], *, replace: bool = False, download_only: bool = False) -> None:
         """Install packages, without those they recommend; with ``replace`` also over held or newer ones."""
+
+    @abstractmethod
+    def would_add(self, names: Iterable[str]) -> list[str]:
+        """Return what to pass to :meth:`purge` to undo an installation of these packages."""
+
+    @abstractmethod
+    def purge(self, names: Iterable[str]) -> None:
+        """Remove packages with their configuration, except those that another package depends on."""
 
     @abstractmethod
     def hold(self, names: Sequence[str]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from proxmox_swarm.host.remote.shared.apt import Apt
@@ -36,8 +36,13 @@ def find(timeout: float = 60) -> PackageManager | None:
     return Apt(system, timeout) if {name, *system.get("ID_LIKE", "").split()} & {"debian", "ubuntu"} else None
 
 
-def need(program: str, package: Mapping[str, str], timeout: float) -> None:
-    """Have a program, from the distribution where it is absent. ``package`` has it, by format: ``deb``, ``rpm``."""
+def need(
+    program: str, package: Mapping[str, str], timeout: float, record: Callable[[list[str]], None] | None = None
+) -> None:
+    """Install a program if it is missing. ``package`` names its package by format: ``deb``, ``rpm``.
+
+    ``record`` gets the new packages before they are installed.
+    """
     if shutil.which(program, path=PATH):
         return
     manager = find(timeout)
@@ -47,4 +52,6 @@ def need(program: str, package: Mapping[str, str], timeout: float) -> None:
             f"on {system_name()}. Use an image that includes it, or another system for this node. Nothing was changed"
         )
     manager.refresh()
+    if record:
+        record(manager.would_add([package[manager.format]]))
     manager.install([package[manager.format]])

@@ -1,45 +1,41 @@
-"""A node's firewall out of the settings, and what the stacks publish that it keeps closed."""
+"""The firewall of a node: ``os.firewall``."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING
 
-import pulumi
-
+from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.compose.capacity import published
 from proxmox_swarm.providers.nodes.firewall import Firewall
-from proxmox_swarm.providers.support.base import Address, Addresses
 from proxmox_swarm.settings import schema
-from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.swarm.engine.api import Json
 
+if TYPE_CHECKING:
+    from proxmox_swarm.components.node import SwarmNode
 
-def make(
-    settings: Settings,
-    wanted: schema.Firewall,
-    node: Node,
-    at: Address,
-    machine: pulumi.Input[str],
-    managers: Addresses,
-    opts: pulumi.ResourceOptions,
-) -> Firewall:
-    """The resource; ``managers`` may have to let the node in."""
-    return Firewall(
+
+def before_join(node: SwarmNode, after: Resources) -> Resources:
+    """Declare the node's firewall, then its platform's: the first refuses rules that would lock this run out."""
+    settings = node.settings
+    if settings.os.firewall is None:
+        return []
+    own = Firewall(
         node.name,
-        at=at,
-        machine=machine,
-        open=wanted.open,
+        node.at,
+        node.managers if node.established else [],
+        node.options(after),
+        open=settings.os.firewall.open,
         nodes={name: [nic.address for nic in other.nics] for name, other in settings.nodes.items()},
         data_path_port=settings.cluster.data_path_port,
         shared_address=settings.cluster.virtual_ip is not None,
-        files=bool(settings.glusterfs),
-        managers=managers,
-        opts=opts,
+        files=bool(settings.glusterfs) or None,
     )
+    return [own, *node.machine.firewall([*after, own])]
 
 
 def closed_ports(wanted: schema.Firewall, services: Mapping[str, Json]) -> Iterator[str]:
-    """Each published port that nobody outside reaches, as a sentence."""
+    """Yield a warning for each service that publishes a port which the firewall blocks."""
     for name, spec in services.items():
         if closed := sorted({port for port, _ in published(spec) if port not in wanted.open}):
             ports = ", ".join(closed)

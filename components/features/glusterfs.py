@@ -1,37 +1,42 @@
-"""GlusterFS out of the settings: a server on each of three nodes, and the volumes that they keep together."""
+"""GlusterFS: a server on each of three nodes, and the volumes that they replicate."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
 
 import pulumi
 
+from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
 from proxmox_swarm.providers.nodes.gluster_volume import GlusterVolume
-from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.swarm.engine.api import Json
 
+if TYPE_CHECKING:
+    from proxmox_swarm.components.node import SwarmNode
 
-def serve(
-    settings: Settings, node: Node, at: Address, machine: pulumi.Input[str], opts: pulumi.ResourceOptions
-) -> GlusterServer:
-    """The server on a node that keeps copies."""
-    return GlusterServer(
+
+def before_join(node: SwarmNode, after: Resources) -> Resources:
+    """Declare the server, if the node has bricks. The next node is not changed before they are healed."""
+    settings = node.settings
+    if node.name not in settings.file_servers:
+        return []
+    server = GlusterServer(
         node.name,
-        at=at,
-        machine=machine,
-        folder=_folder(node),
+        node.at,
+        node.options(after),
+        folder=_folder(node.spec),
         servers=settings.file_servers,
-        bricks={name: _brick(node, name) for name in settings.glusterfs},
+        bricks={name: _brick(node.spec, name) for name in settings.glusterfs},
         install_timeout=settings.deadlines.boot,
-        opts=opts,
     )
+    return [server]
 
 
 def folders(settings: Settings, services: Iterable[Json]) -> dict[str, list[str]]:
-    """What services have of each volume, as paths in it: an engine binds no folder that is not there."""
+    """Return the folders that services bind on each volume. Docker does not create a missing one."""
     found: dict[str, set[str]] = {name: set() for name in settings.glusterfs}
     for service in services:
         for mount in service["TaskTemplate"]["ContainerSpec"].get("Mounts") or ():
@@ -44,22 +49,19 @@ def folders(settings: Settings, services: Iterable[Json]) -> dict[str, list[str]
 
 
 def volumes(
-    settings: Settings,
-    folders: Mapping[str, list[str]],
-    servers: Mapping[str, GlusterServer],
-    address: Callable[[Node], Address],
-    opts: pulumi.ResourceOptions,
-) -> list[GlusterVolume]:
-    """The volumes, after all their servers."""
-    nodes = [settings.nodes[name] for name in settings.file_servers]
+    settings: Settings, nodes: Mapping[str, SwarmNode], folders: Mapping[str, list[str]], opts: pulumi.ResourceOptions
+) -> Resources:
+    """Declare the volumes, after all their servers."""
+    servers = [nodes[name] for name in settings.file_servers]
+    after = [resource for node in servers for resource in node.features["glusterfs"]]
     return [
         GlusterVolume(
             name,
-            servers=[address(node) for node in nodes],
-            bricks=[f"{settings.storage_address(node)}:{_brick(node, name)}" for node in nodes],
+            [node.address for node in servers],
+            pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=after)),
+            bricks=[f"{settings.storage_address(node.spec)}:{_brick(node.spec, name)}" for node in servers],
             folders=folders.get(name, []),
             clients=[settings.storage_address(node) for node in settings.nodes.values()],
-            opts=pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=list(servers.values()))),
         )
         for name in settings.glusterfs
     ]

@@ -1,0 +1,77 @@
+"""The hooks of a node: before it joins, while it is a member, and after each `up`."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+import pulumi
+
+from proxmox_swarm.components.machines.base import Resources
+from proxmox_swarm.providers.nodes.hook import AfterUp, BeforeJoin, InSwarm
+from proxmox_swarm.providers.swarm.member import Member
+from proxmox_swarm.providers.workloads.service import Service
+from proxmox_swarm.settings.schema import Hooks
+
+if TYPE_CHECKING:
+    from proxmox_swarm.components.node import SwarmNode
+
+
+def before_join(node: SwarmNode, after: Resources) -> Resources:
+    """Declare the ``beforeJoin`` hooks."""
+    made: list[pulumi.Resource] = []
+    for name, hooks in _declared(node):
+        if hooks.before_join:
+            made.append(BeforeJoin(name, run=hooks.before_join, **_common(node, hooks, [*after, *made])))
+    return made
+
+
+def after_join(node: SwarmNode, after: Resources) -> Resources:
+    """Declare the ``afterJoin`` and ``beforeLeave`` hooks."""
+    made: list[pulumi.Resource] = []
+    for name, hooks in _declared(node):
+        if hooks.after_join or hooks.before_leave:
+            common = _common(node, hooks, [*after, *made])
+            made.append(InSwarm(name, run=hooks.after_join, undo=hooks.before_leave, **common))
+    return made
+
+
+def after_up(nodes: Mapping[str, SwarmNode], members: Mapping[str, Member], services: Sequence[Service]) -> None:
+    """Declare the ``afterUp`` hooks, which run again when members or services change.
+
+    The cluster's hook runs on the first manager.
+    """
+    written = [service.written for service in services]
+    for node in nodes.values():
+        after: list[pulumi.Resource] = [*members.values(), *services]
+        for name, hooks in _declared(node):
+            if hooks.after_up and (hooks is node.spec.hooks or node.name == node.settings.managers[0].name):
+                there = pulumi.Output.all(*(member.node_id for member in members.values()), *written).apply(_digest)
+                parts = pulumi.Output.all(sorted(members), *written).apply(_digest)
+                after.append(AfterUp(name, run=hooks.after_up, there=there, parts=parts, **_common(node, hooks, after)))
+
+
+def _declared(node: SwarmNode) -> Iterator[tuple[str, Hooks]]:
+    """The cluster's hooks, then the node's own, each with the name of its resources."""
+    if node.settings.cluster.hooks:
+        yield f"{node.name}:cluster", node.settings.cluster.hooks
+    if node.spec.hooks:
+        yield node.name, node.spec.hooks
+
+
+def _common(node: SwarmNode, hooks: Hooks, after: Resources) -> dict[str, Any]:
+    """The arguments that all hook resources take."""
+    return {
+        "at": node.at,
+        "timeout": hooks.timeout,
+        "local": hooks.local,
+        "env": hooks.env,
+        "secrets": {name: node.settings.typed_secret(secret) or "" for name, secret in hooks.secrets.items()},
+        "opts": node.options(after, always_remove=True),
+    }
+
+
+def _digest(values: list[Any]) -> str:
+    return hashlib.sha256(json.dumps(values, sort_keys=True).encode()).hexdigest()

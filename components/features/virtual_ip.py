@@ -1,0 +1,29 @@
+"""The virtual IP of the managers: ``cluster.virtualIp``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from proxmox_swarm.components.machines.base import Resources
+from proxmox_swarm.providers.nodes.virtual_ip import VirtualIp
+
+if TYPE_CHECKING:
+    from proxmox_swarm.components.node import SwarmNode
+
+
+def after_join(node: SwarmNode, after: Resources) -> Resources:
+    """Declare keepalived on a manager. It is stopped before the machine is deleted, so the address moves at once."""
+    settings, wanted = node.settings, node.settings.cluster.virtual_ip
+    if wanted is None or node.spec.role != "manager":
+        return []
+    holder = VirtualIp(
+        node.name,
+        node.at,
+        node.options(after, always_remove=True),
+        virtual=str(wanted.address),
+        prefix=node.spec.nics[0].prefix,
+        port=wanted.port,
+        peers=[manager.address for manager in settings.managers],
+        install_timeout=settings.deadlines.boot,
+    )
+    return [holder]

@@ -1,0 +1,100 @@
+"""The base provider of host features: something that is applied to a node, checked there and removed again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import ClassVar, TypeVar
+
+from pulumi.dynamic import CheckResult, CreateResult, ReadResult, UpdateResult
+
+from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.host.ssh.connection import Connection
+from proxmox_swarm.providers.support.base import OnNode, Props, Provider, say
+from proxmox_swarm.providers.support.on_node import log_in
+from proxmox_swarm.providers.workarounds import declared_now
+
+F = TypeVar("F", bound=OnNode[str])
+
+
+class HostFeatureProvider(Provider[F]):
+    """Maps Pulumi's calls to :meth:`apply_on`, :meth:`check_on` and :meth:`remove_from`.
+
+    A subclass lists its own inputs in ``watched``. The feature is also applied again when the machine was replaced or
+    recreated, and when a refresh found drift. A refresh of a node that is offline changes nothing.
+    """
+
+    #: The feature's name, as in the list of features.
+    feature: ClassVar[str]
+    #: What messages call it. May refer to inputs, such as ``{path}``.
+    title: ClassVar[str]
+    #: What to do by hand after a removal that failed.
+    cleanup: ClassVar[str] = ""
+
+    replacing = ("machine",)
+
+    def apply_on(self, ssh: Connection, props: F, previous: F | None, /) -> None:
+        """Make the node as declared. ``previous`` is None on creation. Must be idempotent."""
+        raise NotImplementedError
+
+    def check_on(self, ssh: Connection, props: F, /) -> list[str]:
+        """Return what is not as declared. Must not change the node."""
+        raise NotImplementedError
+
+    def remove_from(self, ssh: Connection, props: F, /) -> None:
+        """Undo :meth:`apply_on`, without deleting data."""
+        raise NotImplementedError
+
+    def instance(self, _props: F, /) -> str:
+        """What tells the resources apart, if a node can have several."""
+        return ""
+
+    def drift(self, differences: list[str], /) -> Props:
+        """How the state records the result of a check."""
+        return {"in_force": not differences}
+
+    def watching(self, _olds: F, _news: F, /) -> Iterable[str]:
+        """The feature's own inputs, and those that all features have."""
+        return (*self.watched, "machine", "recreated", *self.drift([]))
+
+    def check(self, _olds: F, news: F, /) -> CheckResult:
+        """Record that the feature is still declared, for :meth:`delete`."""
+        declared_now.declare_feature(self.feature, news["node"], self.instance(news))
+        return CheckResult({**news}, [])
+
+    def create(self, props: F, /) -> CreateResult:
+        """Apply the feature."""
+        with log_in(props) as ssh:
+            self.apply_on(ssh, props, None)
+        return CreateResult(":".join(filter(None, (props["node"], self.instance(props)))), {**props, **self.drift([])})
+
+    def update(self, _id: str, olds: F, news: F, /) -> UpdateResult:
+        """Apply the feature again."""
+        with log_in(news) as ssh:
+            self.apply_on(ssh, news, olds)
+        return UpdateResult({**news, **self.drift([])})
+
+    def read(self, id_: str, props: F, /) -> ReadResult:
+        """Check the feature."""
+        outputs = {**props}
+        try:
+            with log_in(props) as ssh:
+                outputs.update(self.drift(self.check_on(ssh, props)))
+        except OperationError as error:
+            say(props["node"], f"{self.title.format_map(props)} not looked at: {str(error).splitlines()[0]}")
+        return ReadResult(id_, outputs, inputs=outputs)
+
+    def delete(self, _id: str, props: F, /) -> None:
+        """Remove the feature. A failure is an error, unless the node is being rebuilt or removed: then it is a warning."""
+        node, logged_in = props["node"], False
+        try:
+            with log_in(props) as ssh:
+                logged_in = True
+                self.remove_from(ssh, props)
+        except OperationError as error:
+            replaced = declared_now.has_feature(self.feature, node, self.instance(props))
+            # Neither `destroy` nor a run with --target declares any node. There, only an offline node counts as gone.
+            leaving = not declared_now.stays(node) and (declared_now.is_whole_run() or not logged_in)
+            if not (replaced or leaving):
+                raise
+            cause = str(error).splitlines()[0].rstrip(".")
+            say(node, f"{self.title.format_map(props)} not removed: {cause}. {self.cleanup}".rstrip())

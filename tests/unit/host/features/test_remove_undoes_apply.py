@@ -1,0 +1,193 @@
+"""After apply and remove, each host feature leaves a node's files, units, packages and rules as they were."""
+
+from __future__ import annotations
+
+import importlib
+import json
+import shutil
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from proxmox_swarm.host import script
+from proxmox_swarm.host.features import firewall, glusterfs, ldap, mount, virtual_ip
+from proxmox_swarm.host.remote.shared import commands, packages, undo
+from proxmox_swarm.host.ssh.connection import Connection
+from proxmox_swarm.host.target import Target
+
+ADDRESS = "10.0.4.30"
+SSH = Connection(Target("app-1", ADDRESS, "ops", "ssh-ed25519 AAAA"))
+PROGRAMS = {"keepalived": "keepalived", "mount.nfs": "nfs-common", "mount.ceph": "ceph-common"}
+PROGRAMS |= {"glusterd": "glusterfs-server"}
+NSSWITCH = "passwd: files systemd  # ours\ngroup: files systemd\nshadow: files\n"
+
+
+class Node:
+    """A Debian node in a folder. It answers the commands of the real remote programs."""
+
+    def __init__(self, root):
+        self.root, self.units = root, root / "etc/systemd/system"
+        self.packages, self.enabled, self.active, self.rules = {"libc6"}, set(), set(), {}
+        folders = "etc/systemd/system etc/sudoers.d etc/pam.d usr/local/lib usr/share/pam-configs"
+        for folder in f"{folders} var/lib run mnt proc/self/ns".split():
+            (root / folder).mkdir(parents=True)
+        (root / "proc/self/ns/mnt").symlink_to("mnt:[1]")
+        (root / "proc/self/mountinfo").touch()
+        (root / "etc/nsswitch.conf").write_text(NSSWITCH)
+
+    def snapshot(self):
+        paths = [path for path in self.root.rglob("*") if path.relative_to(self.root).parts[0] != "data"]
+        files = {str(path): (path.lstat().st_mode, path.is_file() and path.read_text()) for path in paths}
+        files.pop(f"{self.root}/run/proxmox-swarm-mount.lock", None)
+        return files, set(self.packages), set(self.enabled), set(self.active), dict(self.rules)
+
+    def run(self, argv, **_):
+        program, *words = argv
+        names, out = [word for word in words if not word.startswith("-")], ""
+        if program == "systemctl":
+            return subprocess.CompletedProcess(argv, *self.systemctl(names[0], names[1:], "--now" in words), "")
+        if program == "ip":
+            out = json.dumps([{"ifname": "eth0", "addr_info": [{"local": ADDRESS}]}])
+        elif program == "systemd-escape":
+            out = f"{Path(names[0]).name}.{words[1].rpartition('=')[2]}"
+        elif program == "apt-get" and names[0] == "install":
+            new = {*names[1:], f"lib{names[1]}"} - self.packages
+            out = "".join(f"Inst {name} (1 Debian)\n" for name in new)
+            self.packages |= set() if "--simulate" in words else new
+        elif program == "dpkg":
+            self.packages -= {*names}
+        elif program == "pam-auth-update":
+            for name in ("auth", "account", "session"):
+                file = self.root / f"etc/pam.d/common-{name}"
+                file.write_text("pam_sss.so pam_mkhomedir.so\n") if "--enable" in words else file.unlink()
+        elif program.endswith("/firewall"):
+            self.rules = {file.name: file.read_text() for file in Path(words[0]).glob("*")}
+        return subprocess.CompletedProcess(argv, 0, out, "")
+
+    def systemctl(self, verb, units, now):
+        if verb in ("is-active", "is-enabled"):
+            return (0, f"{verb[3:]}\n") if units[0] in getattr(self, verb[3:]) else (1, "no\n")
+        if verb == "enable" and units[0].endswith(".automount"):
+            for folder in ("docker.service.requires", "remote-fs.target.wants"):
+                (self.units / folder).mkdir(exist_ok=True)
+                (self.units / folder / units[0]).symlink_to(self.units / units[0])
+            Path((self.units / units[0]).read_text().split("Where=")[1].split()[0]).mkdir(parents=True, exist_ok=True)
+        elif verb in ("enable", "disable"):
+            self.enabled = self.enabled | {*units} if verb == "enable" else self.enabled - {*units}
+        if verb == "start" or (verb == "enable" and now):
+            self.active |= {*units}
+        elif verb == "stop" or (verb == "disable" and now):
+            self.active -= {*units}
+        return 0, ""
+
+    def which(self, program, path=None):
+        return program if PROGRAMS.get(program) in self.packages else None
+
+
+@pytest.fixture
+def node(tmp_path, monkeypatch):
+    there = Node(tmp_path)
+    remote = "proxmox_swarm.host.remote."
+    names = ("firewall", "gluster_server", "ldap", "mount", "virtual_ip")
+    for module in (importlib.import_module(f"{remote}features.{name}") for name in names):
+        for name, value in vars(module).items():
+            if isinstance(value, Path):
+                monkeypatch.setattr(module, name, tmp_path / value.relative_to("/"))
+    for module in (glusterfs, ldap, mount):
+        for name, value in vars(module).items():
+            if name.isupper() and isinstance(value, str) and value.startswith("/"):
+                monkeypatch.setattr(module, name, f"{tmp_path}{value}")
+
+    def run_script(_, name, args, **__):
+        return importlib.import_module(remote + name.replace("/", ".")).main(json.loads(json.dumps(args)))
+
+    monkeypatch.setattr(script, "run_script", run_script)
+    monkeypatch.setattr(ldap, "run_script", lambda *_, **__: {"away": []})
+    monkeypatch.setattr(firewall, "log_in_anew", lambda *_: None)
+    monkeypatch.setattr(commands, "subprocess", SimpleNamespace(run=there.run, DEVNULL=None))
+    monkeypatch.setattr(shutil, "which", there.which)
+    monkeypatch.setattr(packages, "release", lambda: {"ID": "debian"})
+    monkeypatch.setattr(undo, "RECORD", tmp_path / "var/lib/proxmox-swarm/features.json")
+    monkeypatch.setattr(undo, "run", commands.run)
+    return there
+
+
+def features(root):
+    """Apply and remove of each feature."""
+    texts = (virtual_ip.configuration(ADDRESS, [ADDRESS], "10.0.4.20", 24), virtual_ip.health_check(ADDRESS, 443))
+    directory = ldap.Directory(["ldaps://dir"], "dc=org", ["ops"], ["publickey"], sudo=["ops"], ca="CA\n")
+    server = glusterfs.Server("app-1", f"{root}/data", {"app-1": ADDRESS}, {"shared": f"{root}/data/shared/brick"})
+
+    def mounted(*fields):
+        one = mount.Mount("nas:/x", f"{root}/mnt/nas/{fields[0]}", *fields[1:])
+        return lambda: mount.apply(SSH, one, install_timeout=1), lambda: mount.remove(SSH, one.path)
+
+    return {
+        "firewall": (lambda: firewall.apply(SSH, {"iptables": "*mangle\n"}), lambda: firewall.remove(SSH)),
+        "glusterfs": (lambda: glusterfs.apply(SSH, server, install_timeout=1), lambda: glusterfs.remove(SSH, server)),
+        "nfs": mounted("media", "nfs"),
+        "nfs4": mounted("photos", "nfs4"),
+        "ceph": mounted("fs", "ceph", "", "swarm", "key"),
+        "virtual_ip": (lambda: virtual_ip.apply(SSH, texts, install_timeout=1), lambda: virtual_ip.remove(SSH)),
+        "ldap": (lambda: ldap.apply(SSH, directory, install_timeout=1), lambda: ldap.remove(SSH)),
+    }
+
+
+@pytest.mark.parametrize("name", features(""))
+def test_remove_undoes_apply(node, name):
+    apply, remove = features(node.root)[name]
+    before = node.snapshot()
+    apply()
+    assert node.snapshot() != before
+    remove()
+    assert node.snapshot() == before
+    remove()
+    assert node.snapshot() == before
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+def test_features_share_folders_and_packages_in_any_order(node, order):
+    before, every = node.snapshot(), list(features(node.root).values())
+    for apply, _ in every:
+        apply()
+    for _, remove in order(every):
+        remove()
+        assert ("nfs-common" in node.packages) == any((node.units / f"{n}.mount").exists() for n in ("media", "photos"))
+    assert node.snapshot() == before
+
+
+@pytest.mark.parametrize("name", ["glusterfs", "nfs", "virtual_ip"])
+def test_what_the_node_had_before_stays(node, name):
+    node.packages |= {*PROGRAMS.values()}
+    node.enabled |= {"keepalived.service", "glusterd.service"}
+    node.active |= {"glusterd.service"}
+    (node.root / "mnt/nas/media").mkdir(parents=True)
+    (node.root / "etc/keepalived").mkdir()
+    (node.root / "etc/keepalived/keepalived.conf").touch(0o644)
+    apply, remove = features(node.root)[name]
+    before = node.snapshot()
+    apply()
+    remove()
+    assert node.snapshot() == before
+
+
+def test_a_client_that_fstab_needs_stays(node):
+    apply, remove = features(node.root)["nfs"]
+    apply()
+    (node.root / "etc/fstab").write_text("nas:/backup /backup nfs4 defaults 0 0\n")
+    remove()
+    assert "nfs-common" in node.packages
+
+
+@pytest.mark.parametrize("name", features(""))
+def test_a_feature_from_an_earlier_release_is_removed_without_a_record(node, name):
+    apply, remove = features(node.root)[name]
+    files = {path for path in node.root.rglob("*") if path.is_file()}
+    apply()
+    undo.RECORD.unlink()
+    remove()
+    left = {path for path in node.root.rglob("*") if path.is_file()} - files
+    assert [path for path in left if path.relative_to(node.root).parts[0] not in ("data", "run")] == []
+    assert (node.enabled, node.active, node.rules) == (set(), set(), {})
