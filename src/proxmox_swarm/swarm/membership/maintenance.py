@@ -57,7 +57,7 @@ def with_node_drained(
         if node is None:
             action()
             return
-        maintenance = _Maintenance(swarm.access, target, swarm.managers, swarm.id, node, key, back_timeout)
+        maintenance = _Maintenance(swarm, target, node, key, back_timeout)
         if nodes.in_raft(node):
             known = [*swarm.managers, *retiring]
             retire_dead(swarm.through(known), node["ID"], back_timeout, str(target), retiring)
@@ -84,7 +84,7 @@ def restart_engine(
     """Run ``restart``, which restarts dockerd; with the node out of work if it is in a swarm. Raises as with_node_drained."""
     local = get_local_swarm_info(access, target)
     if local is None:
-        # Somebody else may have stopped it for work of their own, and has the lock until it is back.
+        # Another operation may have stopped it, and holds the lock until it is back.
         with _cluster_lock_of(access, [m for m in managers if m.address != target.address], f"restart of {target}"):
             local = get_local_swarm_info(access, target)
             if local is None:
@@ -132,10 +132,8 @@ def _exclusive(swarm: Swarm, target: Target, timeout: float) -> Iterator[None]:
 class _Maintenance:
     """The maintenance of one node. ``key`` unlocks it; ``drained`` says that this run has drained it."""
 
-    access: Access
+    swarm: Swarm
     target: Target
-    managers: Sequence[Target]
-    cluster_id: str
     node: Json
     key: str
     back_timeout: float
@@ -144,7 +142,9 @@ class _Maintenance:
     def guard(self, manager: Manager) -> str:
         """The leader's id. Raises QuorumAtRisk unless this manager may be out for a while."""
         node_id = self.node["ID"]
-        everyone = reachability.list_nodes(self.access, manager.engine, self.managers, self._back(), besides=node_id)
+        everyone = reachability.list_nodes(
+            self.swarm.access, manager.engine, self.swarm.managers, self._back(), besides=node_id
+        )
         node = nodes.find(everyone, node_id) or self.node
         reason = can_pause(quorum_of(everyone), reachable=nodes.reachable(node))
         if reason is not None:
@@ -164,7 +164,7 @@ class _Maintenance:
         try:
             if drain_timeout is not None:
                 self.drained = True
-                drain(self.access, manager.engine, self.node, self.target, self.cluster_id, drain_timeout)
+                drain(self.swarm.access, manager.engine, self.node, self.target, self.swarm.id, drain_timeout)
             return self.guard(manager) if nodes.in_raft(self.node) else ""
         except BaseException:
             _ignoring_errors(self._restore_availability)
@@ -175,29 +175,27 @@ class _Maintenance:
 
         Returns who led while ``action`` ran.
         """
-        others = [manager for manager in self.managers if manager.address != self.target.address]
+        others = [manager for manager in self.swarm.managers if manager.address != self.target.address]
         steps_down = leader == self.node["ID"] and len(others) > 0
         try:
             if steps_down:
-                leader = leadership.step_down(Swarm(others, self.cluster_id, self.access), self.target, leader)
+                leader = leadership.step_down(self.swarm.through(others), self.target, leader)
             action()
         except MachineOff:  # it will not come back by itself
             raise
         except BaseException:
             if steps_down:
-                _ignoring_errors(lambda: self.access.start_engine(self.target))
+                _ignoring_errors(lambda: self.swarm.access.start_engine(self.target))
             _ignoring_errors(self._await_and_restore)
             raise
         if steps_down:
-            _ignoring_errors(lambda: self.access.start_engine(self.target))  # most actions have done so
+            _ignoring_errors(lambda: self.swarm.access.start_engine(self.target))  # most actions have done so
         self._await_and_restore()
         return leader
 
     def _await_and_restore(self) -> None:
         try:
-            _await_back(
-                Swarm(self.managers, self.cluster_id, self.access), self.target, self.node["ID"], self.key, self._back()
-            )
+            _await_back(self.swarm, self.target, self.node["ID"], self.key, self._back())
         except OperationError:
             raise
         except BaseException:
@@ -208,11 +206,11 @@ class _Maintenance:
     def _restore_availability(self) -> None:
         if self.drained:
             back = self._back()
-            manager = Swarm(self.managers, self.cluster_id, self.access).manager(back)
+            manager = self.swarm.manager(back)
             nodes.update(manager.engine, self.node["ID"], _availability(nodes.availability_of(self.node)), back)
 
     def _back(self) -> Deadline:
-        return Deadline.after(self.back_timeout, self.access.clock)
+        return self.swarm.deadline(self.back_timeout)
 
 
 def _ignoring_errors(clean_up: Callable[[], None]) -> None:
