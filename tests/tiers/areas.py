@@ -84,7 +84,7 @@ AREAS = {
     **dict.fromkeys(["cli/commands/new", "cli/commands/setup", "setup/"], SETUP),
     "common/": JOURNEYS,
     "project/": ["lab/up/test_first_up", "lab/recovery/test_status*"],
-    "project/found_settings": ["lab/nodes/test_import_running_swarm"],
+    "operations/import_settings": ["lab/nodes/test_import_running_swarm"],
     "project/new_project/": ["contract/test_wheel", *CI, *SETUP],
     "notices/": ["contract/test_alertmanager"],
     "plan/": [TRANSITIONS, "lab/up/test_plan_*"],

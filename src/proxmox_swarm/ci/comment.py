@@ -13,8 +13,8 @@ import requests
 
 from proxmox_swarm.ci.scripts import CA
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.tls import ca_bundle
 from proxmox_swarm.plan.render import LIMIT
-from proxmox_swarm.proxmox.api.transport import bundle
 
 TIMEOUT = 20.0
 _REFUSED = (401, 403, 404)
@@ -138,7 +138,7 @@ def _call(method: str, path: str, where: PullRequest, **values: Any) -> requests
     # A redirect would take GitLab's token to any host, and turn a POST into a GET.
     url = f"{where.api}/{path}"
     return requests.request(
-        method, url, headers=dict(where.headers), timeout=TIMEOUT, verify=bundle(), allow_redirects=False, **values
+        method, url, headers=dict(where.headers), timeout=TIMEOUT, verify=ca_bundle(), allow_redirects=False, **values
     )
 
 

@@ -11,9 +11,9 @@ from urllib.parse import urldefrag, urlsplit
 import requests
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.tls import ca_bundle
 from proxmox_swarm.notices import alertmanager, webhook
 from proxmox_swarm.notices.notice import Notice
-from proxmox_swarm.proxmox.api.transport import bundle
 
 TIMEOUT = 20.0
 
@@ -82,7 +82,7 @@ def _post(url: str, body: object) -> str:
     """Why it was not taken; empty where it was."""
     try:
         # A redirected POST arrives as a GET, without its body.
-        answer = requests.post(url, json=body, timeout=TIMEOUT, allow_redirects=False, verify=bundle())
+        answer = requests.post(url, json=body, timeout=TIMEOUT, allow_redirects=False, verify=ca_bundle())
     except requests.Timeout:
         return f"no answer within {TIMEOUT:g} seconds"
     except (OSError, ValueError) as error:

@@ -13,9 +13,9 @@ from proxmox_swarm.host.first_boot import HOST_KEY
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.ssh.pinned import PREFERRED, pinned_key
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.project.found_settings import Declared, Machine, Seen, declare, lines, name_of
+from proxmox_swarm.operations.import_settings import Declared, Machine, Seen, declare, lines, name_of
 from proxmox_swarm.proxmox import adoption, ownership
-from proxmox_swarm.proxmox.api.client import Client, Guest
+from proxmox_swarm.proxmox.api.client import Client, Guest, open_client
 from proxmox_swarm.proxmox.ownership import Inventory
 from proxmox_swarm.runner.known_hosts import known_hosts_file
 from proxmox_swarm.runner.stack_settings import PROJECT, refusing
@@ -41,7 +41,7 @@ def show(stack: str, project: Path, address: str, say: Callable[[str], None]) ->
         raise AssertionError("checked by _draft")
     user = draft.access.user
     swarm = read_swarm(_pinned(address, address, user))
-    client = Client(draft.proxmox.endpoints, insecure=draft.proxmox.insecure)
+    client = open_client(draft.proxmox)
     guests = ownership.inventory(client)
 
     def look(node: FoundNode) -> Seen:

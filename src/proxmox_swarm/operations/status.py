@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from proxmox_swarm.common.deadline import Clock
 from proxmox_swarm.project.declaration import Declaration
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.swarm.engine.parallel import answers_within
@@ -39,17 +40,12 @@ def cluster_status(declared: Declaration) -> Status:
 
 def _with_power(status: Status, settings: Settings) -> Status:
     """Whether machines that do not answer are off, where Proxmox VE tells: it is asked only then, and not for long."""
-    machines = {
+    vm_ids = {
         n.name: n.declared.vm_id for n in status.silent if n.declared is not None and n.declared.vm_id is not None
     }
-    if not machines:
+    if not vm_ids:
         return status
-    from proxmox_swarm.proxmox.power import power_of
-
-    proxmox = settings.proxmox
-    (power,) = answers_within(
-        lambda endpoints: power_of(machines, endpoints, insecure=proxmox.insecure), [proxmox.endpoints], POWER
-    )
+    (power,) = answers_within(lambda asked: machines.power_states(settings, asked), [vm_ids], POWER)
     known = {name: word for name, word in (power or {}).items() if word in ("running", "stopped", "absent")}
     return status.with_power(known)
 

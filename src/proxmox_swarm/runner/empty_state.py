@@ -16,8 +16,7 @@ from typing import IO, Any
 import yaml
 
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
-from proxmox_swarm.runner import sessions
+from proxmox_swarm.runner import machines, sessions
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import PROJECT, refusing
@@ -59,7 +58,7 @@ def preview_from_nothing(
             "PULUMI_CONFIG_PASSPHRASE": secrets.token_urlsafe(24),
         }
         if not has_proxmox_credentials(environment):
-            environment["PROXMOX_VE_API_TOKEN"] = PLACEHOLDER_TOKEN
+            environment.update(machines.PLACEHOLDER_CREDENTIALS)
         copy = _create(Stack(stack.name, folder, environment), config)
         words = ["preview", "--stack", stack.name, "--config-file", str(copy), "--non-interactive", *options]
         return sessions.run(["pulumi", *words], stack.project, environment, stdout=output).returncode

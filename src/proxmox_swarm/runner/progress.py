@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from proxmox_swarm.host.public_keys import ADDED, KEPT, REVOKED
-from proxmox_swarm.proxmox.api.advice import advice
 from proxmox_swarm.runner.diagnostics import reason, tells_nothing
+from proxmox_swarm.runner.machines import advice
 from proxmox_swarm.runner.sessions import HEARTBEAT
 from proxmox_swarm.settings.model import Settings
 

@@ -9,7 +9,7 @@ import copy
 import json
 from collections.abc import Callable
 
-from proxmox_swarm.proxmox import endpoint
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.state import OURS, Json, own_vms, resources_of
 from proxmox_swarm.settings.model import Settings
@@ -51,12 +51,9 @@ def use_working_endpoint(settings: Settings, state: Json) -> Callable[[Json], bo
 
 
 def _other_endpoint(settings: Settings, state: Json) -> str | None:
-    """The first endpoint that answers, if the recorded one does not, or is no longer in the settings."""
-    declared = settings.proxmox.endpoints
-    recorded = [provider["inputs"].get("endpoint") for provider in _providers(state)]
-    if all(one in declared and endpoint.answers(one) for one in recorded):
-        return None
-    return next((one for one in declared if one not in recorded and endpoint.answers(one)), None)
+    return machines.replacement_endpoint(
+        settings, [provider["inputs"].get("endpoint") for provider in _providers(state)]
+    )
 
 
 def _use_endpoint(state: Json, settings: Settings, working: str) -> None:

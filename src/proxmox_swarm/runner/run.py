@@ -14,7 +14,7 @@ from typing import Any
 
 from proxmox_swarm.common import hints, interrupts
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.runner import killed_run, recorded, sessions, temp_folder
+from proxmox_swarm.runner import killed_run, machines, recorded, sessions, temp_folder
 from proxmox_swarm.runner.progress import line
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.exclusions import Exclusions
@@ -87,7 +87,7 @@ def refresh_state(
     started = time.monotonic()
     clear_killed_run(run, settings, excluded)
     recorded.update(run.stack, settings, run.state)
-    if held := [name for name in exclusions.in_use(settings, run.state) if name not in excluded.names]:
+    if held := [name for name in machines.locked_disk_holders(settings, run.state) if name not in excluded.names]:
         run.say(f"in use    {', '.join(held)}: a backup or the like is at work on it, so it is not compared")
     left = [*excluded.options, *exclusions.options_for(held)]
     words = ("refresh", "--yes", "--skip-preview", "--clear-pending-creates", *left, *options)
@@ -109,8 +109,8 @@ def clear_killed_run(run: Run, settings: Settings, excluded: Exclusions) -> None
     started = time.monotonic()
     if pending := killed_run.unfinished(run.state):
         exclusions.require_clearable(run.stack.name, run.state, excluded)
-        killed_run.wait_for_tasks(run.state, settings, excluded.hosts)
-        removed = ", ".join(killed_run.remove_half_made(run.state, settings)) or "none"
+        machines.wait_for_tasks(run.state, settings, excluded.hosts)
+        removed = ", ".join(machines.remove_unfinished(run.state, settings)) or "none"
         detail = f"{len(pending)} unfinished, half-made machines removed: {removed}"
         run.say(line("repair", detail, time.monotonic() - started))
 

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.proxmox.api.advice import advice
 from proxmox_swarm.runner import lock, sessions
 from proxmox_swarm.runner.backend_url import without_password
 from proxmox_swarm.runner.lock import Lock
+from proxmox_swarm.runner.machines import advice
 from proxmox_swarm.settings.run_options import RunOptions, with_lenient_rules
 
 STACKS = ".pulumi/stacks"

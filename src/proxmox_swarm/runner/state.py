@@ -30,7 +30,7 @@ def creating(state: Json) -> list[Json]:
     return [operation["resource"] for operation in pending if operation["type"] == "creating"]
 
 
-def machines(state: Json) -> dict[str, str]:
+def vm_hosts(state: Json) -> dict[str, str]:
     """The Proxmox VE host of each node's machine, as recorded."""
     found = (r for r in resources_of(state) if r["type"] == VM and not r.get("delete"))
     return {name_of(r): str(host_of(r)) for r in found if name_of(r) == node_of(r)}
@@ -38,7 +38,7 @@ def machines(state: Json) -> dict[str, str]:
 
 def hosts_of_nodes(state: Json) -> dict[str, list[str]]:
     """The hosts that each node with a machine needs: that of its VM, and those it was built for, which have its files."""
-    found = {node: [host] for node, host in machines(state).items()}
+    found = {node: [host] for node, host in vm_hosts(state).items()}
     for resource in resources_of(state):
         if resource.get("delete") or (node := node_of(resource)) not in found:
             continue
@@ -100,3 +100,27 @@ def drop_references(resource: Json, urns: set[str]) -> bool:
     if changed:
         resource["dependencies"], resource["propertyDependencies"] = kept, kept_by
     return changed
+
+
+def unfinished_vms(state: dict[str, Any]) -> dict[str, int]:
+    """VMs that were being created and are not recorded, with their ids: resource and VM have the same name."""
+    pending: list[dict[str, Any]] = state.get("pending_operations") or []
+    resources: list[dict[str, Any]] = state.get("resources") or []
+    # One that is replaced stays recorded, marked, while its successor is made: the old machine is deleted first.
+    made = {r["urn"] for r in resources if not (r.get("pendingReplacement") or r.get("delete"))}
+    creating = {o["resource"]["urn"]: o["resource"].get("inputs") or {} for o in pending if o["type"] == "creating"}
+    return {
+        urn.rpartition("::")[2]: int(inputs.get("vmId") or 0)
+        for urn, inputs in creating.items()
+        if urn not in made and f"{VM}::" in urn
+    }
+
+
+def recorded_hosts(state: Json) -> set[str]:
+    """The hosts on which a state has anything, finished or not."""
+    return {host for resource in [*resources_of(state), *creating(state)] if (host := host_of(resource))}
+
+
+def vm_id_of(resource: Json) -> int:
+    """The id of a VM resource."""
+    return int(resource["inputs"]["vmId"])

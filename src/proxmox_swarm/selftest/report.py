@@ -18,7 +18,7 @@ import yaml
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.host.ssh.credentials import JUMP_VARIABLE, KEY_VARIABLE
-from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
+from proxmox_swarm.proxmox.api.client import ProxmoxError, open_client
 from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.runner.run import state_home
 from proxmox_swarm.runner.stack_settings import read_settings
@@ -80,7 +80,7 @@ class Report:
         """Describe the hosts, and learn the names of their storages, bridges and guests, which errors may quote."""
         ask = None
         with suppress(ProxmoxError):  # a check says why
-            ask = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure).read
+            ask = open_client(settings.proxmox).read
             self.names.add("host", [entry["node"] for entry in ask("nodes")])
             guests = ask("cluster/resources", type="vm")
             self.names.add("guest", [g.get("name") for g in guests if not str(g.get("name")).startswith(NODES)])

@@ -14,7 +14,7 @@ from pathlib import Path
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.proxmox import preflight
-from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
+from proxmox_swarm.proxmox.api.client import Client, ProxmoxError, open_client
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import facts, leftovers, report
 from proxmox_swarm.selftest.plan import Plan, Wishes, choose, describe
@@ -79,7 +79,7 @@ class Selftest:
 
     def _check(self, settings: Settings, wishes: Wishes) -> str:
         try:
-            client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
+            client = open_client(settings.proxmox)
         except ProxmoxError:
             self._require(settings)  # says why, for each endpoint
             raise
@@ -153,7 +153,7 @@ class Selftest:
     def _remove(self, plan: Plan) -> str:
         self._project.stop(plan.name)
         settings = plan.settings()
-        leftovers.remove(Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure), settings)
+        leftovers.remove(open_client(settings.proxmox), settings)
         self._project.remove(plan.name)
         return f"nothing is left of {plan.name}"
 

@@ -16,8 +16,8 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.proxmox.ownership import Marker
-from proxmox_swarm.runner import killed_run
-from proxmox_swarm.runner.killed_run import release_lock, remove_half_made
+from proxmox_swarm.runner import killed_run, machines
+from proxmox_swarm.runner.killed_run import release_lock
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests import golden
@@ -200,7 +200,7 @@ def settings() -> Settings:
 @pytest.fixture
 def proxmox(monkeypatch: pytest.MonkeyPatch) -> Proxmox:
     fake = Proxmox()
-    monkeypatch.setattr(killed_run, "Client", lambda *_, **__: fake)
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: fake)
     return fake
 
 
@@ -210,7 +210,7 @@ def marked(claim: str = OURS, node: str = "docker-app-1") -> str:
 
 def test_a_half_made_machine_of_ours_is_removed_once_its_lock_is_free(proxmox: Proxmox, settings: Settings) -> None:
     proxmox.has(4100, "docker-app-1", marked())
-    assert remove_half_made(state(pending("docker-app-1")), settings) == ["docker-app-1"]
+    assert machines.remove_unfinished(state(pending("docker-app-1")), settings) == ["docker-app-1"]
     boot = settings.deadlines.boot
     assert proxmox.done == [("unlocked", "docker-app-1", boot), ("destroy", "docker-app-1", boot)]
 
@@ -223,7 +223,7 @@ def test_a_machine_that_was_just_made_has_no_name_in_the_list_and_is_found_by_it
     proxmox.has(4200, "", "")
     making = pending("docker-app-1")
     making["resource"]["inputs"] = {"vmId": 4100.0}
-    assert remove_half_made(state(making), settings) == ["docker-app-1"]
+    assert machines.remove_unfinished(state(making), settings) == ["docker-app-1"]
     assert [step for step, _, _ in proxmox.done] == ["unlocked", "destroy"]
     assert len(proxmox.read) == 1, "and no other is asked about"
 
@@ -237,14 +237,14 @@ def test_a_machine_without_a_claim_in_state_is_not_touched(
     proxmox: Proxmox, settings: Settings, description: str
 ) -> None:
     proxmox.has(4100, "docker-app-1", description)
-    assert remove_half_made(state(pending("docker-app-1")), settings) == []
+    assert machines.remove_unfinished(state(pending("docker-app-1")), settings) == []
     assert proxmox.done == []
 
 
 def test_a_machine_that_was_not_being_made_is_not_even_asked_about(proxmox: Proxmox, settings: Settings) -> None:
     proxmox.has(4101, "docker-app-2", marked())
     proxmox.has(100, "web", "")
-    assert remove_half_made(state(pending("docker-app-1")), settings) == []
+    assert machines.remove_unfinished(state(pending("docker-app-1")), settings) == []
     assert proxmox.read == []
 
 
@@ -253,7 +253,7 @@ def test_an_operation_that_was_interrupted_on_a_machine_costs_no_machine(
     proxmox: Proxmox, settings: Settings, operation: str
 ) -> None:
     proxmox.has(4700, "docker-infra-1-data", marked())
-    assert remove_half_made(state(pending("docker-infra-1-data", operation)), settings) == []
+    assert machines.remove_unfinished(state(pending("docker-infra-1-data", operation)), settings) == []
     assert proxmox.done == []
 
 
@@ -261,7 +261,7 @@ def test_a_data_holder_that_state_holds_is_never_removed(proxmox: Proxmox, setti
     """Its replacement could not be made under the same id: what is there is the old one, with the data."""
     proxmox.has(4700, "docker-infra-1-data", marked())
     made = ({"urn": urn("docker-infra-1-data"), "type": VM, "outputs": {}},)
-    assert remove_half_made(state(pending("docker-infra-1-data"), made=made), settings) == []
+    assert machines.remove_unfinished(state(pending("docker-infra-1-data"), made=made), settings) == []
     assert proxmox.done == []
 
 
@@ -271,18 +271,18 @@ def test_a_half_made_successor_of_a_machine_that_is_gone_is_removed(
 ) -> None:
     proxmox.has(4100, "docker-app-1", marked())
     made = ({"urn": urn("docker-app-1"), "type": VM, "outputs": {}, mark: True},)
-    assert remove_half_made(state(pending("docker-app-1"), made=made), settings) == ["docker-app-1"]
+    assert machines.remove_unfinished(state(pending("docker-app-1"), made=made), settings) == ["docker-app-1"]
 
 
 def test_without_a_pending_machine_proxmox_is_not_asked(settings: Settings, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: Any, **__: Any) -> None:
         raise AssertionError("asked")
 
-    monkeypatch.setattr(killed_run, "Client", refuse)
-    assert remove_half_made(state(), settings) == []
+    monkeypatch.setattr(machines, "open_client", refuse)
+    assert machines.remove_unfinished(state(), settings) == []
     other = pending("docker-app-1", of="pulumi-python:dynamic/swarm:Member")
-    assert remove_half_made(state(other), settings) == []
-    assert remove_half_made({}, settings) == []
+    assert machines.remove_unfinished(state(other), settings) == []
+    assert machines.remove_unfinished({}, settings) == []
 
 
 def test_tasks_of_machines_that_are_recorded_or_were_being_made_are_waited_for(
@@ -295,9 +295,9 @@ def test_tasks_of_machines_that_are_recorded_or_were_being_made_are_waited_for(
     )
     making = pending("docker-infra-1")
     making["resource"]["inputs"] = {"vmId": 4200, "nodeName": "pve02"}
-    killed_run.wait_for_tasks(state(making, made=made), settings, {"pve03": "offline"})
+    machines.wait_for_tasks(state(making, made=made), settings, {"pve03": "offline"})
     assert proxmox.waited == [({"pve01", "pve02"}, {4100, 4101, 4102, 4200}, settings.deadlines.boot)]
-    killed_run.wait_for_tasks(state(), settings)
+    machines.wait_for_tasks(state(), settings)
     assert len(proxmox.waited) == 1
 
 

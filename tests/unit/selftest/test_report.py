@@ -15,7 +15,7 @@ def no_api(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_, **__):
         raise ProxmoxError("no endpoint answered")
 
-    monkeypatch.setattr(report, "Client", refuse)
+    monkeypatch.setattr(report, "open_client", refuse)
     monkeypatch.setattr(report.facts.Shell, "run", refuse)
 
 

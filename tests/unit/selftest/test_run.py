@@ -35,7 +35,7 @@ def selftest(project, monkeypatch):
 
     start.removed = []
     monkeypatch.setattr(run.report.Report, "add_hosts", lambda *_: None)
-    monkeypatch.setattr(run, "Client", lambda *_, **__: SimpleNamespace(read=lambda *_, **__: []))
+    monkeypatch.setattr(run, "open_client", lambda *_, **__: SimpleNamespace(read=lambda *_, **__: []))
     monkeypatch.setattr(run, "choose", partial(plan.choose, probe=lambda *_: []))
     monkeypatch.setattr(run.preflight, "checks", lambda _: [Finding("storage nas", "not active", warning=True)])
     monkeypatch.setattr(run.leftovers, "remove", lambda _, settings: start.removed.append(settings.stack))

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.proxmox.api.client import Client
+from proxmox_swarm.proxmox.api.client import Client, open_client
 from proxmox_swarm.proxmox.hosts import NO_MEMBER, OFFLINE, whereabouts
 from proxmox_swarm.proxmox.ownership import answering
 from proxmox_swarm.runner import killed_run
@@ -48,7 +48,7 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
             )
         say(f"stack {stack.name} has nothing on {host}: nothing to forget")
         return
-    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
+    client = open_client(settings.proxmox)
     why = _require_gone(client, host)
     nodes = [node for node, hosts in hosts_of_nodes(state).items() if host in hosts]
     _require_lost(settings, [*lost.nodes, *nodes], host, whereabouts(settings, client))

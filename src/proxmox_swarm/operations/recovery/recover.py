@@ -12,7 +12,7 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.recovery.backup import default_file, told
 from proxmox_swarm.operations.recovery.unlock import KEYS
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
-from proxmox_swarm.proxmox.power import power_of
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
@@ -173,16 +173,13 @@ def _look(nodes: StackNodes, say: Say) -> _Found:
 
 def _power(nodes: StackNodes) -> dict[str, str]:
     """Proxmox VE's word for each manager's machine; where its id was edited, the other machine's unless that is off."""
-    proxmox = nodes.settings.proxmox
     first: dict[str, int] = {}
     other: dict[str, int] = {}
     for node, vm_id in nodes.manager_machines:
         (other if node in first else first)[node] = vm_id
-    power = power_of(first, proxmox.endpoints, insecure=proxmox.insecure)
-    if other:
-        edited = power_of(other, proxmox.endpoints, insecure=proxmox.insecure)
-        power |= {node: word for node, word in edited.items() if word not in OFF}
-    return power
+    power = machines.power_states(nodes.settings, first)
+    edited = machines.power_states(nodes.settings, other)
+    return power | {node: word for node, word in edited.items() if word not in OFF}
 
 
 def _told_before(_: str) -> None:

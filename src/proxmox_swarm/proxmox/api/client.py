@@ -6,7 +6,7 @@ import re
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 from urllib.parse import quote
 
 import requests
@@ -320,3 +320,20 @@ class Client:
             return call()
         except (requests.RequestException, ResourceException, AuthenticationError) as error:
             raise ProxmoxError(advised(f"could not {what} at {self.endpoint}: {reason(error)}")) from error
+
+
+class ApiSettings(Protocol):
+    """The part of the ``proxmox`` settings that a client needs."""
+
+    @property
+    def endpoints(self) -> Sequence[str]:
+        """The API's URLs, in the order in which they are tried."""
+
+    @property
+    def insecure(self) -> bool:
+        """Whether to skip certificate verification."""
+
+
+def open_client(api: ApiSettings) -> Client:
+    """Connect to the Proxmox VE cluster of a stack. Raises ProxmoxError."""
+    return Client(api.endpoints, insecure=api.insecure)

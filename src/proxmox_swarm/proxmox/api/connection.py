@@ -16,7 +16,8 @@ from proxmoxer.core import ProxmoxResource, ResourceException
 from requests.auth import AuthBase
 
 from proxmox_swarm.common.errors import ReportedError
-from proxmox_swarm.proxmox.api.transport import Session, bundle
+from proxmox_swarm.common.tls import ca_bundle
+from proxmox_swarm.proxmox.api.transport import Session
 
 #: Seconds after which a ticket is replaced. It is valid for two hours.
 _TICKET_AGE = 3600
@@ -34,7 +35,7 @@ def log_in(endpoint: str, insecure: bool) -> ProxmoxResource:
     """The API at an endpoint, with the credentials of the environment. Raises ProxmoxError where there are none."""
     parts = urlsplit(endpoint)
     base = f"https://{parts.netloc}{'' if parts.port else ':8006'}/api2/json"
-    session = Session(bundle(insecure))
+    session = Session(ca_bundle(insecure))
     name, password = os.environ.get("PROXMOX_VE_USERNAME"), os.environ.get("PROXMOX_VE_PASSWORD")
     if token := os.environ.get("PROXMOX_VE_API_TOKEN"):
         session.auth = Token(token)

@@ -10,8 +10,9 @@ from urllib.parse import urlsplit
 import requests
 
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.tls import ca_bundle
 from proxmox_swarm.proxmox.api.connection import reason
-from proxmox_swarm.proxmox.api.transport import CONNECT_TIMEOUT, Session, bundle
+from proxmox_swarm.proxmox.api.transport import CONNECT_TIMEOUT, Session
 from proxmox_swarm.proxmox.endpoint import PROBE
 
 #: Seconds that clocks may differ. Proxmox VE's hosts refuse each other's logins from five minutes on.
@@ -39,7 +40,7 @@ def look(endpoint: str, insecure: bool = False, trusted: str | None = None) -> I
     what = f"API at {endpoint}"
     host = urlsplit(endpoint).hostname
     try:
-        with Session(trusted or bundle(insecure)) as session:
+        with Session(trusted or ca_bundle(insecure)) as session:
             answer = session.get(f"{endpoint}{PROBE}", timeout=CONNECT_TIMEOUT)
     except requests.exceptions.SSLError as error:
         told = reason(error)

@@ -10,9 +10,10 @@ from urllib.parse import unquote, urlsplit
 
 import requests
 
+from proxmox_swarm.common.tls import ca_bundle
 from proxmox_swarm.proxmox.api.advice import advised
 from proxmox_swarm.proxmox.api.connection import LoginRefused, ProxmoxError, Token, reason
-from proxmox_swarm.proxmox.api.transport import CONNECT_TIMEOUT, Session, bundle
+from proxmox_swarm.proxmox.api.transport import CONNECT_TIMEOUT, Session
 from proxmox_swarm.proxmox.endpoint import PROBE
 
 
@@ -32,7 +33,7 @@ def fingerprint_of(endpoint: str) -> str:
 def is_trusted(endpoint: str) -> bool:
     """Whether this machine trusts the certificate as it is."""
     try:
-        with Session(bundle()) as session:
+        with Session(ca_bundle()) as session:
             session.get(f"{endpoint}{PROBE}")
     except requests.exceptions.SSLError:
         return False
@@ -60,7 +61,7 @@ class FirstLogin:
         """
         self.endpoint = endpoint
         self._user, self._fingerprint = user, fingerprint
-        self._session = Session(bundle(), fingerprint)
+        self._session = Session(ca_bundle(), fingerprint)
         answer = self._call("POST", "access/ticket", {"username": user, "password": password})
         self._challenge = str(answer["ticket"])
         #: the kinds of second factor that can be typed: ``totp``, ``recovery``
@@ -95,7 +96,7 @@ class FirstLogin:
     def accepts(self, token: str) -> bool:
         """Whether a token that is kept here still opens this cluster. Raises ProxmoxError where nothing answers."""
         try:
-            with Session(bundle(), self._fingerprint) as session:  # the ticket would be used before the token
+            with Session(ca_bundle(), self._fingerprint) as session:  # the ticket would be used before the token
                 answer = session.get(f"{self.endpoint}/api2/json/version", auth=Token(token))
         except requests.RequestException as error:
             raise ProxmoxError(f"{self.endpoint} does not answer: {error}") from error

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import ssl
 from typing import Any
 
@@ -16,13 +15,6 @@ CONNECT_TIMEOUT = 5.0
 ANSWER_TIMEOUT = 35.0
 #: For the requests that only show whether a host is there. A refusal takes three seconds.
 PROBE_TIMEOUT = 8.0
-
-
-def bundle(insecure: bool = False) -> str | bool:
-    """The authorities to trust: the file that the provider reads too, else the default ones."""
-    if insecure:
-        return False
-    return os.environ.get("SSL_CERT_FILE") or os.environ.get("REQUESTS_CA_BUNDLE") or True
 
 
 class Session(requests.Session):

@@ -10,16 +10,14 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
-from proxmox_swarm.proxmox.hosts import absent
-from proxmox_swarm.runner import killed_run, recorded, sessions
+from proxmox_swarm.runner import killed_run, machines, recorded, sessions
 from proxmox_swarm.runner.run import Confirm, Run, Say, begin, clear_killed_run, say_excluded
 from proxmox_swarm.runner.scope import deletion, exclusions
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.scope.protection import Ask
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import Json, host_of, name_of, own_vms, resources_of
+from proxmox_swarm.runner.state import Json, host_of, name_of, own_vms, recorded_hosts, resources_of
 from proxmox_swarm.settings.model import Settings
 
 #: Pulumi's options that select a part of the stack. Only Pulumi knows what goes with that part.
@@ -90,36 +88,28 @@ def destroy(
 
 def _survey(
     run: Run, settings: Settings, excluded: Exclusions, *, selected: bool
-) -> tuple[list[deletion.Vm], Exclusions]:
+) -> tuple[list[machines.Vm], Exclusions]:
     """The VMs that may be deleted, and what is on offline hosts. Refuses what would fail half-way."""
-    hosts = exclusions.recorded_hosts(run.state)
+    hosts = recorded_hosts(run.state)
     if not hosts:
         return [], Exclusions()
-    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
-    offline = exclusions.on_hosts(run.state, absent(client, hosts))
+    offline = exclusions.on_hosts(run.state, machines.offline_hosts(settings, hosts))
     if killed_run.unfinished(run.state):  # a VM that is being deleted is still listed
-        killed_run.wait_for_tasks(run.state, settings, offline.hosts)
+        machines.wait_for_tasks(run.state, settings, offline.hosts)
     reachable = [r for r in own_vms(run.state) if not excluded.covers(r) and host_of(r) not in offline.hosts]
     if selected:  # usually services: a VM that cannot be looked up is no obstacle
         try:
-            return deletion.survey(client, run.state, reachable), offline
-        except ProxmoxError:
+            return machines.look_up(settings, run.state, reachable), offline
+        except machines.ProxmoxError:
             return [], offline
     if any(node not in excluded.requested for node in offline.nodes):
         raise CommandError(_offline(run.stack, offline))
-    vms = deletion.survey(client, run.state, reachable)
-    for vm in vms:
-        if (guest := vm.existing) and vm.config.get("protection"):
-            raise CommandError(
-                f"{guest} is protected in Proxmox VE. Nothing was destroyed. To delete it, run "
-                f"`qm set {guest.vm_id} --protection 0` on {guest.host}, then this again"
-            )
-        if guest and vm.config.get("lock"):
-            client.wait_unlocked(guest, timeout=settings.deadlines.boot, say=run.say)
+    vms = machines.look_up(settings, run.state, reachable)
+    machines.require_deletable(settings, vms, run.say)
     return vms, offline
 
 
-def _prepare(state: Json, vms: Sequence[deletion.Vm]) -> None:
+def _prepare(state: Json, vms: Sequence[machines.Vm]) -> None:
     state.pop("pending_operations", None)
     deletion.record(state, vms)
 

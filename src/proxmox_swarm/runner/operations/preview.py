@@ -10,9 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
-from proxmox_swarm.proxmox.api.client import ProxmoxError
-from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
-from proxmox_swarm.runner import can_refresh, recorded, sessions
+from proxmox_swarm.runner import can_refresh, machines, recorded, sessions
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home
 from proxmox_swarm.runner.run import Say, say_excluded
 from proxmox_swarm.runner.scope import exclusions, protection, rebuilds, renamed_host, renamed_nodes
@@ -61,13 +59,13 @@ def preview(
             followed = renamed_host.followers(settings, state)
             renamed_host.follow(state, followed)
             excluded = exclusions.find(settings, state)
-            busy = exclusions.in_use(settings, state) if refresh else []
-        except ProxmoxError as error:
+            busy = machines.locked_disk_holders(settings, state) if refresh else []
+        except machines.ProxmoxError as error:
             obstacle = can_refresh.NO_PROXMOX
             say(f"note: every host is taken for one that is there, as Proxmox VE cannot be asked: {error}")
     else:
         obstacle = can_refresh.NO_CREDENTIALS
-        stack = Stack(stack.name, stack.project, {**stack.environment, "PROXMOX_VE_API_TOKEN": PLACEHOLDER_TOKEN})
+        stack = Stack(stack.name, stack.project, {**stack.environment, **machines.PLACEHOLDER_CREDENTIALS})
     excluded = exclusions.with_requested(settings, state, excluded, exclude)
     exclusions.require_excludable(settings, state, excluded)
     say_excluded(excluded, say)

@@ -18,10 +18,7 @@ from typing import Any
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
-from proxmox_swarm.proxmox.api.connection import user
-from proxmox_swarm.proxmox.doctor import examine
-from proxmox_swarm.runner import sessions, temp_folder
+from proxmox_swarm.runner import machines, sessions, temp_folder
 from proxmox_swarm.runner.environment import has_proxmox_credentials
 from proxmox_swarm.runner.known_hosts import pin, write_known_hosts
 from proxmox_swarm.runner.lock import refusal, told_in
@@ -162,12 +159,8 @@ def _roll_back_rebuilds(stack: Stack, settings: Settings, state: Json, excluded:
     unused: list[tuple[str, str]] = []
     if not rebuilds.roll_back(settings, copy.deepcopy(state), excluded.all_nodes, unused):
         return
-    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
-    for host, file in unused:
-        try:
-            client.delete_file(host, file, timeout=settings.deadlines.boot)
-        except ProxmoxError as error:
-            say(f"warning: {error}. Delete it by hand: it holds a node's private host key")
+    for error in machines.delete_files(settings, unused):
+        say(f"warning: {error}. Delete it by hand: it holds a node's private host key")
     stack.edit(lambda deployment: rebuilds.roll_back(settings, deployment, excluded.all_nodes, []))
     say(line("repair", "an unfinished rebuild was rolled back", 0))
 
@@ -176,10 +169,8 @@ def _report_missing_prerequisites(settings: Settings, say: Say) -> None:
     """Before the first machines are made: whether Proxmox VE has what they need. `up` goes on and fails where it must."""
     if hints.in_lab() or not has_proxmox_credentials(os.environ):
         return
-    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
-    for finding in examine(settings, client.version, client.read, user()):
-        if finding.problem:
-            say(line("check", f"{finding.what}: {finding.problem} → {finding.fix}", 0))
+    for problem in machines.missing_prerequisites(settings):
+        say(line("check", problem, 0))
 
 
 def _report_unreachable(state: dict[str, Any], stack: Stack, excluded: Exclusions, say: Say) -> None:

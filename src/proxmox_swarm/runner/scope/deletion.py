@@ -2,50 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Iterator, Sequence
 
-from proxmox_swarm.proxmox.adoption import own_disks
-from proxmox_swarm.proxmox.api.client import Client, Guest
-from proxmox_swarm.proxmox.ownership import Marker
-from proxmox_swarm.runner import killed_run
+from proxmox_swarm.runner.machines import Vm
 from proxmox_swarm.runner.progress import STACK
-from proxmox_swarm.runner.state import OURS, Json, claims, host_of, name_of, node_of, own_vms, resources_of
-
-
-@dataclass(frozen=True)
-class Vm:
-    """A VM of the state. ``guest`` has its id in Proxmox VE now; it is ``foreign`` if the id was reused."""
-
-    resource: Json
-    guest: Guest | None
-    config: Mapping[str, Any] = field(default_factory=dict)
-    foreign: bool = False
-
-    @property
-    def existing(self) -> Guest | None:
-        """The guest, if it is this VM."""
-        return None if self.foreign else self.guest
-
-
-def survey(client: Client, state: Json, resources: Sequence[Json]) -> list[Vm]:
-    """Look up these VMs of a state. Raises ProxmoxError."""
-    guests = {guest.vm_id: guest for guest in client.guests()}
-    found = []
-    for resource in resources:
-        guest = guests.get(_vm_id(resource))
-        if guest is None:
-            found.append(Vm(resource, None))
-            continue
-        config = client.config(guest)
-        marker = Marker.find(str(config.get("description", "")))
-        # Notes can be edited, so a VM without any marker is recognised by its name.
-        ours = marker.claim in claims(state) if marker else config.get("name") == name_of(resource)
-        found.append(Vm(resource, guest, config, foreign=not ours))
-    if any(vm.guest is None for vm in found):
-        client.require_sight_of_all()  # a VM that the token cannot see must not be forgotten
-    return found
+from proxmox_swarm.runner.state import (
+    OURS,
+    Json,
+    host_of,
+    name_of,
+    node_of,
+    own_vms,
+    resources_of,
+    unfinished_vms,
+    vm_id_of,
+)
 
 
 def record(state: Json, vms: Sequence[Vm]) -> None:
@@ -67,7 +38,7 @@ def summary(state: Json, vms: Sequence[Vm]) -> list[str]:
     """One line for each VM and data disk, then the stacks and the rest."""
     resources = resources_of(state)
     rows = sorted((row for vm in vms for row in _rows(vm)), key=lambda row: (row[0] == "skipped", row[0] != "VM"))
-    rows += [("VM", f"{name} (unfinished, from a killed run)") for name in killed_run.half_made(state)]
+    rows += [("VM", f"{name} (unfinished, from a killed run)") for name in unfinished_vms(state)]
     if stacks := [name_of(r) for r in resources if r["type"] == STACK]:
         rows.append(("stacks", f"{', '.join(stacks)}, with their volumes on these VMs"))
     if any(r["type"] == f"{OURS}Cluster" for r in resources):
@@ -83,7 +54,7 @@ def summary(state: Json, vms: Sequence[Vm]) -> list[str]:
 def _rows(vm: Vm) -> Iterator[tuple[str, str]]:
     name, node = name_of(vm.resource), node_of(vm.resource)
     if vm.guest is None:
-        yield "skipped", f"{name}: VM {_vm_id(vm.resource)} no longer exists on {host_of(vm.resource)}"
+        yield "skipped", f"{name}: VM {vm_id_of(vm.resource)} no longer exists on {host_of(vm.resource)}"
         return
     if vm.foreign:
         yield "skipped", f"{name}: its id now belongs to {vm.guest}, which is not this stack's and is kept"
@@ -96,7 +67,7 @@ def _rows(vm: Vm) -> Iterator[tuple[str, str]]:
         yield "VM", f"{name} ({where})"
     else:
         yield "data disk", f"of {node}: {_disk(str(vm.config.get('scsi0', '')))} (VM {where})"
-    for key, text in own_disks(vm.guest, vm.config).items():
+    for key, text in vm.extra_disks.items():
         yield "disk", f"{key} of {name}: {_disk(text)}"
 
 
@@ -107,7 +78,3 @@ def _disk(text: str) -> str:
     if size[-1:] in ("K", "M", "G", "T"):
         size = f"{size[:-1]} {size[-1]}iB"
     return f"{size or 'unknown size'} in {volume.partition(':')[0] or 'no storage'}"
-
-
-def _vm_id(resource: Json) -> int:
-    return int(resource["inputs"]["vmId"])

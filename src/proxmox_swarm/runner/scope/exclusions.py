@@ -14,8 +14,7 @@ from dataclasses import dataclass, field, replace
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components.features import BY_TYPE, FEATURES
-from proxmox_swarm.proxmox.api.client import Client
-from proxmox_swarm.proxmox.hosts import absent, whereabouts
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.state import (
     FIRST_BOOT,
     MEMBER,
@@ -27,10 +26,11 @@ from proxmox_swarm.runner.state import (
     drop_references,
     host_of,
     hosts_of_nodes,
-    machines,
     name_of,
     node_of,
+    recorded_hosts,
     resources_of,
+    vm_hosts,
 )
 from proxmox_swarm.settings.derive import keys_file_name
 from proxmox_swarm.settings.model import Settings
@@ -96,33 +96,11 @@ def find(settings: Settings, state: Json, *, declared: bool = True, exclude: Seq
     """
     hosts = recorded_hosts(state)
     if declared:
-        hosts |= {node.host for node in settings.nodes.values()}
-    if not hosts:
-        return with_requested(settings, state, Exclusions(), exclude)
-    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
-    located = whereabouts(settings, client)
-    offline = on_hosts(state, absent(client, hosts | {*located.values()}), located)
+        hosts |= {*machines.declared_hosts(settings).values()}
+    located, unusable = machines.locate(settings, hosts)
+    offline = on_hosts(state, unusable, located) if hosts else Exclusions()
     there = {name: host for name, host in located.items() if offline.nodes.get(name, host) != host}
     return replace(with_requested(settings, state, offline, exclude), there=there)
-
-
-def recorded_hosts(state: Json) -> set[str]:
-    """The hosts on which a state has anything, finished or not."""
-    return {host for resource in [*resources_of(state), *creating(state)] if (host := host_of(resource))}
-
-
-def in_use(settings: Settings, state: Json) -> list[str]:
-    """VMs that own data disks and that a backup has at work, which starts them, paused: they would seem to run.
-
-    Raises ProxmoxError.
-    """
-    made = {name_of(resource) for resource in resources_of(state) if resource["type"] == VM}
-    disks = [node.data for node in settings.nodes.values() if node.data]
-    owners = {disk.holder_id: disk.holder_name for disk in disks if disk.holder_name in made}
-    if not owners:
-        return []
-    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
-    return [owners[guest.vm_id] for guest in client.guests() if guest.lock and guest.vm_id in owners]
 
 
 def on_hosts(state: Json, hosts: Mapping[str, str], located: Mapping[str, str] | None = None) -> Exclusions:
@@ -138,7 +116,7 @@ def on_hosts(state: Json, hosts: Mapping[str, str], located: Mapping[str, str] |
 
 def with_requested(settings: Settings, state: Json, excluded: Exclusions, names: Iterable[str]) -> Exclusions:
     """Exclude further nodes. Raises CommandError for one that is not declared, or of which there is no machine yet."""
-    made = machines(state)
+    made = vm_hosts(state)
     requested = tuple(dict.fromkeys(node for node in names if node not in excluded.nodes))
     for node in requested:
         if node not in settings.nodes or node not in made:

@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from proxmox_swarm.proxmox.api.client import Client
-from proxmox_swarm.proxmox.hosts import whereabouts
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.state import OURS, PROXMOX, Json, host_of, hosts_of_nodes, name_of, node_of, resources_of
 from proxmox_swarm.settings.model import Settings
 
@@ -22,20 +21,20 @@ def followers(settings: Settings, state: Json) -> dict[str, tuple[str, str]]:
 
     Proxmox VE is asked only where settings and state differ. Raises ProxmoxError.
     """
+    declared = machines.declared_hosts(settings)
     differ = {
         name: others
         for name, hosts in hosts_of_nodes(state).items()
-        if name in settings.nodes and (others := [host for host in hosts if host != settings.nodes[name].host])
+        if name in declared and (others := [host for host in hosts if host != declared[name]])
     }
     if not differ:
         return {}
-    client = Client(settings.proxmox.endpoints, insecure=settings.proxmox.insecure)
-    members, there = client.hosts(), whereabouts(settings, client)
+    members, there = machines.members_and_locations(settings)
     return {
         name: (host, there[name])
         for name, hosts in differ.items()
         for host in hosts
-        if host not in members and there.get(name) == settings.nodes[name].host
+        if host not in members and there.get(name) == declared[name]
     }
 
 

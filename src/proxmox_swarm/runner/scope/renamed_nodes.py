@@ -11,7 +11,7 @@ from typing import Any
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components.machines.proxmox import identities
-from proxmox_swarm.runner.state import OURS, Json, machines, name_of, node_of, resources_of
+from proxmox_swarm.runner.state import OURS, Json, name_of, node_of, resources_of, vm_hosts
 from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
 
@@ -30,7 +30,7 @@ def pending(settings: Settings, state: Json) -> dict[str, str]:
 
 def require_no_conflict(settings: Settings, state: Json) -> None:
     """Raise CommandError with what the program would refuse, before a person is asked to delete a node for it."""
-    if found := list(identities.conflicts(settings, _claims(state), machines(state))):
+    if found := list(identities.conflicts(settings, _claims(state), vm_hosts(state))):
         raise CommandError("\n".join(f"{problem}. Nothing was changed" for problem in found))
 
 

@@ -21,6 +21,7 @@ from proxmox_swarm.operations.nodes import start as start_command
 from proxmox_swarm.operations.nodes.connect import ssh_command
 from proxmox_swarm.project.stack_nodes import of_outputs
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.swarm.quorum.majority import Quorum
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -257,7 +258,7 @@ class Proxmox:
 
 def test_start_starts_what_is_off_and_ours(monkeypatch: pytest.MonkeyPatch) -> None:
     proxmox = Proxmox()
-    monkeypatch.setattr(start_command, "Client", lambda endpoints, insecure: proxmox)
+    monkeypatch.setattr(machines, "open_client", lambda _: proxmox)
     said: list[str] = []
     start_command.start("prod", ROOT, ["docker-app-1", "docker-app-3"], said.append)
     assert proxmox.started == [4102]

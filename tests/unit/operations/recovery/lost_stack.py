@@ -14,6 +14,7 @@ import pytest
 from proxmox_swarm.operations.recovery import recover as module
 from proxmox_swarm.operations.recovery.recover import Choices
 from proxmox_swarm.project import stack_nodes
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings
@@ -106,9 +107,9 @@ def lost_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Lost:
     monkeypatch.setattr(stack_nodes, "open_stack", lambda name, project: Stack(name, project, {}))
     monkeypatch.setattr(Stack, "outputs", lambda *_, **__: lost.outputs())
     monkeypatch.setattr(
-        module,
+        machines,
         "power_of",
-        lambda machines, *_, **__: {name: lost.power.get(vm_id, "absent") for name, vm_id in machines.items()},
+        lambda vm_ids, *_, **__: {name: lost.power.get(vm_id, "absent") for name, vm_id in vm_ids.items()},
     )
     here = {"access": lost.world, "files": lost.disks}
     monkeypatch.setattr(module, "survey", in_world(functools.partial(module.survey, files=lost.disks), lost.world))

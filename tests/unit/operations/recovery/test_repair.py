@@ -16,8 +16,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.recovery.repair import repair
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.proxmox.ownership import Marker
-from proxmox_swarm.runner import killed_run, sessions
-from proxmox_swarm.runner.scope import exclusions
+from proxmox_swarm.runner import machines, sessions
 from proxmox_swarm.runner.stack import Stack
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
@@ -69,7 +68,7 @@ def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
 @pytest.fixture
 def proxmox(pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch) -> Proxmox:
     fake = Proxmox(pulumi)
-    monkeypatch.setattr(killed_run, "Client", lambda *_, **__: fake)
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: fake)
     return fake
 
 
@@ -121,8 +120,8 @@ def test_without_a_lock_and_with_nothing_pending_the_state_is_compared(pulumi: F
 def test_what_is_on_a_host_that_is_away_is_excluded(
     pulumi: FakePulumi, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
-    monkeypatch.setattr(exclusions, "absent", lambda *_: {"pve02": "is offline"})
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(machines, "absent", lambda *_: {"pve02": "is offline"})
     pulumi.state = {"resources": [*of_node("docker-app-1", "pve01"), *of_node("docker-app-2", "pve02")]}
     golden.check(run()[0], "pve02", "docker-app-2")
     (refreshed,) = pulumi.did()

@@ -11,11 +11,10 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError
 from proxmox_swarm.proxmox.ownership import Marker
-from proxmox_swarm.runner import killed_run
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.operations import destroy as operation
 from proxmox_swarm.runner.operations.destroy import destroy
 from proxmox_swarm.runner.operations.refresh import refresh
-from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.settings.run_options import RunOptions
 from tests.unit.runner.fake_pulumi import FakePulumi
 from tests.unit.runner.states import OURS, PREFIX, VM, find, of_node
@@ -85,9 +84,8 @@ def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
 @pytest.fixture(autouse=True)
 def proxmox(pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch) -> Proxmox:
     fake = Proxmox(pulumi.state)
-    for module in (operation, exclusions, killed_run):
-        monkeypatch.setattr(module, "Client", lambda *_, **__: fake, raising=False)
-        monkeypatch.setattr(module, "absent", lambda *_: fake.offline, raising=False)
+    monkeypatch.setattr(machines, "open_client", lambda _: fake)
+    monkeypatch.setattr(machines, "absent", lambda *_: fake.offline)
     monkeypatch.setattr(endpoint, "answers", lambda _: True)
     return fake
 

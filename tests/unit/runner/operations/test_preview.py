@@ -10,8 +10,8 @@ import pytest
 
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.operations.preview import preview
-from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
@@ -27,8 +27,8 @@ NODES = {
 def hosts(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """The hosts that are away, for tests to change."""
     gone = {"pve02": "is offline"}
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
-    monkeypatch.setattr(exclusions, "absent", lambda *_: gone)
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(machines, "absent", lambda *_: gone)
     return gone
 
 
@@ -89,7 +89,7 @@ def test_a_proxmox_that_does_not_answer_is_told_and_no_obstacle(
     def refuse(*_: object, **__: object) -> None:
         raise ProxmoxError("no endpoint answered")
 
-    monkeypatch.setattr(exclusions, "Client", refuse)
+    monkeypatch.setattr(machines, "open_client", refuse)
     said: list[str] = []
     assert preview(pulumi.stack, said.append) == 0
     assert "no endpoint answered" in said[0] and json.dumps(pulumi.did()).count("--exclude") == 0

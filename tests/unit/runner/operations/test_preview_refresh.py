@@ -7,10 +7,9 @@ import pytest
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.proxmox.api.client import ProxmoxError
-from proxmox_swarm.runner import can_refresh
+from proxmox_swarm.runner import can_refresh, machines
 from proxmox_swarm.runner.operations import preview as module
 from proxmox_swarm.runner.operations.preview import Refresh, preview
-from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import RunOptions
 from tests.unit.runner.fake_pulumi import FakePulumi
@@ -21,8 +20,8 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh
 
 @pytest.fixture
 def pulumi(tmp_path, monkeypatch):
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
-    monkeypatch.setattr(exclusions, "absent", lambda *_: {})
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(machines, "absent", lambda *_: {})
     monkeypatch.setattr(can_refresh, "unreachable", lambda _: [])
     monkeypatch.setattr(module, "booted", lambda _: [Target(name, "127.0.0.1", "u", KEY) for name in "ab"])
     fake = FakePulumi(tmp_path)
@@ -51,7 +50,7 @@ def test_not_without_proxmox(pulumi, monkeypatch):
     def fail(*_):
         raise ProxmoxError("no route")
 
-    monkeypatch.setattr(exclusions, "absent", fail)
+    monkeypatch.setattr(machines, "absent", fail)
     assert outcome(pulumi) == (False, can_refresh.NO_PROXMOX)
 
 

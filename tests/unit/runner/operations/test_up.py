@@ -10,6 +10,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.operations import up as module
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.run import Run
@@ -182,8 +183,8 @@ def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
         find({"resources": resources}, VM, name)["inputs"]["vmId"] = vm_id
     fake.state = {"resources": resources}
     monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
-    monkeypatch.setattr(exclusions, "absent", lambda *_: {})
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(machines, "absent", lambda *_: {})
     monkeypatch.setattr(exclusions, "require_excludable", lambda *_: None)
     return fake
 
@@ -238,7 +239,7 @@ def test_the_owner_of_a_data_disk_that_a_backup_has_started_is_not_found_running
         Guest(vm_id, "", "pve01", "qemu", "running", (), lock=lock)
         for vm_id, lock in ((4700, "backup"), (4701, ""), (4100, "backup"))
     ]
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=lambda: owners))
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=lambda: owners))
     said: list[str] = []
     module.up(pulumi.stack, said.append)
     refreshed, changed = pulumi.did("refresh", "up")
@@ -283,7 +284,7 @@ def test_somebody_who_began_after_we_had_looked_is_named(pulumi: FakePulumi) -> 
 def test_what_is_away_is_excluded_and_its_order_taken_out_of_the_state(
     pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(exclusions, "absent", lambda *_: {"pve02": "is offline"})
+    monkeypatch.setattr(machines, "absent", lambda *_: {"pve02": "is offline"})
     said: list[str] = []
     module.up(pulumi.stack, said.append)
     golden.check(said[0], "pve02", "docker-app-2")

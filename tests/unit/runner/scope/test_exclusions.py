@@ -14,6 +14,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.exclusions import (
     Exclusions,
@@ -261,8 +262,8 @@ def test_a_migrated_node_is_excluded_only_while_its_old_or_new_host_is_offline(
     declared, state, monkeypatch, offline, refreshed
 ):
     client = SimpleNamespace(guests=guests(declared(), docker_infra_2="pve07"))
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: client)
-    monkeypatch.setattr(exclusions, "absent", lambda _, hosts: {offline: "is offline"} if offline in hosts else {})
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: client)
+    monkeypatch.setattr(machines, "absent", lambda _, hosts: {offline: "is offline"} if offline in hosts else {})
     if refreshed:
         find(state, VM, "docker-infra-2")["inputs"]["nodeName"] = "pve07"
     left = exclusions.find(declared(), state)
@@ -274,8 +275,8 @@ def test_a_node_that_is_declared_elsewhere_now_is_moved_there(
     declared: Callable[..., Settings], state: Json, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = SimpleNamespace(guests=guests(declared()))
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: client)
-    monkeypatch.setattr(exclusions, "absent", lambda *_: {})
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: client)
+    monkeypatch.setattr(machines, "absent", lambda *_: {})
     assert not exclusions.find(declared(docker_infra_2={"host": "pve03"}), state)
 
 
@@ -291,8 +292,8 @@ def test_the_hosts_declared_and_recorded_are_asked_about(
         asked.append(set(hosts))
         return OFFLINE
 
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: SimpleNamespace(guests=tuple))
-    monkeypatch.setattr(exclusions, "absent", answer)
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
+    monkeypatch.setattr(machines, "absent", answer)
     state["resources"] += of_node("gone", "pve07")
     assert exclusions.find(declared(), state).hosts == OFFLINE
     exclusions.find(declared(), {"resources": []}, declared=False)
@@ -305,5 +306,5 @@ def test_without_anything_recorded_nobody_is_asked(
     def client(*_: Any, **__: Any) -> None:
         raise AssertionError("not needed")
 
-    monkeypatch.setattr(exclusions, "Client", client)
+    monkeypatch.setattr(machines, "open_client", client)
     assert exclusions.find(declared(), {}, declared=False) == Exclusions()

@@ -11,9 +11,10 @@ import pytest
 
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.proxmox.hosts import NO_MEMBER
-from proxmox_swarm.runner.scope import exclusions, renamed_host
+from proxmox_swarm.runner import machines
+from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.renamed_host import follow, followers
-from proxmox_swarm.runner.state import machines
+from proxmox_swarm.runner.state import vm_hosts
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests import golden
 from tests.unit.runner.states import IMAGE, VM, Json, dangling, find, image, of_node
@@ -51,9 +52,8 @@ def proxmox(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
         guests=lambda: [Guest(node.vm_id, name, node.host, "qemu", "running", ()) for name, node in nodes.items()],
         hosts=lambda: dict.fromkeys(("pve01", NEW, "pve03"), "online"),
     )
-    monkeypatch.setattr(exclusions, "Client", lambda *_, **__: client)
-    monkeypatch.setattr(renamed_host, "Client", lambda *_, **__: client)
-    monkeypatch.setattr(exclusions, "absent", lambda _, hosts: {OLD: NO_MEMBER} if OLD in hosts else {})
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: client)
+    monkeypatch.setattr(machines, "absent", lambda _, hosts: {OLD: NO_MEMBER} if OLD in hosts else {})
     return client
 
 
@@ -66,7 +66,7 @@ def test_the_state_follows_after_a_refresh_has_recorded_the_new_name_of_the_vms(
 def test_a_dead_host_whose_machines_run_elsewhere_is_no_renamed_one(
     proxmox: Any, state: Json, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(exclusions, "absent", lambda *_: {OLD: "is offline"})
+    monkeypatch.setattr(machines, "absent", lambda *_: {OLD: "is offline"})
     left = exclusions.find(declared(), state)
     golden.check(str(left), "pve02", "docker-app-2", "rack-2", "docker-infra-2")
 
@@ -76,7 +76,7 @@ def test_the_state_follows_settings_with_the_new_name(proxmox: Any, state: Json)
     found = followers(settings, state)
     assert found == dict.fromkeys(THERE, (OLD, NEW))
     assert follow(state, found)
-    assert machines(state) == {name: node.host for name, node in settings.nodes.items()}
+    assert vm_hosts(state) == {name: node.host for name, node in settings.nodes.items()}
     assert f'"{OLD}"' not in str(state).replace("'", '"') and f"host {OLD}" not in str(state)
     assert find(state, IMAGE, f"image-{NEW}")["inputs"]["nodeName"] == NEW
     assert not dangling(state)

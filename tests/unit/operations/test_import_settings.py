@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from proxmox_swarm.project.found_settings import Declared, Machine, Seen, common_daemon, declare, lines
+from proxmox_swarm.operations.import_settings import Declared, Machine, Seen, common_daemon, declare, lines
 from proxmox_swarm.proxmox.adoption import Wanted, WantedNic, differences
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.settings import resolve
