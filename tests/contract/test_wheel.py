@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import subprocess
 import zipfile
 from pathlib import Path
 
@@ -70,3 +73,30 @@ def test_the_tools_are_built_from_the_wheels_own_modules(installed: Path) -> Non
     found = run("-c", code, PYTHONPATH=str(installed)).split()
     assert len(found) == len(list((PACKAGE / "toolchain" / "modules").glob("*/go.mod"))) > 0
     assert all(path.startswith(str(installed)) for path in found)
+
+
+def test_new_and_preview_work_from_the_wheel(installed: Path, tmp_path: Path) -> None:
+    environment = {
+        "PATH": "/usr/bin:/bin",
+        "HOME": str(tmp_path),
+        "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache")),
+        "PYTHONPATH": str(installed),
+    }
+
+    def command(folder: Path, *words: str) -> str:
+        argv = [installed / "bin" / "proxmox-swarm", *words]
+        done = subprocess.run(
+            argv, cwd=folder, env=environment, capture_output=True, text=True, timeout=300, check=False
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    project = tmp_path / "project"
+    command(tmp_path, "new", "project")
+    shutil.copy(ROOT / "Pulumi.prod.yaml", project)
+    shutil.copytree(ROOT / "stacks", project / "stacks", dirs_exist_ok=True)
+    with (project / "__main__.py").open("a") as program:  # the checkout is installed too
+        program.write("import proxmox_swarm.components as used, pulumi\npulumi.export('used', used.__file__)\n")
+    output = command(project, "preview", "--stack", "prod")
+    assert "VmLegacy" in output
+    assert str(installed / "proxmox_swarm" / "components") in output

@@ -19,3 +19,11 @@ class Finding:
     def blocks(self) -> bool:
         """Whether the problem has to be fixed first."""
         return bool(self.problem) and not self.warning
+
+
+def format_finding(finding: Finding) -> str:
+    """One line for a finding, and below a problem another with its fix."""
+    if not finding.problem:
+        return f"{'ok':<6} {finding.what}"
+    fix = f"\n{'':<6} → {finding.fix}" if finding.fix else ""
+    return f"{'WRONG' if finding.blocks else 'note':<6} {finding.what}: {finding.problem}{fix}"

@@ -5,18 +5,16 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Callable
 from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.lab_directory import lab_directory
 from proxmox_swarm.runner.backend import has_backend, require_backend
 from proxmox_swarm.runner.environment import pulumi_home, use_environment, use_tools
+from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import require_within_limits
 from proxmox_swarm.runner.virtualenv import require_virtualenv
-
-Say = Callable[[str], None]
 
 
 def reach(stack: str) -> None:

@@ -14,6 +14,7 @@ from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.settings.model import Node
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.status.report import DeclaredNode
 
 
@@ -42,6 +43,11 @@ class StackNodes:
     def managers(self) -> list[Target]:
         """The declared managers that can be reached."""
         return [self.targets[node.name] for node in self.settings.managers if node.name in self.targets]
+
+    @property
+    def swarm(self) -> Swarm:
+        """The swarm, reached through the declared managers."""
+        return Swarm(self.managers, self.cluster_id)
 
     @property
     def all_managers(self) -> list[Target]:

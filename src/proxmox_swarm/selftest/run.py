@@ -15,6 +15,7 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError, open_client
+from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import facts, leftovers, report
 from proxmox_swarm.selftest.plan import Plan, Wishes, choose, describe
@@ -22,7 +23,6 @@ from proxmox_swarm.selftest.project import Interrupted, Project
 from proxmox_swarm.selftest.steps import STEPS, Cluster, Skipped, require
 from proxmox_swarm.settings import Settings
 
-Say = Callable[[str], None]
 PASSED, FAILED, SKIPPED, NOT_RUN, INTERRUPTED = "passed", "FAILED", "skipped", "not run", "interrupted"
 EXPECTED = (CommandError, ProxmoxError, OperationError)
 

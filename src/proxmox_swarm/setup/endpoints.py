@@ -12,8 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.operations.findings import lines
+from proxmox_swarm.common.finding import Finding, format_finding
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.proxmox.api.contact import look
 from proxmox_swarm.proxmox.api.first_login import fingerprint_of
@@ -32,7 +31,7 @@ def reached(found: Survey, typed: str, bundle: str) -> tuple[Survey, list[str]]:
         tried = list(pool.map(lambda host: _reach(host, typed, str(trusted)), found.hosts))
     for _, _, finding in tried:
         if finding.problem:
-            say(lines(dataclasses.replace(finding, warning=True)))
+            say(format_finding(dataclasses.replace(finding, warning=True)))
     usable = [endpoint for _, endpoint, finding in tried if not finding.problem]
     # One name may stand for several hosts.
     endpoints = sorted(dict.fromkeys(usable), key=lambda endpoint: endpoint != typed) or [typed]

@@ -11,7 +11,7 @@ import yaml
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.findings import lines
+from proxmox_swarm.common.finding import format_finding
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.proxmox.api import first_login
 from proxmox_swarm.proxmox.doctor import check_version
@@ -96,7 +96,7 @@ def _check(stack: str, given: Answers) -> None:
         found = [*preflight.checks(read_settings(Path.cwd(), stack), hints.command(stack, "setup"))]
         for finding in found:
             if finding.problem:
-                say(lines(finding))
+                say(format_finding(finding))
         wrong = sum(finding.blocks for finding in found)
         say(f"checked      {len(found)} things that `up` will use: {wrong} wrong")
         if not wrong:

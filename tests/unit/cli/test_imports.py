@@ -19,6 +19,7 @@ ARGUMENTS = {
     "forget-host": ["host"],
     "import": ["127.0.0.1"],
     "adoption": ["127.0.0.1"],
+    "init-ci": ["github"],
     "up": ["--yes"],
     "destroy": ["--yes"],
     "around": ["--", "refresh"],

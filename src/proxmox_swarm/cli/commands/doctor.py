@@ -11,10 +11,9 @@ import typer
 
 from proxmox_swarm.cli.options import StackOption
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.finding import Finding, format_finding
 from proxmox_swarm.operations.context import reach
 from proxmox_swarm.operations.doctor import findings
-from proxmox_swarm.operations.findings import lines
 from proxmox_swarm.selftest.report import write_doctor_report
 
 app = typer.Typer()
@@ -31,7 +30,7 @@ def doctor(
     try:
         for finding in findings(stack, Path.cwd()):
             found.append(finding)
-            typer.echo(lines(finding))
+            typer.echo(format_finding(finding))
     except Exception as error:
         if report:
             _write_report(stack, found, error)

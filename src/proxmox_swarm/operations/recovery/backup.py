@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
+from proxmox_swarm.runner.run import Say
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import backup
 from proxmox_swarm.swarm.recovery.backup_file import write_backup
-
-Say = Callable[[str], None]
 
 
 def take_backup(stack: str, project: Path, to: Path | None, node: str, *, stop_decisions: bool, say: Say) -> None:

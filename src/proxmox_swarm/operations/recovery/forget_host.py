@@ -16,7 +16,7 @@ from proxmox_swarm.proxmox.api.client import Client, open_client
 from proxmox_swarm.proxmox.hosts import NO_MEMBER, OFFLINE, whereabouts
 from proxmox_swarm.proxmox.ownership import answering
 from proxmox_swarm.runner import killed_run
-from proxmox_swarm.runner.run import state_home
+from proxmox_swarm.runner.run import Say, state_home
 from proxmox_swarm.runner.scope.lost_host import Lost, RecordedMember, forget, lost_with, members
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
@@ -26,8 +26,6 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.removal import remove
 from proxmox_swarm.swarm.status.inventory import Inventory, read_inventory
-
-Say = Callable[[str], None]
 
 
 def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool]) -> None:

@@ -14,6 +14,7 @@ from proxmox_swarm.operations.recovery.unlock import KEYS
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.run import Say
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import backup, force_new_cluster
@@ -22,7 +23,6 @@ from proxmox_swarm.swarm.recovery.backup_file import read_backup, write_backup
 from proxmox_swarm.swarm.recovery.state_files import Packed
 from proxmox_swarm.swarm.recovery.survey import OFF, ManagerObservation, Survey, survey
 
-Say = Callable[[str], None]
 #: Asks a person to type something; returns what was typed.
 Ask = Callable[[str], str]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,11 +19,11 @@ from proxmox_swarm.compose.export import compose_file, credentials, differences,
 from proxmox_swarm.compose.export.differences import Difference
 from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.runner.run import Say
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.toolchain import docker_cli
 
-Say = Callable[[str], None]
 FILE = "compose.yaml"
 #: Fields whose values may hold passwords: only the names of what is in them are told.
 _UNTOLD = frozenset({"env", "command", "entrypoint", "healthcheck"})

@@ -7,7 +7,7 @@ it is not aimed at, Pulumi takes one for a duplicate where its dependencies have
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,7 +20,7 @@ from proxmox_swarm.runner.operations.destroy import destroy
 from proxmox_swarm.runner.operations.up import Report
 from proxmox_swarm.runner.operations.up import up as up_all
 from proxmox_swarm.runner.progress import line
-from proxmox_swarm.runner.run import Confirm
+from proxmox_swarm.runner.run import Confirm, Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.run_options import RunOptions
@@ -32,8 +32,6 @@ from proxmox_swarm.swarm.services.of_stack import services_of
 
 #: The component of a stack, as Pulumi's patterns for URNs find it.
 STACKS = "**$swarm:index:Stack"
-
-Say = Callable[[str], None]
 
 
 def up(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, report: Report | None = None) -> None:

@@ -7,13 +7,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.runner.run import Say
 from proxmox_swarm.swarm.objects import volume_move as domain
 from proxmox_swarm.swarm.objects import volumes
 
 #: Seconds between two lines about how far a copy is.
 EVERY = 30.0
-
-Say = Callable[[str], None]
 
 
 def move(
