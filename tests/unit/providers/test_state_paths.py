@@ -62,7 +62,10 @@ def resources() -> dict[str, type[Resource]]:
         name: value
         for module in modules
         for name, value in vars(importlib.import_module(module.name)).items()
-        if isinstance(value, type) and issubclass(value, Resource) and not value.__subclasses__()
+        if isinstance(value, type)
+        and issubclass(value, Resource)
+        and not value.__subclasses__()
+        and name != "RemoteFeature"  # only a base class
     }
 
 

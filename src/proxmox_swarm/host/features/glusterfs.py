@@ -55,7 +55,7 @@ class Volume:
             "cluster.server-quorum-type": "server",
             # A client waits so long for a server without power; a swarm takes about as long to miss a node.
             "network.ping-timeout": "20",
-            # Clients keep what they know of files, and are told when others change them.
+            # Clients cache metadata, and servers invalidate it.
             "features.cache-invalidation": "on",
             "features.cache-invalidation-timeout": "600",
             "performance.cache-invalidation": "on",
@@ -65,7 +65,7 @@ class Volume:
 
 
 def identity(node: str) -> str:
-    """By what servers know each other: of a node's name alone, so that it is the same one after its disks are lost."""
+    """Return the server's UUID. It depends only on the node's name, so it survives the loss of its disks."""
     return str(uuid5(NAMESPACE_DNS, node))
 
 
@@ -102,7 +102,7 @@ def remove_volume(conn: Connection, volume: Volume) -> None:
 
 
 def await_copies(target: Target, timeout: float, say: Callable[[str], None]) -> None:
-    """Wait until the others have all that this server has, which is about to go down. One that is down has no part in it.
+    """Before this server goes down, wait until healing is complete. Returns at once if the server is offline.
 
     ``timeout`` is for as long as nothing moves: to copy a disk takes hours. Raises HostError.
     """

@@ -1,4 +1,4 @@
-"""People from an LDAP directory on a node: SSSD, and what sudo, sshd and PAM have to know of it.
+"""Logins from an LDAP directory: the configuration of SSSD, sudo, sshd and PAM.
 
 The local account comes first everywhere, and SSSD is never asked about it: it gets in however slow the directory is.
 """
@@ -100,7 +100,7 @@ def sshd_text(directory: Directory) -> str:
 
 
 def sudo_text(groups: Sequence[str]) -> str | None:
-    """Who may use sudo; None where nobody may."""
+    """The sudoers file for these groups; None if there are none."""
     return HEAD + "".join(f"%{group} ALL=(ALL:ALL) ALL\n" for group in groups) if groups else None
 
 

@@ -1,7 +1,6 @@
-"""A network file system on a node, mounted by systemd as soon as somebody looks into its folder.
+"""A network file system on a node, mounted by systemd on first access.
 
-So a boot does not wait for the server, and a container does: where the server is away its folder cannot be entered, and the
-container does not start. The next try finds a server that is back.
+A boot does not wait for the server. While the server is offline, a container that binds the folder does not start.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from proxmox_swarm.host.files import HEAD
 from proxmox_swarm.host.script import run_feature
 from proxmox_swarm.host.ssh.connection import Connection
 
-#: So long whoever looks into the folder waits for the server, each time.
+#: Seconds that each access waits for an offline server.
 MOUNT_TIMEOUT = 30
 #: For containers that are ending, and for looking around.
 TIMEOUT = 120.0
@@ -47,7 +46,7 @@ class Mount:
     options: str = ""
     client: str | None = None
     key: str | None = field(default=None, repr=False)
-    #: what it comes from may have to be made first: it is not tried at once
+    #: the source may not exist yet, so apply does not try to mount it
     later: bool = False
 
 
@@ -122,7 +121,7 @@ def _declared(mount: Mount) -> dict[str, Any]:
 
 
 def _servers(mount: Mount) -> list[tuple[str | None, int]]:
-    """Who is to be asked whether a server is away, where the program that mounts does not tell it from a refusal."""
+    """The servers to probe if the mount program reports an offline server and a refusal alike."""
     if mount.type not in PORTS:
         return []
     options = dict(option.partition("=")[::2] for option in mount.options.split(","))

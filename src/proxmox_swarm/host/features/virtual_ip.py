@@ -56,7 +56,7 @@ vrrp_instance swarm {{
 
 
 def health_check(own: str, port: int | None) -> str:
-    """The program that says whether a node may hold the address: its engine runs and, with ``port``, something answers."""
+    """The health check script: Docker must be running, and ``port``, if set, must accept connections."""
     answers = f" && exec 3<>/dev/tcp/{own}/{port}" if port else ""
     return f"#!/bin/bash\n{HEAD}systemctl is-active --quiet docker.service{answers}\n"
 

@@ -117,7 +117,7 @@ def ours(saved: str) -> list[str]:
 
 
 def is_in_force(rules: dict[str, str]) -> bool:
-    """Whether the kernel goes by these rules, and will after a reboot.
+    """Whether these rules are loaded, and will be after a reboot.
 
     Each version of iptables writes them in its own way: so it is asked how it writes these, in an empty network namespace.
     """

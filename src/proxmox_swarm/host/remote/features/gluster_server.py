@@ -30,7 +30,7 @@ PACKAGE = {"deb": "glusterfs-server"}
 #: Where the distribution's set-up has what it knows.
 OTHERS = Path("/var/lib/glusterd")
 VOLUME_ID = "trusted.glusterfs.volume-id"
-#: Beside a copy until the others have noted what it lacks: a run may break off.
+#: Marks a brick whose reset has not finished, in case the run is interrupted.
 RENEWING = "renewing"
 #: For the other servers to be connected, both ways.
 PEER_TIMEOUT = 60.0
@@ -100,7 +100,7 @@ def is_made(volume: str, peers: Iterable[str]) -> bool:
 
 
 def until_done(*words: str, before: tuple[str, ...] = ()) -> None:
-    """Ask for something until it is done: servers need a while to connect, and to tell each other what there is."""
+    """Retry a gluster command: servers need time to connect and to exchange their volumes."""
     end = time.monotonic() + PEER_TIMEOUT
     while True:
         if before:
@@ -115,12 +115,12 @@ def until_done(*words: str, before: tuple[str, ...] = ()) -> None:
 
 
 def renew(volume: str, brick: Path, address: str) -> None:
-    """Have an empty folder take the place of a copy that was lost. The others then note what is missing in it."""
+    """Replace a lost brick with an empty folder, and start healing it."""
     until_done("volume", "info", volume)
     # It looks for folders of volumes when it starts, and would take this one for another.
     run("systemctl", "stop", UNIT)
     start()
-    gluster("volume", "start", volume, "force")  # a stopped one cannot be mended
+    gluster("volume", "start", volume, "force")  # a stopped volume cannot be healed
     change = ("volume", "reset-brick", volume, f"{address}:{brick}")
     # An attempt that fails half-way may have started the copy.
     until_done(*change, f"{address}:{brick}", "commit", "force", before=(*change, "start"))
@@ -137,7 +137,7 @@ def is_brick(folder: Path) -> bool:
 
 
 def is_lost(brick: Path) -> bool:
-    """Whether there is no copy, or one that the others may not have looked through yet."""
+    """Whether the brick is missing, or its reset has not finished."""
     return not is_brick(brick) or brick.with_name(RENEWING).exists()
 
 

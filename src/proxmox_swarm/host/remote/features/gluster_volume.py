@@ -24,7 +24,7 @@ UNMOUNTING = 45.0
 
 
 def gluster(*words: str) -> str:
-    """Have this node's glusterd do something."""
+    """Run a gluster command on this node."""
     done = run("gluster", "--mode=script", *words, timeout=300)
     if done.returncode != 0:
         raise SystemExit(f"{(done.stderr or done.stdout).strip()}\ngluster {' '.join(words[:3])} failed")
@@ -54,7 +54,7 @@ def is_started(volume: ElementTree.Element) -> bool:
 
 
 def create(name: str, bricks: list[str]) -> None:
-    """Make it; servers that have just started take a moment to know each other. An attempt that failed left marks."""
+    """Create the volume, retrying until the servers are connected. ``force`` overrides what a failed attempt left."""
     end = time.monotonic() + PEER_TIMEOUT
     while name not in volumes():
         try:
@@ -84,7 +84,7 @@ def await_servers(number: int) -> None:
 
 
 def make_folders(name: str, folders: list[str]) -> None:
-    """Have these folders in the volume. It is mounted for that at a place that nobody else looks into."""
+    """Create these folders in the volume, through a temporary mount."""
     with tempfile.TemporaryDirectory(dir="/run") as place:
         must("mount", "-t", "glusterfs", f"localhost:/{name}", place, timeout=60)
         try:
@@ -115,7 +115,7 @@ def apply(name: str, bricks: list[str], options: dict[str, str], folders: list[s
 
 
 def remove(name: str) -> None:
-    """Stop it once nobody has it mounted. It can be started again, with all its files."""
+    """Stop the volume once it is unmounted everywhere. It can be started again, with all its files."""
     end = time.monotonic() + UNMOUNTING
     while (volume := volumes().get(name)) is not None and is_started(volume):
         mounted = re.search(r"^fuse +([1-9]\d*)", gluster("volume", "status", name, "client-list"), re.MULTILINE)
@@ -128,7 +128,7 @@ def remove(name: str) -> None:
 
 
 def copying() -> tuple[list[str], int]:
-    """The other copies that are away, and how many files copies lack; nothing where this server's own are not needed."""
+    """Return the other servers' offline bricks, and the number of files that wait for this server to heal them."""
     try:
         own = re.search(r"^(\S+)\s+localhost\s", gluster("pool", "list"), re.MULTILINE)
     except SystemExit:

@@ -53,7 +53,7 @@ def with_sss(text: str) -> str:
 
 
 def sss_is_last(text: str) -> bool:
-    """Whether it says so already, however it is laid out."""
+    """Whether nsswitch.conf already lists sss last."""
     found = [line.partition("#")[0].split() for line in text.splitlines()]
     return all([words[-1] == "sss" for words in found if words and words[0] == f"{kind}:"] == [True] for kind in KINDS)
 
@@ -106,7 +106,7 @@ def install(files: Files, timeout: float) -> None:
 
 
 def reload_sshd() -> None:
-    """Have sshd read its files; open connections stay. Raises SystemExit where it would not take them."""
+    """Reload sshd; open connections stay. Raises SystemExit if its configuration is invalid."""
     tried = run("/usr/sbin/sshd", "-t")
     if tried.returncode != 0:
         raise SystemExit(
@@ -192,7 +192,7 @@ def remove(files: Files, timeout: float) -> None:
         return
     package_manager(timeout).purge(names)
     if not shutil.which("sssd", path="/usr/sbin"):
-        shutil.rmtree(STATE, ignore_errors=True)  # names of people, for every program to look at
+        shutil.rmtree(STATE, ignore_errors=True)  # it has a world-readable cache of user names
     INSTALLED.unlink()
     with suppress(OSError):  # not empty
         INSTALLED.parent.rmdir()

@@ -138,7 +138,7 @@ def attempt(path: str, servers: Servers) -> str:
         return ""
     result, number = must("systemctl", "show", "--value", "--property=Result,InvocationID", name).split()
     said = run("journalctl", "-o", "cat", f"_SYSTEMD_INVOCATION_ID={number}").stdout.strip()
-    # mount.ceph also tells of files that it can do without.
+    # mount.ceph also reports optional files that are missing.
     reasons = [line for line in said.splitlines() if line.lower().startswith("mount")]
     if result == "timeout" or (servers and not any(map(answers, servers))):
         return reasons[-1] if reasons else "no answer"
