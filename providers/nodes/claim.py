@@ -7,121 +7,150 @@ It is also what comes before the VM that owns the data disk, and so grows that d
 from __future__ import annotations
 
 import secrets
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, Provider, say
-from proxmox_swarm.providers.support.lazy import Lazy
+from proxmox_swarm.providers.support.base import Provider, say
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 if TYPE_CHECKING:
-    from proxmox_swarm.proxmox import adoption, data_disk, ownership
+    from proxmox_swarm.proxmox import ownership
     from proxmox_swarm.proxmox.api import client
-else:
-    adoption = Lazy("proxmox_swarm.proxmox.adoption")
-    client = Lazy("proxmox_swarm.proxmox.api.client")
-    data_disk = Lazy("proxmox_swarm.proxmox.data_disk")
-    ownership = Lazy("proxmox_swarm.proxmox.ownership")
 
 OURS = "ours"
 
 
-class ClaimProvider(Provider):
+class Inputs(TypedDict):
+    """``adopted`` describes a machine that exists already. ``rebuilt`` and ``discard`` confirm its rebuild."""
+
+    node: str
+    vm_ids: list[int]
+    addresses: list[str]
+    endpoints: list[str]
+    insecure: bool
+    adopted: NotRequired[dict[str, Any] | None]
+    rebuilt: NotRequired[bool]
+    discard: NotRequired[list[str] | None]
+    #: Whether the settings give the VM a start order.
+    startup: NotRequired[bool]
+    #: In GiB.
+    data_size: NotRequired[int | None]
+
+
+class State(Inputs):
+    """``disks`` are those of an adopted machine."""
+
+    project: str
+    stack: str
+    claim: str
+    marker: str
+    disks: dict[str, str]
+
+
+class ClaimProvider(Provider[State]):
     """Refuses an id or address that is in use. The claim, a random word, is what the VM is marked with."""
 
     watched = ("vm_ids", "addresses", "owner", "data_size")
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, _olds: State, news: State) -> CheckResult:
         """Note what a rebuild's delete needs to know: of a node's resources, the claim is checked before that."""
-        declared_now.declare_startup(news["node"], bool(news.get("startup")))
-        return CheckResult(news, [])
+        if not news.get("startup"):
+            declared_now.run.without_start_order.add(news["node"])
+        return CheckResult({**news}, [])
 
-    def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
-        """As every provider's; and refuse what would destroy an adopted machine, or adopt one that this stack made.
+    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+        """Compare, and refuse what would destroy an adopted machine, or adopt one that this stack made.
 
         A preview says that a data disk goes: of the node's resources the claim alone hears of it in words.
 
         Raises AdoptionError already in preview: what is behind the claim would destroy the machine.
         """
-        result = super().diff(_id, _olds, _news)
-        before, after = plain(_olds["vm_ids"]), _news["vm_ids"]
+        result = super().diff(_id, olds, news)
+        before, after = olds["vm_ids"], news["vm_ids"]
         if not is_unknown(after) and (gone := before[len(after) :]):
-            say(_news["node"], f"LOST with all volumes and files on it: its data disk, of VM {gone[0]}")
-        if _olds.get("adopted") and not _news.get("adopted"):
-            _check_rebuild(_news, plain(_olds.get("disks")) or {})
+            say(news["node"], f"LOST with all volumes and files on it: its data disk, of VM {gone[0]}")
+        if olds.get("adopted") and not news.get("adopted"):
+            _check_rebuild(news, plain(olds.get("disks")) or {})
             return DiffResult(changes=True)
-        if _news.get("adopted") and not _olds.get("adopted"):
-            raise adoption.AdoptionError(
-                f"{_news['node']} has a hostKey, but its machine was created by this stack, not adopted. Remove hostKey, "
+        if news.get("adopted") and not olds.get("adopted"):
+            raise _refusal(
+                f"{news['node']} has a hostKey, but its machine was created by this stack, not adopted. Remove hostKey, "
                 "or restore its generation"
             )
-        if _news.get("adopted") and any(self._differs(key, _olds, _news) for key in ("vm_ids", "addresses")):
-            raise adoption.AdoptionError(
-                f"id, networks and addresses of {_news['node']} cannot change: its machine was adopted with them. Restore "
+        if news.get("adopted") and any(self._differs(key, olds, news) for key in ("vm_ids", "addresses")):
+            raise _refusal(
+                f"id, networks and addresses of {news['node']} cannot change: its machine was adopted with them. Restore "
                 "them, or raise its generation, which rebuilds the machine"
             )
         # After a rename the marker still has the old name.
-        marker = _olds.get("marker")
-        if marker and " node=" in marker and f" node={_news['node']} " not in marker:
+        marker = olds.get("marker")
+        if marker and " node=" in marker and f" node={news['node']} " not in marker:
             result.changes = True
         return result
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Claim ids and addresses, or adopt the machine that has them."""
         word = secrets.token_hex(8)
         if props.get("adopted"):
             return CreateResult(props["node"], _adopt(props, word))
         return CreateResult(props["node"], _claim(props, word, held=[]))
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """Say whose the ids are now: ``ours``, also while they are free, or who took them; and whether our tag is gone.
 
         Where Proxmox VE does not answer, what was last recorded stays.
         """
+        from proxmox_swarm.proxmox import adoption, ownership
+        from proxmox_swarm.proxmox.api import client
+
         marker = _marker(props, props["claim"])
         try:
             found = ownership.inventory(_client(props))
         except client.ProxmoxError as error:
             say(props["node"], f"owner of the VM id not read: {str(error).splitlines()[0]}")
             return ReadResult(id_, dict(props))
-        for host in {guest.host for vm_id in plain(props["vm_ids"]) if (guest := found.by_id(vm_id))} & {*found.away}:
+        for host in {guest.host for vm_id in props["vm_ids"] if (guest := found.by_id(vm_id))} & {*found.away}:
             # The refresh fails at this VM, and so the program never runs to say it.
             say(
                 props["node"],
                 f"{host} {found.away[host]}: `proxmox-swarm up --stack {props['stack']}` excludes its nodes",
             )
-        untagged = found.untagged(marker, plain(props["vm_ids"]))
+        untagged = found.untagged(marker, props["vm_ids"])
         owner = f"{OURS}, without the tag {marker.tag}: {', '.join(map(str, untagged))}" if untagged else OURS
-        for vm_id in plain(props["vm_ids"]):
+        for vm_id in props["vm_ids"]:
             guest = found.by_id(vm_id)
             held = found.marker(guest) if guest else None
             # Without its configuration (the host is down) a guest's marker cannot be read: no reason to disown it.
             if guest and found.configs.get(vm_id) and (held is None or held.claim != marker.claim):
                 owner = f"VM id {vm_id} is taken by {guest}"
             elif guest and props.get("adopted") and found.configs.get(vm_id):
-                props = {**props, "disks": adoption.own_disks(guest, found.configs[vm_id])}
+                props["disks"] = adoption.own_disks(guest, found.configs[vm_id])
         return ReadResult(id_, {**props, "owner": owner})
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Claim changed ids and addresses under the same claim."""
-        if _olds.get("adopted") and not _news.get("adopted"):
-            guest = (found := ownership.inventory(_client(_news))).by_id(int(_olds["vm_ids"][0]))
-            _check_rebuild(_news, adoption.own_disks(guest, found.configs[guest.vm_id]) if guest else {})
-        claimed = _claim(_news, _olds["claim"], held=_olds["addresses"])
-        if _news.get("data_size") and self._differs("data_size", _olds, _news):
-            _grow_data_disk(_news)
-        return UpdateResult({**claimed, "disks": _olds["disks"]} if _news.get("adopted") else claimed)
+        from proxmox_swarm.proxmox import adoption, ownership
+
+        if olds.get("adopted") and not news.get("adopted"):
+            guest = (found := ownership.inventory(_client(news))).by_id(olds["vm_ids"][0])
+            _check_rebuild(news, adoption.own_disks(guest, found.configs[guest.vm_id]) if guest else {})
+        claimed = _claim(news, olds["claim"], held=olds["addresses"])
+        if news.get("data_size") and self._differs("data_size", olds, news):
+            _grow_data_disk(news)
+        return UpdateResult({**claimed, "disks": olds["disks"]} if news.get("adopted") else claimed)
 
 
-def _claim(props: Props, claim: str, *, held: list[str]) -> dict[str, Any]:
+def _claim(props: State, claim: str, *, held: list[str]) -> dict[str, Any]:
+    from proxmox_swarm.proxmox import ownership
+
     marker, pve = _marker(props, claim), _client(props)
     found = ownership.inventory(pve)
-    ownership.check_free(found, marker, plain(props["vm_ids"]), props["addresses"], held=held)
-    ownership.rename(pve, found, marker, plain(props["vm_ids"]))
-    for guest in found.untagged(marker, plain(props["vm_ids"])):
+    ownership.check_free(found, marker, props["vm_ids"], props["addresses"], held=held)
+    ownership.rename(pve, found, marker, props["vm_ids"])
+    for guest in found.untagged(marker, props["vm_ids"]):
         pve.add_tag(guest, marker.tag)
         say(props["node"], f"{guest} has the tag {marker.tag} again")
     for host, reason in found.away.items():
@@ -129,17 +158,21 @@ def _claim(props: Props, claim: str, *, held: list[str]) -> dict[str, Any]:
     return {**props, "claim": claim, "marker": str(marker), "owner": OURS}
 
 
-def _grow_data_disk(props: Props) -> None:
-    pve, (vm_id, holder_id), size = _client(props), plain(props["vm_ids"]), int(props["data_size"])
+def _grow_data_disk(props: State) -> None:
+    from proxmox_swarm.proxmox import data_disk, ownership
+
+    pve, (vm_id, holder_id), size = _client(props), props["vm_ids"], props["data_size"] or 0
     if data_disk.grow(pve, ownership.inventory(pve), vm_id, holder_id, size):
         say(props["node"], f"data disk grown to {size} GiB")
 
 
-def _adopt(props: Props, claim: str) -> dict[str, Any]:
+def _adopt(props: State, claim: str) -> dict[str, Any]:
+    from proxmox_swarm.proxmox import adoption, ownership
+
     marker = _marker(props, claim)
     declared = plain(props["adopted"])
     wanted = adoption.Wanted(
-        vm_id=plain(props["vm_ids"])[0],
+        vm_id=props["vm_ids"][0],
         cpu=declared["cpu"],
         memory=declared["memory"],
         tag=declared["tag"],
@@ -154,7 +187,9 @@ def _adopt(props: Props, claim: str) -> dict[str, Any]:
     return {**props, "claim": claim, "marker": str(marker), "owner": OURS, "disks": disks}
 
 
-def _check_rebuild(news: Props, disks: dict[str, str]) -> None:
+def _check_rebuild(news: State, disks: dict[str, str]) -> None:
+    from proxmox_swarm.proxmox import adoption
+
     node = news["node"]
     if not news.get("rebuilt"):
         raise adoption.AdoptionError(
@@ -164,12 +199,22 @@ def _check_rebuild(news: Props, disks: dict[str, str]) -> None:
     adoption.check_rebuild(node, disks, news.get("discard") or [])
 
 
-def _marker(props: Props, claim: str) -> ownership.Marker:
+def _refusal(text: str) -> Exception:
+    from proxmox_swarm.proxmox.adoption import AdoptionError
+
+    return AdoptionError(text)
+
+
+def _marker(props: State, claim: str) -> ownership.Marker:
+    from proxmox_swarm.proxmox import ownership
+
     return ownership.Marker(project=props["project"], stack=props["stack"], node=props["node"], claim=claim)
 
 
-def _client(props: Props) -> client.Client:
-    return client.Client(props["endpoints"], insecure=bool(props["insecure"]))
+def _client(props: State) -> client.Client:
+    from proxmox_swarm.proxmox.api import client
+
+    return client.Client(props["endpoints"], insecure=props["insecure"])
 
 
 class Claim(Resource, module="swarm", name="Claim"):
@@ -179,45 +224,8 @@ class Claim(Resource, module="swarm", name="Claim"):
     marker: pulumi.Output[str]
     owner: pulumi.Output[str]
 
-    def __init__(
-        self,
-        name: str,
-        *,
-        node: str,
-        vm_ids: list[int],
-        addresses: list[str],
-        endpoints: list[str],
-        insecure: bool,
-        adopted: dict[str, Any] | None = None,
-        rebuilt: bool = False,
-        discard: list[str] | None = None,
-        startup: bool = False,
-        data_size: int | None = None,
-        opts: pulumi.ResourceOptions | None = None,
-    ) -> None:
-        """``adopted`` describes a machine that is there already; ``rebuilt`` and ``discard`` are how it is let go.
-
-        ``startup`` is whether the settings give the VM a start order. ``data_size`` is in GiB.
-        """
-        super().__init__(
-            ClaimProvider(),
-            name,
-            {
-                "project": pulumi.get_project(),
-                "stack": pulumi.get_stack(),
-                "node": node,
-                "vm_ids": vm_ids,
-                "addresses": addresses,
-                "endpoints": endpoints,
-                "insecure": insecure,
-                "adopted": adopted,
-                "rebuilt": rebuilt or None,
-                "discard": discard or None,
-                "startup": startup or None,
-                "data_size": data_size,
-                "claim": None,
-                "marker": None,
-                "owner": OURS,
-            },
-            opts,
-        )
+    def __init__(self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs]) -> None:
+        flags = {key: inputs.get(key) or None for key in ("rebuilt", "discard", "startup")}
+        stack = {"project": pulumi.get_project(), "stack": pulumi.get_stack()}
+        outputs = {"claim": None, "marker": None, "owner": OURS}
+        super().__init__(ClaimProvider(), name, {**stack, **inputs, **flags, **outputs}, opts)

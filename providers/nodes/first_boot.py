@@ -3,30 +3,42 @@
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import Unreachable
-from proxmox_swarm.providers.support.base import Props, Provider, target
-from proxmox_swarm.providers.support.lazy import Lazy
+from proxmox_swarm.providers.support.base import Provider, target
 from proxmox_swarm.providers.support.on_node import CONNECT_TIMEOUT
 from proxmox_swarm.providers.workarounds import unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
-    from proxmox_swarm.host import files, first_boot
-    from proxmox_swarm.host.ssh import connection
-else:
-    connection = Lazy("proxmox_swarm.host.ssh.connection")
-    files = Lazy("proxmox_swarm.host.files")
-    first_boot = Lazy("proxmox_swarm.host.first_boot")
+    from proxmox_swarm.host import first_boot
 
 SECRET = ("user_data", "host_private_key")
 
 
-class FirstBootProvider(Provider):
+class Inputs(TypedDict):
+    """``former`` is how to log in to an adopted machine whose host key this one keeps."""
+
+    node: str
+    user: str
+    keys: list[str]
+    generation: int
+    daemon: dict[str, Any]
+    former: NotRequired[dict[str, Any] | None]
+
+
+class State(Inputs):
+    """The inputs and the host key."""
+
+    host_public_key: str
+    host_private_key: str
+
+
+class FirstBootProvider(Provider[State]):
     """Renders once, and again only when ``generation`` changes. The host key stays, so known_hosts files stay true.
 
     daemon.json as declared at that moment rides along, so that the engine's first start is the right one already; from then
@@ -35,24 +47,31 @@ class FirstBootProvider(Provider):
 
     watched = ("generation",)
 
-    def check(self, _olds: dict[str, Any], news: dict[str, Any]) -> CheckResult:
+    def check(self, olds: State, news: State) -> CheckResult:
         """Record that a host key will be generated."""
-        if not _olds and not news.get("former"):
+        if not olds and not news.get("former"):
             unknown_outputs.expect_change("host_key", news["node"])
-        return CheckResult(news, [])
+        return CheckResult({**news}, [])
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Make the host key, or keep that of an adopted machine that is being rebuilt, and render."""
+        from proxmox_swarm.host import first_boot
+
         key = _kept(props) if props.get("former") else first_boot.new_host_key()
         return CreateResult(props["node"], _render(props, key))
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
-        """Render anew for the next machine of this name."""
-        return UpdateResult(_render(_news, first_boot.HostKey(_olds["host_private_key"], _olds["host_public_key"])))
+    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+        """Render again for the next machine of this name."""
+        from proxmox_swarm.host import first_boot
+
+        return UpdateResult(_render(news, first_boot.HostKey(olds["host_private_key"], olds["host_public_key"])))
 
 
-def _kept(props: Props) -> first_boot.HostKey:
-    former = target(props["former"])
+def _kept(props: State) -> first_boot.HostKey:
+    from proxmox_swarm.host import first_boot
+    from proxmox_swarm.host.ssh import connection
+
+    former = target(props["former"] or {})
     try:
         with connection.connect(former, CONNECT_TIMEOUT) as ssh:
             return first_boot.kept_host_key(ssh)
@@ -65,10 +84,12 @@ def _kept(props: Props) -> first_boot.HostKey:
         ) from error
 
 
-def _render(props: Props, key: first_boot.HostKey) -> dict[str, Any]:
+def _render(props: State, key: first_boot.HostKey) -> dict[str, Any]:
+    from proxmox_swarm.host import files, first_boot
+
     text = first_boot.user_data(
         hostname=props["node"],
-        generation=int(props["generation"]),
+        generation=props["generation"],
         user=props["user"],
         keys=props["keys"],
         host_key=key,
@@ -93,33 +114,7 @@ class FirstBoot(Resource, module="swarm", name="FirstBoot"):
     #: The SSH keys in ``user_data``: those declared when it was rendered.
     keys: pulumi.Output[list[str]]
 
-    def __init__(
-        self,
-        name: str,
-        *,
-        node: str,
-        user: str,
-        keys: list[str],
-        generation: int,
-        daemon: dict[str, Any],
-        former: dict[str, Any] | None = None,
-        opts: pulumi.ResourceOptions | None = None,
-    ) -> None:
-        """``former`` is how to log in to an adopted machine whose host key this one keeps."""
-        super().__init__(
-            FirstBootProvider(),
-            name,
-            {
-                "node": node,
-                "user": user,
-                "keys": keys,
-                "generation": generation,
-                "daemon": daemon,
-                "former": former,
-                "host_public_key": None,
-                "host_private_key": None,
-                "user_data": None,
-                "digest": None,
-            },
-            pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=list(SECRET))),
-        )
+    def __init__(self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs]) -> None:
+        opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(additional_secret_outputs=list(SECRET)))
+        outputs = dict.fromkeys(("host_public_key", "digest", *SECRET))
+        super().__init__(FirstBootProvider(), name, {**inputs, **outputs}, opts)

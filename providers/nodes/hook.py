@@ -46,7 +46,7 @@ class HookProvider(Provider):
 
     def delete(self, _id: str, _props: dict[str, Any]) -> None:
         """Run the other one, unless only the hook goes. A node that is to go is not kept by what fails on it."""
-        if declared_now.stays(_props["node"]):
+        if _props["node"] in declared_now.run.members:
             return
         try:
             _run(_props, "undo")

@@ -7,54 +7,80 @@ for each address, and rules cannot be made where an interrupted run has left som
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, Provider, say
-from proxmox_swarm.providers.support.lazy import Lazy
+from proxmox_swarm.providers.support.base import Provider, S, say
 
 if TYPE_CHECKING:
     from proxmox_swarm.proxmox import firewall, firewall_rules
-    from proxmox_swarm.proxmox.api import client
-else:
-    client = Lazy("proxmox_swarm.proxmox.api.client")
-    firewall = Lazy("proxmox_swarm.proxmox.firewall")
-    firewall_rules = Lazy("proxmox_swarm.proxmox.firewall_rules")
 
 
-class VmFirewallProvider(Provider):
+class Cluster(TypedDict):
+    """The Proxmox VE API, and the ``tag`` of the stack's VMs."""
+
+    proxmox: Mapping[str, Any]
+    tag: str
+
+
+class PeerInputs(Cluster):
+    """The inputs of ``FirewallPeer``."""
+
+    addresses: Sequence[str]
+
+
+class Inputs(Cluster, Generic[S]):
+    """``open`` has the subnets that reach each port, ``nodes`` are the swarm's addresses."""
+
+    machine: S
+    open: Mapping[str, list[str]]
+    nodes: Sequence[str]
+    data_path_port: int
+    shared_address: bool
+    files: bool
+
+
+class State(Inputs[str]):
+    """The inputs and outputs."""
+
+    node: str
+
+
+class VmFirewallProvider(Provider[State]):
     """``in_force`` is false where a refresh found it otherwise. A VM that is destroyed takes its firewall along."""
 
     watched = ("open", "nodes", "data_path_port", "shared_address", "files", "machine", "proxmox", "in_force")
     replacing = ("machine",)
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Before the node joins."""
         _firewalls(props).put(*_wanted(props))
-        return CreateResult(props["node"], props)
+        return CreateResult(props["node"], {**props})
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def read(self, id_: str, props: State) -> ReadResult:
         """Whether it is as declared; what was recorded stays where its host does not answer."""
-        outputs = dict(props)
+        from proxmox_swarm.proxmox.api import client
+
+        outputs: dict[str, Any] = dict(props)
         try:
             outputs["in_force"] = _firewalls(props).in_force(*_wanted(props))
         except client.ProxmoxError as error:
             say(props["node"], f"firewall in Proxmox VE not looked at: {error}")
         return ReadResult(id_, outputs, inputs=outputs)
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """As declared now."""
-        _firewalls(_news).put(*_wanted(_news))
-        return UpdateResult(_news)
+        _firewalls(news).put(*_wanted(news))
+        return UpdateResult({**news})
 
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+    def delete(self, _id: str, props: State) -> None:
         """Nothing of ours is left."""
-        _firewalls(_props).remove(int(_props["proxmox"]["vm_id"]))
+        _firewalls(props).remove(int(props["proxmox"]["vm_id"]))
 
 
-class FirewallPeerProvider(Provider):
+class FirewallPeerProvider(Provider[PeerInputs]):
     """Comes before its VM and goes after it, whenever the others have their turn, and though a run excludes them.
 
     So hosts, which read their rules every ten seconds, have the time of its boot to do so.
@@ -65,82 +91,50 @@ class FirewallPeerProvider(Provider):
     #: A node that gets other addresses leaves the swarm by its old ones.
     delete_before_replace = False
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: PeerInputs) -> CreateResult:
         """Let the node in everywhere."""
         _firewalls(props).admit(props["addresses"])
-        return CreateResult(",".join(props["addresses"]), props)
+        return CreateResult(",".join(props["addresses"]), {**props})
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def update(self, _id: str, _olds: PeerInputs, news: PeerInputs) -> UpdateResult:
         """Note the endpoints, which a delete has from nowhere else."""
-        return UpdateResult(_news)
+        return UpdateResult({**news})
 
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+    def delete(self, _id: str, props: PeerInputs) -> None:
         """Whoever gets its addresses next is no node."""
-        _firewalls(_props).dismiss(_props["addresses"])
+        _firewalls(props).dismiss(props["addresses"])
 
 
-def _firewalls(props: Props) -> firewall.Firewalls:
+def _firewalls(props: Cluster) -> firewall.Firewalls:
+    from proxmox_swarm.proxmox import firewall
+
     api = props["proxmox"]
     return firewall.Firewalls(api["endpoints"], props["tag"], insecure=bool(api["insecure"]))
 
 
-def _wanted(props: Props) -> tuple[int, list[firewall_rules.Rule], list[str]]:
+def _wanted(props: State) -> tuple[int, list[firewall_rules.Rule], list[str]]:
+    from proxmox_swarm.proxmox import firewall_rules
+
     rules = firewall_rules.rules(
         props["open"],
-        data_path_port=int(props["data_path_port"]),
-        shared_address=bool(props["shared_address"]),
-        files=bool(props["files"]),
+        data_path_port=props["data_path_port"],
+        shared_address=props["shared_address"],
+        files=props["files"],
     )
-    return int(props["proxmox"]["vm_id"]), rules, props["nodes"]
+    return int(props["proxmox"]["vm_id"]), rules, list(props["nodes"])
 
 
 class VmFirewall(Resource, module="swarm", name="VmFirewall"):
-    """``open`` has the subnets that reach each port, ``nodes`` are the swarm's addresses, ``tag`` is on the stack's VMs."""
+    """The firewall of one VM."""
 
     def __init__(
-        self,
-        name: str,
-        *,
-        proxmox: Mapping[str, Any],
-        tag: str,
-        machine: pulumi.Input[str],
-        open: Mapping[str, list[str]],
-        nodes: Sequence[str],
-        data_path_port: int,
-        shared_address: bool,
-        files: bool,
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs[pulumi.Input[str]]]
     ) -> None:
-        super().__init__(
-            VmFirewallProvider(),
-            name,
-            {
-                "node": name,
-                "proxmox": proxmox,
-                "tag": tag,
-                "machine": machine,
-                "open": open,
-                "nodes": nodes,
-                "data_path_port": data_path_port,
-                "shared_address": shared_address,
-                "files": files,
-                "in_force": True,
-            },
-            opts,
-        )
+        super().__init__(VmFirewallProvider(), name, {"node": name, **inputs, "in_force": True}, opts)
 
 
 class FirewallPeer(Resource, module="swarm", name="FirewallPeer"):
     """A node's ``addresses``, in the firewalls of all VMs that carry ``tag``."""
 
-    def __init__(
-        self,
-        name: str,
-        *,
-        proxmox: Mapping[str, Any],
-        tag: str,
-        addresses: Sequence[str],
-        opts: pulumi.ResourceOptions | None = None,
-    ) -> None:
-        inputs = {"node": name, "proxmox": proxmox, "tag": tag, "addresses": addresses}
-        super().__init__(FirewallPeerProvider(), name, inputs, opts)
+    def __init__(self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[PeerInputs]) -> None:
+        super().__init__(FirewallPeerProvider(), name, {"node": name, **inputs}, opts)

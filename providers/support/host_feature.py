@@ -58,7 +58,7 @@ class HostFeatureProvider(Provider[F]):
 
     def check(self, _olds: F, news: F, /) -> CheckResult:
         """Record that the feature is still declared, for :meth:`delete`."""
-        declared_now.declare_feature(self.feature, news["node"], self.instance(news))
+        declared_now.run.features.add((self.feature, news["node"], self.instance(news)))
         return CheckResult({**news}, [])
 
     def create(self, props: F, /) -> CreateResult:
@@ -91,9 +91,9 @@ class HostFeatureProvider(Provider[F]):
                 logged_in = True
                 self.remove_from(ssh, props)
         except OperationError as error:
-            replaced = declared_now.has_feature(self.feature, node, self.instance(props))
+            replaced = (self.feature, node, self.instance(props)) in declared_now.run.features
             # Neither `destroy` nor a run with --target declares any node. There, only an offline node counts as gone.
-            leaving = not declared_now.stays(node) and (declared_now.is_whole_run() or not logged_in)
+            leaving = node not in declared_now.run.members and (declared_now.run.is_whole_run() or not logged_in)
             if not (replaced or leaving):
                 raise
             cause = str(error).splitlines()[0].rstrip(".")

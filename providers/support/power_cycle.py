@@ -56,7 +56,7 @@ def wait_until_free(props: Props) -> None:
 
     if machine := control_of(props):
         machine.wait_until_free(waits)
-    if declared_now.has_feature("glusterfs", props["node"]):
+    if ("glusterfs", props["node"], "") in declared_now.run.features:
         from proxmox_swarm.host.features import glusterfs
 
         glusterfs.await_copies(target(props), float(props["deadlines"]["drain"]), waits)

@@ -18,7 +18,7 @@ KEY = "predecessors"
 
 def objections(name: str, others: Mapping[str, object]) -> list[CheckFailure]:
     """Refuse to touch other resources in a run with ``--target``, which promises to leave them alone."""
-    if not others or declared_now.is_whole_run():
+    if not others or declared_now.run.is_whole_run():
         return []
     reason = f"{name} takes over from {', '.join(sorted(others))}, which --target cannot do. Run `up` without --target."
     return [CheckFailure("", reason)]

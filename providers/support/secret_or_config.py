@@ -92,7 +92,7 @@ class SecretOrConfigProvider(Provider[State]):
         from proxmox_swarm.swarm.objects import secrets_configs
 
         name = self._name(props)
-        wanted = declared_now.versions(self.kind, name)
+        wanted = declared_now.run.versions.get((self.kind, name), {}).copy()
         left = secrets_configs.collect(
             swarm_of(props), self.kind, name, besides=wanted, keep=max(wanted.values(), default=0)
         )
@@ -101,7 +101,7 @@ class SecretOrConfigProvider(Provider[State]):
 
     def _want(self, props: State) -> str:
         name = engine_name(self._name(props), props["version"])
-        declared_now.declare_version(self.kind, self._name(props), name, props["keep"])
+        declared_now.run.versions.setdefault((self.kind, self._name(props)), {})[name] = props["keep"]
         return name
 
     def _put(self, props: State) -> dict[str, Any]:

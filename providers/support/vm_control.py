@@ -41,7 +41,7 @@ class VmControl:
             self._endpoints,
             insecure=self._insecure,
             adopted=bool(self._props.get("adopted")),
-            own_startup=declared_now.leaves_startup_alone(self._node),
+            own_startup=self._node in declared_now.run.without_start_order,
         )
         if command:
             text = (

@@ -52,7 +52,7 @@ class ClusterSettingsProvider(Provider[State]):
         from proxmox_swarm.swarm.quorum import plan_guard
 
         if managers := _addresses(news):
-            declared_now.declare_managers(managers, olds["away"])
+            declared_now.run.managers, declared_now.run.offline_managers = managers, set(olds["away"])
         reasons = [
             *_fixed(plain(olds["init"]), plain(news.get("init"))),
             *plan_guard.objections(_addresses(olds), managers, fewer=news["guards"].get("fewer_managers", False)),

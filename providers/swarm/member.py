@@ -70,7 +70,7 @@ class MemberProvider(Provider[State]):
 
     def check(self, olds: State, news: State) -> CheckResult:
         """Remember that the node is declared still, and whether it may join: as a new, rebuilt or unhealthy member."""
-        declared_now.declare_member(news["node"])
+        declared_now.run.members.add(news["node"])
         if olds.get("verdict") not in ("ok", "drifted"):
             unknown_outputs.expect_change("node_id", news["node"])
         return CheckResult({**news}, [])
@@ -86,9 +86,9 @@ class MemberProvider(Provider[State]):
             say(news["node"], only_manager.require_saved(olds))
             return found
         if found.changes:
-            if words := plan_words.of_member(olds, news, declared_now.away()):
+            if words := plan_words.of_member(olds, news, declared_now.run.offline_managers.copy()):
                 say(news["node"], words)
-            declared_now.mark_reconciled(news["node"])
+            declared_now.run.offline_managers.discard(news["node"])
         return found
 
     def create(self, props: State) -> CreateResult:
@@ -125,7 +125,7 @@ class MemberProvider(Provider[State]):
         if [key for key in self.watched if self._differs(key, olds, news)] == ["managers"]:
             return UpdateResult(_declared(news, _state(olds)))
         spec = _spec(news, formerly=olds["declared"].get("labels") or {})
-        leaving = declared_now.leaving(olds["managers"])
+        leaving = declared_now.run.leaving(olds["managers"])
         if olds["verdict"] == "unreachable":  # this run may have started it
             wait_for_boot(news)
         if _needs_power_cycle(olds, news):
@@ -159,7 +159,7 @@ class MemberProvider(Provider[State]):
         # The machine goes next, and a node that has left comes back only by a rebuild.
         require_removable(props)
         wait_until_free(props)
-        leaving = declared_now.leaving(props["managers"])
+        leaving = declared_now.run.leaving(props["managers"])
         if only_manager.is_only(props) and target(props) not in leaving:
             only_manager.stop_for_rebuild(props)
             return

@@ -63,8 +63,6 @@ class SavedStateProvider(Provider[State]):
 
         Raises RebuildRefused.
         """
-        from proxmox_swarm.swarm.recovery import rebuild
-
         found = super().diff(_id, olds, news)
         changes = bool(found.changes)
         declared = only_manager.declared
@@ -72,6 +70,8 @@ class SavedStateProvider(Provider[State]):
             return DiffResult(changes=changes)
         _recall(declared, olds)
         if declared.copy is not None and not changes:
+            from proxmox_swarm.swarm.recovery import rebuild
+
             try:
                 changes = _on_machine(olds, news, rebuild.is_waiting)
             except OperationError as error:
@@ -133,9 +133,11 @@ def _record(olds: State, news: State) -> dict[str, Any]:
 
 def _recall(declared: only_manager.Declared, olds: State) -> None:
     """Note the copy that Pulumi's state holds."""
-    from proxmox_swarm.swarm.recovery import rebuild
+    declared.copy = None
+    if olds[COPY]:
+        from proxmox_swarm.swarm.recovery import rebuild
 
-    declared.copy = rebuild.Copy.of(olds[COPY]) if olds[COPY] else None
+        declared.copy = rebuild.Copy.of(olds[COPY])
     declared.copy_id, declared.current, declared.problem = olds["copy_id"], False, None
 
 

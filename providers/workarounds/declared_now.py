@@ -1,128 +1,52 @@
-"""Pulumi tells a delete nothing of what is declared now; what it has to know is kept here, in the process.
+"""Pulumi gives a delete only the recorded outputs, so each ``check`` records its declaration here, in the process.
 
-A delete gets last outputs alone: the managers in there are those of the last run, and which versions of a secret are still
-wanted is not in there at all. All our resources of a run live in one process, and Pulumi checks those that are declared
-before it deletes anything. So their ``check`` says it here, and the delete asks. Where nothing was said (``destroy``), no
-manager counts as leaving and no version as declared.
+A delete must know what the program declares now: whether it is a removal or half of a replacement, which managers stay,
+which versions of a secret are in use. An input cannot carry that, because the inputs of a delete are those of the last
+run, and the provider process gets nothing else from the program. All our resources share one process, and Pulumi checks
+every declared resource before it deletes a removed one. A delete-before-replace may run before later resources are checked.
+In a ``destroy`` nothing is checked, so nothing is declared.
 """
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support.base import Props, targets
 
-_managers: Mapping[str, str] | None = None
-_away: set[str] = set()
-_members: set[str] = set()
-_networks: set[str] = set()
-_features: set[tuple[str, str, str]] = set()
-#: Of each declared node, whether the settings give its VM a start order.
-_startup: dict[str, bool] = {}
-#: Of each secret or config, by kind and name: its versions, and how many former ones are to be kept.
-_versions: dict[tuple[str, str], dict[str, int]] = {}
-#: The volumes of each declared stack, by the name that they begin with.
-_volumes: dict[str, set[str]] = {}
-_lock = threading.Lock()
+
+@dataclass
+class Declarations:
+    """What the checks of one run have seen so far. Threads share it: copy a collection before you iterate over it."""
+
+    #: The managers' addresses by name. None in a ``destroy``, and with ``--target``, where Pulumi checks only the targets.
+    managers: dict[str, str] | None = None
+    #: The managers that the last refresh found unreachable, until the diff of each one's member. Only previews show it.
+    offline_managers: set[str] = field(default_factory=set)
+    #: The nodes that stay. What a rebuild deletes is deleted before the node's member is checked.
+    members: set[str] = field(default_factory=set)
+    #: Feature, node, and the instance of a feature that a node can have several of.
+    features: set[tuple[str, str, str]] = field(default_factory=set)
+    #: The nodes that are declared without a start order, so that one on their VM was set by hand.
+    without_start_order: set[str] = field(default_factory=set)
+    networks: set[str] = field(default_factory=set)
+    external_networks: set[str] = field(default_factory=set)
+    #: For each secret or config, by kind and name: its versions, each with the number of old versions to keep.
+    versions: dict[tuple[str, str], dict[str, int]] = field(default_factory=dict)
+    #: The volumes that each stack owns or mounts, by the stack's volume prefix.
+    volumes: dict[str, set[str]] = field(default_factory=dict)
+
+    def is_whole_run(self) -> bool:
+        """Whether Pulumi checks every resource. The swarm's settings, which record the managers, come first."""
+        return self.managers is not None
+
+    def leaving(self, recorded: Sequence[Props]) -> list[Target]:
+        """The recorded managers whose name and address no declared manager has."""
+        if self.managers is None:
+            return []
+        names, addresses = set(self.managers), set(self.managers.values())
+        return [target for target in targets(recorded) if target.node not in names and target.address not in addresses]
 
 
-def declare_managers(managers: Mapping[str, str], away: Collection[str] = ()) -> None:
-    """These are the managers from now on, each with its address; ``away`` those that a refresh found out of reach."""
-    global _managers, _away
-    _managers = dict(managers)
-    _away = set(away)
-
-
-def is_whole_run() -> bool:
-    """Whether the run is not limited by ``--target``: Pulumi checks only targets, and the swarm's settings come first."""
-    return _managers is not None
-
-
-def away() -> Collection[str]:
-    """The managers that are away, without those whose own turn to be put right was before."""
-    return frozenset(_away)
-
-
-def mark_reconciled(manager: str) -> None:
-    """Managers are taken one after the other: whoever comes after this one finds it back, or is not reached."""
-    _away.discard(manager)
-
-
-def leaving(managers: Sequence[Props]) -> list[Target]:
-    """Those of recorded managers that are to be none any more. An address that a declared one has now is that one's."""
-    declared = _managers
-    if declared is None:
-        return []
-    taken = set(declared.values())
-    return [target for target in targets(managers) if target.node not in declared and target.address not in taken]
-
-
-def declare_member(node: str) -> None:
-    """This node is declared."""
-    _members.add(node)
-
-
-def stays(node: str) -> bool:
-    """Whether a node is neither removed nor rebuilt: what goes for a rebuild is deleted before its member is checked."""
-    return node in _members
-
-
-def declare_feature(feature: str, node: str, instance: str = "") -> None:
-    """Record that a node is declared with a host feature. ``instance`` tells several apart, such as a mount's path."""
-    _features.add((feature, node, instance))
-
-
-def has_feature(feature: str, node: str, instance: str = "") -> bool:
-    """Whether a node is declared with a host feature, so that deleting it is part of a replacement."""
-    return (feature, node, instance) in _features
-
-
-def declare_network(name: str) -> None:
-    """This network is declared."""
-    _networks.add(name)
-
-
-def has_network(name: str) -> bool:
-    """Whether a network is declared, so that deleting it is part of its replacement."""
-    return name in _networks
-
-
-def declare_startup(node: str, declared: bool) -> None:
-    """Note whether the settings give this node's VM a start order."""
-    _startup[node] = declared
-
-
-def leaves_startup_alone(node: str) -> bool:
-    """Whether the node is declared without a start order, so that one on its VM was set by hand."""
-    return _startup.get(node) is False
-
-
-def declare_version(kind: str, name: str, version: str, keep: int) -> None:
-    """This version of a secret or config is wanted, and so many former ones with it."""
-    with _lock:
-        _versions.setdefault((kind, name), {})[version] = keep
-
-
-def versions(kind: str, name: str) -> dict[str, int]:
-    """The versions that are wanted, each with the number of former ones to keep."""
-    with _lock:
-        return dict(_versions.get((kind, name), {}))
-
-
-def declare_volumes(prefix: str, names: Collection[str]) -> None:
-    """A stack is declared whose volumes begin with ``prefix``; it owns or mounts those with these names."""
-    with _lock:
-        _volumes.setdefault(prefix, set()).update(names)
-
-
-def has_volume_prefix(prefix: str) -> bool:
-    """Whether a declared stack's volumes begin with this name."""
-    return prefix in _volumes
-
-
-def volumes() -> set[str]:
-    """The volumes that declared stacks own or mount."""
-    with _lock:
-        return {name for names in _volumes.values() for name in names}
+run = Declarations()

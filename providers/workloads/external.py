@@ -41,7 +41,7 @@ class ExternalProvider(Provider[State]):
         """Say, the first time, what is taken for there; and that a network which was ours until now stays."""
         used = news["used"]
         for network in used.get("networks") or ():
-            declared_now.declare_version("networks", network, network, 0)
+            declared_now.run.external_networks.add(network)
         if not olds:
             listed = external_use.names(used)
             say(news["stack"], f"has to be in the swarm: {', '.join(listed)}. {external_use.ways(used, listed)}")

@@ -39,7 +39,7 @@ class NetworkProvider(Provider[State]):
 
     def check(self, _olds: State, news: State) -> CheckResult:
         """Refuse to take over a subnet in a run with ``--target``."""
-        declared_now.declare_network(news["network_name"])
+        declared_now.run.networks.add(news["network_name"])
         return CheckResult({**news}, predecessors.objections(news["network_name"], news.get("predecessors") or {}))
 
     def _differs(self, key: str, olds: State, news: State) -> bool:
@@ -82,11 +82,11 @@ class NetworkProvider(Provider[State]):
 
         if props["ingress"]:
             say(props["network_name"], "the ingress network stays as it is")
-        elif declared_now.versions("networks", props["network_name"]):
+        elif props["network_name"] in declared_now.run.external_networks:
             say(props["network_name"], "this network stays as it is: a stack uses it as external")
         else:
             # Pulumi deletes a service on two replaced networks before the first, but does not wait for that at the second.
-            replaced = declared_now.has_network(props["network_name"])
+            replaced = props["network_name"] in declared_now.run.networks
             networks.remove(swarm_of(props), props["network_id"], wait_for_services=replaced)
 
 

@@ -39,7 +39,7 @@ class VolumesProvider(Provider[State]):
         """Tell the deletions of this run which volumes are still declared."""
         if not news["removed_services"]:
             names = [name for group in (news["owned"], news["kept"]) if not is_unknown(group) for name in group]
-            declared_now.declare_volumes(news["prefix"], names)
+            declared_now.run.volumes.setdefault(news["prefix"], set()).update(names)
         return CheckResult({**news}, [])
 
     def watching(self, _olds: State, news: State) -> Iterable[str]:
@@ -74,8 +74,8 @@ class VolumesProvider(Provider[State]):
 
     def delete(self, _id: str, props: State) -> None:
         """Delete the volumes if that was declared, unless the stack was only renamed."""
-        if props["remove"] and not declared_now.has_volume_prefix(props["prefix"]):
-            _remove(props, declared_now.volumes())
+        if props["remove"] and props["prefix"] not in declared_now.run.volumes:
+            _remove(props, set().union(*declared_now.run.volumes.copy().values()))
 
 
 def _remove(props: State, kept: Iterable[str]) -> None:

@@ -10,8 +10,6 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.common.errors import CommandFailed
-from proxmox_swarm.host.ssh import pool
-from proxmox_swarm.host.ssh.pipe import pipe
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.ssh.connection import Connection
@@ -115,6 +113,8 @@ def run_with_output_of(
     That runs as root too. It passes through this process and is kept nowhere, so it may have any size; ``passed`` is told
     of each part. Raises CommandFailed where either fails, CommandTimeout where nothing moves, Unreachable.
     """
+    from proxmox_swarm.host.ssh.pipe import pipe
+
     receiver = connection.command(ARGV, sudo=True)
     sent, received = pipe(
         (source.target, source.command(argv, sudo=True)),
@@ -134,6 +134,8 @@ class RunningScript:
     def __init__(
         self, connection: Connection, name: str, args: dict[str, Any], what: str, timeout: float, *, sudo: bool
     ) -> None:
+        from proxmox_swarm.host.ssh import pool
+
         self._connection = connection
         self._what = what
         self._run = pool.Running(connection.target, connection.command(ARGV, sudo=sudo), payload(name, args), timeout)

@@ -78,11 +78,11 @@ def test_a_changed_network_is_checked_and_one_that_becomes_an_overlay_keeps_its_
 def test_a_run_with_a_target_is_refused_and_the_input_is_no_change(monkeypatch):
     olds = {"name": "s_front", "network_ids": []}
     news = {**olds, "predecessors": {"removed": {"t_web": "port"}}}
-    monkeypatch.setattr(declared_now, "_managers", None)
+    monkeypatch.setattr(declared_now.run, "managers", None)
     (failure,) = ServiceProvider().check({}, news).failures
     assert "t_web" in failure.reason
     assert NetworkProvider().check({}, {"network_name": "rear", "predecessors": {"back": {}}}).failures
-    declared_now.declare_managers({"a": "10.0.0.1"})
+    declared_now.run.managers = {"a": "10.0.0.1"}
     assert not ServiceProvider().check({}, news).failures
     assert "predecessors" not in ServiceProvider().watching(olds, news)
 

@@ -2,9 +2,10 @@
 
 import pytest
 
-from proxmox_swarm.providers.workarounds import unknown_outputs
+from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 
 
 @pytest.fixture(autouse=True)
-def no_output_changes(monkeypatch):
+def new_run(monkeypatch):
     monkeypatch.setattr(unknown_outputs, "_changing", set())
+    monkeypatch.setattr(declared_now, "run", declared_now.Declarations())

@@ -2,6 +2,8 @@
 
 Every host is known by its pinned key. Connections are shared by all threads, reused by later operations and dropped
 when they break. Commands of one connection are kept below sshd's ``MaxSessions`` (10 by default).
+
+``pool`` is imported by the first call: it loads asyncssh, which a preview does not need.
 """
 
 from __future__ import annotations
@@ -13,8 +15,6 @@ from types import TracebackType
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import AuthenticationFailed, CommandFailed, HostKeyMismatch, Unreachable
-from proxmox_swarm.host.ssh import pool
-from proxmox_swarm.host.ssh.loop import call
 from proxmox_swarm.host.target import Target
 
 __all__ = ["Connection", "Result", "Target", "connect", "log_in_anew", "wait_for_ssh"]
@@ -64,6 +64,9 @@ class Connection:
         Secrets belong in ``input``, never in ``argv``, which the host's process list shows. Raises Unreachable,
         AuthenticationFailed, HostKeyMismatch and CommandTimeout.
         """
+        from proxmox_swarm.host.ssh import pool
+        from proxmox_swarm.host.ssh.loop import call
+
         code, stdout, stderr = call(pool.run(self.target, self.command(argv, sudo=sudo), input or b"", timeout))
         return Result(code, stdout, stderr)
 
@@ -105,12 +108,18 @@ def connect(target: Target, timeout: float) -> Connection:
 
     Raises Unreachable, AuthenticationFailed, HostKeyMismatch.
     """
+    from proxmox_swarm.host.ssh import pool
+    from proxmox_swarm.host.ssh.loop import call
+
     call(pool.ensure(target, timeout))
     return Connection(target)
 
 
 def log_in_anew(target: Target, timeout: float) -> None:
     """Log in by a connection of its own, and out again, whatever is open already. Raises as :func:`connect`."""
+    from proxmox_swarm.host.ssh import pool
+    from proxmox_swarm.host.ssh.loop import call
+
     call(pool.try_login(target, timeout))
 
 
@@ -120,6 +129,9 @@ def wait_for_ssh(target: Target, deadline: float) -> Connection:
     Raises the last error met once the time is over: Unreachable, AuthenticationFailed or HostKeyMismatch. The latter
     two end the wait early when they last longer than a first boot explains.
     """
+    from proxmox_swarm.host.ssh import pool
+    from proxmox_swarm.host.ssh.loop import call
+
     limit = Deadline.after(deadline)
     refused_since: float | None = None
     while True:

@@ -9,7 +9,6 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.providers.nodes import firewall
 from proxmox_swarm.providers.support import on_node
-from proxmox_swarm.providers.workarounds import declared_now
 from tests import golden
 from tests.unit.providers.props import MANAGERS, manager
 
@@ -57,7 +56,6 @@ class Nodes:
 @pytest.fixture
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Nodes:
     there = Nodes()
-    monkeypatch.setattr(declared_now, "_members", set())
     monkeypatch.setattr(on_node, "connection", there)
     monkeypatch.setattr(firewall, "firewall", there)
     return there

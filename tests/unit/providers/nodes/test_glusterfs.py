@@ -12,7 +12,6 @@ from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes import gluster_server, gluster_volume
 from proxmox_swarm.providers.support import on_node, power_cycle
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power
 from tests import golden
 from tests.unit.providers.props import manager, member
@@ -52,7 +51,6 @@ class Nodes:
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Nodes:
     there = Nodes()
     monkeypatch.setattr(on_node, "connection", there)
-    monkeypatch.setattr(declared_now, "_features", set())
     answers: dict[str, Callable[..., Any]] = {
         "apply_volume": lambda *_: there.served,
         "check_volume": lambda *_: [] if there.found else ["shared"],

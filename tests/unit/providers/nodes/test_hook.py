@@ -14,7 +14,6 @@ from proxmox_swarm.host.features import hook as shell
 from proxmox_swarm.host.ssh.connection import Result
 from proxmox_swarm.providers.nodes import hook
 from proxmox_swarm.providers.swarm.member import MemberProvider
-from proxmox_swarm.providers.workarounds import declared_now
 from tests import golden
 
 HOOK = hook.HookProvider()
@@ -53,7 +52,6 @@ class Node:
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node()
-    monkeypatch.setattr(declared_now, "_members", set())
     monkeypatch.setattr(shell, "connect", there.connect)
     return there
 

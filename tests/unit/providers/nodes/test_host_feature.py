@@ -41,9 +41,8 @@ def test_a_failed_removal_is_an_error_unless_the_machine_goes(kind, run, online,
 
     monkeypatch.setattr(host_feature, "log_in", log_in)
     monkeypatch.setattr(kind, "remove_from", remove_from)
-    monkeypatch.setattr(declared_now, "_features", set())
-    monkeypatch.setattr(declared_now, "stays", lambda _: run in ("node stays", "machine replaced"))
-    monkeypatch.setattr(declared_now, "is_whole_run", lambda: run != "destroy or target")
+    declared_now.run.members = {"app-2"} if run in ("node stays", "machine replaced") else set()
+    declared_now.run.managers = None if run == "destroy or target" else {}
     if run == "machine replaced":
         kind().check(PROPS, PROPS)
     with pytest.raises(HostError) if fails else nullcontext():

@@ -259,7 +259,7 @@ def test_a_restart_of_the_engine_drains_the_node_and_knows_which_managers_are_to
     machine.steps.clear()
     machine.restarts = True
     machine.leaving = [Target(MANAGERS[2]["node"], MANAGERS[2]["address"], "ops", KEY)]
-    monkeypatch.setattr(declared_now, "_managers", {m["node"]: m["address"] for m in MANAGERS[:2]})
+    monkeypatch.setattr(declared_now.run, "managers", {m["node"]: m["address"] for m in MANAGERS[:2]})
     PROVIDER.update("app-2", outputs, host(wanted={"daemon": {"debug": True}}))
     assert machine.steps[1:] == ["drain", "restart", "activate"]
 

@@ -61,8 +61,7 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node()
     monkeypatch.setattr(on_node, "connection", there)
     monkeypatch.setattr(mount, "mount", there)
-    monkeypatch.setattr(declared_now, "_features", set())
-    monkeypatch.setattr(declared_now, "_members", {"app-2"})
+    monkeypatch.setattr(declared_now.run, "members", {"app-2"})
     return there
 
 

@@ -8,7 +8,6 @@ import pytest
 
 from proxmox_swarm.providers.nodes.claim import ClaimProvider
 from proxmox_swarm.providers.support import power_cycle
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import removal
 from proxmox_swarm.proxmox.api.client import Guest
 from tests.unit.components.graph import build, prod
@@ -25,7 +24,6 @@ def test_only_a_start_order_made_by_hand_is_reported(declared, reported, monkeyp
     guest = Guest(4100, NODE, "pve01", "qemu", "running", ())
     client = SimpleNamespace(guests=lambda: (guest,), config=lambda _: {"startup": "order=3"})
     monkeypatch.setattr(removal, "Client", lambda *_, **__: client)
-    monkeypatch.setattr(declared_now, "_startup", {}, raising=False)
     if declared is not None:
         graph = build(prod(nodes=lambda raw: {**raw, NODE: {**raw[NODE], **declared}}), established=True)
         ClaimProvider().check({}, dict(graph[f"Claim {NODE}"].inputs))

@@ -12,7 +12,6 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support import only_manager
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.swarm.member import Inputs, Member, MemberProvider
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power, removal
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError, VmNotFree
 from proxmox_swarm.proxmox.ownership import Marker
@@ -51,7 +50,6 @@ class Domain:
 @pytest.fixture(autouse=True)
 def nothing_declared(monkeypatch: pytest.MonkeyPatch) -> None:
     """What a run declares is kept for its process, which is this one."""
-    monkeypatch.setattr(declared_now, "_managers", None)
     monkeypatch.setattr(only_manager, "declared", None)
 
 

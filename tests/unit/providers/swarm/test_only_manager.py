@@ -16,7 +16,6 @@ from proxmox_swarm.providers.swarm import member as member_module
 from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.providers.swarm.restored_state import RestoredStateProvider
 from proxmox_swarm.providers.swarm.saved_state import SavedStateProvider
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power
 from proxmox_swarm.swarm.engine.errors import RebuildRefused
 from proxmox_swarm.swarm.recovery import rebuild
@@ -157,7 +156,6 @@ def stack(monkeypatch: pytest.MonkeyPatch) -> Stack:
         monkeypatch.setattr(member_module, name, lambda props: None)
     monkeypatch.setattr(power, "power_of", lambda *_, **__: {"a": made.power if made.vm_exists else "absent"})
     monkeypatch.setattr(power, "is_booting", lambda *_, **__: False)
-    monkeypatch.setattr(declared_now, "_managers", None)
     monkeypatch.setattr(only_manager, "declared", None)
     return made
 

@@ -39,7 +39,6 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     monkeypatch.setattr(watch, "_watches", {})
     clocked = type("Clocked", (), {"after": staticmethod(lambda seconds: Deadline.after(seconds, world.clock))})
     monkeypatch.setattr("proxmox_swarm.providers.workloads.service.Deadline", clocked)
-    monkeypatch.setattr(declared_now, "_versions", {})
     return world
 
 
@@ -144,7 +143,7 @@ def test_a_network_that_is_declared_no_more_stays_while_a_stack_calls_it_externa
     NETWORK.delete("shared", outs)
     golden.check(capsys.readouterr().err, "shared")
     assert outs["network_id"] in swarm.objects["networks"]
-    declared_now._versions.clear()
+    declared_now.run = declared_now.Declarations()
     NETWORK.delete("shared", outs)
     world.pass_time(2)
     assert outs["network_id"] not in swarm.objects["networks"]

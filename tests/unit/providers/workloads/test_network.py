@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.swarm.objects import networks
 from proxmox_swarm.swarm.objects.network_spec import network_fields
@@ -121,7 +120,6 @@ def test_the_ingress_network_outlives_its_declaration(swarm: FakeSwarm, capsys: 
 
 def test_only_a_replacement_waits_for_the_services_on_the_network(monkeypatch):
     waits = []
-    monkeypatch.setattr(declared_now, "_networks", set())
     monkeypatch.setattr(networks, "remove", lambda *_, wait_for_services=False: waits.append(wait_for_services))
     props = {"network_name": "twice", "network_id": "n", "ingress": False, "managers": [], "cluster_id": "c"}
     NetworkProvider().delete("twice", props)

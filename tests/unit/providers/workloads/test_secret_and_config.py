@@ -28,7 +28,6 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     world = World(["app-1", "app-2", "app-3"])
     for name in ("put", "exists", "collect"):
         monkeypatch.setattr(secrets_configs, name, in_world(getattr(secrets_configs, name), world))
-    monkeypatch.setattr(declared_now, "_versions", {})
     return world
 
 
@@ -57,7 +56,7 @@ def names(swarm: FakeSwarm) -> set[str]:
 
 def new_run(*wanted: dict[str, Any]) -> None:
     """Another process: Pulumi checks all that the program declares before it deletes anything."""
-    declared_now._versions.clear()
+    declared_now.run = declared_now.Declarations()
     for props in wanted:
         assert not SECRET.check({}, props).failures
 

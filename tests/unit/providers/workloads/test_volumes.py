@@ -2,7 +2,6 @@
 
 import pytest
 
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workloads.volumes import VolumesProvider
 from proxmox_swarm.swarm.services import own_volumes
 from proxmox_swarm.swarm.services.labels import STACK
@@ -17,7 +16,6 @@ MOUNTS = {"/data": {"type": "volume", "source": "lemp_data", "volume_options": {
 def disk(world, swarm, monkeypatch):  # noqa: F811
     """The volumes of one node."""
     monkeypatch.setattr(own_volumes, "remove", in_world(own_volumes.remove, world))
-    monkeypatch.setattr(declared_now, "_volumes", {})
     world["app-2"].volumes = {name: {"Driver": "local", "Options": None} for name in ("lemp_data", "lemp_old", "other")}
     return world["app-2"].volumes
 
