@@ -62,7 +62,7 @@ async def declare() -> SwarmCluster:
         file_endings={name: rebuild.file_ending(node, recorded) for name, node in settings.nodes.items()},
         file_stems={name: rebuild.file_stem(settings, name, recorded) for name in settings.nodes},
         folders=glusterfs.folders(settings, planned.services),
-        engines=await engine_upgrade.find(settings) if last.established else None,
+        engines=await engine_upgrade.find(settings, recorded) if last.established else None,
     )
     workloads = Workloads(settings, cluster, only=run.stacks, planned=planned, change=change, handover=taken_over)
     for name, value in outputs(cluster, workloads).items():

@@ -10,6 +10,7 @@ import pulumi
 import pytest
 
 from proxmox_swarm.components.internal import engine_upgrade
+from proxmox_swarm.components.internal.recorded import read
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.membership import engine_upgrade as domain
@@ -18,6 +19,7 @@ from tests.unit.components.graph import DYNAMIC, build, prod, rolling
 
 NAMES = [node.name for node in prod().nodes.values()]
 MANAGERS = NAMES[:3]
+URN = f"urn:pulumi:prod::swarm::swarm:index:SwarmCluster${DYNAMIC}"
 
 
 def settings(version: str | None, **nodes: Any) -> Settings:
@@ -29,15 +31,17 @@ def settings(version: str | None, **nodes: Any) -> Settings:
 
 def recorded(version: str | None, **others: str) -> dict[str, Any]:
     """What state holds, by URN: as many other things too."""
-    found: dict[str, Any] = {"cluster": {"type": f"{DYNAMIC}Cluster", "outputs": {"cluster_id": "7q3x"}}}
+    found: dict[str, Any] = {
+        f"{URN}Cluster::managers": {"type": f"{DYNAMIC}Cluster", "outputs": {"cluster_id": "7q3x"}}
+    }
     found["other"] = {"type": "proxmoxve:index/vmLegacy:VmLegacy", "outputs": {}}
     for name in [*NAMES, "gone"]:
         at = {"node": name, "address": f"at {name}", "user": "ops", "host_key": "ssh-ed25519 A"}
-        found[f"host {name}"] = {
+        found[f"{URN}HostState::{name}"] = {
             "type": f"{DYNAMIC}HostState",
             "outputs": {**at, "docker": others.get(name, version)},
         }
-        found[f"boot {name}"] = {"type": f"{DYNAMIC}FirstBoot", "outputs": {"node": name, "generation": 1.0}}
+        found[f"{URN}FirstBoot::{name}"] = {"type": f"{DYNAMIC}FirstBoot", "outputs": {"node": name, "generation": 1.0}}
     return found
 
 
@@ -72,7 +76,7 @@ def swarm(monkeypatch: pytest.MonkeyPatch) -> Swarm:
 
 
 def find(settings: Settings) -> Upgrade | None:
-    return asyncio.run(engine_upgrade.find(settings))
+    return asyncio.run(engine_upgrade.find(settings, asyncio.run(read())))
 
 
 @pytest.mark.parametrize(("declared", "before"), [(None, "29.8.2"), (None, None), ("29.8.2", "29.8.2")])
