@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import NotRequired, TypedDict, Unpack
+from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
 from pulumi import ResourceOptions
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, Resource
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.host.features import firewall, firewall_rules
-from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.providers.support.base import Address, Addresses, OnNode, Props, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 from proxmox_swarm.providers.support.on_node import log_in
+
+if TYPE_CHECKING:
+    from proxmox_swarm.host.ssh.connection import Connection
 
 
 class Inputs(TypedDict):
@@ -42,16 +43,22 @@ class FirewallProvider(HostFeatureProvider[State]):
 
     def apply_on(self, ssh: Connection, props: State, previous: State | None) -> None:
         """Load the rules. A node that is being removed stays admitted until it has left."""
+        from proxmox_swarm.host.features import firewall
+
         leaving = {*_addresses(previous or props)} - {*_addresses(props)}
         firewall.apply(ssh, _rules(props), guests=sorted(leaving))
         say(props["node"], "firewall in force")
 
     def check_on(self, ssh: Connection, props: State) -> list[str]:
         """Compare the kernel's rules with the declared ones."""
+        from proxmox_swarm.host.features import firewall
+
         return firewall.check(ssh, _rules(props))
 
     def remove_from(self, ssh: Connection, _props: State) -> None:
         """Open all ports."""
+        from proxmox_swarm.host.features import firewall
+
         firewall.remove(ssh)
 
     def check(self, olds: State, news: State) -> CheckResult:
@@ -70,6 +77,8 @@ class FirewallProvider(HostFeatureProvider[State]):
 
     def create(self, props: State) -> CreateResult:
         """Also ask the managers to admit the new node: their own rules may be updated later."""
+        from proxmox_swarm.host.features import firewall
+
         created = super().create(props)
         for manager in props.get("managers") or ():
             try:
@@ -93,6 +102,8 @@ def _addresses(props: State) -> list[str]:
 
 
 def _rules(props: State) -> dict[str, str]:
+    from proxmox_swarm.host.features import firewall_rules
+
     return firewall_rules.rules(
         props["open"],
         _addresses(props),

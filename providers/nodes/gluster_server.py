@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TypedDict, Unpack
+from typing import TYPE_CHECKING, TypedDict, Unpack
 
 from pulumi import ResourceOptions
 from pulumi.dynamic import Resource
 
-from proxmox_swarm.host.features import glusterfs
-from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.providers.support.base import Address, OnNode, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
+
+if TYPE_CHECKING:
+    from proxmox_swarm.host.features import glusterfs
+    from proxmox_swarm.host.ssh.connection import Connection
 
 
 class Inputs(TypedDict):
@@ -35,19 +37,27 @@ class GlusterServerProvider(HostFeatureProvider[State]):
 
     def apply_on(self, ssh: Connection, props: State, _previous: State | None) -> None:
         """Start the server, and rebuild the bricks that were lost."""
+        from proxmox_swarm.host.features import glusterfs
+
         for name in glusterfs.apply(ssh, _server(props), install_timeout=props["install_timeout"]):
             say(props["node"], f"its copy of {name} was lost with its disk: it gets one from the other nodes")
 
     def check_on(self, ssh: Connection, props: State) -> list[str]:
         """Check the service, its configuration and its bricks."""
+        from proxmox_swarm.host.features import glusterfs
+
         return glusterfs.check(ssh, _server(props))
 
     def remove_from(self, ssh: Connection, props: State) -> None:
         """Stop the server, so that clients switch to the others without a timeout."""
+        from proxmox_swarm.host.features import glusterfs
+
         glusterfs.remove(ssh, _server(props))
 
 
 def _server(props: State) -> glusterfs.Server:
+    from proxmox_swarm.host.features import glusterfs
+
     return glusterfs.Server(props["node"], props["folder"], props["servers"], props["bricks"])
 
 

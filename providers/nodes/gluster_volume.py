@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypedDict, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack
 
 from pulumi import ResourceOptions
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
-from proxmox_swarm.host.features import glusterfs
-from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say
 from proxmox_swarm.providers.support.on_node import log_in
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
+if TYPE_CHECKING:
+    from proxmox_swarm.host.features import glusterfs
+    from proxmox_swarm.host.ssh.connection import Connection
 T = TypeVar("T")
 
 
@@ -56,6 +57,8 @@ class GlusterVolumeProvider(Provider[State]):
 
     def read(self, id_: str, props: State) -> ReadResult:
         """Check the volume. Nothing changes if all servers are offline."""
+        from proxmox_swarm.host.features import glusterfs
+
         outputs = dict(props)
         try:
             outputs["in_force"] = _on_any(props, lambda ssh: not glusterfs.check_volume(ssh, _volume(props)))
@@ -69,11 +72,15 @@ class GlusterVolumeProvider(Provider[State]):
 
     def delete(self, _id: str, props: State) -> None:
         """Stop the volume, which fails while it is mounted. Its files stay."""
+        from proxmox_swarm.host.features import glusterfs
+
         _on_any(props, lambda ssh: glusterfs.remove_volume(ssh, _volume(props)))
         say("swarm", f"volume {props['volume']} is stopped. Its files stay at {', '.join(sorted(props['bricks']))}")
 
 
 def _start(props: State) -> dict[str, Any]:
+    from proxmox_swarm.host.features import glusterfs
+
     served = _on_any(props, lambda ssh: glusterfs.apply_volume(ssh, _volume(props), list(props["folders"])))
     if served < len(props["bricks"]):
         say("swarm", f"volume {props['volume']} has {served} of {len(props['bricks'])} copies: a server is away")
@@ -95,6 +102,8 @@ def _on_any(props: State, action: Callable[[Connection], T]) -> T:
 
 
 def _volume(props: State) -> glusterfs.Volume:
+    from proxmox_swarm.host.features import glusterfs
+
     return glusterfs.Volume(props["volume"], tuple(props["bricks"]), tuple(props["clients"]))
 
 

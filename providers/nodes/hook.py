@@ -9,7 +9,6 @@ import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, OperationError
-from proxmox_swarm.host.features import hook as shell
 from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
@@ -55,6 +54,8 @@ class HookProvider(Provider):
 
 
 def _run(props: Props, which: str) -> None:
+    from proxmox_swarm.host.features import hook as shell
+
     if not (script := props.get(which)):
         return
     node, moment, timeout = target(props), props["moments"][which], float(props["timeout"])

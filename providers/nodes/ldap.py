@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import NotRequired, TypedDict, Unpack
+from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
 from pulumi import Output, ResourceOptions
 from pulumi.dynamic import Resource
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.host.features import ldap
-from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.providers.support.base import Address, OnNode, Props, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 from proxmox_swarm.providers.workarounds.wire_values import plain
+
+if TYPE_CHECKING:
+    from proxmox_swarm.host.features import ldap
+    from proxmox_swarm.host.ssh.connection import Connection
 
 
 class Inputs(TypedDict):
@@ -36,6 +38,8 @@ class LdapProvider(HostFeatureProvider[State]):
 
     def apply_on(self, ssh: Connection, props: State, previous: State | None) -> None:
         """Set up logins. A failed creation is undone: Pulumi does not record it, so no later run would."""
+        from proxmox_swarm.host.features import ldap
+
         try:
             offline = ldap.apply(ssh, _directory(props), install_timeout=props["install_timeout"])
         except OperationError:
@@ -49,10 +53,14 @@ class LdapProvider(HostFeatureProvider[State]):
 
     def check_on(self, ssh: Connection, props: State) -> list[str]:
         """Check SSSD, NSS, PAM, sudo and sshd."""
+        from proxmox_swarm.host.features import ldap
+
         return ldap.check(ssh, _directory(props))
 
     def remove_from(self, ssh: Connection, _props: State) -> None:
         """Remove the logins."""
+        from proxmox_swarm.host.features import ldap
+
         ldap.remove(ssh)
 
     def drift(self, differences: list[str]) -> Props:
@@ -61,6 +69,8 @@ class LdapProvider(HostFeatureProvider[State]):
 
 
 def _directory(props: State) -> ldap.Directory:
+    from proxmox_swarm.host.features import ldap
+
     return ldap.Directory(**plain(props["directory"]), password=props.get("password"))
 
 

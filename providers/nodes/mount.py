@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any, NotRequired, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, Unpack
 
 from pulumi import Output, ResourceOptions
 from pulumi.dynamic import Resource
 
-from proxmox_swarm.host.features import mount
-from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.providers.support.base import Address, OnNode, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
+
+if TYPE_CHECKING:
+    from proxmox_swarm.host.features import mount
+    from proxmox_swarm.host.ssh.connection import Connection
 
 
 class Inputs(TypedDict):
@@ -42,20 +44,28 @@ class MountProvider(HostFeatureProvider[State]):
 
     def apply_on(self, ssh: Connection, props: State, _previous: State | None) -> None:
         """Set up the mount. A server that is offline is reported, and is not an error."""
+        from proxmox_swarm.host.features import mount
+
         if offline := mount.apply(ssh, _mount(props), install_timeout=props["install_timeout"]):
             waits = f"containers with {props['path']} wait for it ({offline})"
             say("swarm", f"{props['source']} does not answer {props['node']}: {waits}")
 
     def check_on(self, ssh: Connection, props: State) -> list[str]:
         """Check the units, without contacting the server."""
+        from proxmox_swarm.host.features import mount
+
         return mount.check(ssh, _mount(props))
 
     def remove_from(self, ssh: Connection, props: State) -> None:
         """Unmount it. Fails while it is in use."""
+        from proxmox_swarm.host.features import mount
+
         mount.remove(ssh, props["path"])
 
 
 def _mount(props: State) -> mount.Mount:
+    from proxmox_swarm.host.features import mount
+
     fields = (props["source"], props["path"], props["type"], props["options"], props.get("client"), props.get("key"))
     return mount.Mount(*fields, later=bool(props.get("later")))
 

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pulumi
 from pulumi.dynamic import Resource
 
-from proxmox_swarm.host.script import run_feature
-from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.providers.support.base import Address, OnNode, Props
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
+if TYPE_CHECKING:
+    from proxmox_swarm.host.ssh.connection import Connection
 TIMEOUT = 300.0
 
 
@@ -46,6 +46,8 @@ class RemoteFeatureProvider(HostFeatureProvider[State]):
 
 
 def _run(ssh: Connection, action: str, props: State) -> Any:
+    from proxmox_swarm.host.script import run_feature
+
     what = f"running {action} of {props['program']}"
     return run_feature(ssh, props["program"], action, props["config"], what=what, timeout=TIMEOUT)
 

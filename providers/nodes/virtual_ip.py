@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from typing import NotRequired, TypedDict, Unpack
+from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
 from pulumi import ResourceOptions
 from pulumi.dynamic import Resource
 
-from proxmox_swarm.host.features import virtual_ip
-from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.providers.support.base import Address, OnNode, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
+
+if TYPE_CHECKING:
+    from proxmox_swarm.host.ssh.connection import Connection
 
 
 class Inputs(TypedDict):
@@ -35,19 +36,27 @@ class VirtualIpProvider(HostFeatureProvider[State]):
 
     def apply_on(self, ssh: Connection, props: State, _previous: State | None) -> None:
         """Configure and start keepalived."""
+        from proxmox_swarm.host.features import virtual_ip
+
         virtual_ip.apply(ssh, _texts(props), install_timeout=props["install_timeout"])
         say(props["node"], f"ready to hold {props['virtual']}")
 
     def check_on(self, ssh: Connection, props: State) -> list[str]:
         """Check the service and its configuration."""
+        from proxmox_swarm.host.features import virtual_ip
+
         return virtual_ip.check(ssh, _texts(props))
 
     def remove_from(self, ssh: Connection, _props: State) -> None:
         """Stop keepalived, so that another manager takes the address at once."""
+        from proxmox_swarm.host.features import virtual_ip
+
         virtual_ip.remove(ssh)
 
 
 def _texts(props: State) -> tuple[str, str]:
+    from proxmox_swarm.host.features import virtual_ip
+
     config = virtual_ip.configuration(props["address"], props["peers"], props["virtual"], props["prefix"])
     return config, virtual_ip.health_check(props["address"], props.get("port"))
 

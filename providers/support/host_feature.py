@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import ClassVar, TypeVar
+from typing import TYPE_CHECKING, ClassVar, TypeVar
 
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.providers.support.base import OnNode, Props, Provider, say
 from proxmox_swarm.providers.support.on_node import log_in
 from proxmox_swarm.providers.workarounds import declared_now
 
+if TYPE_CHECKING:
+    from proxmox_swarm.host.ssh.connection import Connection
 F = TypeVar("F", bound=OnNode[str])
 
 

@@ -23,7 +23,6 @@ from proxmox_swarm.providers.workloads.config import ConfigProvider
 from proxmox_swarm.providers.workloads.secret import SecretProvider
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import labels, service_spec
 
 
@@ -52,6 +51,8 @@ def _invalid(settings: Settings, stack: StackSpec) -> Iterator[str]:
 
 def _missing_images(settings: Settings, stack: StackSpec, recorded: Recorded, handover: Handover) -> Iterator[str]:
     """Of services that stop with a network, or may be the successors of such. Other services are checked as they change."""
+    from proxmox_swarm.swarm.engine.managers import Swarm
+
     deployed = recorded.workloads("Service")
     stopped = {name for held in handover.stopping.values() for name in held["services"]}
     if not stopped:

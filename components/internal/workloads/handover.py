@@ -21,7 +21,6 @@ from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.network import Network, NetworkProvider
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services import service_spec
 
@@ -140,6 +139,8 @@ def obstacles(handover: Handover, recorded: Recorded) -> list[str]:
 
     The swarm is asked only if a network is to be replaced; without an answer nothing is refused.
     """
+    from proxmox_swarm.swarm.engine.managers import Swarm
+
     if not handover.stopping:
         return []
     # These load Docker's and the SSH libraries.

@@ -22,7 +22,6 @@ from proxmox_swarm.settings.daemon import address_pools
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.rules.networks import DEFAULT_ADDRESS_POOL
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import network_spec, secret_text, versioned_names
 from proxmox_swarm.swarm.objects.network_spec import Fields
 from proxmox_swarm.swarm.services import service_spec
@@ -133,6 +132,8 @@ def _host_ranges(settings: Settings, recorded: Recorded) -> tuple[list[Range], s
 
 def _chosen(recorded: Recorded, networks: Mapping[str, Fields], before: Collection[str]) -> list[Range] | None:
     """The subnets that only the swarm knows: those it chose, and those of others' overlays. None if it cannot be asked."""
+    from proxmox_swarm.swarm.engine.managers import Swarm
+
     cluster = next(iter(recorded.of("Cluster").values()), None)
     if cluster is None or not has_credentials():
         return None
@@ -158,6 +159,7 @@ def _full(spec: Json, uses: Mapping[str, Use], used: Mapping[str, Use]) -> list[
 
 def _live(old: Outputs) -> Outputs | None:
     """What a refresh would record of a service: nothing if it is gone. None if no manager answers."""
+    from proxmox_swarm.swarm.engine.managers import Swarm
     from proxmox_swarm.swarm.services import drift  # loads the Docker and SSH libraries
 
     written, accept = plain(old.get("written")) or {}, plain(old.get("accept"))

@@ -12,15 +12,8 @@ for folder in state_paths.FOLDERS:
         importlib.import_module(f"{package.__name__}.{module.name}")
 print(*sys.modules)
 """
-SLOW = {
-    "asyncssh",
-    "docker",
-    "requests",
-    "proxmoxer",
-    "cryptography",
-    "pydantic",
-    "proxmox_swarm.swarm.engine.managers",
-}
+LIBRARIES = {"asyncssh", "docker", "requests", "proxmoxer", "cryptography", "pydantic"}
+SLOW = LIBRARIES | {"proxmox_swarm.swarm.engine.managers", "proxmox_swarm.host.ssh.connection"}
 
 
 def test_importing_the_providers_loads_no_client():

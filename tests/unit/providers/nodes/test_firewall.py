@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.common.errors import Unreachable
+from proxmox_swarm.host import features
+from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.providers.nodes import firewall
-from proxmox_swarm.providers.support import on_node
 from tests import golden
 from tests.unit.providers.props import MANAGERS, manager
 
@@ -56,8 +57,8 @@ class Nodes:
 @pytest.fixture
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Nodes:
     there = Nodes()
-    monkeypatch.setattr(on_node, "connection", there)
-    monkeypatch.setattr(firewall, "firewall", there)
+    monkeypatch.setattr(connection, "connect", there.connect)
+    monkeypatch.setattr(features, "firewall", there, raising=False)
     return there
 
 

@@ -9,9 +9,10 @@ import pytest
 
 from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import glusterfs
+from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes import gluster_server, gluster_volume
-from proxmox_swarm.providers.support import on_node, power_cycle
+from proxmox_swarm.providers.support import power_cycle
 from proxmox_swarm.proxmox import power
 from tests import golden
 from tests.unit.providers.props import manager, member
@@ -50,7 +51,7 @@ class Nodes:
 @pytest.fixture
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Nodes:
     there = Nodes()
-    monkeypatch.setattr(on_node, "connection", there)
+    monkeypatch.setattr(connection, "connect", there.connect)
     answers: dict[str, Callable[..., Any]] = {
         "apply_volume": lambda *_: there.served,
         "check_volume": lambda *_: [] if there.found else ["shared"],

@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.common.errors import HostError, Unreachable
+from proxmox_swarm.host import features
 from proxmox_swarm.host.features.mount import Mount
+from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.providers.nodes import mount
-from proxmox_swarm.providers.support import on_node
 from proxmox_swarm.providers.workarounds import declared_now
 from tests import golden
 from tests.unit.providers.props import manager
@@ -59,8 +60,8 @@ class Node:
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node()
-    monkeypatch.setattr(on_node, "connection", there)
-    monkeypatch.setattr(mount, "mount", there)
+    monkeypatch.setattr(connection, "connect", there.connect)
+    monkeypatch.setattr(features, "mount", there, raising=False)
     monkeypatch.setattr(declared_now.run, "members", {"app-2"})
     return there
 
