@@ -214,7 +214,10 @@ class Stack(pulumi.ComponentResource):
             **{k: _versioned(k, fields[k], there) for k, there in self._contents.items() if k in fields},
         }
         networks = self._networks
-        able = [self._swarm.members[node.name] for node in capacity.able(self._placing[name], self._swarm.declared)]
+        able = [
+            self._swarm.members[node.name]
+            for node in capacity.schedulable_nodes(self._placing[name], self._swarm.declared)
+        ]
         accept = fields.get("labels", {}).get(ACCEPT)
         handover = self._shared.handover
         taken = handover.services.get(name)

@@ -52,7 +52,7 @@ def test_the_alert_is_one_a_stack_renewed_each_night_and_ends_with_the_drift(url
     there, said = receivers.find([[], [url]], {}), []
 
     def tell(stack, title, good=False):
-        receivers.tell(there, Notice(stack, title, "node docker-app-1: labels", "up", good), said.append)
+        receivers.notify(there, Notice(stack, title, "node docker-app-1: labels", "up", good), said.append)
 
     tell("prod", "no drift", good=True)
     assert active(url) == []

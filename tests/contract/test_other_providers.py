@@ -16,7 +16,7 @@ import asyncssh
 import pytest
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.runner.empty_state import preview_from_nothing
+from proxmox_swarm.runner.empty_state import preview_without_state
 from proxmox_swarm.runner.stack import Stack
 
 PROGRAM = """
@@ -102,7 +102,7 @@ def pulumi(stack, *words, **variables):
 
 def test_an_installed_package_that_is_not_used_downloads_nothing(stack, server):
     (stack.project / "__main__.py").write_text("")
-    assert preview_from_nothing(stack, toolchain.ensure(print), []) == 0
+    assert preview_without_state(stack, toolchain.ensure(print), []) == 0
     assert server.asked == []
     # The reason for the option: by default Pulumi asks for the plugin of every installed package.
     pulumi(stack, "stack", "init", "dev")
@@ -112,7 +112,7 @@ def test_an_installed_package_that_is_not_used_downloads_nothing(stack, server):
 
 def test_a_preview_without_a_state_downloads_a_plugin_once(stack, server):
     for _ in range(2):
-        assert preview_from_nothing(stack, toolchain.ensure(print), []) == 0
+        assert preview_without_state(stack, toolchain.ensure(print), []) == 0
     (path,) = server.asked
     assert "pulumi-resource-command" in path
 

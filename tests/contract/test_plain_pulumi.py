@@ -13,7 +13,7 @@ import pytest
 from proxmox_swarm import toolchain
 from proxmox_swarm.project import new_project
 from proxmox_swarm.runner import backend
-from proxmox_swarm.runner.environment import keep, open_stack
+from proxmox_swarm.runner.environment import open_stack, save_variables
 from proxmox_swarm.toolchain import versions
 
 #: Reads what is in the file `there`, so that a refresh has something to find.
@@ -69,7 +69,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for stack, token in (("prod", TOKEN), ("staging", "other")):
         monkeypatch.setattr(os, "environ", {**environment, "PROXMOX_VE_API_TOKEN": token})
         (folder / f"Pulumi.{stack}.yaml").write_text("# ours\nconfig:\n  swarm:a: b\n")
-        keep(stack, {"PROXMOX_VE_API_TOKEN": token})
+        save_variables(stack, {"PROXMOX_VE_API_TOKEN": token})
         backend.make_backend(stack)
         backend.create_stack(stack, print)
     monkeypatch.setattr(os, "environ", environment)
@@ -110,7 +110,7 @@ def test_one_stack_does_not_leak_into_another(project: Path) -> None:
 def test_a_failure_fails_the_eval_and_leaves_no_stack_selected(project: Path) -> None:
     mistyped = 'eval "$(proxmox-swarm env --stack stagin)" || echo failed'
     assert sh(PROD, mistyped, 'echo "${PULUMI_STACK-}${PULUMI_BACKEND_URL-}"') == "failed\n\n"
-    keep("prod", {"A;touch${IFS}ran": "1"})
+    save_variables("prod", {"A;touch${IFS}ran": "1"})
     assert sh(f"{PROD} || echo failed") == "failed\n" and not (project / "ran").exists()
 
 

@@ -19,7 +19,7 @@ from proxmox_swarm import toolchain
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import backend_url, lock
 from proxmox_swarm.runner.move import move
-from proxmox_swarm.runner.run import begin
+from proxmox_swarm.runner.run import lock_stack
 from proxmox_swarm.runner.stack import Stack
 from tests import golden
 from tests.contract import servers
@@ -100,7 +100,7 @@ def test_the_second_is_told_who_works_and_a_dead_run_is_cleared(site: Site, url:
             time.sleep(0.1)
         who = ("prod", getpass.getuser(), socket.gethostname())
         since = r"20\d\d-\d\d-\d\d"
-        with pytest.raises(CommandError, match=since) as refused, begin(stack, print):
+        with pytest.raises(CommandError, match=since) as refused, lock_stack(stack, print):
             pass
         assert golden.mentions(refused.value, *who, str(first.pid)), refused.value
         assert servers.SECRET not in str(refused.value)
@@ -111,7 +111,7 @@ def test_the_second_is_told_who_works_and_a_dead_run_is_cleared(site: Site, url:
         os.killpg(first.pid, signal.SIGKILL)
         first.wait()
     said: list[str] = []
-    with begin(stack, said.append) as run:
+    with lock_stack(stack, said.append) as run:
         assert run is not None
     assert said[0].startswith("lock") and stack.locks() == []
     stack.run("up", "--yes", "--skip-preview")
@@ -156,4 +156,4 @@ def test_what_does_not_answer_is_told_without_its_password(site: Site) -> None:
 
 def test_the_cli_tells_of_a_lock_in_words_that_are_read() -> None:
     told = "error: locked\n  s3://a/b.json?x=y: created by a.b@desk (pid 4711) at 2026-12-23T01:03:24+01:00\n"
-    assert [(found.pid, found.username, found.hostname) for found in lock.told_in(told)] == [(4711, "a.b", "desk")]
+    assert [(found.pid, found.username, found.hostname) for found in lock.locks_in(told)] == [(4711, "a.b", "desk")]

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import yaml
 
 from proxmox_swarm.lab import Lab
-from proxmox_swarm.runner.diagnostics import tells_nothing
+from proxmox_swarm.runner.diagnostics import is_noise
 from proxmox_swarm.toolchain import docker_engine
 from tests.lab import logs
 
@@ -201,7 +201,7 @@ def taken(said: str) -> dict[str, str]:
 def errors(said: str) -> list[str]:
     """The first line of each error of plain Pulumi, but for those that our own commands keep to themselves."""
     found = re.findall(r"^ *error:(.*(?:\n +(?!error:)\S.*)*)", said, re.MULTILINE)
-    return [f"error:{text}".splitlines()[0].rstrip() for text in found if not tells_nothing(text)]
+    return [f"error:{text}".splitlines()[0].rstrip() for text in found if not is_noise(text)]
 
 
 def _told(value: Any) -> Any:

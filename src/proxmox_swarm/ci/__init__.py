@@ -1,1 +1,1 @@
-"""Pull requests: their comment, and the workflows that keep it."""
+"""Generate CI workflows, and post plans as pull request comments."""

@@ -70,8 +70,8 @@ def find(environment: Mapping[str, str]) -> PullRequest:
     )
 
 
-def keep(stack: str, written: Callable[[int], str], environment: Mapping[str, str] = os.environ) -> str:
-    """Write or update the comment on a stack; returns where it is, or why there is none. Raises CommandError.
+def post_comment(stack: str, written: Callable[[int], str], environment: Mapping[str, str] = os.environ) -> str:
+    """Create or update a stack's comment. Returns its URL, or why there is none. Raises CommandError.
 
     ``written`` gives the text for a limit of characters. Jobs of forks and of Dependabot may not comment, which is no error.
     """

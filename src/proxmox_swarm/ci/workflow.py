@@ -37,7 +37,7 @@ class _Dumper(yaml.SafeDumper):
 
 
 def text(spec: Spec) -> str:
-    """The file."""
+    """The text of the workflow file."""
     paragraphs = [textwrap.wrap(part, 118, break_long_words=False, break_on_hyphens=False) for part in _header(spec)]
     header = "#\n".join("".join(f"# {line}\n" for line in lines) for lines in paragraphs)
     content = gitlab.workflow(spec) if spec.forge is Forge.GITLAB else actions.workflow(spec)
@@ -91,7 +91,7 @@ def _header(spec: Spec) -> Iterator[str]:
 
 
 def deployment(spec: Spec) -> str:
-    """When `up` runs."""
+    """Describe when `up` runs."""
     if spec.deploy is Deploy.MANUAL:
         return "`up` runs when you start it by hand, for one stack, from the default branch."
     reviewers = " unless the environment `production` has required reviewers" if spec.forge is Forge.GITHUB else ""

@@ -1,1 +1,1 @@
-"""The ``proxmox-swarm`` command: ``up`` and its like for every stack, and operations that are not declarations."""
+"""The ``proxmox-swarm`` command line: arguments, prompts and output."""

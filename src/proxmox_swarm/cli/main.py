@@ -59,7 +59,7 @@ COMMANDS = {
 
 
 class _Commands(Mapping[str, Any]):
-    """The commands by name, each loaded when it is asked for: all together take a second."""
+    """The commands by name. Each is imported on first use, because importing all takes a second."""
 
     def __getitem__(self, name: str) -> Any:
         module = importlib.import_module(f"proxmox_swarm.cli.commands.{COMMANDS[name]}")
@@ -100,7 +100,7 @@ def _group(
 
 
 def main() -> None:
-    """Run the command; failures are told in words, the traceback is behind PROXMOX_SWARM_DEBUG."""
+    """Run the command. Expected errors are printed without a traceback, unless PROXMOX_SWARM_DEBUG is set."""
     if sys.platform != "linux":
         sys.exit(
             f"error: proxmox-swarm runs on Linux only, not on {sys.platform}. Use a Linux VM or container; on Windows, WSL 2"

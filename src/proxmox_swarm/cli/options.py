@@ -1,4 +1,4 @@
-"""What several commands have in common: their options, and how they talk with the person who typed them."""
+"""Options, prompts and output functions that several commands share."""
 
 from __future__ import annotations
 
@@ -35,24 +35,24 @@ PULUMI_OPTIONS = {"allow_extra_args": True}
 
 
 def say(text: str) -> None:
-    """One line for the person who is watching."""
+    """Print a line to standard output."""
     typer.echo(text)
 
 
-def say_aside(text: str) -> None:
-    """The same where standard output is somebody else's: Pulumi's, or a program's that reads it."""
+def say_stderr(text: str) -> None:
+    """Print a line to standard error, for commands whose standard output is data."""
     typer.echo(text, err=True)
 
 
 def ask(question: str) -> str:
-    """What a person types; CommandError where nobody can."""
+    """Prompt for a line. Raises CommandError without a terminal."""
     if not sys.stdin.isatty():
         raise CommandError("nobody is here to be asked: --yes, if you mean it")
     return str(typer.prompt(question))
 
 
 def confirmation(stack: str, *, yes: bool) -> Callable[[str], None] | None:
-    """What asks a person before a stack is changed; None where nobody is asked: in the lab, or with ``yes``."""
+    """Return the prompt that confirms a change, or None in the lab and with ``yes``."""
     if yes or stack == hints.LAB:
         return None
     if not sys.stdin.isatty():
@@ -68,13 +68,13 @@ def _confirm(question: str) -> None:
         raise CommandError("not confirmed: no node was changed")
 
 
-def for_pulumi(context: typer.Context) -> Sequence[str]:
-    """The options behind ``--``. A stray word in front of it would be one for Pulumi too, which would not know it."""
+def pulumi_options(context: typer.Context) -> Sequence[str]:
+    """Return the options after ``--``, and reject a stray argument before it."""
     if context.args and not context.args[0].startswith("-"):
         raise typer.BadParameter(f"unexpected argument {context.args[0]}; options for Pulumi stand behind --")
     return context.args
 
 
 def key_from_stdin() -> str:
-    """The unlock key that comes on standard input, where neither process list nor shell history shows it."""
+    """Read the unlock key from standard input, which keeps it out of the process list and shell history."""
     return sys.stdin.readline().strip()

@@ -1,4 +1,4 @@
-"""Waiting: every wait has an end, and the clock can be replaced by one that does not make tests wait."""
+"""Deadlines for waiting, with a clock that tests can replace."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Clock:
-    """Seconds that only go forward, and a way to let them pass."""
+    """A monotonic clock that can sleep."""
 
     now: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep

@@ -22,7 +22,7 @@ class Finding:
 
 
 def format_finding(finding: Finding) -> str:
-    """One line for a finding, and below a problem another with its fix."""
+    """Format a finding as one line, with a second line for its fix."""
     if not finding.problem:
         return f"{'ok':<6} {finding.what}"
     fix = f"\n{'':<6} → {finding.fix}" if finding.fix else ""

@@ -1,4 +1,4 @@
-"""Commands as a person types them, for messages: what they say works when it is pasted."""
+"""Format commands for messages, so that they work when pasted."""
 
 from __future__ import annotations
 
@@ -13,25 +13,25 @@ LAB_VARIABLE = "PROXMOX_SWARM_LAB"
 
 
 def in_lab() -> bool:
-    """Whether this process was started by ``lab exec``: the lab has given it an environment that is complete."""
+    """Whether this process runs in ``lab exec``, which provides a complete environment."""
     folder = os.environ.get(LAB_VARIABLE)
     return folder is not None and os.environ.get("HOME") == str(Path(folder) / "home")
 
 
 def for_lab(word: str) -> str:
-    """``make`` with this word where there is a Makefile: a project of one's own has none."""
+    """The command for a lab action: ``make`` if there is a Makefile, else ``proxmox-swarm``."""
     return f"make {word}" if _has_makefile() else command(LAB, word)
 
 
 def command(stack: str, *words: str) -> str:
-    """A command of ours for a stack."""
+    """A ``proxmox-swarm`` command for a stack."""
     if stack == LAB:
         return " ".join(["proxmox-swarm", *words])
     return " ".join([*(["lab", "exec", "--"] if in_lab() else []), "proxmox-swarm", *words, "--stack", stack])
 
 
 def up(stack: str, exclude: Sequence[str] = ()) -> str:
-    """The command that brings a stack to what its settings declare, but for nodes to ``exclude``."""
+    """The ``up`` command for a stack, without the nodes in ``exclude``."""
     if stack == LAB and _has_makefile() and not _is_typed_up():
         return f'make up EXCLUDE="{" ".join(exclude)}"' if exclude else "make up"
     return " ".join([command(stack, "up"), *(f"--exclude {node}" for node in exclude)])
@@ -44,7 +44,7 @@ def exec_command(stack: str, *words: str) -> str:
 
 
 def pulumi(stack: str, *words: str) -> str:
-    """A command of Pulumi's on a stack."""
+    """A Pulumi command for a stack."""
     return exec_command(stack, "pulumi", *words, "--stack", stack)
 
 

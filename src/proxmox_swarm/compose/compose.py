@@ -18,11 +18,11 @@ from types import MappingProxyType
 from typing import Any
 
 from proxmox_swarm.compose import (
-    by_hand,
     dialect,
     env_files,
     fault_search,
     layers,
+    manual_services,
     networks,
     project_files,
     stack_deploy,
@@ -47,7 +47,7 @@ IMAGE_LABEL = "com.docker.stack.image"
 
 @dataclass(frozen=True)
 class StackSpec:
-    """The engine's specs for one stack; only that services refer to networks, secrets and configs by name, not by id.
+    """The engine's specs for one stack. Services refer to networks, secrets and configs by name instead of id.
 
     ``networks``, ``secrets`` and ``configs`` are those that the file itself declares, by their full names without a version.
     Those that it uses but does not declare are in ``external_…``.
@@ -73,7 +73,7 @@ class StackSpec:
     hidden: frozenset[str] = field(default=frozenset(), repr=False)
 
     def hides(self, value: Any) -> bool:
-        """Whether a value, or something in it, has a hidden one in it."""
+        """Whether a value contains a hidden value, at any depth."""
         if isinstance(value, Mapping):
             return any(map(self.hides, (*value, *value.values())))
         if isinstance(value, list | tuple):
@@ -82,7 +82,7 @@ class StackSpec:
         return any(text and (text in str(value) or value in text.split()) for text in self.hidden)
 
     def without_hidden(self, text: str) -> str:
-        """A text that may be shown."""
+        """The text with hidden values removed."""
         return without(self.hidden, text)
 
     def place(self, service: str, key: str) -> Place | None:
@@ -147,7 +147,7 @@ def _read(
 ) -> StackSpec:
     name, base, budget = report.stack, files[0].parent, Budget(report)
     written = layers.read(files, report, budget)
-    documents = dialect.for_the_cli(written, profiles, env, base, report)
+    documents = dialect.translate(written, profiles, env, base, report)
     variables.check(documents, env, base, report, budget)
     documents = [variables.without_messages(document, report) for document in documents]
     run = partial(stack_deploy.run, name, env=env, docker=docker, base=base)
@@ -172,7 +172,7 @@ def _read(
             refuse=partial(_refuse_mount, report, written, service.removeprefix(f"{name}_")),
         )
     services = {key: spec for key, spec in made["services"].items() if key.removeprefix(f"{name}_") not in incomplete}
-    services = by_hand.as_made(name, services)
+    services = manual_services.keep_manual_specs(name, services)
     named = recorded.named(services)
     return StackSpec(
         name=name,
@@ -196,7 +196,7 @@ def read_declared(
     docker: Path,
     encrypted: Mapping[str, Collection[str]] = MappingProxyType({}),
 ) -> dict[str, StackSpec]:
-    """The stacks that the settings of a project declare, at once: the CLI takes its time for each.
+    """Read all declared stacks, in parallel because the CLI is slow.
 
     ``encrypted`` names the variables of each that are secret, see :func:`settings.stackfile.encrypted_variables`.
     Raises StackUnreadable with the errors of all of them.

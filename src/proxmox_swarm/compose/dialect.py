@@ -1,4 +1,4 @@
-"""What ``docker compose`` knows and ``docker stack deploy`` does not: said in the latter's words, or refused with a line.
+"""Translate keys of ``docker compose`` for ``docker stack deploy``, or reject them with their line.
 
 Each rule changes a service or the whole file before the Docker CLI reads it. What the CLI takes is left to it.
 """
@@ -9,8 +9,8 @@ import os
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
-from proxmox_swarm.compose import instead, restart
-from proxmox_swarm.compose.document import Items, Node, Scalar, Table, is_nothing
+from proxmox_swarm.compose import restart, unsupported_keys
+from proxmox_swarm.compose.document import Items, Node, Scalar, Table, is_null
 from proxmox_swarm.compose.fault_search import NO_IMAGE
 from proxmox_swarm.compose.project_files import MAX_SIZE
 from proxmox_swarm.compose.report import Report
@@ -35,10 +35,10 @@ _FREE = frozenset(
 )
 
 
-def for_the_cli(
+def translate(
     documents: Sequence[Table], profiles: Collection[str], env: Mapping[str, str], base: Path, report: Report
 ) -> list[Table]:
-    """The files of one stack as the Docker CLI takes them.
+    """Translate the files of one stack for the Docker CLI.
 
     Services that have profiles are left out, unless one of them is in ``profiles``. ``base`` is the folder of the first file.
     """
@@ -49,7 +49,7 @@ def for_the_cli(
             if isinstance(service, Table):
                 definitions.setdefault(name, {})[number] = service
     for name, layers in definitions.items():
-        if _is_off(list(layers.values()), profiles):
+        if _is_disabled(list(layers.values()), profiles):
             for number in layers:
                 del services[number][name]
         else:
@@ -58,8 +58,8 @@ def for_the_cli(
     return [_document(document, own, base, report) for document, own in zip(documents, services, strict=True)]
 
 
-def _is_off(layers: Sequence[Table], profiles: Collection[str]) -> bool:
-    """Whether a service does not run, for want of a profile."""
+def _is_disabled(layers: Sequence[Table], profiles: Collection[str]) -> bool:
+    """Whether a service is disabled because none of its profiles is active."""
     lists = [listed for layer in layers if isinstance(listed := layer.entries.get("profiles"), Items)]
     own = {item.text for listed in lists for item in listed.items if isinstance(item, Scalar)}
     return bool(own) and own.isdisjoint(profiles)
@@ -74,7 +74,7 @@ def _layers(name: str, layers: Sequence[Table], env: Mapping[str, str], base: Pa
         found[0]["image"] = Scalar(NO_IMAGE, layers[0].place)
     for key, value in restart.policy(layers, env, report).items():
         last = max(number for number, layer in enumerate(layers) if "restart" in layer.entries)
-        found[last] = _with(found[last], ("deploy", "restart_policy", key), value)
+        found[last] = _with_default(found[last], ("deploy", "restart_policy", key), value)
     return [Table(entries, layer.place) for entries, layer in zip(found, layers, strict=True)]
 
 
@@ -94,10 +94,14 @@ def _document(document: Table, services: dict[str, Node], base: Path, report: Re
 def _service(service: Table, base: Path, report: Report) -> dict[str, Node]:
     entries = {}
     for key, value in service.entries.items():
-        if key in instead.REFUSED:
-            report.refuse(value.place, f"a swarm does not know {key}", f"Write {instead.REFUSED[key]}.")
-        elif key in instead.IGNORED:
-            advice = f"write {instead.IGNORED[key]}" if instead.IGNORED[key] else "removing it restarts nothing"
+        if key in unsupported_keys.REFUSED:
+            report.refuse(value.place, f"a swarm does not know {key}", f"Write {unsupported_keys.REFUSED[key]}.")
+        elif key in unsupported_keys.IGNORED:
+            advice = (
+                f"write {unsupported_keys.IGNORED[key]}"
+                if unsupported_keys.IGNORED[key]
+                else "removing it restarts nothing"
+            )
             report.warn(value.place, f"a swarm ignores {key}; {advice}")
         elif key not in _DROPPED and not (key == "restart" and isinstance(value, Scalar)):
             entries[key] = value
@@ -110,7 +114,7 @@ def _service(service: Table, base: Path, report: Report) -> dict[str, Node]:
                 report.reject(source, "a path with a zero byte", "Remove it.")
     for key, path in _MOVED.items():
         if key in entries:
-            entries = _with(entries, path, entries.pop(key))
+            entries = _with_default(entries, path, entries.pop(key))
     if isinstance(after := entries.get("depends_on"), Table):
         entries["depends_on"] = Items([Scalar(name, e.place) for name, e in after.entries.items()], after.place)
     if isinstance(files := entries.get("env_file"), Items):
@@ -124,20 +128,20 @@ def _check_size(file: Node | None, base: Path, report: Report) -> None:
         report.reject(file, f"{file.text} has {MAX_SIZE // 1024} KiB or more", "Put it into an image or a volume.")
 
 
-def _with(entries: Mapping[str, Node], path: tuple[str, ...], value: Node) -> dict[str, Node]:
-    """The same mapping with a value at a path, where there is none."""
+def _with_default(entries: Mapping[str, Node], path: tuple[str, ...], value: Node) -> dict[str, Node]:
+    """Return the mapping with a default value at a path."""
     key, *rest = path
     there = entries.get(key)
     if not rest:
         return {**entries, key: there or value}
-    if there is not None and not isinstance(there, Table) and not is_nothing(there):
+    if there is not None and not isinstance(there, Table) and not is_null(there):
         return {**entries}  # the CLI says what is wrong with it
     below = there if isinstance(there, Table) else Table({}, value.place)
-    return {**entries, key: Table(_with(below.entries, tuple(rest), value), below.place)}
+    return {**entries, key: Table(_with_default(below.entries, tuple(rest), value), below.place)}
 
 
 def _env_file(entry: Node, base: Path) -> Node | None:
-    """The path alone of ``{path: x.env, required: false}``; None for a file that may be missing, and is."""
+    """The path of ``{path: x.env, required: false}``; None for an optional file that is missing."""
     if not isinstance(entry, Table) or not isinstance(path := entry.entries.get("path"), Scalar):
         return entry
     required = entry.entries.get("required")
@@ -164,7 +168,7 @@ def _declared(declared: Node) -> Node:
         text = Scalar(f"{CONTENT_LABEL}={content.text}", content.place)
         entries["labels"] = Items([*labels.items, text], labels.place)
     else:
-        entries = _with(entries, ("labels", CONTENT_LABEL), Scalar(content.text, content.place))
+        entries = _with_default(entries, ("labels", CONTENT_LABEL), Scalar(content.text, content.place))
     return Table({**entries, "file": Scalar("/dev/null", content.place)}, declared.place)
 
 

@@ -1,4 +1,4 @@
-"""A Compose file as a tree in which everything knows its line, and back to text for the Docker CLI.
+"""Parse a Compose file into a tree with line numbers, and write it back for the Docker CLI.
 
 What YAML leaves open is settled here, so that each version of the CLI reads the same: ``no`` and ``2024-01-02`` are text,
 ``<<`` is filled in, and a key that is there twice is refused. All other words go to the CLI as they are.
@@ -35,7 +35,7 @@ class Place:
 
 
 class Refused(Exception):
-    """What a file says cannot be deployed: where, why, and what to write instead."""
+    """A file cannot be deployed: where, why, and what to write instead."""
 
     def __init__(self, place: Place, why: str, hint: str) -> None:
         super().__init__(why)
@@ -72,7 +72,7 @@ class Items:
 
 @dataclass(frozen=True)
 class Table:
-    """A mapping. Its place, as that of all that has a key, is where the key stands."""
+    """A mapping. Like every value under a key, it has the key's place."""
 
     entries: dict[str, Node]
     place: Place
@@ -107,7 +107,7 @@ def read(file: Path, refuse: Refuse = refuse_now) -> Table:
 
 
 def write(node: Node) -> str:
-    """The tree as YAML in its form of JSON."""
+    """Serialize the tree as JSON, which is valid YAML."""
     if isinstance(node, Table):
         return "{" + ",\n".join(f"{_quoted(key)}: {write(value)}" for key, value in node.entries.items()) + "}"
     if isinstance(node, Items):
@@ -129,21 +129,21 @@ def scalars(node: Node) -> Iterator[Scalar]:
 
 
 def pattern(place: str) -> re.Pattern[str]:
-    """Finds the places that :func:`changed` names: ``services.*.ports.[].mode``, ``*`` for any key."""
+    """Finds the places that :func:`map_scalars` names: ``services.*.ports.[].mode``, ``*`` for any key."""
     return re.compile(re.escape(place).replace(r"\*", "[^\0]+").replace(r"\.", "\0"))
 
 
-def changed(node: Node, change: Callable[[Scalar, str], Scalar], place: str = "") -> Node:
-    """The same tree with each single value changed. ``change`` hears of its place, with a zero byte between keys."""
+def map_scalars(node: Node, change: Callable[[Scalar, str], Scalar], place: str = "") -> Node:
+    """Apply ``change`` to each scalar of a tree. It receives the scalar's path, with a zero byte between keys."""
     if isinstance(node, Scalar):
         return change(node, place)
     if isinstance(node, Items):
-        return Items([changed(item, change, f"{place}\0[]") for item in node.items], node.place)
+        return Items([map_scalars(item, change, f"{place}\0[]") for item in node.items], node.place)
     below = f"{place}\0" if place else ""
-    return Table({key: changed(value, change, below + key) for key, value in node.entries.items()}, node.place)
+    return Table({key: map_scalars(value, change, below + key) for key, value in node.entries.items()}, node.place)
 
 
-def is_nothing(node: Node) -> bool:
+def is_null(node: Node) -> bool:
     """Whether a key has no value."""
     return isinstance(node, Scalar) and node.plain and node.text in ("", "~", "null", "Null", "NULL")
 

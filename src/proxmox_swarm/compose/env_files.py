@@ -15,7 +15,7 @@ from types import MappingProxyType
 
 from proxmox_swarm.compose import document
 from proxmox_swarm.compose.document import Place, Refused
-from proxmox_swarm.compose.interpolation import Unfillable, substitute
+from proxmox_swarm.compose.interpolation import InterpolationError, substitute
 from proxmox_swarm.compose.report import Report
 
 #: The limits of all env files of a stack together: definitions, and characters with the variables filled in.
@@ -62,7 +62,7 @@ def read(
             try:
                 found[entry.name] = _value(entry.value, known, literal=entry.literal)
                 size += len(entry.name) + len(found[entry.name])
-            except Unfillable as error:
+            except InterpolationError as error:
                 refuse(entry.place, f"the value of {entry.name} {error.why}", error.hint)
                 found[entry.name] = "?"  # so that the lines that use it are not reported too
                 if report:
@@ -85,7 +85,7 @@ def names_in(file: Path) -> set[str]:
 
 def _value(text: str, known: Mapping[str, str], *, literal: bool) -> str:
     if "\0" in text:
-        raise Unfillable("has a zero byte", "Remove it.")
+        raise InterpolationError("has a zero byte", "Remove it.")
     return substitute(text.replace("$", "$$") if literal else text, known)
 
 

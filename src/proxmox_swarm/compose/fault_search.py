@@ -1,4 +1,4 @@
-"""Finds every fault that the Docker CLI has with a stack's files, and its line.
+"""Find every error that the Docker CLI reports for a stack's files, with its line.
 
 The CLI stops at the first fault, and often does not say where it is. So the files are split into parts, the part with the
 fault is found by bisection and left out, and the CLI runs again on the rest.
@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.compose import document, instead
+from proxmox_swarm.compose import document, unsupported_keys
 from proxmox_swarm.compose.document import Items, Node, Place, Scalar, Table, scalars
 from proxmox_swarm.compose.report import Report, Stop
 from proxmox_swarm.compose.stack_deploy import Outcome
@@ -43,7 +43,7 @@ class _Part:
 def search(
     documents: Sequence[Table], run: Callable[[Sequence[Table]], Outcome], report: Report
 ) -> tuple[Outcome, set[str]]:
-    """What the CLI makes of the files without their faults, and the services whose ``deploy`` or ``ports`` had one.
+    """The CLI's result for the files without their errors, and the services with an error in ``deploy`` or ``ports``.
 
     The faults go to the report. Raises Stop if the search takes too long.
     """
@@ -125,7 +125,7 @@ class _Search:
 
     def _refuse(self, place: Place, error: str) -> None:
         key = found["key"] if (found := _PATH.match(error)) else None
-        self._report.refuse(place, error, instead.hint(key) if key else "Fix the file and run again.")
+        self._report.refuse(place, error, unsupported_keys.hint(key) if key else "Fix the file and run again.")
 
 
 def _parts(file: int, path: tuple[str, ...], node: Node) -> Iterator[_Part]:

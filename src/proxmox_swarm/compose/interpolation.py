@@ -23,8 +23,8 @@ _BRACES = re.compile(r"\{.?|\}|\n")
 _LITERAL = "For a literal dollar sign write $$, or put the whole value in single quotes."
 
 
-class Unfillable(ValueError):
-    """A text whose variables cannot be filled in. The message never quotes the text, which may be a password."""
+class InterpolationError(ValueError):
+    """A text cannot be interpolated. The message never quotes the text, which may be a password."""
 
     def __init__(self, why: str, hint: str) -> None:
         super().__init__(why)
@@ -35,7 +35,7 @@ class Unfillable(ValueError):
 def substitute(text: str, known: Mapping[str, str], depth: int = 0) -> str:
     """The text with its variables filled in. Raises Unfillable."""
     if depth > MAX_DEPTH:
-        raise Unfillable(f"has more than {MAX_DEPTH} defaults inside of each other", "Use fewer.")
+        raise InterpolationError(f"has more than {MAX_DEPTH} defaults inside of each other", "Use fewer.")
     parts, at, length = [], 0, 0
     while length <= MAX_LENGTH and (found := _START.search(text, at)):
         parts.append(text[at : found.start()])
@@ -44,28 +44,28 @@ def substitute(text: str, known: Mapping[str, str], depth: int = 0) -> str:
             value = "$"
         elif name := found["named"]:
             if name not in known:
-                raise Unfillable("has a $ before a name that has no value", f"Set it further up. {_LITERAL}")
+                raise InterpolationError("has a $ before a name that has no value", f"Set it further up. {_LITERAL}")
             value = known[name]
         elif found["operator"] == "}":
             value = _value(found["braced"], known)
         else:
             end = _closing_brace(text, at) if found["operator"] else None
             if end is None:
-                raise Unfillable("has a ${ that is not a complete variable", f"Write ${{NAME}}. {_LITERAL}")
+                raise InterpolationError("has a ${ that is not a complete variable", f"Write ${{NAME}}. {_LITERAL}")
             value = _operate(found["braced"], found["operator"], text[at:end], known, depth)
             at = end + 1
         parts.append(value)
         length += len(value)
     filled = "".join(parts) + text[at:]
     if len(filled) > MAX_LENGTH:
-        raise Unfillable(f"is longer than {MAX_LENGTH >> 10} KiB", "Put it into a config or a secret.")
+        raise InterpolationError(f"is longer than {MAX_LENGTH >> 10} KiB", "Put it into a config or a secret.")
     return filled
 
 
 def _value(name: str, known: Mapping[str, str]) -> str:
     if name not in known:
         hint = f"{did_you_mean(name, known)} Set it further up, or give it a default: ${{{name}:-}}. {_LITERAL}"
-        raise Unfillable(f"uses {name}, which has no value", hint.strip())
+        raise InterpolationError(f"uses {name}, which has no value", hint.strip())
     return known[name]
 
 
@@ -76,7 +76,7 @@ def _operate(name: str, operator: str, operand: str, known: Mapping[str, str], d
     if is_set:
         return known[name]
     if operator.endswith("?"):
-        raise Unfillable(f"requires {name}, which has no value", "Set it further up, or in the stack's env.")
+        raise InterpolationError(f"requires {name}, which has no value", "Set it further up, or in the stack's env.")
     return substitute(operand, known, depth + 1)
 
 

@@ -1,4 +1,4 @@
-"""``include`` and ``extends``: what a Compose file takes from others, as files under it that the Docker CLI merges.
+"""Resolve ``include`` and ``extends`` into a list of files that the Docker CLI merges.
 
 So one set of rules holds for them and for several ``--compose-file``.
 """
@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from proxmox_swarm.compose import document
-from proxmox_swarm.compose.document import Items, Node, Place, Refused, Scalar, Table, changed, pattern
+from proxmox_swarm.compose.document import Items, Node, Place, Refused, Scalar, Table, map_scalars, pattern
 from proxmox_swarm.compose.fault_search import NO_IMAGE
 from proxmox_swarm.compose.limits import MAX_CHAIN, Budget
 from proxmox_swarm.compose.report import Report, Stop
@@ -149,7 +149,7 @@ class _Reader:
         return [Table({"image": Scalar(NO_IMAGE, start)}, start)]
 
     def _moved(self, tree: Table, folder: Path) -> Table:
-        """The same file with its relative paths from the stack's folder."""
+        """The file with its relative paths rewritten to start at the stack's folder."""
         if folder == self._base:
             return tree
         to = os.path.relpath(folder, self._base)
@@ -161,7 +161,7 @@ class _Reader:
             moves = value.text.startswith(".") if is_mount else _FILE.fullmatch(place) and value.text[:1] not in "/$"
             return replace(value, text=f"./{to}/{value.text}") if moves else value
 
-        moved = changed(tree, change)
+        moved = map_scalars(tree, change)
         return moved if isinstance(moved, Table) else tree
 
 

@@ -1,4 +1,4 @@
-"""What a Compose file mounts by a relative path: which files that are, and how far the container's folder is the project's.
+"""Resolve bind mounts with a relative path to the project's files, and describe how the result differs from a real mount.
 
 A bind mount would hide the image's folder and keep what the service writes. Configs do neither, so the operator is told. That
 is a warning and no refusal: most people leave out ``:ro`` for files that no service writes, and their stacks run.
@@ -45,7 +45,11 @@ class Mounted:
         """Each file, with its path in the container. Raises StackUnreadable."""
         try:
             resolved = _resolved(self.real)
-            if resolved != self.real and _is_in(self.real, self.project) and not _is_in(resolved, self.project):
+            if (
+                resolved != self.real
+                and _is_included(self.real, self.project)
+                and not _is_included(resolved, self.project)
+            ):
                 warn(
                     f"service {self.service}: {self.written} leads to {resolved}, outside of the project, which is copied "
                     "from the machine that runs `up`. Copy it into the project, or write its relative path"
@@ -71,7 +75,7 @@ class Mounted:
             for path in sorted(path for path in folder.iterdir() if path.name != ".git"):
                 real = _resolved(path) if path.is_symlink() else above[-1] / path.name
                 is_file, is_folder = real.is_file(), real.is_dir()
-                if (is_file or is_folder) and path.is_symlink() and not _is_in(real, (top, *self.project)):
+                if (is_file or is_folder) and path.is_symlink() and not _is_included(real, (top, *self.project)):
                     why = f"it is a link to {real}, which is not one of the project's files"
                     raise self.refused(path, why, "Remove the link, or copy the file into the project.")
                 if is_folder and not any(parent.is_relative_to(real) for parent in above):
@@ -95,7 +99,7 @@ class Mounted:
 
     @property
     def as_volume(self) -> str:
-        """What to write instead where the service keeps data."""
+        """The volume to suggest if the service stores data there."""
         if self.real.is_file():
             return f"data:{self.target.parent}"
         name = re.sub(r"[^A-Za-z0-9_-]", "", self.real.name)
@@ -112,7 +116,7 @@ def refused(service: str, path: str, why: str, hint: str) -> StackUnreadable:
 
 
 def choice_of(service: str, spec: Json) -> Choice | None:
-    """What the service's label says of its folders; None without one. Raises StackUnreadable."""
+    """The value of the service's folders label, or None. Raises StackUnreadable."""
     said = (spec.get("Labels") or {}).get(FOLDERS)
     if said not in (None, "exact", "merged"):
         raise StackUnreadable(
@@ -165,8 +169,8 @@ def _resolved(path: Path) -> Path:
     return Path(os.path.realpath(path))  # Path.resolve raises for a loop
 
 
-def _is_in(path: Path, folders: tuple[Path, ...]) -> bool:
-    """Git's own files do not count: they may hold a token."""
+def _is_included(path: Path, folders: tuple[Path, ...]) -> bool:
+    """Whether a file is copied. Git's own files are not: they may hold a token."""
     return any(path.is_relative_to(folder) and ".git" not in path.relative_to(folder).parts for folder in folders)
 
 

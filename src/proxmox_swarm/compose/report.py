@@ -16,7 +16,7 @@ _LONGEST = 600
 
 
 class Stop(Exception):
-    """Reading cannot go on. The report says why."""
+    """Reading cannot continue. The report has the reason."""
 
 
 class Report:
@@ -101,7 +101,7 @@ class Report:
 
 
 def without(hidden: Collection[str], text: str) -> str:
-    """The text without the hidden values, also where they are quoted with escapes."""
+    """Remove the hidden values from a text, also where they are quoted with escapes."""
     for value in filter(None, hidden):
         for form in dict.fromkeys((value, repr(value)[1:-1], json.dumps(value, ensure_ascii=False)[1:-1])):
             text = text.replace(form, "[secret]")

@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
-from proxmox_swarm.compose.document import Scalar, Table, is_nothing
-from proxmox_swarm.compose.interpolation import Unfillable, substitute
+from proxmox_swarm.compose.document import Scalar, Table, is_null
+from proxmox_swarm.compose.interpolation import InterpolationError, substitute
 from proxmox_swarm.compose.report import Report
 
 _ON_FAILURE = re.compile(r"on-failure(?::(?P<attempts>[0-9]{1,9})?)?")
@@ -20,12 +20,12 @@ _ON_FAILURE = re.compile(r"on-failure(?::(?P<attempts>[0-9]{1,9})?)?")
 def policy(layers: Sequence[Table], env: Mapping[str, str], report: Report) -> dict[str, Scalar]:
     """The keys of ``restart_policy`` that the last of a service's definitions with a ``restart`` stands for."""
     restart = next((layer.entries["restart"] for layer in reversed(layers) if "restart" in layer.entries), None)
-    if not isinstance(restart, Scalar) or is_nothing(restart):
+    if not isinstance(restart, Scalar) or is_null(restart):
         return {}
     place = restart.place
     try:
         word = substitute(restart.text, env)
-    except Unfillable as error:
+    except InterpolationError as error:
         report.warn(place, f"restart {error.why}, so the service always restarts; set it in stacks.{report.stack}.env")
         return {}
     deploys = [layer.table("deploy") for layer in layers]

@@ -1,4 +1,4 @@
-"""Runs ``docker stack deploy`` against the recorder, on Compose files that were changed on their way."""
+"""Run ``docker stack deploy`` against the recorder, on translated Compose files."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def _deploy(
 ) -> subprocess.CompletedProcess[str]:
     command = [str(docker), "--host", f"unix://{scratch / 'engine'}", "--config", str(scratch)]
     command += ["stack", "deploy", "--detach=true", "--resolve-image=never"]
-    for file in _written(documents, scratch, folder):
+    for file in _write_files(documents, scratch, folder):
         # The CLI takes a list with commas here, as CSV.
         command += ["--compose-file", '"{}"'.format(file.replace('"', '""'))]
     command.append(name)
@@ -75,8 +75,8 @@ def _deploy(
         raise StackUnreadable(target, cause=cause, hint=hint) from error
 
 
-def _written(documents: Sequence[Table], scratch: Path, folder: Path) -> Iterator[str]:
-    """Write the files where the CLI finds them, and still takes relative paths from the folder of the first.
+def _write_files(documents: Sequence[Table], scratch: Path, folder: Path) -> Iterator[str]:
+    """Write the files so that the CLI still resolves relative paths from the first one's folder.
 
     To find that folder it shortens ``aside/..`` to nothing. It opens the path as it stands, where ``aside`` leads elsewhere.
     """

@@ -17,7 +17,7 @@ HEALTHY, ENDED = "service_healthy", "service_completed_successfully"
 
 
 def waits_of(documents: Iterable[Table]) -> dict[str, dict[str, Scalar]]:
-    """By service, those that it waits for, each with its condition; of several files the last counts."""
+    """The services that each service waits for, with the condition. The last file that sets it wins."""
     found: dict[str, dict[str, Scalar]] = {}
     for services in (document.table("services") for document in documents):
         for service in services.entries:
@@ -38,7 +38,7 @@ def order(
     services: Mapping[str, Json],
     report: Report,
 ) -> dict[str, tuple[str, ...]]:
-    """By service that waits, those that are deployed before it; all by their full names. A circle is a fault."""
+    """The services to deploy before each waiting service, by full name. A cycle is an error."""
     after = {}
     for service, others in waits.items():
         there = {f"{stack}_{other}": condition for other, condition in others.items() if f"{stack}_{other}" in services}

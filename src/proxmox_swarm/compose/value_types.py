@@ -1,4 +1,4 @@
-"""Values as the Docker CLI wants them: ``"8080"`` where it takes numbers only, ``0.5`` where it takes text only.
+"""Convert values to the types that the Docker CLI requires, such as ``"8080"`` to a number and ``0.5`` to a string.
 
 ``docker compose`` takes either, and so do people. Nothing is guessed: where a value has but one meaning it gets that type.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from proxmox_swarm.compose.document import WORDS, Node, Scalar, changed, pattern
+from proxmox_swarm.compose.document import WORDS, Node, Scalar, map_scalars, pattern
 from proxmox_swarm.compose.report import Report
 
 _SERVICE = "services.*."
@@ -66,7 +66,7 @@ _NUMBER = re.compile(r"[-+]?(0[xob]?[\da-f_]+|([\d_]*\.)?[\d_]+(e[-+]?\d+)?|[\d_
 
 
 def typed(tree: Node, report: Report) -> Node:
-    """The same tree with its values in the types that their places take.
+    """Return the tree with each value converted to the type of its key.
 
     Numbers that the CLI will write another way than the file get a warning.
     """
@@ -77,11 +77,11 @@ def typed(tree: Node, report: Report) -> Node:
         found = _KIND.fullmatch(place)
         return _typed(value, found.lastgroup or "", report) if found else value
 
-    return changed(tree, change)
+    return map_scalars(tree, change)
 
 
 def _chosen(value: Scalar, place: str, report: Report) -> Scalar:
-    """The word as the engine has it, where only some are known."""
+    """The engine's spelling of an enumerated value."""
     for found, words in _ACCEPTED:
         if found.fullmatch(place):
             key, word = place.rpartition("\0")[2], value.text.lower()

@@ -1,4 +1,4 @@
-"""The variables of a Compose file: each needs a value, or a typo would go into production as an empty text."""
+"""Check that every variable in a Compose file has a value, so that a typo is not deployed as an empty string."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from proxmox_swarm.compose.document import (
     Refused,
     Scalar,
     Table,
-    changed,
-    is_nothing,
+    is_null,
+    map_scalars,
     scalars,
     text_of,
 )
@@ -80,7 +80,7 @@ def without_messages(document: Table, report: Report) -> Table:
             return value
         return replace(value, text=_VARIABLE.sub(shorten, value.text))
 
-    return Table({key: changed(value, change) for key, value in document.entries.items()}, document.place)
+    return Table({key: map_scalars(value, change) for key, value in document.entries.items()}, document.place)
 
 
 class _Hints:
@@ -126,7 +126,7 @@ def _environment(service: Table) -> Iterator[tuple[str, Place | None]]:
     match service.entries.get("environment"):
         case Table(entries=entries):
             for name, value in entries.items():
-                yield name, value.place if is_nothing(value) else None
+                yield name, value.place if is_null(value) else None
         case Items(items=items):
             for item in items:
                 if isinstance(item, Scalar):

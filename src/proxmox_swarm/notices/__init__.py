@@ -1,1 +1,1 @@
-"""Telling people who are not watching: what ``drift`` found goes to a webhook, or to an Alertmanager."""
+"""Send the result of ``drift`` to webhooks and Alertmanager."""

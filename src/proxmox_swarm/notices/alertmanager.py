@@ -1,4 +1,4 @@
-"""One alert a stack, for an Alertmanager (API v2). It ends when a look finds no drift any more."""
+"""One Alertmanager alert per stack (API v2). It is resolved when a check finds no drift."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LASTS = timedelta(hours=50)
 
 
 def body(notice: Notice, _url: str) -> list[dict[str, Any]]:
-    """The alert, or its end."""
+    """The request body that fires or resolves the alert."""
     now = datetime.now(UTC)
     return [
         {

@@ -1,4 +1,4 @@
-"""What is told of one stack."""
+"""The notification about one stack."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from proxmox_swarm.plan.model import Plan
 
 @dataclass(frozen=True)
 class Notice:
-    """``good`` where nothing differs: whoever was told that something does wants to hear it, and nobody else."""
+    """A notification. ``good`` means no drift, which matters only to receivers that were notified of drift."""
 
     stack: str
     title: str
@@ -22,7 +22,7 @@ class Notice:
 
 
 def of_plan(found: Plan) -> Notice:
-    """What ``drift`` found, or why it could not look."""
+    """The notification for a drift plan, including a refused one."""
     details = render.as_text(found).partition("\n")[2]
     if found.refused:
         return _blind(found.stack, details)
@@ -33,7 +33,7 @@ def of_plan(found: Plan) -> Notice:
 
 
 def of_failure(stack: str, error: Exception) -> Notice:
-    """Why nobody could look."""
+    """The notification for a check that failed."""
     return _blind(stack, str(error) or type(error).__name__)
 
 

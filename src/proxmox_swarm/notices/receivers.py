@@ -1,4 +1,4 @@
-"""Who is told, and how: an address is often a password, so of it nothing but the host is ever shown."""
+"""Send notifications. A receiver's URL is often a secret, so only its host is printed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TIMEOUT = 20.0
 
 @dataclass(frozen=True)
 class Kind:
-    """A kind of receiver: its option, the variable for those who keep its address, and what it takes."""
+    """A kind of receiver: its option, its environment variable and its request body."""
 
     option: str
     variable: str
@@ -62,8 +62,8 @@ def find(named: Sequence[Sequence[str]], environment: Mapping[str, str]) -> list
     return found
 
 
-def tell(receivers: Sequence[Receiver], notice: Notice, say: Callable[[str], None]) -> None:
-    """Tell each of them; who could not be told is said, and is no failure."""
+def notify(receivers: Sequence[Receiver], notice: Notice, say: Callable[[str], None]) -> None:
+    """Notify each receiver. A failure is printed and does not fail the command."""
     for receiver in receivers:
         body = receiver.kind.body(notice, receiver.url)
         if body is not None and (why := _post(receiver.url, body)):
@@ -79,7 +79,7 @@ def _is_address(url: str) -> bool:
 
 
 def _post(url: str, body: object) -> str:
-    """Why it was not taken; empty where it was."""
+    """Send the request. Returns why it failed, or ""."""
     try:
         # A redirected POST arrives as a GET, without its body.
         answer = requests.post(url, json=body, timeout=TIMEOUT, allow_redirects=False, verify=ca_bundle())
@@ -94,7 +94,7 @@ def _post(url: str, body: object) -> str:
 
 
 def _causes(error: BaseException | None) -> Iterator[str]:
-    """What the system said. What requests says has the whole address in it."""
+    """The underlying system errors. The message of requests contains the whole URL."""
     while error is not None:
         if isinstance(error, OSError) and error.strerror:
             yield error.strerror

@@ -1,5 +1,8 @@
-"""The one message that chats take, each the keys that it knows: Slack and Mattermost ``text``, Discord ``content`` (or
-``text``, with /slack behind its address), Gotify ``title`` and ``message``, and ntfy what its template names."""
+"""One webhook message for all chat services.
+
+Slack and Mattermost read ``text``, Discord ``content`` (or ``text`` with /slack after its URL), Gotify ``title`` and
+``message``, and ntfy what its template names.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ GOTIFY_PRIORITY = 5
 
 
 def body(notice: Notice, url: str) -> dict[str, Any] | None:
-    """The message; None where there is nothing to tell."""
+    """The message, or None if there is nothing to send."""
     if notice.good:
         return None
     # For Gotify alone: Mattermost's `priority` is an object, so a number would make the message invalid.
@@ -36,7 +39,7 @@ def body(notice: Notice, url: str) -> dict[str, Any] | None:
 
 
 def _with_block(notice: Notice, written: Callable[[str], str]) -> str:
-    """The details are a block of code, in which nothing is a mention, a link or bold."""
+    """Put the details in a code block, which disables mentions, links and formatting."""
     details = _short(notice.text, written)
     block = f"```\n{details}\n```\n" if details else ""
     return f"{written(notice.title)}\n{block}{written(notice.action)}"

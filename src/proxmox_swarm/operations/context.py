@@ -1,4 +1,4 @@
-"""Where commands run: a stack's nodes, its backend and Proxmox VE are reached from one place, with one environment."""
+"""Prepare this process to work on a stack: network, environment, tools and backend."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from proxmox_swarm.runner.stack_settings import require_within_limits
 from proxmox_swarm.runner.virtualenv import require_virtualenv
 
 
-def reach(stack: str) -> None:
-    """Go where the stack is reached: for the lab's into its network, for others complete the environment."""
+def enter_stack(stack: str) -> None:
+    """Load the stack's environment. For the lab's stack, also enter the lab's network."""
     require_within_limits(Path.cwd(), stack)
     if stack == hints.LAB:
         from proxmox_swarm.operations.lab.enter import enter_lab  # production commands do not import the lab
@@ -27,24 +27,27 @@ def reach(stack: str) -> None:
     use_environment(stack, os.environ)
 
 
-def reach_with_pulumi(stack: str, say: Say) -> Stack:
-    """The same, with Pulumi and its plugins ready; they are got where they are missing."""
-    reach(stack)
+def prepare_pulumi(stack: str, say: Say) -> Stack:
+    """Enter the stack, and install Pulumi and its plugins if they are missing."""
+    enter_stack(stack)
     require_virtualenv(Path.cwd())
     use_tools(os.environ, say).link_plugins(pulumi_home(os.environ))
     return Stack(stack, Path.cwd(), os.environ)
 
 
-def reach_to_run(stack: str, say: Say, *, set_up: bool = False) -> Stack:
-    """The same, with a backend and a passphrase as well; ``set_up`` offers to make them. Raises CommandError."""
-    reach(stack)
+def prepare_run(stack: str, say: Say, *, set_up: bool = False) -> Stack:
+    """Like :func:`prepare_pulumi`, and require a backend and passphrase.
+
+    ``set_up`` offers to create them. Raises CommandError.
+    """
+    enter_stack(stack)
     if not hints.in_lab():
         require_backend(stack, Path.cwd(), terminal=sys.stdin.isatty(), set_up=set_up)
-    return reach_with_pulumi(stack, say)
+    return prepare_pulumi(stack, say)
 
 
 def is_only_in_lab(stack: str) -> bool:
-    """Whether the lab has a stack of this name, and no other backend is known that could have it."""
+    """Whether the lab has a stack of this name and no other backend is configured."""
     if hints.in_lab() or stack == "prod":
         return False
     use_environment(stack, os.environ)

@@ -12,13 +12,13 @@ from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.runner.backend import require_backend
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import booted
+from proxmox_swarm.runner.state import booted_nodes
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.status import checkup
 
 
 def findings(stack: str, project: Path) -> Iterator[Finding]:
-    """All that was looked at, as it is found."""
+    """Yield the result of each check as it finishes."""
     settings = read_settings(project, stack)
     yield Finding(f"settings of stack {stack}")
     yield (backend := _backend(stack, project))
@@ -29,10 +29,10 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
 
 
 def _nodes(stack: str, project: Path, settings: Settings) -> Iterator[Finding]:
-    """Those that have booted, by the state: a first `up` that failed leaves no outputs."""
+    """Check the nodes that have booted. They come from the state, because a failed first `up` leaves no outputs."""
     try:
         opened = open_stack(stack, project)
-        known = booted(opened.deployment()) if opened.exists() else []
+        known = booted_nodes(opened.deployment()) if opened.exists() else []
     except CommandError as error:
         yield Finding("Pulumi's state", str(error))
         return
@@ -42,7 +42,7 @@ def _nodes(stack: str, project: Path, settings: Settings) -> Iterator[Finding]:
 
 
 def _backend(stack: str, project: Path) -> Finding:
-    """Whether Pulumi has a place for the state, and a passphrase."""
+    """Check that Pulumi has a backend and a passphrase."""
     try:
         if not hints.in_lab():
             require_backend(stack, project, terminal=False, set_up=False)

@@ -1,4 +1,4 @@
-"""From what was found of a cluster to the lines that declare it. Nothing is asked here."""
+"""Turn the nodes and VMs of an existing swarm into settings. Makes no requests."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ GIB = {"K": 2**-20, "M": 2**-10, "G": 1, "T": 2**10}
 
 @dataclass(frozen=True)
 class Machine:
-    """A VM: as Proxmox VE lists it, its configuration, and its addresses by MAC address where a guest agent tells them."""
+    """A VM with its configuration and, if it has a guest agent, its addresses by MAC address."""
 
     guest: Guest
     config: Mapping[str, Any]
@@ -32,8 +32,8 @@ class Machine:
 
 
 @dataclass(frozen=True)
-class Seen:
-    """A member, what its host told of itself, and its VM. ``trouble`` is why the host could not be asked."""
+class InspectedNode:
+    """A swarm member with its host's facts and its VM. ``trouble`` is why the host could not be inspected."""
 
     node: FoundNode
     host_key: str = ""
@@ -43,8 +43,8 @@ class Seen:
 
 
 @dataclass(frozen=True)
-class Declared:
-    """The settings of one node, what the claim will compare its VM with, and what a person has to see to first."""
+class ImportedNode:
+    """The settings of one node, what its claim expects of the VM, and problems to fix first."""
 
     name: str
     settings: Mapping[str, Any]
@@ -64,8 +64,10 @@ def name_of(node: FoundNode) -> str:
     return node.name.partition(".")[0].lower()
 
 
-def declare(seen: Seen, networks: Mapping[str, schema.Network], hosts: Mapping[str, schema.ProxmoxHost]) -> Declared:
-    """The settings that describe a member as it is."""
+def declare(
+    seen: InspectedNode, networks: Mapping[str, schema.Network], hosts: Mapping[str, schema.ProxmoxHost]
+) -> ImportedNode:
+    """Return the settings that describe a member."""
     node, machine = seen.node, seen.machine
     notes = [seen.trouble] if seen.trouble else []
     settings: dict[str, Any] = {"role": node.role}
@@ -75,7 +77,7 @@ def declare(seen: Seen, networks: Mapping[str, schema.Network], hosts: Mapping[s
     if machine is None:
         notes.append(f"no VM on Proxmox VE is called {name_of(node)} or has the address {node.address}")
     else:
-        cards, strange = _cards(machine, networks, node.address)
+        cards, strange = _interfaces(machine, networks, node.address)
         notes += strange
         settings |= _hardware(machine, hosts, notes)
         settings |= _network(cards, networks)
@@ -83,12 +85,14 @@ def declare(seen: Seen, networks: Mapping[str, schema.Network], hosts: Mapping[s
         nics = tuple(WantedNic(c.nic.bridge, c.nic.vlan, c.address, c.nic.mac) for c in cards)
         wanted = Wanted(machine.guest.vm_id, cpu, memory, nics, "")
     settings |= {"data": 0, "labels": dict(node.labels), "hostKey": seen.host_key}
-    return Declared(name_of(node), {k: v for k, v in settings.items() if v not in ("", {}, [])}, wanted, tuple(notes))
+    return ImportedNode(
+        name_of(node), {k: v for k, v in settings.items() if v not in ("", {}, [])}, wanted, tuple(notes)
+    )
 
 
 def lines(
     swarm: FoundSwarm,
-    found: Sequence[Declared],
+    found: Sequence[ImportedNode],
     daemons: Sequence[Mapping[str, object]],
     networks: Mapping[str, schema.Network],
 ) -> list[str]:
@@ -107,7 +111,7 @@ def lines(
 
 
 def common_daemon(daemons: Sequence[Mapping[str, object]]) -> dict[str, object]:
-    """The keys of daemon.json that all nodes have alike and that settings accept."""
+    """The keys of daemon.json that are equal on all nodes and valid in the settings."""
     if not daemons:
         return {}
     first, *others = daemons
@@ -148,8 +152,10 @@ def _hardware(machine: Machine, hosts: Mapping[str, schema.ProxmoxHost], notes: 
     return found
 
 
-def _cards(machine: Machine, networks: Mapping[str, schema.Network], address: str) -> tuple[list[_Card], list[str]]:
-    """The cards on declared networks, that of the swarm first, and what is odd about the others."""
+def _interfaces(
+    machine: Machine, networks: Mapping[str, schema.Network], address: str
+) -> tuple[list[_Card], list[str]]:
+    """The network interfaces on declared networks, the swarm's first, and notes about the others."""
     cards, notes = [], []
     for nic in adoption.network_cards(machine.config):
         name = next((n for n, net in networks.items() if (net.bridge, net.vlan) == (nic.bridge, nic.vlan)), None)

@@ -1,4 +1,4 @@
-"""``proxmox-swarm import``: look at a swarm that was made by hand and print the settings that describe it."""
+"""``import``: inspect an existing swarm and print the settings that describe it."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from proxmox_swarm.host.first_boot import HOST_KEY
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.ssh.pinned import PREFERRED, pinned_key
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.operations.import_settings import Declared, Machine, Seen, declare, lines, name_of
+from proxmox_swarm.operations.import_settings import ImportedNode, InspectedNode, Machine, declare, lines, name_of
 from proxmox_swarm.proxmox import adoption, ownership
 from proxmox_swarm.proxmox.api.client import Client, Guest, open_client
 from proxmox_swarm.proxmox.ownership import Inventory
 from proxmox_swarm.runner.known_hosts import known_hosts_file
-from proxmox_swarm.runner.stack_settings import PROJECT, refusing
+from proxmox_swarm.runner.stack_settings import PROJECT, file_errors
 from proxmox_swarm.settings import read_stack_file
 from proxmox_swarm.settings.includes import with_includes
 from proxmox_swarm.settings.parse import Draft, parse
@@ -29,8 +29,8 @@ NEEDED = ("proxmox", "networks", "access")
 TIMEOUT = 15.0
 
 
-def show(stack: str, project: Path, address: str, say: Callable[[str], None]) -> bool:
-    """Print what to declare of the swarm whose manager is at ``address``; whether nothing has to be seen to first.
+def import_swarm(stack: str, project: Path, address: str, say: Callable[[str], None]) -> bool:
+    """Print the settings for the swarm with a manager at ``address``. Returns False if something must be fixed first.
 
     Of the stack's file only ``proxmox``, ``networks`` and ``access`` are read.
 
@@ -40,13 +40,13 @@ def show(stack: str, project: Path, address: str, say: Callable[[str], None]) ->
     if draft.proxmox is None or draft.access is None:
         raise AssertionError("checked by _draft")
     user = draft.access.user
-    swarm = read_swarm(_pinned(address, address, user))
+    swarm = read_swarm(_pinned_target(address, address, user))
     client = open_client(draft.proxmox)
     guests = ownership.inventory(client)
 
-    def look(node: FoundNode) -> Seen:
-        seen = _host(node, user)
-        guest = _vm(guests, node)
+    def look(node: FoundNode) -> InspectedNode:
+        seen = _inspect_host(node, user)
+        guest = _find_vm(guests, node)
         if guest is None:
             return seen
         return replace(seen, machine=Machine(guest, guests.configs[guest.vm_id], client.addresses(guest)))
@@ -68,7 +68,7 @@ def _draft(stack: str, project: Path) -> Draft:
     file = project / f"Pulumi.{stack}.yaml"
     if not file.exists():
         raise CommandError(f"there is no {file.name} in {project}: write proxmox, networks and access there first")
-    with refusing(file):
+    with file_errors(file):
         raw = with_includes(read_stack_file(file, PROJECT), project=PROJECT, stack=stack, base=project)
     draft = parse(raw)
     problems = [problem for problem in draft.problems if problem.path[0] in NEEDED]
@@ -78,7 +78,7 @@ def _draft(stack: str, project: Path) -> Draft:
     return draft
 
 
-def _pinned(name: str, address: str, user: str) -> Target:
+def _pinned_target(name: str, address: str, user: str) -> Target:
     file = known_hosts_file()
     key = pinned_key(file, address)
     if key is None:
@@ -89,28 +89,30 @@ def _pinned(name: str, address: str, user: str) -> Target:
     return Target(name, address, user, key)
 
 
-def _host(node: FoundNode, user: str) -> Seen:
+def _inspect_host(node: FoundNode, user: str) -> InspectedNode:
     try:
-        target = _pinned(name_of(node), node.address, user)
+        target = _pinned_target(name_of(node), node.address, user)
         with connect(target, TIMEOUT) as ssh:
             public = (ssh.read_file(f"{HOST_KEY}.pub") or b"").decode()
             daemon = files.read_daemon((ssh.read_file(files.DAEMON) or b"").decode(errors="replace"))
     except (CommandError, OperationError) as error:
-        return Seen(node, trouble=str(error).partition("\n")[0])
+        return InspectedNode(node, trouble=str(error).partition("\n")[0])
     key = " ".join(public.split()[:2])
     if not key.startswith(PREFERRED):
-        return Seen(node, trouble=f"it has no host key of type ssh-ed25519 at {HOST_KEY}.pub (ssh-keygen -A makes one)")
-    return Seen(node, host_key=key, daemon=daemon if isinstance(daemon, Mapping) else {})
+        return InspectedNode(
+            node, trouble=f"it has no host key of type ssh-ed25519 at {HOST_KEY}.pub (ssh-keygen -A makes one)"
+        )
+    return InspectedNode(node, host_key=key, daemon=daemon if isinstance(daemon, Mapping) else {})
 
 
-def _vm(guests: Inventory, node: FoundNode) -> Guest | None:
-    """A node's VM: by its address, else by its name."""
+def _find_vm(guests: Inventory, node: FoundNode) -> Guest | None:
+    """Find a node's VM by address, else by name."""
     vms = [guest for guest in guests.guests if guest.kind == "qemu"]
     by_address = guests.by_address(node.address)
     return by_address or next((guest for guest in vms if guest.name.partition(".")[0] == name_of(node)), None)
 
 
-def _notes(client: Client, guests: Inventory, entry: Declared) -> list[str]:
+def _notes(client: Client, guests: Inventory, entry: ImportedNode) -> list[str]:
     if entry.wanted is None:
         return list(entry.notes)
     guest = guests.by_id(entry.wanted.vm_id)

@@ -12,13 +12,13 @@ from typing import IO
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.plan.model import Plan
 from proxmox_swarm.plan.read import OPTIONS, read
 from proxmox_swarm.plan.render import NO_STATE
 from proxmox_swarm.plan.services import unfinished
 from proxmox_swarm.runner.backend import has_state
-from proxmox_swarm.runner.empty_state import preview_from_nothing
+from proxmox_swarm.runner.empty_state import preview_without_state
 from proxmox_swarm.runner.environment import ensure_loopback, pulumi_home, use_tools
 from proxmox_swarm.runner.operations.preview import Refresh
 from proxmox_swarm.runner.operations.preview import preview as run_preview
@@ -37,8 +37,8 @@ def preview_stack(
     say: Say,
     say_aside: Say,
 ) -> int:
-    """Preview a stack, whether there is one yet or not; returns Pulumi's exit status. ``output`` gets what it prints."""
-    reach(name)
+    """Preview a stack, even one without a state, and return Pulumi's exit status. ``output`` receives its output."""
+    enter_stack(name)
     ensure_loopback()
     require_virtualenv(Path.cwd())
     tools = use_tools(os.environ, say_aside)
@@ -48,7 +48,7 @@ def preview_stack(
             raise CommandError(f"{', '.join(exclude)} cannot be excluded: stack {name} has no machines yet")
         if output is None:  # Pulumi's JSON has to stay JSON
             (say_aside if {"--json", "-j"} & {*options} else say)(f"{name}: {NO_STATE}")
-        return preview_from_nothing(stack, tools, options, output)
+        return preview_without_state(stack, tools, options, output)
     tools.link_plugins(pulumi_home(os.environ))
     return run_preview(stack, say_aside, exclude=exclude, options=options, output=output, refresh=refresh)
 
@@ -58,7 +58,7 @@ REFRESH = "--refresh"
 
 
 def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
-    """The plan of a stack, with further options for `pulumi preview`. Raises CommandError where Pulumi gives none."""
+    """Build a stack's plan; ``options`` go to `pulumi preview`. Raises CommandError if the preview gives none."""
     refresh = Refresh()
     with tempfile.TemporaryFile() as output:
         status = preview_stack(

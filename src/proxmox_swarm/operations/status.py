@@ -20,7 +20,7 @@ POWER = 10.0
 
 
 def cluster_status(declared: Declaration) -> Status:
-    """The swarm against its declaration. The Compose files are read while the nodes are asked."""
+    """Compare the swarm with its declaration. Compose files are read while the nodes are queried."""
     deployed = declared.deployed
     pool = ThreadPoolExecutor(1)
     reading = pool.submit(declared.services)
@@ -39,7 +39,7 @@ def cluster_status(declared: Declaration) -> Status:
 
 
 def _with_power(status: Status, settings: Settings) -> Status:
-    """Whether machines that do not answer are off, where Proxmox VE tells: it is asked only then, and not for long."""
+    """Add the power state of unreachable machines, if Proxmox VE reports it in time."""
     vm_ids = {
         n.name: n.declared.vm_id for n in status.silent if n.declared is not None and n.declared.vm_id is not None
     }
@@ -58,7 +58,7 @@ PLACING = 20.0
 
 
 def settled_status(declared: Declaration, say: Say, clock: Clock) -> Status:
-    """The status once the tasks run again that a drain or a rebuild has stopped: no resource waits for those."""
+    """Wait for tasks that a drain or rebuild stopped, which no resource waits for, and return the status."""
     deployed, begun, said = declared.deployed, clock.now(), False
     while True:
         found = look(

@@ -1,1 +1,1 @@
-"""What ``up`` would do, for whoever reviews a change: read out of Pulumi's preview, told worst first."""
+"""Turn Pulumi's preview into a short plan for reviewers, with the most disruptive changes first."""

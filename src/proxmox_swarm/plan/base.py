@@ -1,4 +1,4 @@
-"""What another commit's settings would change as well: no matter of the change that is reviewed."""
+"""Leave out the changes that the base commit would also make."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ BESIDES = (".venv", ".lab")
 
 
 def without_known(plan: Plan, base: Json, ref: str) -> Plan:
-    """The plan without changes that are in the ``base`` as well, as :func:`render.as_json` tells that one."""
-    known = {(_what(change), name) for change in base["changes"] for name in change["names"] or [""]}
+    """The plan without the changes in ``base``, a plan in the format of :func:`render.as_json`."""
+    known = {(_change_key(change), name) for change in base["changes"] for name in change["names"] or [""]}
     left, gone = [], 0
     for change in plan.changes:
-        what = _what({**asdict(change), "impact": change.impact.name.lower()})
+        what = _change_key({**asdict(change), "impact": change.impact.name.lower()})
         names = tuple(name for name in change.names or ("",) if (what, name) not in known)
         gone += len(change.names or ("",)) - len(names)
         if names:
@@ -37,14 +37,14 @@ def without_known(plan: Plan, base: Json, ref: str) -> Plan:
     return replace(plan, changes=tuple(left), warnings=(*plan.warnings, *told))
 
 
-def _what(change: Json) -> str:
-    """A change but for whom it is about."""
+def _change_key(change: Json) -> str:
+    """A change without its subjects, for comparison."""
     fields = [[field["path"], field["old"], field["new"]] for field in change["fields"]]
     return json.dumps([change["impact"], change["kind"], change["words"], fields])
 
 
 def plan_of(project: Path, ref: str, stack: str, exclude: Sequence[str]) -> Json:
-    """What `plan` says of the project as another commit has it. Raises CommandError."""
+    """The plan of the project at another commit. Raises CommandError."""
     with _checkout(project, ref) as there:
         options = [word for node in exclude for word in ("--exclude", node)]
         words = [sys.executable, "-m", "proxmox_swarm.cli.main", "plan", "--stack", stack, "--format", "json", *options]
@@ -58,7 +58,7 @@ def plan_of(project: Path, ref: str, stack: str, exclude: Sequence[str]) -> Json
 
 @contextmanager
 def _checkout(project: Path, ref: str) -> Iterator[Path]:
-    """The project's folder as another commit has it, gone afterwards."""
+    """A temporary checkout of the project at another commit."""
     top = Path(_git(project, "rev-parse", "--show-toplevel"))
     with tempfile.TemporaryDirectory() as folder:
         copy = Path(folder) / "copy"

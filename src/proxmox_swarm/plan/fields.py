@@ -1,4 +1,4 @@
-"""Which values of a resource change, as lines a person reads."""
+"""List the changed values of a resource."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a plan consists of."""
+"""The data classes of a plan."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from enum import IntEnum
 
 
 class Impact(IntEnum):
-    """How bad a change is for what runs, worst first."""
+    """How disruptive a change is, worst first."""
 
     DATA = 0
     DOWN = 1
@@ -18,7 +18,7 @@ class Impact(IntEnum):
 
 @dataclass(frozen=True)
 class Field:
-    """One value that changes. None: it is not there before, or afterwards."""
+    """One changed value. None means that it is absent before or after."""
 
     path: str
     old: str | None
@@ -27,7 +27,7 @@ class Field:
 
 @dataclass(frozen=True)
 class Change:
-    """What happens to things of one kind, which are told together where all of it is the same."""
+    """One change, shared by all subjects of a kind that it applies to."""
 
     impact: Impact
     kind: str
@@ -38,7 +38,7 @@ class Change:
 
 @dataclass(frozen=True)
 class Plan:
-    """The changes, worst first, and in their order within that. ``refused`` is why there can be no ``up``.
+    """The changes, worst first. ``refused`` is why ``up`` would be refused.
 
     A plan ``without_state`` compares the settings with nothing, so it cannot show what is changed or deleted.
     ``not_refreshed`` is why it compares them with the state alone, and not with the cluster.

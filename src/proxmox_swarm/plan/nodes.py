@@ -1,4 +1,4 @@
-"""What becomes of a node: its machine, disks, host settings and membership are several resources, and one change."""
+"""Combine the steps of a node's resources (machine, disks, host settings, membership) into one change."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Step:
 
 
 def of_node(name: str, steps: Sequence[Step], said: Sequence[str], pinned: Sequence[str]) -> Change | None:
-    """What happens to a node, None where nothing does.
+    """The change to a node, or None.
 
     ``said`` is what the providers say of it, and ``pinned`` names the services that run nowhere else.
     """
@@ -106,7 +106,7 @@ def _features(steps: Sequence[Step]) -> Iterable[str]:
 
 
 def _updates(steps: Iterable[Step]) -> Iterable[str]:
-    """Updates that have no words of their own, with the inputs that change."""
+    """The updates without a specific description, with their changed inputs."""
     for step in sorted(steps, key=lambda one: (one.kind, one.name)):
         keys = sorted({*step.keys} - RECORDS)
         if step.operation == "update" and step.kind in PARTS and keys:

@@ -1,4 +1,4 @@
-"""What becomes of the swarm as a whole, and of resources that people added to the program themselves."""
+"""Changes to the swarm as a whole, and to resources that the user's program adds."""
 
 from __future__ import annotations
 

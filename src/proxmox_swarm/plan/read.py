@@ -1,4 +1,4 @@
-"""Make a plan out of what ``pulumi preview --json`` says."""
+"""Build a plan from the output of ``pulumi preview --json``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from proxmox_swarm.plan.nodes import Step, of_node
 from proxmox_swarm.plan.others import of_others
 from proxmox_swarm.plan.services import of_services, pinned
 from proxmox_swarm.plan.volumes import is_notice, of_volumes
-from proxmox_swarm.runner.diagnostics import tells_nothing
+from proxmox_swarm.runner.diagnostics import is_noise
 from proxmox_swarm.runner.state import MEMBER, Json, name_of, node_of, resources_of
 from proxmox_swarm.settings.derive import natural
 
@@ -33,7 +33,7 @@ MANAGER = "manager"
 
 
 def read(stack: str, preview: Json, state: Json, renamed: Mapping[str, str] | None = None) -> Plan:
-    """The plan of a stack that is in this ``state``, in which nodes still have the names that they are ``renamed`` from."""
+    """Build the plan of a stack. In ``state``, ``renamed`` nodes still have their old names."""
     listed = list(_changing(preview.get("steps") or []))
     by_node: dict[str, list[Step]] = defaultdict(list)
     others: list[Step] = []
@@ -46,7 +46,7 @@ def read(stack: str, preview: Json, state: Json, renamed: Mapping[str, str] | No
         step = Step(entry["op"], resource["type"], name_of(resource), *inputs, tuple(entry.get("diffReasons") or ()))
         node = node_of(resource)
         (others if node is None else by_node[node]).append(step)
-    said, refused, warnings = _said(preview)
+    said, refused, warnings = _diagnostics(preview)
     for before, node in (renamed or {}).items():
         # A refresh finds the old host name, and reports it as drift.
         others_said = [words for words in said[node] if f"host name {before}," not in words]
@@ -60,7 +60,7 @@ def read(stack: str, preview: Json, state: Json, renamed: Mapping[str, str] | No
     changes += of_volumes({**preview, "steps": listed}, state)
     warnings = tuple(warning for warning in warnings if not is_notice(warning))
     changes += [Change(Impact.CHANGE, "note", (name,), words) for name, lines in said.items() for words in lines]
-    return Plan(stack, tuple(_together(change for change in changes if change is not None)), refused, warnings)
+    return Plan(stack, tuple(_grouped(change for change in changes if change is not None)), refused, warnings)
 
 
 def _changing(steps: Sequence[Json]) -> Iterable[Json]:
@@ -79,7 +79,7 @@ def _changing(steps: Sequence[Json]) -> Iterable[Json]:
 
 
 def _managers(state: Json, members: Iterable[Step], renamed: Mapping[str, str]) -> Iterable[Change]:
-    """What another number of managers means for the swarm."""
+    """The effect of a change in the number of managers."""
     before = {name_of(r) for r in resources_of(state) if r["type"] == MEMBER and r["inputs"].get("role") == MANAGER}
     before = {renamed.get(name, name) for name in before}
     after = set(before)
@@ -90,14 +90,14 @@ def _managers(state: Json, members: Iterable[Step], renamed: Mapping[str, str]) 
         yield Change(Impact.CHANGE, SWARM, (), words)
 
 
-def _said(preview: Json) -> tuple[dict[str, list[str]], tuple[str, ...], tuple[str, ...]]:
-    """What our providers say of things by their names, why the plan is refused, and what else there is to know."""
+def _diagnostics(preview: Json) -> tuple[dict[str, list[str]], tuple[str, ...], tuple[str, ...]]:
+    """The providers' messages by resource name, the reasons for a refusal, and other warnings."""
     said: dict[str, list[str]] = defaultdict(list)
     refused, warnings = [], []
     for entry in preview.get("diagnostics") or []:
         text = str(entry["message"]).strip().replace(f", {Path.cwd()}/", ", ")  # files as the repository has them
         if entry["severity"] == "error":
-            if not tells_nothing(text):
+            if not is_noise(text):
                 text = text.removeprefix("error: ").removeprefix("Exception calling application: ")
                 text = text.partition(PROBLEM)[2] or text
                 refused += [text] if "urn" in entry else _reasons(text)
@@ -118,8 +118,8 @@ def _reasons(error: str) -> list[str]:
     return [error] if "Traceback" in error else re.split(r"\n(?! )", error)
 
 
-def _together(changes: Iterable[Change]) -> Sequence[Change]:
-    """Worst first, and one entry for all things of a kind to which the same happens."""
+def _grouped(changes: Iterable[Change]) -> Sequence[Change]:
+    """Sort the changes worst first, and merge equal changes to subjects of one kind."""
     found: dict[Change, list[str]] = {}
     for change in sorted(changes, key=lambda one: one.impact):
         found.setdefault(replace(change, names=()), []).extend(change.names)

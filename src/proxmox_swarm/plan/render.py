@@ -1,4 +1,4 @@
-"""A plan as people and programs read it."""
+"""Render a plan as text, Markdown or JSON."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ NO_STATE = "made without the state, so changes and deletions are not shown"
 
 
 def headline(plan: Plan) -> str:
-    """What happens in one line."""
+    """A one-line summary."""
     if plan.not_refreshed:
         return f"not refreshed ({plan.not_refreshed}), so changes made by hand are not shown; {_outcome(plan)}"
     return f"{NO_STATE}; {_outcome(plan)}" if plan.without_state else _outcome(plan)
@@ -50,13 +50,13 @@ def _outcome(plan: Plan) -> str:
 
 
 def as_json(plan: Plan) -> str:
-    """For programs; ``impact`` is a word."""
+    """Render as JSON; ``impact`` is a name."""
     changes = [{**asdict(change), "impact": change.impact.name.lower()} for change in plan.changes]
     return json.dumps({"headline": headline(plan), **asdict(plan), "changes": changes}, indent=2, ensure_ascii=False)
 
 
 def as_text(plan: Plan) -> str:
-    """For a terminal, or a log."""
+    """Render for a terminal or a log."""
     lines = [f"{plan.stack}: {headline(plan)}"]
     lines += [f"refused   {_line(text)}" for text in plan.refused]
     for change in plan.changes:
@@ -68,7 +68,7 @@ def as_text(plan: Plan) -> str:
 
 
 def as_markdown(plan: Plan, limit: int = LIMIT) -> str:
-    """For a comment on a pull request: what is the matter at once, its details folded, no longer than a comment may be."""
+    """Render a pull request comment: the summary first, details folded, within the length limit."""
     text = f"### Stack {_code(plan.stack)}: {headline(plan)}\n"
     left_out = 0
     for block in _blocks(plan):
@@ -97,13 +97,13 @@ def _blocks(plan: Plan) -> Iterator[str]:
 
 
 def _subject(change: Change) -> str:
-    """In a table, where a bar is one also in code."""
+    """Escape a subject for a table, where a bar ends a cell even in code."""
     names = ", ".join(map(_code, change.names)).replace("|", "\\|")
     return f"{_plain(change.kind)} {names}".strip()
 
 
 def _summary(change: Change) -> str:
-    """Inside of HTML, where Markdown does not count."""
+    """Escape text for HTML, where Markdown does not apply."""
     names = ", ".join(change.names[:3]) + (f" and {len(change.names) - 3} more" if len(change.names) > 3 else "")
     return f"{len(change.fields)} value{'s' * (len(change.fields) > 1)} of {_html(_line(f'{change.kind} {names}'))}"
 
@@ -114,7 +114,7 @@ def _field(field: Field) -> str:
 
 
 def _code(text: str) -> str:
-    """Text that stays as it is."""
+    """Format text as inline code."""
     text = _line(text)
     fence = "`" * (max((len(run) for run in re.findall("`+", text)), default=0) + 1)
     space = " " if "`" in text else ""
@@ -122,7 +122,7 @@ def _code(text: str) -> str:
 
 
 def _plain(text: str) -> str:
-    """Text in which nothing is Markdown, HTML or a mention of somebody."""
+    """Escape Markdown, HTML and mentions."""
     text = re.sub(r"([\\`*_\[\]~|$])", r"\\\1", _html(_line(text)))
     # At the start of a line these would begin a heading, a list or a rule.
     return re.sub(r"^(\d+(?=[.)])|(?=[-+=#]))", r"\1\\", text)
@@ -138,5 +138,5 @@ def _value(value: str | None) -> str:
 
 
 def _line(text: str) -> str:
-    """On one line, without what a terminal would take for a command."""
+    """Join text into one line without terminal control characters."""
     return "".join(sign if sign.isprintable() else " " for sign in " ".join(text.split()))

@@ -1,4 +1,4 @@
-"""What becomes of services, and of what they use."""
+"""Changes to services, secrets, configs and networks."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def of_services(steps: Sequence[Step]) -> Iterator[Change]:
 
 
 def pinned(state: Json) -> Callable[[str], list[str]]:
-    """For a node the services that a constraint keeps on it."""
+    """The services that a constraint keeps on each node."""
     found: dict[str, list[str]] = {}
     for resource in resources_of(state):
         if resource["type"] == SERVICE:
@@ -99,7 +99,7 @@ def _service(step: Step) -> Change | None:
 
 
 def _restart(name: str, service: Mapping[str, Any], why: str, fields: tuple[Field, ...] = ()) -> Change:
-    """How an update goes over the tasks, by the service's own settings."""
+    """Describe how an update restarts the service's tasks."""
     update = service.get("update_config") or {}
     at_once = int(update.get("parallelism", 1))
     counted = service.get("mode") == "replicated" and not has_external_replicas(service)

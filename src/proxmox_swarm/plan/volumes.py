@@ -1,4 +1,4 @@
-"""What becomes of volumes. The program logs most of it, so that plain ``pulumi preview`` shows it too."""
+"""Changes to volumes. The program logs most of them, so that plain ``pulumi preview`` shows them too."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the declared stacks consist of, read without running Pulumi."""
+"""Read the declared stacks' Compose files without running Pulumi."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ class Declaration:
 
 
 def read_declaration(stack: str, project: Path) -> Declaration:
-    """As much as can be read. Raises CommandError where the nodes are not known at all, or there is no cluster."""
+    """Read as much of the declaration as possible. Raises CommandError if the nodes are unknown or there is no cluster."""
     warnings = []
     settings, unusable = None, None
     try:

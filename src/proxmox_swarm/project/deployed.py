@@ -1,4 +1,4 @@
-"""What `up` has deployed, out of a stack's state; and a local copy of it for when the state cannot be read.
+"""Read what `up` deployed from a stack's state, and keep a local copy for when the state is unreadable.
 
 The copy holds names, addresses and public host keys, and no secret.
 """
@@ -17,7 +17,7 @@ from pydantic import TypeAdapter
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.runner.run import run_folder
 from proxmox_swarm.runner.stack import ROOT, SIGNATURE, Stack
-from proxmox_swarm.runner.state import HOST_STATE, MEMBER, OURS, Json, booted, name_of, resources_of
+from proxmox_swarm.runner.state import HOST_STATE, MEMBER, OURS, Json, booted_nodes, name_of, resources_of
 from proxmox_swarm.swarm.services.expected import ExpectedService
 from proxmox_swarm.swarm.services.labels import has_external_replicas
 from proxmox_swarm.swarm.status.report import DeclaredNode
@@ -40,7 +40,7 @@ class Deployed:
 
 
 def of_state(state: Json) -> Deployed | None:
-    """None for a stack without a cluster."""
+    """What a state has deployed; None for a stack without a cluster."""
     resources = [resource for resource in resources_of(state) if not resource.get("delete")]
     outputs: Json = next((r.get("outputs") or {} for r in resources if r["type"] == ROOT), {})
     if "clusterId" not in outputs:
@@ -114,7 +114,7 @@ def _recorded_service(resource: Json) -> ExpectedService:
 def _nodes(state: Json, outputs: Json) -> tuple[DeclaredNode, ...]:
     """The nodes of the last `up` that ended. A later one that failed may have given a node another address or key."""
     of_type = {(r["type"], name_of(r)): r for r in resources_of(state) if not r.get("delete")}
-    targets = {target.node: target for target in booted(state)}
+    targets = {target.node: target for target in booted_nodes(state)}
     found = []
     for node in outputs.get("nodes") or ():
         name = node["name"]

@@ -1,4 +1,4 @@
-"""The nodes of a stack and the way to each: what settings declare, with the host keys and the swarm's id of its outputs."""
+"""A stack's nodes and their SSH targets, from the settings and the stack's outputs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from proxmox_swarm.swarm.status.report import DeclaredNode
 
 @dataclass(frozen=True)
 class RecordedManager:
-    """A manager as the last `up` that ended has left it, whatever settings say since. ``vm_id`` None: no machine of ours."""
+    """A manager as of the last finished `up`. ``vm_id`` is None if its machine is not managed."""
 
     target: Target
     vm_id: int | None
@@ -51,7 +51,7 @@ class StackNodes:
 
     @property
     def all_managers(self) -> list[Target]:
-        """Every place where a manager may be at work: the declared ones, then recorded ones that are not declared there.
+        """Every target where a manager may run: the declared ones, then those that are only recorded.
 
         One that no `up` has brought up has no host key.
         """
@@ -62,7 +62,7 @@ class StackNodes:
 
     @property
     def manager_machines(self) -> list[tuple[str, int]]:
-        """Name and VM id of every machine that a manager may be at work on: the recorded ones first, each once."""
+        """The name and VM id of every machine where a manager may run, recorded ones first."""
         recorded = [(manager.target.node, manager.vm_id) for manager in self.recorded if manager.vm_id is not None]
         return list(dict.fromkeys([*recorded, *((node.name, node.vm_id) for node in self.settings.managers)]))
 
@@ -72,7 +72,7 @@ class StackNodes:
         return [self._declared(node) for node in self.settings.nodes.values()]
 
     def target(self, name: str) -> Target:
-        """The way to one node. Raises CommandError for a name that is not declared, or has no known host key."""
+        """A node's SSH target. Raises CommandError if it is not declared or its host key is unknown."""
         if name not in self.settings.nodes:
             known = ", ".join(self.settings.nodes)
             raise CommandError(f"stack {self.settings.stack} declares no node {name}; it has: {known}")
@@ -119,7 +119,7 @@ def stack_nodes(stack: str, project: Path) -> StackNodes:
 
 
 def of_outputs(settings: Settings, outputs: Mapping[str, Any]) -> StackNodes:
-    """The same from outputs that were read already. Raises CommandError where there is no cluster in them."""
+    """The nodes of a stack whose outputs were already read. Raises CommandError if it has no cluster."""
     if "clusterId" not in outputs:
         raise CommandError(f"stack {settings.stack} has no cluster yet. Run `{hints.up(settings.stack)}` first")
     ids = {node["name"]: node["id"] for node in outputs.get("nodes") or [] if node.get("id")}

@@ -1,1 +1,1 @@
-"""The Pulumi CLI run on a stack: what is done before, how it is shown, what a killed run leaves behind."""
+"""Run the Pulumi CLI on a stack: locks, exclusions, progress, and cleanup after a killed run."""

@@ -1,4 +1,4 @@
-"""Where a stack's state is kept and what encrypts its secrets: found, or set up with a person at the terminal."""
+"""Find or create a stack's Pulumi backend and passphrase."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from proxmox_swarm.runner.environment import (
     config_home,
     environment_file,
     has_proxmox_credentials,
-    keep,
     pulumi_home,
+    save_variables,
     use_environment,
     use_tools,
 )
@@ -29,7 +29,7 @@ PASSPHRASE = ("PULUMI_CONFIG_PASSPHRASE", "PULUMI_CONFIG_PASSPHRASE_FILE")
 
 
 def has_backend(project: Path, environment: Mapping[str, str]) -> bool:
-    """Whether Pulumi knows where its state is: by the environment, the project or a login."""
+    """Whether a backend is configured by the environment, the project or a login."""
     if _names_backend(project, environment):
         return True
     logins = pulumi_home(environment) / "credentials.json"
@@ -37,7 +37,7 @@ def has_backend(project: Path, environment: Mapping[str, str]) -> bool:
 
 
 def _names_backend(project: Path, environment: Mapping[str, str]) -> bool:
-    """Whether a backend was chosen for this project. A login may be left from any other."""
+    """Whether a backend is configured for this project. A login may belong to another project."""
     if environment.get("PULUMI_BACKEND_URL") or environment.get("PULUMI_ACCESS_TOKEN"):
         return True
     return bool((top_level(project / "Pulumi.yaml").get("backend") or {}).get("url"))
@@ -61,7 +61,7 @@ def has_state(stack: Stack) -> bool:
 
 
 def require_backend(stack: str, project: Path, *, terminal: bool, set_up: bool) -> None:
-    """Make sure that there is a backend and a passphrase; with ``set_up`` a person at a ``terminal`` may have them made.
+    """Require a backend and a passphrase. With ``set_up`` and a ``terminal``, offer to create them.
 
     Raises CommandError that says what to set.
     """
@@ -75,7 +75,7 @@ def require_backend(stack: str, project: Path, *, terminal: bool, set_up: bool) 
                 f"`{hints.up(stack)}` in a terminal offers to do that"
             )
         make_backend(stack)
-    if _wants_passphrase(stack, project) and not any(name in os.environ for name in PASSPHRASE):
+    if _needs_passphrase(stack, project) and not any(name in os.environ for name in PASSPHRASE):
         if not terminal:
             raise CommandError(f"stack {stack} has no passphrase: set PULUMI_CONFIG_PASSPHRASE_FILE in {file}")
         os.environ[PASSPHRASE[0]] = _ask_secret(f"Passphrase of stack {stack}'s secrets")
@@ -110,8 +110,8 @@ def data_home() -> Path:
     return Path(os.environ.get("XDG_DATA_HOME") or Path.home() / ".local" / "share") / "proxmox-swarm"
 
 
-def _wants_passphrase(stack: str, project: Path) -> bool:
-    """Whether secrets are encrypted with a passphrase: not in Pulumi Cloud, nor with a key of a cloud's."""
+def _needs_passphrase(stack: str, project: Path) -> bool:
+    """Whether secrets are encrypted with a passphrase rather than by Pulumi Cloud or a key service."""
     file = project / f"Pulumi.{stack}.yaml"
     provider = top_level(file).get("secretsprovider") if file.exists() else None
     scheme = os.environ.get("PULUMI_BACKEND_URL", "").partition("://")[0]
@@ -119,7 +119,7 @@ def _wants_passphrase(stack: str, project: Path) -> bool:
 
 
 def make_backend(stack: str) -> None:
-    """Make a folder for the state and a passphrase, and use them from now on: the stack's environment file names them."""
+    """Create a state folder and a passphrase, and record both in the stack's environment file."""
     state = data_home() / "state"
     state.mkdir(parents=True, exist_ok=True, mode=0o700)
     config_home().mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -134,7 +134,7 @@ def make_backend(stack: str) -> None:
         )
         if token:
             lines["PROXMOX_VE_API_TOKEN"] = token
-    file = keep(stack, lines)
+    file = save_variables(stack, lines)
     use_environment(stack, os.environ)
     typer.echo(f"written: {file}. Keep copies of {passphrase} and {state}, apart: one is of no use without the other")
 
@@ -144,7 +144,7 @@ def _ask_secret(question: str) -> str:
 
 
 def _write(file: Path, text: str) -> None:
-    """Write a file that nobody else can read, at any moment."""
+    """Write a file that only its owner can read, from its creation on."""
     file.touch(mode=0o600)
     file.chmod(0o600)
     file.write_text(text)

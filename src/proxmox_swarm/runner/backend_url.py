@@ -1,4 +1,4 @@
-"""The address of a backend: its password kept where nothing prints it, and what servers of one's own need beside it."""
+"""Backend URLs: keep their password out of output, and set the options that self-hosted servers need."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _OWN_S3 = {"AWS_EC2_METADATA_DISABLED": "true", "AWS_RESPONSE_CHECKSUM_VALIDATIO
 
 
 def prepare(environment: MutableMapping[str, str]) -> None:
-    """Complete the environment for the backend that it names. Raises CommandError for an address that cannot be read.
+    """Add the variables that the configured backend needs. Raises CommandError for an invalid URL.
 
     Pulumi prints the whole address when a database does not answer, so the password is taken out of it.
     """
@@ -36,7 +36,7 @@ def prepare(environment: MutableMapping[str, str]) -> None:
 
 
 def without_password(url: str) -> tuple[str, str]:
-    """The address as it may be shown, and its password; empty where it has none. Raises CommandError."""
+    """Split a URL into a printable URL and its password, which may be empty. Raises CommandError."""
     if not url.startswith(_POSTGRES):
         return url, ""
     try:

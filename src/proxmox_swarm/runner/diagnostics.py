@@ -1,4 +1,4 @@
-"""Errors that Pulumi tells beside those that matter."""
+"""Filter the errors that Pulumi reports."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ WRAPPING = re.compile(
 
 
 def reason(error: str) -> str:
-    """The text of an error without what stands around it; the same for each of the times that it is told."""
+    """The text of an error without its wrapping, so that repeats compare equal."""
     return WRAPPING.sub("", error.strip())
 
 
-def tells_nothing(error: str) -> bool:
-    """Whether the text of an error needs nobody's attention."""
+def is_noise(error: str) -> bool:
+    """Whether an error needs no attention."""
     text = error.strip()
     return text in AFTERTHOUGHTS or UNHANDLED in text or text.endswith(SLOW_PLUGIN)

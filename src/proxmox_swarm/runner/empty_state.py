@@ -1,4 +1,4 @@
-"""A preview that needs nothing: no lab, no network, no credentials, no state. For pull requests and first looks."""
+"""Preview against an empty state, without lab, network or credentials."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import machines, sessions
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import PROJECT, refusing
+from proxmox_swarm.runner.stack_settings import PROJECT, file_errors
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.stackfile import ENCRYPTED, read_stack_file
 from proxmox_swarm.settings.yaml_values import read_yaml
 from proxmox_swarm.toolchain import Toolchain, keep_no_logs
 
 
-def preview_from_nothing(
+def preview_without_state(
     stack: Stack, tools: Toolchain, options: Sequence[str], output: IO[bytes] | None = None
 ) -> int:
-    """Compare what a stack declares with an empty state; returns Pulumi's exit status, ``output`` gets what it prints.
+    """Preview against an empty state and return Pulumi's exit status. ``output`` receives its output.
 
     Backend, passphrase and the copy of the stack's file are thrown away, so that nothing in the project changes.
     """
@@ -65,8 +65,8 @@ def preview_from_nothing(
 
 
 def _config(source: Path) -> Any:
-    """The settings in a stack's file, without the salt or key beside them: only the operators can open those."""
-    with refusing(source):
+    """The settings in a stack's file, without the encryption salt or key, which only operators can use."""
+    with file_errors(source):
         read_stack_file(source, PROJECT)  # Pulumi's own refusals name no line
         content = read_yaml(source)
     return content.get("config") or {} if isinstance(content, dict) else {}

@@ -1,4 +1,4 @@
-"""The environment that Pulumi, the program and the provider need for a stack: the shell's, the stack's file, our tools.
+"""Build a stack's environment from the shell, the stack's environment file and the toolchain.
 
 The program reads it in this process too, Proxmox VE's credentials for one, so it is this process's own that is completed.
 """
@@ -35,7 +35,7 @@ _FOR_HOSTS = ("PROXMOX_VE_SSH_AGENT", "PROXMOX_VE_SSH_PRIVATE_KEY", "PROXMOX_VE_
 
 
 def use_environment(stack: str, environment: MutableMapping[str, str]) -> None:
-    """Add what the stack's environment file says and the environment does not. Raises CommandError for a bad file.
+    """Add the variables of the stack's environment file that are not set. Raises CommandError for an invalid file.
 
     ``lab exec`` has made an environment that is complete.
     """
@@ -52,19 +52,19 @@ def use_environment(stack: str, environment: MutableMapping[str, str]) -> None:
 
 
 def _use_key_for_hosts(environment: MutableMapping[str, str]) -> None:
-    """Without an SSH agent bpg's provider wants the key itself: it gets the one that opens the nodes too."""
+    """Without an SSH agent, give the Proxmox VE provider the nodes' private key."""
     key = environment.get("PROXMOX_SWARM_SSH_KEY")
     if key and not any(name in environment for name in _FOR_HOSTS) and Path(key).is_file():
         environment["PROXMOX_VE_SSH_PRIVATE_KEY"] = Path(key).read_text()
 
 
 def environment_file(stack: str) -> Path:
-    """Where a stack's environment is kept."""
+    """The path of a stack's environment file."""
     return config_home() / f"{stack}.env"
 
 
-def keep(stack: str, values: Mapping[str, str]) -> Path:
-    """Write values into the stack's environment file, which nobody else can read; its other lines stay."""
+def save_variables(stack: str, values: Mapping[str, str]) -> Path:
+    """Set variables in the stack's private environment file, keeping its other lines."""
     file = environment_file(stack)
     file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     file.touch(mode=0o600)
@@ -75,7 +75,7 @@ def keep(stack: str, values: Mapping[str, str]) -> Path:
 
 
 def config_home() -> Path:
-    """The user's folder for it."""
+    """The user's configuration folder."""
     return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config") / "proxmox-swarm"
 
 
@@ -93,7 +93,7 @@ def _read(file: Path) -> dict[str, str]:
 
 
 def use_tools(environment: MutableMapping[str, str], say: Callable[[str], None] | None = None) -> toolchain.Toolchain:
-    """Put Pulumi and the Docker CLI on the path; ``link_plugins`` of what is returned does the rest for a home of Pulumi's.
+    """Put Pulumi and the Docker CLI on the path. Call ``link_plugins`` on the result to install the plugins.
 
     With ``say`` they are downloaded or built where they are missing, else that is a CommandError. Raises ToolchainError.
     """
@@ -108,7 +108,7 @@ def use_tools(environment: MutableMapping[str, str], say: Callable[[str], None] 
 
 
 def open_stack(name: str, project: Path) -> Stack:
-    """A stack whose state is read or edited, with the checked CLI. Raises CommandError where that is missing.
+    """Open a stack to read or edit its state. Raises CommandError if the Pulumi CLI is missing.
 
     An older CLI drops what it does not know from a state, such as the triggers that rebuild a VM.
     """
@@ -122,7 +122,7 @@ def pulumi_home(environment: Mapping[str, str]) -> Path:
 
 
 def has_proxmox_credentials(environment: Mapping[str, str]) -> bool:
-    """Whether Proxmox VE can be asked anything."""
+    """Whether the environment has credentials for Proxmox VE."""
     return bool(environment.get("PROXMOX_VE_API_TOKEN") or environment.get("PROXMOX_VE_USERNAME"))
 
 

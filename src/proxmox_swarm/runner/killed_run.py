@@ -1,26 +1,26 @@
-"""What a run that was killed leaves in state and on Proxmox VE: a lock, operations it never finished, half-made machines."""
+"""The lock and the pending operations that a killed run leaves in the state."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from proxmox_swarm.runner.lock import refusal
+from proxmox_swarm.runner.lock import locked_error
 from proxmox_swarm.runner.sessions import alive
 from proxmox_swarm.runner.stack import Stack
 
 
 def release_lock(stack: Stack) -> bool:
-    """Cancel the stack's locks when the processes that took them are dead; refuse while one lives. Whether there were any."""
+    """Release the stack's locks if their processes are dead, and return whether there were any. Refuses if one is alive."""
     locks = stack.locks()
     for lock in locks:
         if not lock.is_here or alive(lock.pid):
-            raise refusal(stack.name, lock)
+            raise locked_error(stack.name, lock)
     if locks:
         stack.run("cancel", "--yes")  # takes away all of them
     return bool(locks)
 
 
-def unfinished(state: dict[str, Any]) -> list[str]:
-    """The URNs of operations that the state still calls pending."""
+def pending_urns(state: dict[str, Any]) -> list[str]:
+    """The URNs of the state's pending operations."""
     pending: list[dict[str, Any]] = state.get("pending_operations") or []
     return [operation["resource"]["urn"] for operation in pending]

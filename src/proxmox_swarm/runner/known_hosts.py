@@ -1,4 +1,4 @@
-"""The nodes' pinned host keys, where ``ssh`` and ``docker`` look for them."""
+"""Write the nodes' pinned host keys to the known-hosts file of ``ssh`` and ``docker``."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def write_known_hosts(stack: Stack) -> Path:
 
 
 def pin(wanted: Sequence[str]) -> Path:
-    """Put these lines into the known-hosts file, in the place of others for the same addresses. Returns the file."""
+    """Add lines to the known-hosts file, replacing those of the same addresses. Returns the file."""
     addresses = {entry.split()[0] for entry in wanted}
     file = known_hosts_file()
     file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

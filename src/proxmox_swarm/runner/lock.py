@@ -1,4 +1,4 @@
-"""A stack's lock: who holds it, and what a person is told who comes second."""
+"""Pulumi's stack locks, and the error for a stack that is locked."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Lock:
 
     @classmethod
     def of(cls, kept: dict[str, Any]) -> Lock:
-        """Out of what the CLI keeps in the backend, or has told."""
+        """Parse a lock as the backend stores it or the CLI reports it."""
         since = str(kept.get("timestamp", ""))
         # Nanoseconds are more than Python reads.
         if moment := re.fullmatch(r"(.{19})(?:\.\d+)?(Z|[+-]\d\d:\d\d)", since):
@@ -35,17 +35,17 @@ class Lock:
 
     @property
     def is_here(self) -> bool:
-        """Whether this machine can say if the process lives."""
+        """Whether the lock's process ran on this machine."""
         return self.hostname == socket.gethostname()
 
 
-def told_in(said: str) -> list[Lock]:
-    """The locks that the CLI names in what it said; none where it failed of something else."""
+def locks_in(said: str) -> list[Lock]:
+    """The locks named in the CLI's output; none if it failed for another reason."""
     return [Lock.of(found.groupdict()) for found in _TOLD.finditer(said)]
 
 
-def refusal(stack: str, lock: Lock) -> CommandError:
-    """What the second of two people is told: who is at work, since when, and what to do if that run is dead."""
+def locked_error(stack: str, lock: Lock) -> CommandError:
+    """The error for a locked stack: who holds the lock, since when, and what to do if that run is dead."""
     who = (
         f"stack {stack} is being changed by {lock.username} on {lock.hostname} since {lock.since} (process {lock.pid})"
     )

@@ -102,7 +102,7 @@ def start(settings: Settings, names: Sequence[str], say: Callable[[str], None]) 
 
 
 def _require_own_vm(settings: Settings, name: str, guest: Guest | None) -> Guest:
-    """The node's own machine and nobody else's."""
+    """Return the guest if it is this node's VM. Raises CommandError."""
     vm_id = settings.nodes[name].vm_id
     if guest is None:
         raise CommandError(f"{name}: Proxmox VE has no machine {vm_id}; `{hints.up(settings.stack)}` makes it")
@@ -113,7 +113,7 @@ def _require_own_vm(settings: Settings, name: str, guest: Guest | None) -> Guest
 
 
 def locked_disk_holders(settings: Settings, state: Json) -> list[str]:
-    """VMs that own data disks and that a backup has at work, which starts them, paused: they would seem to run.
+    """The VMs that own data disks and are locked. A backup starts them paused, so they would appear to run.
 
     Raises ProxmoxError.
     """
@@ -145,7 +145,7 @@ def wait_for_tasks(state: dict[str, Any], settings: Settings, offline: Collectio
 
 
 def remove_unfinished(state: dict[str, Any], settings: Settings) -> list[str]:
-    """Remove machines whose creation was never finished: made with an earlier run's settings, maybe half imported.
+    """Remove VMs whose creation was interrupted: they may have outdated settings or a partly imported disk.
 
     Only a VM that carries a claim held by this stack's own state is touched, and none that the state holds as made: a change
     that was interrupted is no reason to lose a machine. Proxmox VE goes on with a task when its client is gone, so the VM's

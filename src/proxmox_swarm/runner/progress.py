@@ -1,4 +1,4 @@
-"""``pulumi up`` in a few lines: machines, managers, workers, stacks, each said when it is done."""
+"""Summarize ``pulumi up`` in one line for each finished group: machines, managers, workers, stacks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from proxmox_swarm.host.public_keys import ADDED, KEPT, REVOKED
-from proxmox_swarm.runner.diagnostics import reason, tells_nothing
+from proxmox_swarm.runner.diagnostics import is_noise, reason
 from proxmox_swarm.runner.machines import advice
 from proxmox_swarm.runner.sessions import HEARTBEAT
 from proxmox_swarm.settings.model import Settings
@@ -53,7 +53,7 @@ WAITS = {
 
 @dataclass
 class Progress:
-    """Fed with Pulumi's engine events in the order they happen; calls ``say`` with finished lines."""
+    """Turns Pulumi's engine events into progress lines, which it passes to ``say``."""
 
     settings: Settings
     say: Callable[[str], None]
@@ -85,7 +85,7 @@ class Progress:
         ]
 
     def feed(self, line: str | bytes) -> None:
-        """Take one line of the event log."""
+        """Process one line of the event log."""
         event = json.loads(line)
         if begun := event.get("resourcePreEvent"):
             self._begun(begun["metadata"])
@@ -100,7 +100,7 @@ class Progress:
             self._diagnostic(diagnostic)
 
     def tick(self) -> None:
-        """Say what is being waited for, if nothing was said for a while."""
+        """Print what the run is waiting for, if nothing was printed for a while."""
         now = time.monotonic()
         if now - self._last_said < HEARTBEAT:
             return
@@ -108,7 +108,9 @@ class Progress:
         for urn, doing in self._running.items():
             names.setdefault(doing, []).append(urn.rpartition("::")[2])
         text = "; ".join(f"{', '.join(found)}: {doing}" for doing, found in names.items())
-        self._say(line("waiting", text or "Pulumi is comparing the settings with the state", now - self.started))
+        self._say(
+            progress_line("waiting", text or "Pulumi is comparing the settings with the state", now - self.started)
+        )
 
     def _say(self, text: str) -> None:
         self._last_said = time.monotonic()
@@ -128,7 +130,7 @@ class Progress:
             self.steps[metadata["urn"]] = operation
         name = metadata["urn"].rpartition("::")[2]
         if operation == "delete" and (what := REMOVED.get(kind.removeprefix(DYNAMIC))):
-            self._say(line("removed", f"{what} {name}", time.monotonic() - self.started))
+            self._say(progress_line("removed", f"{what} {name}", time.monotonic() - self.started))
         if kind == STACK:
             self._stack(name)
         if not kind.startswith(DYNAMIC) or operation in UNFINISHED:
@@ -142,7 +144,7 @@ class Progress:
             self._waiting.pop(0)
 
     def _stack(self, stack: str) -> None:
-        """A stack's outputs come when all of its services stand."""
+        """Report a stack. Its outputs arrive when all its services have converged."""
         done = self._done.get(SERVICE, {})
         mine = {name: done.pop(name) for name in list(done) if name.startswith(f"{stack}_")}
         touched: dict[str, list[str]] = {}
@@ -150,7 +152,7 @@ class Progress:
             touched.setdefault(self._outcomes[name], []).append(name.removeprefix(f"{stack}_"))
         if touched:
             text = "; ".join(f"{', '.join(names)} {outcome}" for outcome, names in touched.items())
-            self._say(line("stack", f"{stack}: {text}", time.monotonic() - self._phase_start))
+            self._say(progress_line("stack", f"{stack}: {text}", time.monotonic() - self._phase_start))
             self._phase_start = time.monotonic()
 
     def _report(self) -> bool:
@@ -159,7 +161,7 @@ class Progress:
         if not all(name in done for name in names):
             return False
         if any(done[name] not in QUIET for name in names):
-            self._say(line(phase, self._told(phase, names, done), time.monotonic() - self._phase_start))
+            self._say(progress_line(phase, self._told(phase, names, done), time.monotonic() - self._phase_start))
         self._phase_start = time.monotonic()
         return True
 
@@ -180,16 +182,16 @@ class Progress:
         text = reason(_uncoloured(diagnostic["message"]))
         subject, _, words = text.partition(": ")
         if severity in {"info", "info#err"} and subject in SHOWN:
-            self._say(line(subject, words, time.monotonic() - self.started))
+            self._say(progress_line(subject, words, time.monotonic() - self.started))
         elif severity in {"info", "info#err"} and words.startswith((ADDED, REVOKED, KEPT, *NOTABLE)):
             self._say(f"{subject}: {words}")
         elif severity in {"info", "info#err"} and words:  # a provider's progress on one node
             for urn in self._running:
                 if DYNAMIC in urn and urn.endswith(f"::{subject}"):
                     self._running[urn] = words
-        if severity == "error" and not tells_nothing(text):
+        if severity == "error" and not is_noise(text):
             self.failed_urns.add(diagnostic.get("urn", ""))
-        if severity not in {"error", "warning"} or text in self.errors or tells_nothing(text):
+        if severity not in {"error", "warning"} or text in self.errors or is_noise(text):
             return
         if severity == "error":
             self.errors.append(text)
@@ -200,8 +202,8 @@ class Progress:
             self._say(f"→ {what_to_do}")
 
 
-def line(phase: str, text: str, seconds: float) -> str:
-    """One line of progress: what, how far, how long."""
+def progress_line(phase: str, text: str, seconds: float) -> str:
+    """Format a progress line: subject, detail and duration."""
     return f"{phase:<9} {text:<54} {seconds:>4.0f} s"
 
 

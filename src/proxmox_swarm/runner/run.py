@@ -1,4 +1,4 @@
-"""What every run on a stack begins with: it has the stack to itself, and what a killed run left is cleared."""
+"""The start of every run: lock the stack, clean up after a killed run, refresh."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from typing import Any
 
 from proxmox_swarm.common import hints, interrupts
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.runner import killed_run, machines, recorded, sessions, temp_folder
-from proxmox_swarm.runner.progress import line
+from proxmox_swarm.runner import killed_run, machines, sessions, state_updates, temp_folder
+from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
@@ -28,7 +28,7 @@ Confirm = Callable[[str], None]
 
 @dataclass(frozen=True)
 class Run:
-    """A run that has the stack to itself. ``record`` names its session for whoever comes after a kill."""
+    """A run that holds the stack's lock. ``record`` is the file that names its session, for cleanup after a kill."""
 
     stack: Stack
     record: Path
@@ -37,13 +37,13 @@ class Run:
 
 
 @contextmanager
-def begin(stack: Stack, say: Say, *, create: bool = False, cancelled: bool = False) -> Iterator[Run | None]:
-    """Have a stack to oneself, once what a killed run left at work is ended. None where there is no such stack to be had.
+def lock_stack(stack: Stack, say: Say, *, create: bool = False, cancelled: bool = False) -> Iterator[Run | None]:
+    """Lock the stack and stop processes left by a killed run. Yields None if the stack does not exist.
 
     ``create`` makes one that is not there; ``cancelled`` is a person's word that nobody works on it. Raises CommandError.
     """
     folder = run_folder(stack)
-    with _alone(folder, stack), _unlocked_when_terminated(stack):
+    with _local_lock(folder, stack), _unlocked_when_terminated(stack):
         record = folder / "session"
         sessions.end_session(record)
         temp_folder.remove(record)
@@ -55,16 +55,16 @@ def begin(stack: Stack, say: Say, *, create: bool = False, cancelled: bool = Fal
             yield Run(stack, record, {}, say)
             return
         if killed_run.release_lock(stack):
-            say(line("lock", "released: the process that held it is dead", 0))
+            say(progress_line("lock", "released: the process that held it is dead", 0))
         state = stack.deployment()
-        if killed_run.unfinished(state) and not cancelled:
+        if killed_run.pending_urns(state) and not cancelled:
             _require_dead(stack)
         _end_orphans(stack, say)
         yield Run(stack, record, state, say)
 
 
 def run_folder(stack: Stack) -> Path:
-    """A private folder for the record of the running session: of the lab for what is in it, of the user for all else."""
+    """The private folder for the session record: the lab's for its stacks, else the user's."""
     if lab := os.environ.get(hints.LAB_VARIABLE) if stack.name == hints.LAB or hints.in_lab() else None:
         return Path(lab) / "run" / ("" if stack.name == hints.LAB else stack.name)
     # Another checkout may have a stack of the same name, for another cluster.
@@ -73,20 +73,20 @@ def run_folder(stack: Stack) -> Path:
 
 
 def state_home() -> Path:
-    """The user's folder for what is kept between runs."""
+    """The user's folder for files that are kept between runs."""
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "proxmox-swarm"
 
 
 def refresh_state(
     run: Run, settings: Settings, excluded: Exclusions, options: Sequence[str] = (), *, shown: bool = False
 ) -> int:
-    """Learn what became of everything that is not excluded; after a kill, first clear what was never finished.
+    """Clean up after a killed run, then refresh everything that is not excluded.
 
     Returns Pulumi's exit status where its output is ``shown``, else raises CommandError with what it said.
     """
     started = time.monotonic()
     clear_killed_run(run, settings, excluded)
-    recorded.update(run.stack, settings, run.state)
+    state_updates.update(run.stack, settings, run.state)
     if held := [name for name in machines.locked_disk_holders(settings, run.state) if name not in excluded.names]:
         run.say(f"in use    {', '.join(held)}: a backup or the like is at work on it, so it is not compared")
     left = [*excluded.options, *exclusions.options_for(held)]
@@ -96,34 +96,34 @@ def refresh_state(
             return process.wait()
 
     def tick() -> None:
-        run.say(line("waiting", "the refresh is reading VMs, nodes and services", time.monotonic() - started))
+        run.say(progress_line("waiting", "the refresh is reading VMs, nodes and services", time.monotonic() - started))
 
     sessions.run_recorded(run.stack, run.record, *words, tick=tick)
     compared = len(settings.nodes) - len(excluded.all_nodes)
-    run.say(line("refresh", f"{compared} nodes compared with what is there", time.monotonic() - started))
+    run.say(progress_line("refresh", f"{compared} nodes compared with what is there", time.monotonic() - started))
     return 0
 
 
 def clear_killed_run(run: Run, settings: Settings, excluded: Exclusions) -> None:
     """Wait for the tasks that a killed run started in Proxmox VE, and remove the VMs that it did not finish."""
     started = time.monotonic()
-    if pending := killed_run.unfinished(run.state):
+    if pending := killed_run.pending_urns(run.state):
         exclusions.require_clearable(run.stack.name, run.state, excluded)
         machines.wait_for_tasks(run.state, settings, excluded.hosts)
         removed = ", ".join(machines.remove_unfinished(run.state, settings)) or "none"
         detail = f"{len(pending)} unfinished, half-made machines removed: {removed}"
-        run.say(line("repair", detail, time.monotonic() - started))
+        run.say(progress_line("repair", detail, time.monotonic() - started))
 
 
 def say_excluded(excluded: Exclusions, say: Say) -> None:
-    """Say what is not worked on, where there is any."""
+    """Print the excluded nodes, if any."""
     if excluded:
         say(f"excluded  {excluded}")
 
 
 @contextmanager
-def _alone(folder: Path, stack: Stack) -> Iterator[None]:
-    """One run at a time: a second one beside a living one would take its processes for leftovers."""
+def _local_lock(folder: Path, stack: Stack) -> Iterator[None]:
+    """Allow one run at a time on this machine: a second would take the first one's processes for leftovers."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     with (folder / "up.lock").open("a") as lock:
         try:
@@ -147,7 +147,7 @@ def _unlocked_when_terminated(stack: Stack) -> Iterator[None]:
 
 
 def _require_dead(stack: Stack) -> None:
-    """Refuse to clear up after a run that may live: Pulumi Cloud shows nobody's lock."""
+    """Refuse to clean up after a run that may be alive: Pulumi Cloud does not show locks."""
     if stack.tells_locks():
         return
     raise CommandError(
@@ -160,4 +160,8 @@ def _require_dead(stack: Stack) -> None:
 def _end_orphans(stack: Stack, say: Say) -> None:
     started = time.monotonic()
     if ended := sessions.end_orphans(stack.project):
-        say(line("processes", f"of the killed run ended: {', '.join(map(str, ended))}", time.monotonic() - started))
+        say(
+            progress_line(
+                "processes", f"of the killed run ended: {', '.join(map(str, ended))}", time.monotonic() - started
+            )
+        )

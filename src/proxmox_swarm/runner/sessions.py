@@ -1,4 +1,4 @@
-"""Pulumi's processes: each run is a session of its own, so that what outlives it can be ended by id.
+"""Run Pulumi in its own process session, so that processes which outlive it can be stopped by id.
 
 Killing the CLI leaves its plugins running, and they go on changing things (measured).
 """
@@ -29,8 +29,8 @@ HEARTBEAT = 25.0
 CAPTURED: Mapping[str, Any] = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
 
 
-def remember_session(record: Path, pid: int) -> None:
-    """Write down the session that process ``pid`` leads, whole or not at all."""
+def record_session(record: Path, pid: int) -> None:
+    """Atomically record the session that process ``pid`` leads."""
     temporary = record.with_name(record.name + ".new")
     temporary.write_text(f"{pid} {start_time(pid)} {_boot()}")
     temporary.replace(record)
@@ -38,7 +38,7 @@ def remember_session(record: Path, pid: int) -> None:
 
 @contextlib.contextmanager
 def session(record: Path, command: Sequence[str], stack: Stack, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
-    """A command in a session of its own, which ``record`` names while it lives; what it leaves running is ended."""
+    """Run a command in its own session, recorded in ``record``. Processes that it leaves behind are stopped."""
     with interrupts.held() as release:
         process = subprocess.Popen(
             command,
@@ -48,7 +48,7 @@ def session(record: Path, command: Sequence[str], stack: Stack, **options: Any) 
             **{"env": stack.environment, **options},
         )
         try:
-            remember_session(record, process.pid)
+            record_session(record, process.pid)
             release()
             yield process
         except interrupts.Terminated:
@@ -95,7 +95,7 @@ def _cancel(process: subprocess.Popen[Any]) -> None:
 
 
 def run_recorded(stack: Stack, record: Path, *words: str, tick: Callable[[], None] = lambda: None) -> None:
-    """Run a subcommand that changes the stack's state as a session of its own. Raises CommandError with what it said.
+    """Run a subcommand that changes the state in its own session. Raises CommandError with its output.
 
     ``tick`` is called every ``HEARTBEAT`` seconds while it runs.
     """
@@ -112,7 +112,7 @@ def run_recorded(stack: Stack, record: Path, *words: str, tick: Callable[[], Non
 
 
 def end_session(record: Path) -> None:
-    """End what still runs of the session that ``record`` names, then forget it."""
+    """Stop the remaining processes of the session in ``record``, then delete the record."""
     if not record.exists():
         return
     session, started, boot, *_ = [*record.read_text().split(), "", "", ""]
@@ -123,12 +123,12 @@ def end_session(record: Path) -> None:
 
 
 def end_orphans(project: Path) -> list[int]:
-    """End what a CLI that was killed left working in the project's folder; returns the ids of those processes."""
+    """Stop the plugins that a killed CLI left in the project's folder. Returns their process ids."""
     return _end_all(lambda: orphans(project))
 
 
 def orphans(project: Path) -> list[int]:
-    """Pulumi's plugins at work in the project's folder whose CLI is dead: nobody writes down what they do any more.
+    """The Pulumi plugins in the project's folder whose CLI is dead, so that their changes are no longer recorded.
 
     The CLI starts its plugins there, each with the address of its own engine, 127.0.0.1:port (measured with 3.259.0).
     """
@@ -165,7 +165,10 @@ def _below_cli(pid: int) -> bool:
 
 
 def _end_all(living: Callable[[], list[int]]) -> list[int]:
-    """End the processes that ``living`` names, gently first; returns their ids. Raises CommandError when some do not end."""
+    """Stop the processes that ``living`` returns, gracefully first, and return their ids.
+
+    Raises CommandError if some remain.
+    """
     first = members = living()
     for number in (signal.SIGTERM, signal.SIGKILL):
         for pid in members:
@@ -205,7 +208,7 @@ def start_time(pid: int) -> str:
 
 
 def alive(pid: int) -> bool:
-    """Whether the Pulumi that had this id still has it: ids are given out anew, most of all after a reboot.
+    """Whether this process id still belongs to Pulumi. Ids are reused, especially after a reboot.
 
     A dead process whose parent has not asked for its end yet is still listed (a zombie); that may last for ever where
     nobody adopts orphans.

@@ -1,4 +1,4 @@
-"""Running the Pulumi CLI on one stack, and reading what it leaves behind."""
+"""Run the Pulumi CLI on one stack, and read its state."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Stack:
         self.environment = dict(environment)
 
     def with_lenient_rules(self) -> Stack:
-        """The same for a run that may start the program and puts nothing new into the swarm."""
+        """Return this stack for a run that may start the program but deploys nothing new."""
         return Stack(self.name, self.project, with_lenient_rules(self.environment))
 
     def with_options(self, options: RunOptions) -> Stack:
@@ -49,21 +49,21 @@ class Stack:
         return ["pulumi", *words, "--stack", self.name, "--non-interactive"]
 
     def run(self, *words: str) -> str:
-        """Run a subcommand to its end and return what it printed. Raises CommandError with what it said."""
+        """Run a subcommand and return its standard output. Raises CommandError with its errors."""
         done = sessions.run(self.command(*words), self.project, self.environment, **sessions.CAPTURED)
         if done.returncode != 0:
             raise self.failed(words[0], done.stderr + done.stdout)
         return done.stdout
 
     def _ask(self, *words: str, folder: str | None = None) -> subprocess.CompletedProcess[str]:
-        """A subcommand that names no stack by an option; ``folder`` is where it runs, else in the project."""
+        """Run a subcommand without ``--stack``, in ``folder`` or the project."""
         command = ["pulumi", *words, "--non-interactive"]
         return sessions.run(command, Path(folder or self.project), self.environment, **sessions.CAPTURED)
 
     def failed(self, word: str, said: str) -> CommandError:
-        """The error for a subcommand that failed and said this."""
-        if locks := lock.told_in(said):
-            return lock.refusal(self.name, locks[0])
+        """The error for a subcommand that failed with this output."""
+        if locks := lock.locks_in(said):
+            return lock.locked_error(self.name, locks[0])
         return CommandError(f"`pulumi {word}` failed on stack {self.name}", _errors(said))
 
     def exists(self) -> bool:
@@ -102,7 +102,7 @@ class Stack:
             return self._ask("stack", "init", self.name, folder=folder)
 
     def outputs(self, *, secrets: bool = False) -> dict[str, Any]:
-        """The stack's outputs; of secret ones the values only where ``secrets`` are asked for."""
+        """The stack's outputs. Secret values are included only with ``secrets``."""
         if not secrets and (state := self._state_in_file()) is not None:
             root: dict[str, Any] = next((r for r in state.get("resources") or [] if r["type"] == ROOT), {})
             return {name: _without_secrets(value) for name, value in root.get("outputs", {}).items()}
@@ -118,7 +118,7 @@ class Stack:
         return state
 
     def _state_in_file(self) -> dict[str, Any] | None:
-        """The state out of a backend of files: the CLI takes two seconds to tell the same. None where it has to be asked."""
+        """Read the state from a file backend, which saves two seconds. None if the CLI must export it."""
         if "PULUMI_BACKEND_URL" not in self.environment or (folder := self.state_folder()) is None:
             return None
         try:
@@ -131,7 +131,7 @@ class Stack:
         return state
 
     def edit(self, change: Callable[[dict[str, Any]], bool], *, keep: Path | None = None) -> bool:
-        """Change the stack's state; ``change`` says whether it did. The CLI refuses that while the stack is locked.
+        """Edit the stack's state; ``change`` returns whether it changed anything. Fails while the stack is locked.
 
         ``keep`` is a file that gets the state as it was, for its owner's eyes, before anything is changed.
         """
@@ -146,7 +146,7 @@ class Stack:
         return changed
 
     def replace_state(self, exported: dict[str, Any]) -> None:
-        """Put a state, as ``stack export`` tells it, in place of the stack's own."""
+        """Replace the stack's state with an exported one."""
         with tempfile.TemporaryDirectory() as folder:
             file = Path(folder) / "state.json"
             file.touch(mode=0o600)
@@ -154,7 +154,7 @@ class Stack:
             self.run("stack", "import", "--file", str(file))
 
     def backend(self) -> str:
-        """Where the state is, as a URL without password: said by the environment, else by Pulumi.yaml or the last login."""
+        """The backend's URL without its password, from the environment, Pulumi.yaml or the last login."""
         if url := self.environment.get("PULUMI_BACKEND_URL"):
             return without_password(url)[0]
         done = self._ask("whoami", "--json")
@@ -173,11 +173,11 @@ class Stack:
         return self.project / place
 
     def tells_locks(self) -> bool:
-        """Whether it can be seen who works on the stack: not in Pulumi Cloud."""
+        """Whether the backend shows locks. Pulumi Cloud does not."""
         return not self.backend().startswith(("http://", "https://"))
 
     def locks(self) -> list[Lock]:
-        """Who holds the lock of a stack that exists; nobody where that cannot be seen. Raises CommandError."""
+        """The locks of an existing stack; none if the backend does not show them. Raises CommandError."""
         if (state := self.state_folder()) is not None:
             folder = state / LOCKS / _project_name(self.project) / self.name
             return [Lock.of(json.loads(file.read_text())) for file in folder.glob("*.json")] if folder.is_dir() else []
@@ -185,7 +185,7 @@ class Stack:
             return []
         # The CLI lists no locks. What takes one names those of others, and to make a stack that exists changes nothing.
         done = self._init_elsewhere()
-        if found := lock.told_in(done.stderr):
+        if found := lock.locks_in(done.stderr):
             return found
         if done.returncode != 0 and "already exists" not in done.stderr:
             raise CommandError(f"it is not known who works on stack {self.name}", done.stderr)
@@ -193,7 +193,7 @@ class Stack:
 
 
 def _errors(said: str) -> str:
-    """The lines of the CLI's output that say what went wrong, each once; all of it where none does, or on request."""
+    """The distinct error lines of the CLI's output; the whole output if there are none, or when debugging."""
     lines = [line.strip() for line in said.splitlines()]
     errors = list(dict.fromkeys(line for line in lines if line.startswith(("error:", "* "))))
     errors += dict.fromkeys(f"→ {what_to_do}" for line in errors if (what_to_do := advice(line)))
@@ -201,7 +201,7 @@ def _errors(said: str) -> str:
 
 
 def _without_secrets(value: Any) -> Any:
-    """A value of the state as ``pulumi stack output`` tells it."""
+    """A state value with secrets masked, as ``pulumi stack output`` prints it."""
     if isinstance(value, dict):
         return "[secret]" if SIGNATURE in value else {name: _without_secrets(inner) for name, inner in value.items()}
     return [_without_secrets(inner) for inner in value] if isinstance(value, list) else value

@@ -20,7 +20,7 @@ def read_settings(project: Path, stack: str, file: Path | None = None) -> Settin
     file = file or project / f"Pulumi.{stack}.yaml"
     if not file.exists():
         raise CommandError(f"there is no {file.name} in {project}: a stack is declared there, see docs/settings.md")
-    with refusing(file):
+    with file_errors(file):
         return reader.read_settings(file, project=PROJECT, stack=stack, base=project)
 
 
@@ -28,19 +28,19 @@ def require_within_limits(project: Path, stack: str) -> None:
     """Refuse settings that exceed a limit, before Pulumi reads them. Raises CommandError."""
     file = project / f"Pulumi.{stack}.yaml"
     if file.exists():
-        with refusing(file):
+        with file_errors(file):
             reader.check_limits(file, project=PROJECT, stack=stack, base=project)
 
 
 def top_level(file: Path) -> dict[str, Any]:
     """The content of one of Pulumi's files, for its own keys such as ``backend``. Raises CommandError."""
-    with refusing(file):
+    with file_errors(file):
         content = read_yaml(file)
     return content if isinstance(content, dict) else {}
 
 
 @contextmanager
-def refusing(file: Path) -> Iterator[None]:
+def file_errors(file: Path) -> Iterator[None]:
     """Turn the errors of reading a stack's file into a CommandError."""
     try:
         yield

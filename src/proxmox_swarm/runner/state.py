@@ -1,4 +1,4 @@
-"""Reading a stack's state as ``pulumi stack export`` tells it: whose a resource is, where it is, what it depends on."""
+"""Read an exported Pulumi state: which node a resource belongs to, its host and its dependencies."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ Json = dict[str, Any]
 
 
 def resources_of(state: Json) -> list[Json]:
-    """All that is recorded as made."""
+    """All recorded resources."""
     found: list[Json] = state.get("resources") or []
     return found
 
 
 def creating(state: Json) -> list[Json]:
-    """What was being made when the last run ended."""
+    """The resources that were being created when the last run ended."""
     pending: list[Json] = state.get("pending_operations") or []
     return [operation["resource"] for operation in pending if operation["type"] == "creating"]
 
@@ -55,20 +55,20 @@ def own_vms(state: Json) -> list[Json]:
 
 
 def claims(state: Json) -> set[str]:
-    """The words that mark this stack's VMs."""
+    """The claim ids that mark this stack's VMs."""
     outputs = (r.get("outputs") or {} for r in resources_of(state) if r["type"] == f"{OURS}Claim")
     return {found["claim"] for found in outputs if "claim" in found}
 
 
-def booted(state: Json) -> list[Target]:
-    """The way to each node that has booted."""
+def booted_nodes(state: Json) -> list[Target]:
+    """The SSH target of each node that has booted."""
     found = (r.get("inputs") or {} for r in resources_of(state) if r["type"] == HOST_STATE)
     return [Target(at["node"], at["address"], at["user"], at["host_key"]) for at in found if at.get("host_key")]
 
 
 def known_hosts(state: Json) -> list[str]:
-    """Their SSH host keys, as lines of a known-hosts file."""
-    return [f"{target.address} {target.host_key}" for target in booted(state)]
+    """The booted nodes' host keys, as lines of a known-hosts file."""
+    return [f"{target.address} {target.host_key}" for target in booted_nodes(state)]
 
 
 def host_of(resource: Json) -> str | None:
@@ -83,7 +83,7 @@ def name_of(resource: Json) -> str:
 
 
 def node_of(resource: Json) -> str | None:
-    """The node that a resource belongs to: its own word for it, else its component's name."""
+    """The node that a resource belongs to: its ``node`` input, else its component's name."""
     if node := (resource.get("inputs") or {}).get("node"):
         return str(node)
     parent = str(resource.get("parent") or "")
@@ -91,7 +91,7 @@ def node_of(resource: Json) -> str | None:
 
 
 def drop_references(resource: Json, urns: set[str]) -> bool:
-    """Take dependencies on these resources out of one in state; whether there were any."""
+    """Remove a resource's dependencies on these URNs. Returns whether there were any."""
     depends: list[str] = resource.get("dependencies") or []
     by_property: dict[str, list[str] | None] = resource.get("propertyDependencies") or {}
     kept = [urn for urn in depends if urn not in urns]
@@ -117,7 +117,7 @@ def unfinished_vms(state: dict[str, Any]) -> dict[str, int]:
 
 
 def recorded_hosts(state: Json) -> set[str]:
-    """The hosts on which a state has anything, finished or not."""
+    """The hosts that have a recorded or pending resource."""
     return {host for resource in [*resources_of(state), *creating(state)] if (host := host_of(resource))}
 
 

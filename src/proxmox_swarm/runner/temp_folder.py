@@ -14,8 +14,8 @@ from pathlib import Path
 
 
 @contextmanager
-def made(record: Path) -> Iterator[Path]:
-    """A private folder, noted beside the session's ``record``. Not there itself: sockets in it need a short path."""
+def created(record: Path) -> Iterator[Path]:
+    """Create a private folder and note it beside ``record``. It is elsewhere, because sockets need a short path."""
     folder = Path(tempfile.mkdtemp(prefix="")).absolute()
     _link(record).symlink_to(folder)
     try:

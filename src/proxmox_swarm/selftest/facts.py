@@ -1,4 +1,4 @@
-"""What a report says about the workstation, the hosts and the nodes. Every field is named here; nothing else is read."""
+"""Collect a report's facts about the workstation, the hosts and the nodes. Only the fields named here are read."""
 
 from __future__ import annotations
 
@@ -76,14 +76,16 @@ def hosts(settings: Settings, ask: Ask | None) -> list[Facts]:
     """Version, storages and bridges of each host; without the API, what SSH shows."""
 
     def host(name: str) -> Facts:
-        found = {"host": name, "all storages": _tried(lambda: _all_storages(Shell.of(settings, name, ask)))}
+        found = {"host": name, "all storages": _result_or_error(lambda: _all_storages(Shell.of(settings, name, ask)))}
         if ask is None:
             return found
         return {
             **found,
-            "version": _tried(lambda: _only(VERSION, ask(f"nodes/{name}/version"))),
-            "storages": _tried(lambda: [_only(STORAGE, entry) for entry in ask(f"nodes/{name}/storage")]),
-            "bridges": _tried(lambda: [_only(BRIDGE, e) for e in ask(f"nodes/{name}/network", type="any_bridge")]),
+            "version": _result_or_error(lambda: _only(VERSION, ask(f"nodes/{name}/version"))),
+            "storages": _result_or_error(lambda: [_only(STORAGE, entry) for entry in ask(f"nodes/{name}/storage")]),
+            "bridges": _result_or_error(
+                lambda: [_only(BRIDGE, e) for e in ask(f"nodes/{name}/network", type="any_bridge")]
+            ),
         }
 
     return all_answers(host, list(settings.proxmox.hosts))
@@ -96,7 +98,7 @@ def _all_storages(host: Shell) -> list[Facts]:
 
 
 def nodes(settings: Settings, targets: Mapping[str, Target], ask: Ask) -> list[Facts]:
-    """Each node's VM, and what the node says of itself if it runs."""
+    """Each node's VM and, if it runs, the node's own facts."""
     found = []
     for name, node in settings.nodes.items():
         facts: Facts = {"node": name, "host": node.host}
@@ -119,7 +121,7 @@ def failed_tasks(settings: Settings, ask: Ask) -> list[Facts]:
         logs = [ask(f"nodes/{host}/tasks/{task['upid']}/log", limit="5000")[-TASK_LINES:] for task in own]
         return [{**_only(TASK, task), "log": [line["t"] for line in log]} for task, log in zip(own, logs, strict=True)]
 
-    return [{"host": host, "tasks": tasks} for host in settings.proxmox.hosts if (tasks := _tried(of, host))]
+    return [{"host": host, "tasks": tasks} for host in settings.proxmox.hosts if (tasks := _result_or_error(of, host))]
 
 
 def shapes(settings: Settings, ask: Ask) -> Facts:
@@ -129,7 +131,7 @@ def shapes(settings: Settings, ask: Ask) -> Facts:
     paths = ("version", "nodes", "cluster/resources", f"{host}/storage", f"{host}/network", f"{host}/tasks")
     found = {}
     for path in (*paths, f"{vm}/config", f"{vm}/status/current"):
-        answer = _tried(ask, path.format(host=node.host, vm=node.vm_id))
+        answer = _result_or_error(ask, path.format(host=node.host, vm=node.vm_id))
         if not isinstance(answer, str):
             found[path] = _shape(answer if isinstance(answer, list) else [answer])
     return found
@@ -162,8 +164,8 @@ def _only(fields: Iterable[str], answer: Mapping[str, Any]) -> Facts:
     return {name: answer[name] for name in fields if name in answer}
 
 
-def _tried(read: Callable[..., Any], *arguments: str) -> Any:
-    """An answer, or the text of the error: a report is written when things fail."""
+def _result_or_error(read: Callable[..., Any], *arguments: str) -> Any:
+    """A result, or the text of the error: reports are written when things fail."""
     try:
         return read(*arguments)
     except ProxmoxError as error:

@@ -1,4 +1,4 @@
-"""What a test cluster has on Proxmox VE, found by its marker and not by its state, which a killed run leaves behind."""
+"""Find and remove a test cluster's resources on Proxmox VE by their marker, since a killed run leaves an incomplete state."""
 
 from __future__ import annotations
 

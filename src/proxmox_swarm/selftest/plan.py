@@ -1,4 +1,4 @@
-"""The throw-away cluster's settings: the stack's own surroundings, with VM ids and addresses that nothing uses."""
+"""The test cluster's settings: the stack's hosts and networks, with unused VM ids and addresses."""
 
 from __future__ import annotations
 
@@ -54,8 +54,8 @@ PROBED = 40
 
 
 @dataclass(frozen=True)
-class Wishes:
-    """What the command line says: how many nodes, on which hosts, and the last octet of the first address."""
+class Options:
+    """The command's options: the number of nodes, their hosts, and the last octet of the first address."""
 
     nodes: int = len(NODES)
     hosts: Sequence[str] = ()
@@ -81,7 +81,7 @@ def choose(
     project: Path,
     stack: Settings,
     ask: Ask,
-    wishes: Wishes,
+    wishes: Options,
     probe: Probe | None = None,
 ) -> Plan:
     """Plan a cluster beside ``stack``. Raises CommandError, ProxmoxError."""
@@ -147,7 +147,7 @@ def inherited(project: Path, stack: str) -> Config:
 
 
 def describe(settings: Settings) -> Iterator[str]:
-    """What the cluster uses, for the person who is asked."""
+    """Describe what the cluster uses, for the confirmation."""
     for node in settings.nodes.values():
         addresses = ", ".join(nic.address for nic in node.nics)
         yield (
@@ -159,7 +159,7 @@ def describe(settings: Settings) -> Iterator[str]:
     yield f"  one download of the image for each host; VMs and files are marked {settings.marker}"
 
 
-def _hosts(stack: Settings, wishes: Wishes) -> list[str]:
+def _hosts(stack: Settings, wishes: Options) -> list[str]:
     """The host of each node: different ones if possible, and first those that the stack uses."""
     if unknown := [name for name in wishes.hosts if name not in stack.proxmox.hosts]:
         known = ", ".join(stack.proxmox.hosts)
@@ -201,7 +201,7 @@ def _addresses(
     stack: Settings,
     nic: Nic,
     taken: Collection[str],
-    wishes: Wishes,
+    wishes: Options,
     probe: Probe,
 ) -> list[str]:
     """An address for each node on one network. Raises CommandError."""

@@ -22,7 +22,7 @@ REQUESTS = 8
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers as the module says."""
+    """Serves the container's name or test data."""
 
     def do_GET(self) -> None:
         """Send the name or the bytes."""
@@ -58,7 +58,7 @@ def get(address: str, port: int, path: str) -> bytes:
 
 
 def names(address: str, port: int) -> dict[str, object]:
-    """Who answers at an address."""
+    """The names of the containers that answer at an address."""
     try:
         return {"names": sorted({get(address, port, "/name").decode() for _ in range(REQUESTS)})}
     except (OSError, HTTPException) as error:

@@ -152,7 +152,7 @@ def cause(output: str, stack: str) -> str:
 
 
 def _write(file: Path, text: str) -> None:
-    """Write a private file, whole or not at all."""
+    """Write a private file atomically."""
     temporary = file.with_suffix(".new")
     temporary.touch(0o600)
     temporary.write_text(text)

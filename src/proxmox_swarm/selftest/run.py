@@ -18,7 +18,7 @@ from proxmox_swarm.proxmox.api.client import Client, ProxmoxError, open_client
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import facts, leftovers, report
-from proxmox_swarm.selftest.plan import Plan, Wishes, choose, describe
+from proxmox_swarm.selftest.plan import Options, Plan, choose, describe
 from proxmox_swarm.selftest.project import Interrupted, Project
 from proxmox_swarm.selftest.steps import STEPS, Cluster, Skipped, require
 from proxmox_swarm.settings import Settings
@@ -48,7 +48,7 @@ class Selftest:
         self._outcomes: list[Outcome] = []
         self._planned: tuple[Plan, Client] | None = None
 
-    def run(self, wishes: Wishes, confirm: Callable[[str], None] | None, *, keep: bool, file: Path | None) -> str:
+    def run(self, wishes: Options, confirm: Callable[[str], None] | None, *, keep: bool, file: Path | None) -> str:
         """Run the test and return its result. With ``keep`` it stops at the first failure. Raises CommandError."""
         settings = read_settings(self._folder, self._stack)
         self._report.add_settings(self._folder, settings)
@@ -77,7 +77,7 @@ class Selftest:
     def _clean_hint(self) -> str:
         return hints.command(self._stack, "selftest", "--clean")
 
-    def _check(self, settings: Settings, wishes: Wishes) -> str:
+    def _check(self, settings: Settings, wishes: Options) -> str:
         try:
             client = open_client(settings.proxmox)
         except ProxmoxError:
@@ -100,7 +100,7 @@ class Selftest:
         return require(found)
 
     def _live(self, plan: Plan, client: Client, *, keep: bool) -> None:
-        """Run the steps, and clean up however they end."""
+        """Run the steps, and always clean up."""
         try:
             self._project.create(plan)
             cluster = Cluster(self._project, plan, client, lambda line: self._say(f"    {line}"))

@@ -50,7 +50,7 @@ class Step:
 
 
 def require(findings: Iterable[Finding]) -> int:
-    """How many things were checked. Raises CommandError that lists those with a problem."""
+    """Return the number of checks. Raises CommandError that lists the failed ones."""
     found = list(findings)
     if wrong := [f"{f.what}: {f.problem}{f' → {f.fix}' if f.fix else ''}" for f in found if f.blocks]:
         raise CommandError(f"{len(wrong)} of {len(found)} checks failed", "\n".join(wrong))
@@ -141,7 +141,7 @@ class Cluster:
         return "swarm, service and file are back"
 
     def rebuild(self) -> str:
-        """Make a node again from the image."""
+        """Rebuild a node from the image."""
         node, swarm = self._subject, self._swarm_id()
         self._ssh(node).write_file(ON_BOOT_DISK, b"")
         self._config["nodes"][node.name]["generation"] = 2

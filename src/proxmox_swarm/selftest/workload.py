@@ -63,7 +63,7 @@ def write(folder: Path, settings: Settings, *, mesh: bool) -> Config:
 
 @dataclass(frozen=True)
 class OnNode:
-    """The service as one node has it. Each command may take ``timeout`` seconds, and raises HostError."""
+    """The test service on one node. Each command may take ``timeout`` seconds, and raises HostError."""
 
     ssh: Connection
     timeout: float
@@ -85,11 +85,11 @@ class OnNode:
         return self.ssh.check(command, input=data, sudo=True, timeout=self.timeout)
 
     def fetch(self, size: int) -> Any:
-        """Have the container read so many bytes from each other one; see :func:`probe.fetch`."""
+        """Make the container download data from each other one; see :func:`probe.fetch`."""
         return json.loads(self.inside(*PYTHON, "/probe.py", "fetch", SERVICE, str(size)))
 
     def names(self, address: str) -> Any:
-        """Have the node ask who answers on the published port of an address; see :func:`probe.names`."""
+        """Ask from the node which tasks answer on an address's published port; see :func:`probe.names`."""
         command = [*PYTHON, "-", "names", address, str(PUBLISHED)]
         return json.loads(self.ssh.check(command, input=_source(), timeout=self.timeout))
 

@@ -1,1 +1,1 @@
-"""From one address of a Proxmox VE host to settings and credentials: what ``proxmox-swarm setup`` is made of."""
+"""``proxmox-swarm setup``: create settings and credentials from the address of one Proxmox VE host."""

@@ -48,10 +48,10 @@ def say(text: str) -> None:
 
 
 class Answers:
-    """Gives each answer once, from where there is one."""
+    """Provides each answer once, from the file, the terminal or a default."""
 
     def __init__(self, file: Path | None) -> None:
-        """Raises CommandError for a file that is none."""
+        """Raises CommandError for an invalid file."""
         self._given: dict[str, Any] = {}
         self._person = file is None and sys.stdin.isatty()
         self._places: dict[str, str] = {}
@@ -72,7 +72,7 @@ class Answers:
         self._given = given
 
     def text(self, key: str, default: str | None = None, check: Callable[[str], object] = str) -> str:
-        """An answer that ``check`` takes; it raises ValueError for any other. Raises CommandError where there is none."""
+        """An answer that ``check`` accepts; ``check`` raises ValueError otherwise. Raises CommandError if there is none."""
         while True:
             given = self._answer(key, default)
             answer = " ".join(map(str, given)) if isinstance(given, list) else str(given)
@@ -108,11 +108,11 @@ class Answers:
         return size(self.text("memory", str(default), size))
 
     def given(self, key: str) -> Any:
-        """What the file says, or None."""
+        """The answer in the file, or None."""
         return self._given.get(key)
 
     def password(self, *, again: bool = False) -> str:
-        """The password, which no argument has: from the file, the environment, or typed unseen (always, ``again``)."""
+        """The password from the file, the environment or a hidden prompt. ``again`` always prompts."""
         known = self._given.get("password") or os.environ.get("PROXMOX_VE_PASSWORD")
         if known and not again:
             return str(known)
@@ -136,12 +136,12 @@ class Answers:
         return str(typer.prompt(question, hide_input=True))
 
     def agree(self, question: str) -> bool:
-        """Whether a person agrees; where none is asked, the file is the agreement."""
+        """Ask for confirmation. Without a terminal, the answers file counts as confirmation."""
         return typer.confirm(question, default=True) if self._person else True
 
     @property
     def person(self) -> bool:
-        """Whether somebody is at the terminal to be asked."""
+        """Whether questions can be asked at a terminal."""
         return self._person
 
     def _answer(self, key: str, default: str | None) -> Any:

@@ -1,4 +1,4 @@
-"""What this machine keeps of a Proxmox VE cluster: its token and its authorities."""
+"""The API token and CA certificates that this machine stores for a Proxmox VE cluster."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from proxmox_swarm.runner.environment import config_home, environment_file
 _BUNDLES = (Path("/etc/ssl/certs/ca-certificates.crt"), Path("/etc/pki/tls/certs/ca-bundle.crt"))
 
 
-def kept(stack: str) -> Mapping[str, str | None]:
-    """What the stack's environment file says."""
+def stored(stack: str) -> Mapping[str, str | None]:
+    """The variables in the stack's environment file."""
     return dotenv_values(environment_file(stack)) if environment_file(stack).exists() else {}
 
 
 def bundle(pems: Iterable[str]) -> str:
-    """The cluster's own authorities after those that this machine trusts."""
+    """The system's CA certificates, followed by the cluster's."""
     known = next((file for file in _BUNDLES if file.exists()), Path(DEFAULT_CA_BUNDLE_PATH))
     return "\n".join([known.read_text().rstrip(), *pems, ""])
 
 
-def keep_bundle(stack: str, text: str) -> Path:
-    """Write the stack's bundle."""
+def save_bundle(stack: str, text: str) -> Path:
+    """Write the stack's CA bundle."""
     file = config_home() / f"{stack}-ca.pem"
     file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     file.write_text(text)

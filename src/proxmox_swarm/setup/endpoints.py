@@ -1,4 +1,4 @@
-"""The addresses at which this machine really reaches the hosts.
+"""Find the addresses at which this machine reaches the hosts.
 
 The address that the cluster lists comes from a host's /etc/hosts, and those in its certificate from the day that was made.
 Both can be out of date, or in a network that this machine is not in.
@@ -20,7 +20,7 @@ from proxmox_swarm.proxmox.survey import Host, Survey, bracketed
 from proxmox_swarm.setup.answers import say
 
 
-def reached(found: Survey, typed: str, bundle: str) -> tuple[Survey, list[str]]:
+def find_reachable(found: Survey, typed: str, bundle: str) -> tuple[Survey, list[str]]:
     """The survey with the address that works for each host, and the endpoints that ``bundle`` (PEM) can verify.
 
     ``typed`` is the endpoint that the login went to. It is the only one if none can be verified.
@@ -57,7 +57,7 @@ def _reach(host: Host, typed: str, trusted: str) -> tuple[Host, str, Finding]:
 
 
 def _is_at(host: Host, address: str) -> bool:
-    """Whether this very host answers at an address: a former one may now be another's."""
+    """Whether this host answers at an address, which may belong to another host by now."""
     try:
         return fingerprint_of(_endpoint(address)) in host.fingerprints
     except ProxmoxError:

@@ -1,4 +1,4 @@
-"""The one login of `setup`, with a person's password."""
+"""The password login that `setup` uses once."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 def log_in(given: Answers) -> FirstLogin:
     """A session with the host that the user names. Raises CommandError or ProxmoxError."""
-    endpoint, seen = _until_right(given, ProxmoxError, lambda _: _host(given))
+    endpoint, seen = _retry(given, ProxmoxError, lambda _: _host(given))
     fingerprint = _confirmed(endpoint, seen, given)
     user = "root@pam"
 
@@ -28,9 +28,9 @@ def log_in(given: Answers) -> FirstLogin:
         name = user if "@" in user else f"{user}@pam"
         return FirstLogin(endpoint, fingerprint, name, given.password(again=again))
 
-    login = _until_right(given, LoginRefused, with_password)
+    login = _retry(given, LoginRefused, with_password)
     if login.factors:
-        _until_right(given, LoginRefused, lambda _: login.confirm(given.code()))
+        _retry(given, LoginRefused, lambda _: login.confirm(given.code()))
     return login
 
 
@@ -44,8 +44,8 @@ def endpoint_of(written: str) -> str:
     return f"https://{bracketed(parts.hostname)}:{parts.port or 8006}"
 
 
-def _until_right(given: Answers, failure: type[Exception], attempt: Callable[[bool], T]) -> T:
-    """Repeat an attempt while a person can answer differently. It is told whether one has failed before."""
+def _retry(given: Answers, failure: type[Exception], attempt: Callable[[bool], T]) -> T:
+    """Repeat an attempt while the user can answer differently. The attempt learns whether one failed before."""
     again = False
     while True:
         try:

@@ -26,7 +26,7 @@ _BATCH = 32
 
 @dataclass(frozen=True)
 class Network:
-    """``first`` is the last octet of the first node's address."""
+    """The nodes' network. ``first`` is the last octet of the first node's address."""
 
     bridge: str
     vlan: int | None
@@ -42,7 +42,7 @@ class Network:
 
 
 def ask(found: Survey, hosts: Sequence[Host], given: Answers, nodes: int, shell: Shell | None) -> Network:
-    """Ask what is not known. ``shell`` is a host to probe addresses from. Raises CommandError for what cannot be."""
+    """Ask for the network settings. ``shell`` is a host to probe addresses from. Raises CommandError for invalid answers."""
     bridge = _bridge(hosts, given)
     vlan = int(given.text("vlan", str(bridge.vlan or 0), lambda tag: _require_vlan(tag, bridge.name, hosts))) or None
     # A host's address may be a /32, as rented servers have it: no network for nodes.
@@ -51,7 +51,7 @@ def ask(found: Survey, hosts: Sequence[Host], given: Answers, nodes: int, shell:
     subnet = IPv4Network(given.text("subnet", str(known) if known else None, node_subnet))
     default = bridge.gateway or None if subnet == known else None
     gateway = given.text("gateway", default, lambda address: _require_inside(subnet, IPv4Address(address)))
-    taken = {**_leased(subnet, given), **found.addresses, gateway: "the gateway"}
+    taken = {**_dhcp_range(subnet, given), **found.addresses, gateway: "the gateway"}
     probe = _prober(shell, bridge.name, vlan)
     first = _free_octet(subnet, taken, nodes, probe) if given.given("firstAddress") is None else 0
 
@@ -98,8 +98,8 @@ def _require_inside(subnet: IPv4Network, address: IPv4Address) -> None:
         raise ValueError(f"{address} is no address for a machine in {subnet}")
 
 
-def _leased(subnet: IPv4Network, given: Answers) -> dict[str, str]:
-    """The addresses that a DHCP server may hand out. No default will do: a FRITZ!Box has 20 to 200, others less."""
+def _dhcp_range(subnet: IPv4Network, given: Answers) -> dict[str, str]:
+    """The addresses that a DHCP server may assign. No default is safe: a FRITZ!Box uses 20 to 200, others fewer."""
     if not given.person and given.given("dhcp") is None:
         if given.given("firstAddress") is None:
             say("note         no `dhcp` range is given: make sure that the nodes' addresses are outside of it")
@@ -170,13 +170,13 @@ def _prober(shell: Shell | None, bridge: str, vlan: int | None) -> Probe:
 
 
 def _block(subnet: IPv4Network, first: int, count: int) -> list[str]:
-    """So many addresses from a last octet on, as far as they are in the subnet."""
+    """Consecutive addresses from a last octet on, limited to the subnet."""
     block = (address_on(subnet, octet) for octet in range(first, min(first + count, 256)))
     return [str(address) for address in block if address in subnet]
 
 
 def _free_octet(subnet: IPv4Network, taken: Mapping[str, str], count: int, probe: Probe) -> int:
-    """The first of so many last octets in a row that are not known to be taken and do not answer. Raises CommandError."""
+    """The first octet of a run of addresses that are not known to be used and do not answer. Raises CommandError."""
     in_use: dict[str, str] = {}
     for first in chain(range(30, 256), range(1, 30)):
         try:
@@ -195,7 +195,10 @@ def _free_octet(subnet: IPv4Network, taken: Mapping[str, str], count: int, probe
 
 
 def _require_free(subnet: IPv4Network, taken: Mapping[str, str], first: int, count: int) -> None:
-    """Raises ValueError where one of so many last octets in a row is no address for a node."""
+    """Raise ValueError if an address in the run cannot be used for a node.
+
+    Raises ValueError where one of so many last octets in a row is no address for a node.
+    """
     if not 0 <= first <= 256 - count:
         raise ValueError(f"{count} nodes from {first} on end at {first + count - 1}, and a last octet at 255")
     for octet in range(first, first + count):

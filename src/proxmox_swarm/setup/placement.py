@@ -1,4 +1,4 @@
-"""Which hosts get managers and workers, and which of their storages disks and files."""
+"""Choose the hosts for managers and workers, and the storages for disks and files."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _FILES = frozenset({"import", "snippets"})
 
 @dataclass(frozen=True)
 class Place:
-    """A host that can have nodes: on which storages, GiB of memory for them together, and room for how many disks."""
+    """A host that can run nodes: its storages, its memory for nodes in GiB, and how many disks fit."""
 
     host: Host
     datastore: str
@@ -33,7 +33,7 @@ class Place:
 
 @dataclass(frozen=True)
 class Layout:
-    """Who gets the managers and who the workers, in turn; memory in GiB."""
+    """The hosts of the managers and of the workers, in order. Memory is in GiB."""
 
     managers: tuple[Place, ...]
     manager_memory: int
@@ -54,7 +54,7 @@ def places(hosts: Sequence[Host]) -> tuple[list[Place], dict[str, str]]:
         elif isinstance(files, str):
             unfit[host.name] = files
         else:
-            disks = int(_room(datastore, len(hosts)) // _DISK)
+            disks = int(_free_space(datastore, len(hosts)) // _DISK)
             found.append(Place(host, datastore.name, files.name, host.free * _SHARE, disks))
     if roomy := [place for place in found if place.memory >= _LEAST]:
         for place in found:
@@ -66,20 +66,20 @@ def places(hosts: Sequence[Host]) -> tuple[list[Place], dict[str, str]]:
     return roomy or found, unfit
 
 
-def _room(storage: Storage, hosts: int) -> float:
-    """GiB for each host: a shared storage is there once."""
+def _free_space(storage: Storage, hosts: int) -> float:
+    """The free GiB of each host. A shared storage counts once."""
     return storage.free / hosts if storage.shared else storage.free
 
 
 def _datastore(host: Host, hosts: int) -> Storage | str:
-    """The storage for disks: one that takes them already before one that could; or in words what is missing."""
+    """The storage for disks, preferring one that already accepts them; or what is missing."""
 
     def fitness(storage: Storage) -> tuple[bool, int, int, float]:
         kind = 0 if storage.type in ON_FILE_SERVERS else 1 if storage.type in OF_FILES else 2
-        return "images" in storage.content, min(int(_room(storage, hosts) // _DISK), 2), kind, storage.free
+        return "images" in storage.content, min(int(_free_space(storage, hosts) // _DISK), 2), kind, storage.free
 
     found = [storage for storage in host.storages if can_hold(storage.type, storage.content, {"images"})]
-    roomy = [storage for storage in found if _room(storage, hosts) >= _DISK]
+    roomy = [storage for storage in found if _free_space(storage, hosts) >= _DISK]
     if not roomy:
         return f"no storage for disks has {_DISK} GiB free: {_listed(found)}. Make room, or add one under Datacenter, Storage"
     return max(roomy, key=fitness)
@@ -131,12 +131,12 @@ def layout(found: Sequence[Place]) -> Layout:
 
 
 def worker_memory(chosen: Layout, workers: int) -> int:
-    """GiB for each of so many workers, so that each host can run what it gets, if with the least that a node needs."""
+    """The GiB per worker that every host can provide, but at least a node's minimum."""
     return max(_LEAST, min([_MOST, *(int(free / count) for _, free, count in _shares(chosen, workers))]))
 
 
-def too_much(chosen: Layout, workers: int, memory: float) -> list[str]:
-    """The hosts whose free memory or room for disks is less than their nodes want, in words."""
+def overcommitted(chosen: Layout, workers: int, memory: float) -> list[str]:
+    """Describe the hosts that have less free memory or disk space than their nodes need."""
     said = []
     shares = {place.host.name: count for place, _, count in _shares(chosen, workers)}
     for place in dict.fromkeys((*chosen.managers, *worker_hosts(chosen))):
@@ -165,5 +165,5 @@ def _shares(chosen: Layout, workers: int) -> list[tuple[Place, float, int]]:
 
 
 def worker_hosts(chosen: Layout) -> tuple[Place, ...]:
-    """Where workers go, also those that somebody wants where there is no room for any."""
+    """The hosts for workers, even if the user wants workers where none fits."""
     return chosen.workers or chosen.managers

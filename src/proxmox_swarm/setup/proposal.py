@@ -1,4 +1,4 @@
-"""Settings to start with, from what a Proxmox VE cluster has: a file of some thirty lines, to be read and changed."""
+"""Propose a short settings file from what a Proxmox VE cluster has."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _PREFIXES = ("", "swarm-", "docker-", "proxmox-swarm-")
 
 
 def _free_id(taken: frozenset[int], start: int, count: int) -> int:
-    """A hundred with room for so many machines and the owners of their data disks."""
+    """The first id of a free block of a hundred VM ids, for the nodes and their disk holders."""
     for first in range(start, 1_000_000, 100):
         if not any({number, number + HOLDER_OFFSET} & taken for number in range(first, first + count)):
             return first
@@ -41,7 +41,7 @@ def _address_pool(survey: Survey, network: Network) -> str:
 
 
 def _prefix(survey: Survey, counts: Mapping[str, int]) -> str:
-    """What the pools' names begin with, so that no node is called like a host."""
+    """A prefix for pool names, so that no node has a host's name."""
     hosts = {name.lower() for name in (*(host.name for host in survey.hosts), *survey.missing)}
     nodes = [f"{pool}-{number}" for pool, count in counts.items() for number in range(1, count + 1)]
     return next(prefix for prefix in _PREFIXES if not hosts & {prefix + node for node in nodes})
@@ -51,7 +51,7 @@ def settings_text(
     survey: Survey, places: Sequence[Place], chosen: Layout, network: Network, image: Mapping[str, Any], key: str,
     workers: int, memory: int, endpoints: Sequence[str],
 ) -> str:  # fmt: skip
-    """The file. Every value is written by the YAML library: names of hosts and storages are somebody else's text."""
+    """The text of the file. The YAML library writes every value, because host and storage names are untrusted."""
     hosts = {}
     for place in places:
         besides = {"images": place.files, "snippets": place.files} if place.files != "local" else {}

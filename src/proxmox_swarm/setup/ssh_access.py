@@ -1,4 +1,4 @@
-"""SSH to the hosts, which `up` needs for the first-boot files: which key, and whether each host accepts it."""
+"""Choose an SSH key and check that each host accepts it. `up` needs it to upload first-boot files."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Key:
 
 
 def choose_key(kept: Mapping[str, str | None], hosts: Sequence[tuple[str, int]]) -> Key:
-    """The key that is named already; else one that these hosts accept; else the first. Raises CommandError."""
+    """The configured key; else one that these hosts accept; else the first. Raises CommandError."""
     keys = candidates(kept)
     if len(keys) > 1:
         for key in keys:
@@ -96,7 +96,7 @@ def _public(file: Path) -> str:
 
 
 def open_hosts(shells: Sequence[Shell], given: Answers, *, change: bool) -> list[Shell]:
-    """Those hosts that accept the key. A person is offered to pin their host keys and, with ``change``, to copy ours."""
+    """The hosts that accept the key. Offers to pin their host keys and, with ``change``, to copy the key."""
     return [shell for shell in shells if _open(shell, given, change=change)]
 
 

@@ -1,4 +1,4 @@
-"""``setup``: from the address of one Proxmox VE host to a stack that only waits for ``up``."""
+"""The steps of ``setup``: log in, propose settings, create a token, store the credentials and check them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from proxmox_swarm.proxmox.grants import USER, Change, changes, new_token
 from proxmox_swarm.proxmox.shell import Shell
 from proxmox_swarm.proxmox.survey import Survey, look_around
 from proxmox_swarm.runner.backend import create_stack, data_home, has_backend, make_backend
-from proxmox_swarm.runner.environment import has_proxmox_credentials, keep, use_environment
+from proxmox_swarm.runner.environment import has_proxmox_credentials, save_variables, use_environment
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import SettingsError, load
 from proxmox_swarm.setup import cloud_image, credentials, endpoints, network, placement, proposal, ssh_access
@@ -39,7 +39,7 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
     given = Answers(answers)
     login = log_in(given)
     found = look_around(login.read)
-    _say_found(found)
+    _report_survey(found)
     bundle = credentials.bundle(dict.fromkeys(pem for host in found.hosts for pem in host.authorities))
     key = _settings_and_key(stack, found, login, bundle, given, change=not print_only)
     settings = read_settings(Path.cwd(), stack)
@@ -47,12 +47,12 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
     wanted = [*changes(settings, found.version, login.read)]
     if not print_only:
         _apply(login, wanted, given)
-    has_token = credentials.kept(stack).get("PROXMOX_VE_API_TOKEN", "") or ""
+    has_token = credentials.stored(stack).get("PROXMOX_VE_API_TOKEN", "") or ""
     if print_only or not (has_token.startswith(f"{USER}!") and login.accepts(has_token)):
         token = _token(login, wanted, given, printed=print_only)
-        keep(stack, {"PROXMOX_VE_API_TOKEN": token} if token else {})
-    trusted = str(credentials.keep_bundle(stack, bundle))
-    say(f"credentials  {keep(stack, {**key.variables(), 'SSL_CERT_FILE': trusted})}")
+        save_variables(stack, {"PROXMOX_VE_API_TOKEN": token} if token else {})
+    trusted = str(credentials.save_bundle(stack, bundle))
+    say(f"credentials  {save_variables(stack, {**key.variables(), 'SSL_CERT_FILE': trusted})}")
     if os.environ.get("SSL_CERT_FILE", trusted) != trusted and not hints.in_lab():
         say(f"to do        unset SSL_CERT_FILE: your shell's comes before {trusted}, which has the cluster's authority")
     use_environment(stack, os.environ)
@@ -81,9 +81,9 @@ def _settings_and_key(
         declared = [Shell.of(settings, h.name, login.read) for h in found.hosts if h.name in settings.proxmox.hosts]
         servers = [(shell.address, shell.port) for shell in declared]
     else:
-        found, usable = endpoints.reached(found, login.endpoint, bundle)
+        found, usable = endpoints.find_reachable(found, login.endpoint, bundle)
         servers = [(host.address, 22) for host in found.hosts]
-    key = ssh_access.choose_key(credentials.kept(stack), servers[:1])
+    key = ssh_access.choose_key(credentials.stored(stack), servers[:1])
     shells = ssh_access.open_hosts([Shell(*server, key.login()) for server in servers], given, change=change)
     if not is_kept:
         _propose(file, found, usable, given, key.public, next(iter(shells), None))
@@ -108,8 +108,8 @@ def _check(stack: str, given: Answers) -> None:
             )
 
 
-def _say_found(found: Survey) -> None:
-    """Raises CommandError for a cluster that cannot be used."""
+def _report_survey(found: Survey) -> None:
+    """Print the hosts. Raises CommandError for a cluster that cannot be used."""
     if (version := check_version(found.version)).problem:
         raise CommandError(f"{version.what} is {version.problem}: {version.fix}. Nothing was written or changed")
     for host in found.hosts:
@@ -127,7 +127,7 @@ def _say_found(found: Survey) -> None:
 def _propose(
     file: Path, found: Survey, usable: Sequence[str], given: Answers, public_key: str, shell: Shell | None
 ) -> None:
-    """Write settings that fit the cluster, once they were shown."""
+    """Show settings that fit the cluster, and write them after confirmation."""
     places, unfit = placement.places(found.hosts)
     for name, why in unfit.items():
         say(f"left out     {name}: {why}")
@@ -145,7 +145,7 @@ def _propose(
             f"One manager, on {chosen.managers[0].host.name}: three need three hosts with room. While that host is off, the "
             "swarm's services run on and nothing in it can be changed."
         )
-    for problem in placement.too_much(chosen, workers, memory):
+    for problem in placement.overcommitted(chosen, workers, memory):
         say(f"too much     {problem}. Fewer workers, or less memory for each, is safer")
     if left_out := [*found.missing, *unfit]:
         say(
@@ -159,7 +159,7 @@ def _propose(
 
 
 def _require_usable(text: str, file: Path) -> None:
-    """Refuse answers that make no settings, before anything is written."""
+    """Refuse answers that give invalid settings, before anything is written."""
     config = {key.removeprefix("swarm:"): value for key, value in yaml.safe_load(text)["config"].items()}
     try:
         load(config, project="swarm", stack=file.suffixes[0].removeprefix("."), base=file.parent)
@@ -170,7 +170,7 @@ def _require_usable(text: str, file: Path) -> None:
 
 
 def _apply(login: first_login.FirstLogin, wanted: Sequence[Change], given: Answers) -> None:
-    """Make the changes, once they were shown."""
+    """Show the changes to Proxmox VE, and make them after confirmation."""
     if not wanted:
         say("Proxmox VE   nothing to change")
         return

@@ -42,11 +42,11 @@ def calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
     note(recovery, "take_backup")
     note(recovery, "recover")
     note(recovery, "restore")
-    note(import_swarm, "show", True)
+    note(import_swarm, "import_swarm", True)
     for module in (lifecycle, recovery, import_swarm):
-        monkeypatch.setattr(module, "reach", lambda _: None)
+        monkeypatch.setattr(module, "enter_stack", lambda _: None)
     for module in (lifecycle, destroy):
-        monkeypatch.setattr(module, "reach_to_run", lambda name, _, **__: Stack(name, Path.cwd(), {}))
+        monkeypatch.setattr(module, "prepare_run", lambda name, _, **__: Stack(name, Path.cwd(), {}))
     return made
 
 
@@ -196,5 +196,5 @@ def test_the_stacks_environment_is_there_for_every_command(tmp_path: Path, monke
     file.touch(mode=0o600)
     file.write_text("PROXMOX_VE_API_TOKEN=x\n")
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    reach.reach("prod")
+    reach.enter_stack("prod")
     assert os.environ["PROXMOX_VE_API_TOKEN"] == "x"

@@ -57,7 +57,7 @@ def test_a_rename_keeps_the_id():
 @pytest.mark.parametrize("written", [WITH_DISK, "its-first-name"])
 def test_the_state_follows_and_then_passes(written):
     settings, state, before = renamed(renamedFrom=written), deployment(), deployment()
-    assert renamed_nodes.follow(state, renamed_nodes.pending(settings, state))
+    assert renamed_nodes.record_renames(state, renamed_nodes.pending(settings, state))
     assert renamed_nodes.pending(settings, state) == {}
     assert [r.get("id") for r in state["resources"]] == [r.get("id") for r in before["resources"]]
     assert not [r for r in state["resources"] if WITH_DISK in (node_of(r), name_of(r).removesuffix("-data"))]
@@ -71,7 +71,7 @@ def test_a_services_own_values_are_not_renamed():
     state = deployment()
     service = next(r for r in state["resources"] if r["type"].endswith(":Service"))
     service["inputs"]["env"] = {"node": WITH_DISK}
-    renamed_nodes.follow(state, {WITH_DISK: "db1"})
+    renamed_nodes.record_renames(state, {WITH_DISK: "db1"})
     assert next(r for r in state["resources"] if r["urn"] == service["urn"])["inputs"]["env"] == {"node": WITH_DISK}
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.compose import instead
+from proxmox_swarm.compose import unsupported_keys
 from proxmox_swarm.compose.compose import StackSpec, read_stack
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.services.service_spec import fields_of, spec_of
@@ -260,7 +260,7 @@ def test_a_missing_file_of_several_is_named(project: Project, tmp_path: Path) ->
 
 def test_what_is_told_to_write_instead_is_taken(project: Project) -> None:
     """Each of the texts that is YAML, as it stands there."""
-    told = [*instead.REFUSED.values(), *instead.IGNORED.values()]
+    told = [*unsupported_keys.REFUSED.values(), *unsupported_keys.IGNORED.values()]
     for text in {text for text in told if text.startswith(("deploy:", "user:", "volumes: ["))}:
         project.read(f"services:\n  web:\n    image: a\n    {text.replace('BYTES', '1000')}\n")
     spec = project.read(

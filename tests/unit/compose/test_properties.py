@@ -105,7 +105,7 @@ def test_any_tree_becomes_yaml_for_the_cli_or_faults_with_lines(changed: list[An
         file, report = write_changed(Path(folder), changed), Report("shop")
         with suppress(Stop):
             budget = Budget(report)
-            documents = dialect.for_the_cli(layers.read([file], report, budget), (), {}, file.parent, report)
+            documents = dialect.translate(layers.read([file], report, budget), (), {}, file.parent, report)
             variables.check(documents, {}, file.parent, report, budget)
             for each in documents:
                 assert isinstance(yaml.compose(document.write(each), yaml.CSafeLoader), yaml.MappingNode)
@@ -209,14 +209,14 @@ def placed(listed: list[str], mode: str) -> dict[str, Any]:
 def test_a_service_is_refused_or_warned_of_exactly_when_no_node_can_run_it(listed: list[str], mode: str) -> None:
     spec = placed(listed, mode)
     objections = capacity.objections({"web": spec}, NODES)
-    if not all(map(constraints.is_read, listed)):
+    if not all(map(constraints.is_valid_constraint, listed)):
         assert objections
         return
     told = objections or capacity.risks([StackSpec("shop", {"web": spec})], NODES, None)
-    assert bool(told) != bool(capacity.able(spec, NODES))
+    assert bool(told) != bool(capacity.schedulable_nodes(spec, NODES))
     for node in NODES:
         if all(constraints.is_known(one, node) for one in listed):
-            assert (node in capacity.able(spec, NODES)) == placement.may_run(spec, node.as_listed())
+            assert (node in capacity.schedulable_nodes(spec, NODES)) == placement.may_run(spec, node.as_listed())
 
 
 @examples(300)
@@ -228,4 +228,4 @@ def test_a_constraint_is_valid_exactly_when_swarmkit_parses_it(expression: str) 
     valid = re.fullmatch(r"[a-zA-Z_][a-zA-Z0-9\-_.]+", key) and re.fullmatch(
         r"[a-zA-Z0-9:\-_\t\n\f\r .*()?+\[\]\\^$|/]+", value
     )
-    assert constraints.is_read(expression) == bool(operator and valid)
+    assert constraints.is_valid_constraint(expression) == bool(operator and valid)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm.compose.capacity import DeclaredNode, objections
-from proxmox_swarm.compose.capacity.placeholders import literally, unknown
+from proxmox_swarm.compose.capacity.placeholders import escaped, unknown
 from proxmox_swarm.compose.compose import read_stack
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.toolchain import docker_cli
@@ -129,8 +129,8 @@ def test_two_files_at_one_path_are_refused() -> None:
         ("{{ .Values.host | quote }}", "{{.Values.host}}"),
         ("half {{ open", "{{"),
         ("{{.Task.ID}} and {{", "{{"),
-        (literally("{{ name }}"), ""),
-        (literally("{{"), ""),
+        (escaped("{{ name }}"), ""),
+        (escaped("{{"), ""),
     ],
 )
 def test_placeholders(text: str, expected: str) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from proxmox_swarm.operations.import_settings import Declared, Machine, Seen, common_daemon, declare, lines
+from proxmox_swarm.operations.import_settings import ImportedNode, InspectedNode, Machine, common_daemon, declare, lines
 from proxmox_swarm.proxmox.adoption import Wanted, WantedNic, differences
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.settings import resolve
@@ -47,15 +47,15 @@ NODE = FoundNode("app-1.example.org", "192.168.4.30", "manager", "active", {"por
 SWARM = FoundSwarm("mryw", ("10.0.0.0/8",), 24, 4789, False, (NODE,))
 
 
-def seen(**changes: Any) -> Seen:
-    return replace(Seen(NODE, KEY, {}, Machine(GUEST, CONFIG, {})), **changes)
+def seen(**changes: Any) -> InspectedNode:
+    return replace(InspectedNode(NODE, KEY, {}, Machine(GUEST, CONFIG, {})), **changes)
 
 
-def told(one: Seen) -> Declared:
+def told(one: InspectedNode) -> ImportedNode:
     return declare(one, DRAFT.networks, DRAFT.proxmox.hosts if DRAFT.proxmox else {})
 
 
-def with_config(told_by_agent: dict[str, set[str]] | None = None, **changes: Any) -> Seen:
+def with_config(told_by_agent: dict[str, set[str]] | None = None, **changes: Any) -> InspectedNode:
     config = {key: value for key, value in {**CONFIG, **changes}.items() if value is not None}
     return seen(machine=Machine(GUEST, config, told_by_agent))
 
@@ -136,12 +136,12 @@ def test_fractions_of_memory_other_datastores_and_availability_are_said() -> Non
         ),
     ],
 )
-def test_what_a_person_has_to_see_to_is_said(one: Seen, words: list[str]) -> None:
+def test_what_a_person_has_to_see_to_is_said(one: InspectedNode, words: list[str]) -> None:
     golden.check(" ".join(told(one).notes), *words)
 
 
 def test_nodes_come_in_natural_order_and_only_what_differs_from_docker_is_said_of_the_swarm() -> None:
-    found = [Declared(name, {"id": 1}, None, ()) for name in ("app-10", "app-2")]
+    found = [ImportedNode(name, {"id": 1}, None, ()) for name in ("app-10", "app-2")]
     assert lines(SWARM, found, [], DRAFT.networks) == ["  swarm:nodes:", "    app-2: {id: 1}", "    app-10: {id: 1}"]
     other = replace(SWARM, address_pool=("10.201.0.0/16",), subnet_size=26, data_path_port=4790, autolock=True)
     assert lines(other, [], [], DRAFT.networks)[1:] == [

@@ -76,7 +76,7 @@ class Site:
             declaration, "read_compose_files", lambda *_: self.read("compose", {"web": StackSpec("web", self.files)})
         )
         for module in (status_command, stacks_command):
-            monkeypatch.setattr(module, "reach", lambda _: None)
+            monkeypatch.setattr(module, "enter_stack", lambda _: None)
         monkeypatch.setattr(status_operation, "look", partial(collect.look, access=world))
         monkeypatch.setattr(overview, "look", in_world(overview.look, world))
 

@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
-from proxmox_swarm.runner.empty_state import preview_from_nothing
+from proxmox_swarm.runner.empty_state import preview_without_state
 from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
@@ -33,8 +33,8 @@ def pulumi(tmp_path: Path) -> FakePulumi:
 def test_backend_home_and_passphrase_are_made_for_this_one_run(pulumi: FakePulumi) -> None:
     before = {path.name: path.read_text() for path in pulumi.project.iterdir()}
     pulumi.codes, tools = {"preview": 7}, Tools()
-    assert preview_from_nothing(pulumi.stack, tools, ["--json"]) == 7
-    preview_from_nothing(pulumi.stack, tools, [])
+    assert preview_without_state(pulumi.stack, tools, ["--json"]) == 7
+    preview_without_state(pulumi.stack, tools, [])
     made, shown, again, _ = pulumi.calls
     folder = Path(made["cwd"])
     assert made["words"] == ["stack", "init", "prod", "--non-interactive"]
@@ -55,14 +55,14 @@ def test_backend_home_and_passphrase_are_made_for_this_one_run(pulumi: FakePulum
 
 def test_credentials_that_are_there_are_used(pulumi: FakePulumi) -> None:
     pulumi.environment |= {"PROXMOX_VE_USERNAME": "root@pam", "PROXMOX_VE_PASSWORD": "x"}
-    preview_from_nothing(pulumi.stack, Tools(), [])
+    preview_without_state(pulumi.stack, Tools(), [])
     assert "PROXMOX_VE_API_TOKEN" not in pulumi.calls[-1]["environment"]
 
 
 def test_a_throw_away_stack_that_cannot_be_made_says_why(pulumi: FakePulumi) -> None:
     pulumi.codes, pulumi.says = {"stack": 255}, {"stack": "what it said"}
     with golden.raises(CommandError) as failed:
-        preview_from_nothing(pulumi.stack, Tools(), [])
+        preview_without_state(pulumi.stack, Tools(), [])
     assert failed.value.detail == "what it said"
     assert len(pulumi.calls) == 1
 
@@ -70,5 +70,5 @@ def test_a_throw_away_stack_that_cannot_be_made_says_why(pulumi: FakePulumi) -> 
 def test_a_stack_that_is_not_declared_is_named(pulumi: FakePulumi) -> None:
     (pulumi.project / "Pulumi.prod.yaml").unlink()
     with golden.raises(CommandError, "Pulumi.prod.yaml"):
-        preview_from_nothing(pulumi.stack, Tools(), [])
+        preview_without_state(pulumi.stack, Tools(), [])
     assert pulumi.calls == []

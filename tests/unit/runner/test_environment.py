@@ -12,7 +12,7 @@ import pytest
 from proxmox_swarm import toolchain
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import environment as module
-from proxmox_swarm.runner.environment import keep, use_environment, use_tools
+from proxmox_swarm.runner.environment import save_variables, use_environment, use_tools
 from tests import golden
 
 
@@ -134,7 +134,7 @@ def test_a_password_without_a_user_name_does_not_hide_the_token(
 ) -> None:
     """`setup` takes the password of its one login from there."""
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    keep("prod", {"PROXMOX_VE_API_TOKEN": "swarm@pve!pulumi=1"})
+    save_variables("prod", {"PROXMOX_VE_API_TOKEN": "swarm@pve!pulumi=1"})
     shell = {"PROXMOX_VE_PASSWORD": "root's"}
     use_environment("prod", shell)
     assert shell["PROXMOX_VE_API_TOKEN"] == "swarm@pve!pulumi=1"

@@ -302,6 +302,6 @@ def test_tasks_of_machines_that_are_recorded_or_were_being_made_are_waited_for(
 
 
 def test_unfinished_names_every_pending_operation() -> None:
-    found = killed_run.unfinished(state(pending("docker-app-1"), pending("docker-app-2", "updating")))
+    found = killed_run.pending_urns(state(pending("docker-app-1"), pending("docker-app-2", "updating")))
     assert found == [urn("docker-app-1"), urn("docker-app-2")]
-    assert killed_run.unfinished({}) == []
+    assert killed_run.pending_urns({}) == []

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.runner.progress import Progress, line
+from proxmox_swarm.runner.progress import Progress, progress_line
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests import golden
 
@@ -239,8 +239,8 @@ def test_bytes_are_taken_as_the_file_holds_them(watcher: Watcher) -> None:
 
 
 def test_lines_stand_below_each_other() -> None:
-    assert line("lab", "pve01-03", 2.4) == "lab       pve01-03" + " " * 47 + "   2 s"
-    assert len(line("machines", "7 of 7 booted", 14)) == len(line("workers", "x", 2000))
+    assert progress_line("lab", "pve01-03", 2.4) == "lab       pve01-03" + " " * 47 + "   2 s"
+    assert len(progress_line("machines", "7 of 7 booted", 14)) == len(progress_line("workers", "x", 2000))
 
 
 def test_a_stack_is_told_when_all_of_it_runs(settings: Settings) -> None:

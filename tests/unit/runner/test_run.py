@@ -21,9 +21,9 @@ from tests.unit.runner.fake_pulumi import FakePulumi
 HOLD = """
 import sys, time
 from pathlib import Path
-from proxmox_swarm.runner.run import _alone
+from proxmox_swarm.runner.run import _local_lock
 from proxmox_swarm.runner.stack import Stack
-with _alone(Path(sys.argv[1]), Stack("prod", Path(), {})):
+with _local_lock(Path(sys.argv[1]), Stack("prod", Path(), {})):
     print("alone", flush=True)
     time.sleep(60)
 """
@@ -68,7 +68,7 @@ def test_a_second_run_beside_a_living_one_is_refused(pulumi: FakePulumi, monkeyp
         finally:
             holder.kill()
     began = time.monotonic()
-    with run._alone(folder, pulumi.stack):
+    with run._local_lock(folder, pulumi.stack):
         assert time.monotonic() - began < 5, "a dead one holds nobody up"
     assert folder.stat().st_mode & 0o777 == 0o700
 
@@ -90,7 +90,7 @@ def test_the_lab_keeps_the_record_of_its_runs(tmp_path: Path, monkeypatch: pytes
 def test_the_lock_of_a_dead_run_is_released(pulumi: FakePulumi) -> None:
     lock(pulumi)
     said: list[str] = []
-    with run.begin(pulumi.stack, said.append) as begun:
+    with run.lock_stack(pulumi.stack, said.append) as begun:
         assert begun is not None
     assert pulumi.did() == ["cancel --yes --stack prod --non-interactive"]
     assert said[0].startswith("lock")
@@ -100,7 +100,7 @@ def test_the_lock_of_another_machine_is_not_and_who_holds_it_is_told(pulumi: Fak
     pid = lock(pulumi, "elsewhere")
     names = ["me", "elsewhere", "proxmox-swarm exec --stack prod -- pulumi cancel"]
     refused = golden.raises(CommandError, *names, volatile=rf"\b{pid}\b")
-    with refused, run.begin(pulumi.stack, print):
+    with refused, run.lock_stack(pulumi.stack, print):
         pass
     assert pulumi.did() == []
 
@@ -114,9 +114,9 @@ def test_where_nobody_can_see_whether_a_run_lives_a_person_has_to_say(
     monkeypatch.setattr(Stack, "state_folder", lambda _: None)
     monkeypatch.setattr(Stack, "backend", lambda _: "https://api.pulumi.com")
     names = ["Pulumi Cloud", "pulumi cancel", "proxmox-swarm repair --cancelled --stack prod"]
-    with golden.raises(CommandError, *names), run.begin(pulumi.stack, print):
+    with golden.raises(CommandError, *names), run.lock_stack(pulumi.stack, print):
         pass
-    with run.begin(pulumi.stack, print, cancelled=True) as begun:
+    with run.lock_stack(pulumi.stack, print, cancelled=True) as begun:
         assert begun is not None
 
 

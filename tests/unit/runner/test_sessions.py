@@ -14,7 +14,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import sessions
-from proxmox_swarm.runner.sessions import end_session, remember_session
+from proxmox_swarm.runner.sessions import end_session, record_session
 from proxmox_swarm.runner.stack import Stack
 from tests import golden
 
@@ -69,7 +69,7 @@ def record(tmp_path: Path) -> Path:
 def test_all_of_a_session_is_ended_and_forgotten(start: Start, record: Path) -> None:
     leader = start(TWO)
     wait_for(lambda: len(living(leader.pid)) == 3)
-    remember_session(record, leader.pid)
+    record_session(record, leader.pid)
     end_session(record)
     assert living(leader.pid) == []
     assert not record.exists()
@@ -78,7 +78,7 @@ def test_all_of_a_session_is_ended_and_forgotten(start: Start, record: Path) -> 
 def test_what_its_dead_leader_left_running_is_ended(start: Start, record: Path) -> None:
     leader = start("sleep 60 & wait")  # as a CLI that was killed leaves its plugins
     wait_for(lambda: len(living(leader.pid)) == 2)
-    remember_session(record, leader.pid)
+    record_session(record, leader.pid)
     leader.kill()
     leader.wait()
     assert len(living(leader.pid)) == 1
@@ -91,7 +91,7 @@ def test_who_does_not_listen_is_killed(start: Start, record: Path, monkeypatch: 
     leader = start("trap '' TERM; echo deaf; while :; do sleep 60; done")
     assert leader.stdout is not None
     assert leader.stdout.readline() == b"deaf\n"
-    remember_session(record, leader.pid)
+    record_session(record, leader.pid)
     end_session(record)
     assert living(leader.pid) == []
 
@@ -99,7 +99,7 @@ def test_who_does_not_listen_is_killed(start: Start, record: Path, monkeypatch: 
 def test_another_session_is_left_alone(start: Start, record: Path) -> None:
     ours, other = start(TWO), start(TWO)
     wait_for(lambda: len(living(other.pid)) == 3)
-    remember_session(record, ours.pid)
+    record_session(record, ours.pid)
     end_session(record)
     assert len(living(other.pid)) == 3
 
@@ -108,7 +108,7 @@ def test_a_process_id_that_was_given_out_anew_is_left_alone(start: Start, record
     leader = start(TWO)
     wait_for(lambda: len(living(leader.pid)) == 3)
     for earlier in (-1, +1):
-        remember_session(record, leader.pid)
+        record_session(record, leader.pid)
         session, started, boot = record.read_text().split()
         record.write_text(f"{session} {int(started) + earlier} {boot}")
         end_session(record)
@@ -119,7 +119,7 @@ def test_a_process_id_that_was_given_out_anew_is_left_alone(start: Start, record
 def test_a_record_from_before_a_reboot_names_nobody(start: Start, record: Path) -> None:
     leader = start(TWO)
     wait_for(lambda: len(living(leader.pid)) == 3)
-    remember_session(record, leader.pid)
+    record_session(record, leader.pid)
     session, started, _ = record.read_text().split()
     record.write_text(f"{session} {started} 00000000-0000-0000-0000-000000000000")
     end_session(record)
@@ -143,7 +143,7 @@ def test_what_will_not_end_is_named(start: Start, record: Path, monkeypatch: pyt
     monkeypatch.setattr(sessions, "_signal", lambda *_: None)
     leader = start("exec sleep 60")
     wait_for(lambda: Path(f"/proc/{leader.pid}/comm").read_text() == "sleep\n")
-    remember_session(record, leader.pid)
+    record_session(record, leader.pid)
     with golden.raises(CommandError, str(leader.pid), volatile=r"\d+"):
         end_session(record)
     assert record.exists(), "the next run must know of them too"

@@ -16,7 +16,7 @@ UP = """
 import os
 from pathlib import Path
 from proxmox_swarm.runner.operations import up
-with up.begin(up.Stack("prod", Path.cwd(), os.environ), print) as run:
+with up.lock_stack(up.Stack("prod", Path.cwd(), os.environ), print) as run:
     up._pulumi_up(run, up.Progress(up.read_settings(Path.cwd(), "prod"), print), up.Exclusions(), [])
 """
 
@@ -48,7 +48,7 @@ def test_nothing_stays_of_a_killed_pulumi(pulumi: FakePulumi) -> None:
 def test_where_the_command_was_killed_too_the_next_run_clears_up(pulumi: FakePulumi) -> None:
     temporary = killed_up(pulumi, "$PPID $$")
     assert [left.stat().st_mode & 0o777 for left in temporary.iterdir()] == [0o700]
-    with run.begin(pulumi.stack, print):
+    with run.lock_stack(pulumi.stack, print):
         assert list(temporary.iterdir()) == []
 
 
@@ -58,5 +58,5 @@ def test_after_a_reboot_the_folder_is_gone_and_its_name_is_anybodys(pulumi: Fake
     shutil.rmtree(left)
     if taken:
         left.symlink_to(pulumi.project)
-    with run.begin(pulumi.stack, print):
+    with run.lock_stack(pulumi.stack, print):
         assert (pulumi.project / "Pulumi.yaml").exists()

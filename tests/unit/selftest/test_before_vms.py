@@ -14,7 +14,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.lab.pve.faults import Fault
 from proxmox_swarm.lab.pve.state import HOSTS
 from proxmox_swarm.runner.environment import use_environment
-from proxmox_swarm.selftest.plan import Wishes
+from proxmox_swarm.selftest.plan import Options
 from proxmox_swarm.selftest.run import FAILED, Selftest
 
 
@@ -30,7 +30,7 @@ def decline(_question: str) -> None:
 async def selftest(said: list[str]) -> str:
     use_environment("prod", os.environ)
     test = Selftest(Path.cwd(), "prod", said.append)
-    return await asyncio.to_thread(test.run, Wishes(), decline, keep=False, file=Path("report.yaml"))
+    return await asyncio.to_thread(test.run, Options(), decline, keep=False, file=Path("report.yaml"))
 
 
 def assert_anonymous(machine, text: str) -> None:

@@ -8,7 +8,7 @@ from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError
 from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import leftovers
-from proxmox_swarm.selftest.plan import Wishes, choose
+from proxmox_swarm.selftest.plan import Options, choose
 
 
 class Hosts:
@@ -37,7 +37,7 @@ class Hosts:
 
 @pytest.fixture
 def settings(project):
-    return choose(project, read_settings(project, "prod"), lambda *_, **__: [], Wishes(), lambda *_: []).settings()
+    return choose(project, read_settings(project, "prod"), lambda *_, **__: [], Options(), lambda *_: []).settings()
 
 
 def test_vms_and_files_of_others_stay_even_with_the_same_id(settings) -> None:

@@ -8,7 +8,7 @@ import yaml
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import plan as module
-from proxmox_swarm.selftest.plan import Wishes, choose
+from proxmox_swarm.selftest.plan import Options, choose
 
 
 def planned(project, wishes=None, guests=None, answering=()):
@@ -22,7 +22,7 @@ def planned(project, wishes=None, guests=None, answering=()):
 
     stack = read_settings(project, "prod")
     return choose(
-        project, stack, ask, wishes or Wishes(), lambda _, asked: [a for a in asked if a in answering]
+        project, stack, ask, wishes or Options(), lambda _, asked: [a for a in asked if a in answering]
     ).settings()
 
 
@@ -66,13 +66,13 @@ def test_addresses_and_ids_avoid_the_stack_other_guests_and_what_answers(project
 
 
 def test_one_node_is_a_manager_with_the_data_disk_where_it_is_asked_for(project) -> None:
-    [node] = planned(project, Wishes(1, ["pve03"], 200)).nodes.values()
+    [node] = planned(project, Options(1, ["pve03"], 200)).nodes.values()
     assert (node.role, node.host, node.address, node.data.size) == ("manager", "pve03", "192.168.4.200", 1)
 
 
 @pytest.mark.parametrize(
     ("wishes", "named"),
-    [(Wishes(ip=29), "192.168.4.30"), (Wishes(hosts=["pve09"]), "pve09"), (Wishes(ip=254), "192.168.4.255")],
+    [(Options(ip=29), "192.168.4.30"), (Options(hosts=["pve09"]), "pve09"), (Options(ip=254), "192.168.4.255")],
 )
 def test_wishes_that_cannot_be_met_are_refused(project, wishes, named) -> None:
     with pytest.raises(CommandError, match=named):

@@ -30,7 +30,7 @@ def selftest(project, monkeypatch):
 
     def start(*steps, confirm=None, keep=False):
         monkeypatch.setattr(run, "STEPS", steps)
-        run.Selftest(project, "prod", print).run(plan.Wishes(), confirm, keep=keep, file=project / "report.yaml")
+        run.Selftest(project, "prod", print).run(plan.Options(), confirm, keep=keep, file=project / "report.yaml")
         return {step["step"]: step["result"] for step in yaml.safe_load((project / "report.yaml").read_text())["steps"]}
 
     start.removed = []

@@ -276,7 +276,7 @@ def test_beyond_a_limit_every_command_refuses_before_it_starts_pulumi(project, c
     assert time.process_time() - start < 2
     assert re.match(r"\S+\.yaml, line \d+: ", said)
     with pytest.raises(CommandError) as caught:
-        reach.reach("prod")
+        reach.enter_stack("prod")
     assert caught.value.detail == said
 
 

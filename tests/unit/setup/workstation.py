@@ -83,7 +83,7 @@ class Machine:
         return load(read_stack_file(file, "swarm"), project="swarm", stack="prod", base=self.folder)
 
     def kept(self) -> dict[str, str]:
-        return dict(credentials.kept("prod"))
+        return dict(credentials.stored("prod"))
 
     async def findings(self, token: str) -> dict[str, str]:
         """What `doctor` says with the token that was made, which may do no more than it was given."""

@@ -1,1 +1,1 @@
-"""The commands, one or a closely related few a file; ``proxmox_swarm.cli.main`` lists them."""
+"""The commands, one or a few related ones per file. ``proxmox_swarm.cli.main`` lists them."""

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.options import PULUMI_OPTIONS, ExcludeOption, StackOption, ask, for_pulumi, say
+from proxmox_swarm.cli.options import PULUMI_OPTIONS, ExcludeOption, StackOption, ask, pulumi_options, say
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.context import reach_to_run
+from proxmox_swarm.operations.context import prepare_run
 from proxmox_swarm.runner.operations.destroy import destroy as run_destroy
 
 app = typer.Typer()
@@ -28,7 +28,7 @@ def destroy(
     ] = None,
 ) -> None:
     """Delete everything that a stack created: services, swarm, VMs and data disks. Lists them and asks first."""
-    options = for_pulumi(context)
+    options = pulumi_options(context)
     answered = yes or confirmed is not None
     if not answered and not sys.stdin.isatty() and stack != hints.LAB:
         raise CommandError(
@@ -36,4 +36,4 @@ def destroy(
             "not protected. Nothing was destroyed"
         )
     asking = ask if not answered and sys.stdin.isatty() else None
-    run_destroy(reach_to_run(stack, say), say, exclude=exclude or [], options=options, ask=asking, confirmed=confirmed)
+    run_destroy(prepare_run(stack, say), say, exclude=exclude or [], options=options, ask=asking, confirmed=confirmed)

@@ -1,4 +1,4 @@
-"""``proxmox-swarm doctor``: whether all is there that ``up`` needs, each thing with what to do about it."""
+"""The ``doctor`` command."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import typer
 from proxmox_swarm.cli.options import StackOption
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.finding import Finding, format_finding
-from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.doctor import findings
 from proxmox_swarm.selftest.report import write_doctor_report
 
@@ -25,7 +25,7 @@ def doctor(
     report: Annotated[bool, typer.Option("--report", help="Also write a report without names or secrets.")] = False,
 ) -> None:
     """Try all that `up` uses on Proxmox VE, and check the nodes (SSH, DNS, clock, ports). Changes nothing."""
-    reach(stack)
+    enter_stack(stack)
     found: list[Finding] = []
     try:
         for finding in findings(stack, Path.cwd()):

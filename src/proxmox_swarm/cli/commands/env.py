@@ -9,10 +9,10 @@ from pathlib import Path
 
 import typer
 
-from proxmox_swarm.cli.options import StackOption, say, say_aside
+from proxmox_swarm.cli.options import StackOption, say, say_stderr
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.context import reach_with_pulumi
+from proxmox_swarm.operations.context import prepare_pulumi
 from proxmox_swarm.runner import shell
 from proxmox_swarm.runner.backend import has_state
 
@@ -49,7 +49,7 @@ def _for_stack(name: str) -> list[str]:
     before = dict(os.environ)
     if not Path(f"Pulumi.{name}.yaml").exists():
         raise CommandError(f"there is no Pulumi.{name}.yaml in {Path.cwd()}. Run this in the project's folder")
-    stack = reach_with_pulumi(name, say_aside)
+    stack = prepare_pulumi(name, say_stderr)
     if not has_state(stack):
         raise CommandError(f"stack {name} has no state yet. Run `{hints.command(name, 'setup')}` first")
     replaced = {"PATH": stack.environment["PATH"], "PULUMI_STACK": name}

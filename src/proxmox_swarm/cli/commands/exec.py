@@ -7,10 +7,10 @@ import sys
 
 import typer
 
-from proxmox_swarm.cli.options import StackOption, say_aside
+from proxmox_swarm.cli.options import StackOption, say_stderr
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.context import reach_with_pulumi
+from proxmox_swarm.operations.context import prepare_pulumi
 
 app = typer.Typer()
 
@@ -20,7 +20,7 @@ def exec_command(context: typer.Context, stack: StackOption = hints.LAB) -> None
     """Run a command with Pulumi and the stack's environment: exec --stack prod -- pulumi stack output."""
     if not context.args:
         raise CommandError("say what to run: proxmox-swarm exec --stack prod -- pulumi stack output")
-    environment = {**reach_with_pulumi(stack, say_aside).environment, "PULUMI_STACK": stack}
+    environment = {**prepare_pulumi(stack, say_stderr).environment, "PULUMI_STACK": stack}
     sys.stdout.flush()
     try:
         os.execvpe(context.args[0], context.args, environment)  # noqa: S606 - no shell

@@ -13,8 +13,8 @@ from proxmox_swarm.cli.options import (
     say,
 )
 from proxmox_swarm.common import hints
-from proxmox_swarm.operations.context import reach
-from proxmox_swarm.operations.import_swarm import show
+from proxmox_swarm.operations.context import enter_stack
+from proxmox_swarm.operations.import_swarm import import_swarm
 
 app = typer.Typer()
 ManagerArgument = Annotated[str, typer.Argument(help="The address of one of its managers.")]
@@ -23,8 +23,8 @@ ManagerArgument = Annotated[str, typer.Argument(help="The address of one of its 
 @app.command("import")
 def import_command(manager: ManagerArgument, stack: StackOption = hints.LAB) -> None:
     """Print the settings that describe a swarm made by hand. Changes nothing. Exit status 1: something to see to first."""
-    reach(stack)
-    sys.exit(0 if show(stack, Path.cwd(), manager, say) else 1)
+    enter_stack(stack)
+    sys.exit(0 if import_swarm(stack, Path.cwd(), manager, say) else 1)
 
 
 @app.command("adoption", hidden=True)

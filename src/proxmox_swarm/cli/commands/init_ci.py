@@ -1,4 +1,4 @@
-"""``init-ci``: the workflow that puts a plan on each pull request."""
+"""The ``init-ci`` command, which writes a CI workflow."""
 
 from __future__ import annotations
 

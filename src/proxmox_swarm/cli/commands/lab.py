@@ -1,4 +1,4 @@
-"""What ``make`` asks of the lab: everything it needs prepared, and its end."""
+"""The ``prepare`` and ``down`` commands of the lab."""
 
 from __future__ import annotations
 

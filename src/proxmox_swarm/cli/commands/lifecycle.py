@@ -1,4 +1,4 @@
-"""``up``, ``preview`` and ``refresh``: one way for every stack."""
+"""The ``up``, ``preview`` and ``refresh`` commands."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from proxmox_swarm.cli.options import (
     YesOption,
     ask,
     confirmation,
-    for_pulumi,
+    pulumi_options,
     say,
-    say_aside,
+    say_stderr,
 )
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.context import is_only_in_lab, reach, reach_to_run
+from proxmox_swarm.operations.context import enter_stack, is_only_in_lab, prepare_run
 from proxmox_swarm.operations.plan import preview_stack
 from proxmox_swarm.runner.operations.refresh import refresh as run_refresh
 from proxmox_swarm.runner.operations.up import up as run_up
@@ -55,7 +55,7 @@ def up(
 ) -> None:
     """Bring a stack to what its settings declare, then print its nodes. Options for `pulumi up` go behind --."""
     nodes = [*(exclude or []), *(leave or [])]
-    options = for_pulumi(context)
+    options = pulumi_options(context)
     if stack == hints.LAB or in_lab or is_only_in_lab(stack):
         from proxmox_swarm.operations.lab.bring_up import bring_up  # production commands do not import the lab
 
@@ -70,7 +70,7 @@ def _up(
     stack: str, exclude: Sequence[str], options: Sequence[str], confirm: Confirm | None, remove: Sequence[str] = ()
 ) -> None:
     name = ask if confirm is not None else None
-    opened = reach_to_run(stack, say, set_up=True)
+    opened = prepare_run(stack, say, set_up=True)
     # The node table's imports take half a second: load them while Pulumi works.
     threading.Thread(target=importlib.import_module, args=(NODES_TABLE,), daemon=True).start()
     run_up(opened, say, exclude=exclude, options=options, confirm=confirm, remove=remove, ask=name, report=_report)
@@ -90,7 +90,7 @@ def up_by_its_old_name(
     remove: RemoveOption = None,
 ) -> None:
     """The part of ``up`` that runs where the nodes can be reached."""
-    _up(stack, leave or [], for_pulumi(context), None, remove or [])
+    _up(stack, leave or [], pulumi_options(context), None, remove or [])
 
 
 @app.command(context_settings={"allow_extra_args": True, "ignore_unknown_options": True})
@@ -101,7 +101,7 @@ def preview(
     leave: LeaveOption = None,
 ) -> None:
     """Show what `up` would change. Works without backend, network and credentials. Further options go to Pulumi."""
-    sys.exit(preview_stack(stack, [*(exclude or []), *(leave or [])], context.args, say=say, say_aside=say_aside))
+    sys.exit(preview_stack(stack, [*(exclude or []), *(leave or [])], context.args, say=say, say_aside=say_stderr))
 
 
 @app.command(context_settings=PULUMI_OPTIONS)
@@ -113,7 +113,7 @@ def refresh(
 ) -> None:
     """Read what is there into the stack's state, but for what is away. Changes no node."""
     nodes = [*(exclude or []), *(leave or [])]
-    sys.exit(run_refresh(reach_to_run(stack, say_aside), say_aside, exclude=nodes, options=for_pulumi(context)))
+    sys.exit(run_refresh(prepare_run(stack, say_stderr), say_stderr, exclude=nodes, options=pulumi_options(context)))
 
 
 @app.command(hidden=True, context_settings={"allow_extra_args": True, "ignore_unknown_options": True})
@@ -122,11 +122,11 @@ def around(context: typer.Context, stack: StackOption, leave: LeaveOption = None
     command, *options = context.args or [""]
     nodes = leave or []
     if command == "preview":
-        sys.exit(preview_stack(stack, nodes, options, say=say, say_aside=say_aside))
+        sys.exit(preview_stack(stack, nodes, options, say=say, say_aside=say_stderr))
     elif command == "refresh":
-        sys.exit(run_refresh(reach_to_run(stack, say_aside), say_aside, exclude=nodes, options=options))
+        sys.exit(run_refresh(prepare_run(stack, say_stderr), say_stderr, exclude=nodes, options=options))
     elif command == "up":
-        reach(stack)
+        enter_stack(stack)
         yes = bool({"--yes", "-y"} & {*options}) or "PULUMI_SKIP_CONFIRMATIONS" in os.environ
         _up(stack, nodes, options, confirmation(stack, yes=yes))
     else:

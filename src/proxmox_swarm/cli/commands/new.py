@@ -1,4 +1,4 @@
-"""``new``: a project of one's own, beside this package instead of in a clone of it."""
+"""The ``new`` command, which creates a project."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from proxmox_swarm.cli.options import (
     say,
 )
 from proxmox_swarm.common import hints
-from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.nodes.connect import connect
 from proxmox_swarm.operations.nodes.drain import drain, undrain
 from proxmox_swarm.operations.nodes.start import start
@@ -30,14 +30,14 @@ def connect_command(
     stack: StackOption = hints.LAB,
 ) -> None:
     """Log in to a node by its name, with its pinned host key: connect NODE [-- CMD ARGUMENTS]."""
-    reach(stack)
+    enter_stack(stack)
     connect(stack, Path.cwd(), node, command or [])
 
 
 @app.command("known-hosts")
 def known_hosts_command(stack: StackOption = hints.LAB) -> None:
     """Pin the nodes' host keys where ssh and docker look for them; `up` does it too."""
-    reach(stack)
+    enter_stack(stack)
     say(str(write_known_hosts(open_stack(stack, Path.cwd()))))
 
 
@@ -47,7 +47,7 @@ def start_command(
     stack: StackOption = hints.LAB,
 ) -> None:
     """Start nodes' machines that are off, also where a lost quorum keeps `up` from it."""
-    reach(stack)
+    enter_stack(stack)
     start(stack, Path.cwd(), nodes, say)
 
 
@@ -61,7 +61,7 @@ def drain_command(
     stack: StackOption = hints.LAB,
 ) -> None:
     """Move a node's tasks away and keep it so: `up` leaves it drained until `undrain`."""
-    reach(stack)
+    enter_stack(stack)
     drain(stack, Path.cwd(), node, reason, say)
     say(f"{node} is drained: {reason}. Later: {hints.command(stack, 'undrain', node)}")
 
@@ -69,7 +69,7 @@ def drain_command(
 @app.command("undrain")
 def undrain_command(node: NodeArgument, stack: StackOption = hints.LAB) -> None:
     """End a drain by hand: the node gets its declared availability again."""
-    reach(stack)
+    enter_stack(stack)
     reason = undrain(stack, Path.cwd(), node)
     say(f"{node} is back ({reason})" if reason is not None else f"{node} was not drained by hand; nothing changed")
 
@@ -83,5 +83,5 @@ def update_command(
     stack: StackOption = hints.LAB,
 ) -> None:
     """Update the packages of the nodes' systems; a node that needs a reboot is drained for it, one at a time."""
-    reach(stack)
+    enter_stack(stack)
     update(stack, Path.cwd(), node or [], say, security=security, dry_run=dry_run, now=now)

@@ -1,4 +1,4 @@
-"""``proxmox-swarm plan`` and ``drift``: what ``up`` would do to the cluster, in words, and what it would put back."""
+"""The ``plan`` and ``drift`` commands."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.ci.comment import keep
-from proxmox_swarm.cli.options import ExcludeOption, StackOption, say_aside
+from proxmox_swarm.ci.comment import post_comment
+from proxmox_swarm.cli.options import ExcludeOption, StackOption, say_stderr
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.notices import notice, receivers
-from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.plan import REFRESH, make_plan
 from proxmox_swarm.plan import render
 from proxmox_swarm.plan.base import plan_of, without_known
+from proxmox_swarm.plan.drift_date import dated
 from proxmox_swarm.plan.model import Plan
-from proxmox_swarm.plan.since import dated
 from proxmox_swarm.runner.run import run_folder
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import with_lenient_rules
@@ -31,7 +31,7 @@ app = typer.Typer()
 
 
 class Format(StrEnum):
-    """Who reads it."""
+    """The output format."""
 
     TEXT = "text"
     MARKDOWN = "markdown"
@@ -67,18 +67,18 @@ def plan(
     Refreshes first, as `up` does, but changes neither nodes nor state. The first line says if it could not.
     """
     try:
-        found = make_plan(stack, exclude or [], say=say_aside)
+        found = make_plan(stack, exclude or [], say=say_stderr)
         if base:
             found = without_known(found, plan_of(Path.cwd(), base, stack, exclude or []), base)
     except Exception:
         if comment:
             # An earlier commit's plan must not stay. The error is left to the log, where the forge masks secrets.
             with suppress(CommandError):
-                keep(stack, lambda _: f"**Stack `{stack}`: the plan failed.** The job's log has the error.\n")
+                post_comment(stack, lambda _: f"**Stack `{stack}`: the plan failed.** The job's log has the error.\n")
         raise
     typer.echo(RENDERED[form](found))
     if comment:
-        say_aside(f"comment: {keep(stack, lambda limit: render.as_markdown(found, limit))}")
+        say_stderr(f"comment: {post_comment(stack, lambda limit: render.as_markdown(found, limit))}")
     sys.exit(bool(found.refused))
 
 
@@ -103,14 +103,14 @@ def drift(
     named = (notify or [], alertmanager or [])
     told = receivers.find(named, {})
     try:
-        reach(stack)  # where the environment may name some
+        enter_stack(stack)  # where the environment may name some
         told = receivers.find(named, os.environ)
         os.environ.update(with_lenient_rules(os.environ))
-        found = make_plan(stack, exclude or [], REFRESH, say=say_aside)
+        found = make_plan(stack, exclude or [], REFRESH, say=say_stderr)
     except Exception as error:
-        receivers.tell(told, notice.of_failure(stack, error), say_aside)
+        receivers.notify(told, notice.of_failure(stack, error), say_stderr)
         raise
     found = dated(found, run_folder(Stack(stack, Path.cwd(), os.environ)), whole=not exclude)
     typer.echo(RENDERED[form](found))
-    receivers.tell(told, notice.of_plan(found), say_aside)
+    receivers.notify(told, notice.of_plan(found), say_stderr)
     sys.exit(1 if found.refused else DRIFTED if found.changes else 0)

@@ -16,7 +16,7 @@ from proxmox_swarm.cli.options import (
     say,
 )
 from proxmox_swarm.common import hints
-from proxmox_swarm.operations.context import reach, reach_to_run
+from proxmox_swarm.operations.context import enter_stack, prepare_run
 from proxmox_swarm.operations.recovery.backup import take_backup
 from proxmox_swarm.operations.recovery.forget_host import forget_host
 from proxmox_swarm.operations.recovery.recover import Choices, recover, restore
@@ -39,7 +39,7 @@ def backup_command(
     stop_decisions: Annotated[bool, typer.Option("--stop-decisions", hidden=True)] = False,
 ) -> None:
     """Save the swarm's raft state, with all its keys and secrets, to a private file."""
-    reach(stack)
+    enter_stack(stack)
     allowed = allow_quorum_loss or stop_decisions
     take_backup(stack, Path.cwd(), to, node, stop_decisions=allowed, say=say)
 
@@ -61,7 +61,7 @@ def recover_command(
     others_are_gone: OldOthersOption = False,
 ) -> None:
     """Lost quorum: go on from the manager that knows the most, as the only one."""
-    reach(stack)
+    enter_stack(stack)
     offline = confirm_others_offline or others_are_gone
     chosen = Choices(yes=yes, others_offline=offline, key=key_from_stdin() if key_on_stdin else None)
     recover(stack, Path.cwd(), to, chosen, say, ask)
@@ -81,7 +81,7 @@ def restore_command(
     others_are_gone: OldOthersOption = False,
 ) -> None:
     """All managers lost: put a backup on one of them and go on from there."""
-    reach(stack)
+    enter_stack(stack)
     offline = confirm_others_offline or others_are_gone
     chosen = Choices(yes, offline, discard_newer, key_from_stdin() if key_on_stdin else None)
     restore(stack, Path.cwd(), file, node, chosen, say, ask)
@@ -90,7 +90,7 @@ def restore_command(
 @app.command("unlock")
 def unlock_command(key_on_stdin: KeyOption = False, stack: StackOption = hints.LAB) -> None:
     """Give the managers that are locked, after their engines have restarted, their key."""
-    reach(stack)
+    enter_stack(stack)
     names = unlock(stack, Path.cwd(), key_from_stdin() if key_on_stdin else None)
     say(f"unlocked: {', '.join(names)}" if names else "no declared manager is locked; nothing changed")
 
@@ -102,7 +102,7 @@ def forget_host_command(
     yes: Annotated[bool, typer.Option("--yes", help="Do not ask for the host's name.")] = False,
 ) -> None:
     """A Proxmox VE host is gone for good: what was on it leaves the state, so that `up` can go on without it."""
-    reach(stack)
+    enter_stack(stack)
 
     def confirm(name: str) -> bool:
         return yes or typer.prompt("Type the host's name to go on", default="", show_default=False) == name
@@ -118,4 +118,4 @@ def repair_command(
     ] = False,
 ) -> None:
     """After a plain `pulumi up` that was killed: clear what it left behind. `proxmox-swarm up` does this by itself."""
-    repair(reach_to_run(stack, say), say, cancelled=cancelled)
+    repair(prepare_run(stack, say), say, cancelled=cancelled)

@@ -14,9 +14,9 @@ import typer
 from proxmox_swarm.cli.options import StackOption, YesOption, say
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.runner.environment import use_tools
-from proxmox_swarm.selftest.plan import NODES, Wishes
+from proxmox_swarm.selftest.plan import NODES, Options
 from proxmox_swarm.selftest.run import FAILED, INTERRUPTED, PASSED, Selftest
 
 app = typer.Typer()
@@ -37,7 +37,7 @@ def selftest(
     """Test a stack's hosts with a throw-away cluster, from first boot to destroy. The stack itself is not changed."""
     if not (yes or clean or sys.stdin.isatty()):
         raise CommandError("selftest creates VMs, so it needs a terminal to ask, or --yes. Nothing was changed")
-    reach(stack)
+    enter_stack(stack)
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # as under nohup
         signal.signal(signal.SIGHUP, signal.default_int_handler)
     test = Selftest(Path.cwd(), stack, _say)
@@ -45,7 +45,7 @@ def selftest(
         test.clean()
         return
     use_tools(os.environ, _say)
-    result = test.run(Wishes(nodes, host or (), ip), None if yes else _confirm, keep=keep, file=report)
+    result = test.run(Options(nodes, host or (), ip), None if yes else _confirm, keep=keep, file=report)
     raise typer.Exit(EXIT_STATUS[result])
 
 

@@ -14,13 +14,13 @@ from proxmox_swarm.cli.options import (
     YesOption,
     confirmation,
     say,
-    say_aside,
+    say_stderr,
 )
 from proxmox_swarm.cli.output.nodes_table import print_cluster
 from proxmox_swarm.cli.output.services_table import BLIND, print_services
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError, OperationError
-from proxmox_swarm.operations.context import reach, reach_to_run
+from proxmox_swarm.operations.context import enter_stack, prepare_run
 from proxmox_swarm.operations.stacks.import_service import Options, import_stacks
 from proxmox_swarm.operations.stacks.lifecycle import down, restart, up
 from proxmox_swarm.operations.stacks.move import move
@@ -52,7 +52,7 @@ def stacks_command(context: typer.Context, stack: StackOption = hints.LAB, as_js
 def up_command(names: NamesArgument = None, stack: StackOption = hints.LAB, yes: YesOption = False) -> None:
     """Bring back stacks that are down, in order. All else is brought to what is declared too, as by any `up`."""
     confirm = confirmation(stack, yes=yes)
-    up(reach_to_run(stack, say), names or [], say, confirm, print_cluster)
+    up(prepare_run(stack, say), names or [], say, confirm, print_cluster)
 
 
 @group.command("down")
@@ -66,13 +66,13 @@ def down_command(
 ) -> None:
     """Remove stacks, in reverse order, until `stacks up` or any other `up`; nodes are left as they are."""
     confirm = confirmation(stack, yes=yes)
-    down(reach_to_run(stack, say), names or [], say, confirm, remove_volumes=remove_volumes)
+    down(prepare_run(stack, say), names or [], say, confirm, remove_volumes=remove_volumes)
 
 
 @group.command("restart")
 def restart_command(names: NamesArgument = None, stack: StackOption = hints.LAB) -> None:
     """RESTART every task, one service after the other, as each one's update policy says."""
-    reach(stack)
+    enter_stack(stack)
     restart(stack, Path.cwd(), names or [], say)
 
 
@@ -92,7 +92,7 @@ def import_command(
     stack: StackOption = hints.LAB,
 ) -> None:
     """Write the Compose file of services that run already, for `up` to take them over as they are. Changes no service."""
-    reach(stack)
+    enter_stack(stack)
     import_stacks(stack, Path.cwd(), names, say, Options(under, folder, overwrite))
 
 
@@ -107,7 +107,7 @@ def update_command(
     stack: StackOption = hints.LAB,
 ) -> None:
     """Roll out images whose tag was pushed anew, such as `latest`, one service after the other."""
-    reach(stack)
+    enter_stack(stack)
     update(stack, Path.cwd(), names or [], say, services=service or [], auto=auto, dry_run=dry_run)
 
 
@@ -128,7 +128,7 @@ def move_command(
     stack: StackOption = hints.LAB,
 ) -> None:
     """Take a stopped service's local volume to another node."""
-    reach(stack)
+    enter_stack(stack)
     move(stack, Path.cwd(), volume, to, say, source=source, replace=replace, remove_source=remove_source)
 
 
@@ -136,12 +136,12 @@ def move_command(
 def status_command(names: NamesArgument = None, stack: StackOption = hints.LAB, as_json: JsonOption = False) -> None:
     """What runs: tasks, image, since when, where, and what failed last. Exit status: 0 all runs, 1 not, 3 could not look."""
     try:
-        reach(stack)
+        enter_stack(stack)
         code = print_services(stack, Path.cwd(), names or [], as_json=as_json)
     except (CommandError, OperationError) as error:
         if as_json:
             say(json.dumps({"exit": BLIND, "error": str(error)}, indent=2))
-        say_aside(f"error: {error}")
+        say_stderr(f"error: {error}")
         code = BLIND
     sys.exit(code)
 
@@ -154,5 +154,5 @@ def rebalance_command(
     stack: StackOption = hints.LAB,
 ) -> None:
     """Spread tasks evenly again after a node came back. RESTARTS every task of each service that is uneven."""
-    reach(stack)
+    enter_stack(stack)
     rebalance(stack, Path.cwd(), service or [], say, dry_run=dry_run, timeout=timeout)

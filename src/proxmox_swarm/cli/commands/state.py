@@ -1,4 +1,4 @@
-"""``proxmox-swarm state``: where Pulumi's state of a stack is kept."""
+"""The ``state`` commands, which move a stack's Pulumi state."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import typer
 from proxmox_swarm.cli.options import StackOption, say
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.context import reach_to_run
+from proxmox_swarm.operations.context import prepare_run
 from proxmox_swarm.runner import backend_url
 from proxmox_swarm.runner.move import move
 
@@ -33,6 +33,6 @@ def move_command(
     if stack == hints.LAB or hints.in_lab():
         raise CommandError("the lab keeps its state itself: say which --stack is meant")
     by_shell = backend_url.URL in os.environ
-    move(reach_to_run(stack, say), to, say)
+    move(prepare_run(stack, say), to, say)
     if by_shell:
         say(f"This shell sets {backend_url.URL}, which wins over the file: `unset {backend_url.URL}`")

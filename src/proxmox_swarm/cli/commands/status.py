@@ -1,4 +1,4 @@
-"""``proxmox-swarm status``: the verdict first, the next step last. Runs where the nodes can be reached."""
+"""The ``status`` command."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Annotated, Any
 
 import typer
 
-from proxmox_swarm.cli.options import StackOption, say, say_aside
+from proxmox_swarm.cli.options import StackOption, say, say_stderr
 from proxmox_swarm.cli.output.network_table import print_network
 from proxmox_swarm.cli.output.next_step import next_step
 from proxmox_swarm.cli.output.nodes_table import console, nodes_table, verdict_line
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.status import cluster_status
 from proxmox_swarm.project.declaration import read_declaration
 from proxmox_swarm.swarm.quorum.majority import majority
@@ -30,7 +30,7 @@ HEALTH = {"whole": "healthy", "degraded": "degraded", "no-quorum": "no-quorum", 
 
 
 def print_status(stack: str, project: Path, *, as_json: bool) -> int:
-    """Look, print, and return the exit status. Raises CommandError when there is nothing to look at."""
+    """Print the swarm's status and return the exit status. Raises CommandError if the nodes are unknown."""
     declared = read_declaration(stack, project)
     found, settings = cluster_status(declared), declared.settings
     step = next_step(found, stack, undeclared=settings.cluster.undeclared if settings else "report")
@@ -38,24 +38,24 @@ def print_status(stack: str, project: Path, *, as_json: bool) -> int:
         print(json.dumps(as_data(found, stack, step), indent=2))
         return EXIT[found.verdict]
     for warning in found.warnings:
-        say_aside(f"warning: {warning}")
+        say_stderr(f"warning: {warning}")
     out = console()
     out.print(verdict_line(found))
     out.print()
     out.print(nodes_table(found.nodes, hosts=True))
     out.print()
-    for line in below(found, step):
+    for line in footer_lines(found, step):
         out.print(line)
     return EXIT[found.verdict]
 
 
-def below(status: Status, step: str) -> list[str]:
-    """The lines below the table: what is wrong, what is worth knowing, the ``step`` to take next."""
+def footer_lines(status: Status, step: str) -> list[str]:
+    """The lines below the table: problems, notes and the next ``step``."""
     return [*map(str, status.problems), *(f"{'note':<12}{note}" for note in status.notes), f"next: {step}"]
 
 
 def as_data(status: Status, stack: str, step: str) -> dict[str, Any]:
-    """The same for programs, ``step`` the next one; docs/reference.md lists the keys."""
+    """The status as JSON data; docs/reference.md lists the keys."""
     quorum = status.quorum
     return {
         "health": HEALTH[status.verdict],
@@ -141,12 +141,12 @@ def status_command(
 ) -> None:
     """What the swarm is like, and what to do next. Exit status: 0 healthy, 1 degraded, 2 no quorum, 3 could not look."""
     try:
-        reach(stack)
+        enter_stack(stack)
         code = (print_network if network else print_status)(stack, Path.cwd(), as_json=as_json)
     except CommandError as error:
         if as_json:
             unknown = {"health": "unknown", "verdict": "unknown", "exit": BLIND, "summary": str(error)}
             say(json.dumps(unknown, indent=2))
-        say_aside(f"error: {error}")
+        say_stderr(f"error: {error}")
         code = BLIND
     sys.exit(code)

@@ -1,4 +1,4 @@
-"""``proxmox-swarm status --network``: how far the nodes are from each other."""
+"""The table of ``status --network``: latency, loss and packet size between nodes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from proxmox_swarm.swarm.status.network import Way
 
 
 def print_network(stack: str, project: Path, *, as_json: bool) -> int:
-    """Measure, print, and return the exit status: 1 when something is in a swarm's way. Raises CommandError."""
+    """Measure and print the network. Returns exit status 1 if it has a problem. Raises CommandError."""
     nodes = stack_nodes(stack, project)
     targets = list(nodes.targets.values())
     addresses = {target.node: nodes.data_path(target) or target.address for target in targets}

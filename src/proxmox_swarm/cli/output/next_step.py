@@ -1,4 +1,4 @@
-"""What to do about what a look at a swarm has found: one concrete command."""
+"""Suggest one command for the most urgent problem in a swarm's status."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _IN_CONTAINER = ("non-zero exit", "unhealthy container")
 
 
 def next_step(status: Status, stack: str, *, undeclared: str = "report") -> str:
-    """The command that helps first, and why; for the most urgent problem where there are several.
+    """Return the command for the most urgent problem, with the reason.
 
     ``undeclared`` is what is declared for members that this stack does not manage: report or remove.
     """
@@ -67,7 +67,7 @@ class _Commands:
         }
 
     def ours(self, *words: str) -> str:
-        """A command of our own for this stack."""
+        """A ``proxmox-swarm`` command for this stack."""
         return hints.command(self.stack, *words)
 
     def on(self, node: str, command: str) -> str:
@@ -99,7 +99,7 @@ class _Commands:
         return f"{self.ours('unlock')}    gives the locked managers their key"
 
     def _manager(self) -> str:
-        """One that can be connected to, and best that leads: somebody else's may lead as well."""
+        """A reachable manager, preferably the leader. The leader may be an undeclared node."""
         managers = [n for n in self.status.nodes if n.declared is not None and n.role == "manager"]
         return max(managers, key=lambda n: (n.engine == "active", n.entry is not None and n.entry.leader)).name
 
@@ -124,7 +124,7 @@ class _Commands:
         return self._engine(next((n for n in members if n.verdict == "unreachable"), members[0]))
 
     def _engine(self, node: NodeStatus) -> str:
-        """For a dockerd that does not answer. One that ends as it starts would do so again."""
+        """The command for a dockerd that does not answer. Restarting does not help one that crashes at startup."""
         if node.unit != "failed" and not node.dockerd_said:
             return self.on(node.name, "sudo systemctl restart docker")
         # The only manager's settings are applied before anything that needs a quorum.
@@ -137,7 +137,7 @@ class _Commands:
         return f"{why}    why it does not start{hint if up_works else ''}"
 
     def _machine(self, nodes: Sequence[NodeStatus]) -> str:
-        """For machines that do not answer. Starting them needs no quorum, which `up` does."""
+        """The command for unreachable machines. Unlike `up`, starting them needs no quorum."""
         stopped = [node.name for node in nodes if node.power == "stopped"]
         if stopped:
             return f"{self.ours('start', *stopped)}    Proxmox VE says that {_are(stopped)} off"

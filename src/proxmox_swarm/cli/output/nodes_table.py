@@ -1,4 +1,4 @@
-"""How nodes are printed: one table, after ``up`` as in ``status``."""
+"""The node table that ``up`` and ``status`` print."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WORDS = {"whole": "HEALTHY", "degraded": "DEGRADED", "no-quorum": "NO QUORUM", "
 
 
 def print_cluster(stack: Stack, settings: Settings, clock: Clock = SYSTEM_CLOCK) -> None:
-    """Ask a manager for the nodes, print them in declared order, then one line of verdict. Raises CommandError."""
+    """Print the nodes in declared order, then the verdict. Raises CommandError."""
     outputs = stack.outputs()
     deployed = record.of_state(stack.deployment())
     record.keep_copy(stack.name, stack.project, deployed)
@@ -54,7 +54,7 @@ def _only_starting(status: Status) -> bool:
 
 
 def console() -> Console:
-    """Where people read; lines are not broken for a program that does."""
+    """The console for tables. Lines are not wrapped unless the output is a terminal."""
     made = Console(highlight=False, soft_wrap=True, markup=False)
     if not made.is_terminal:
         made.width = UNBOUNDED
@@ -62,12 +62,12 @@ def console() -> Console:
 
 
 def verdict_line(status: Status, word: str = "") -> str:
-    """The verdict, or another ``word``, with its reasons in numbers."""
+    """The verdict, or ``word`` in its place, with a summary."""
     return f"{word or WORDS[status.verdict]}  swarm {status.cluster_id[:4]}: {status.summary}"
 
 
 def nodes_table(nodes: Sequence[NodeStatus], *, hosts: bool = False) -> Table:
-    """The nodes as they are; with what their ``hosts`` told of themselves, if they were asked."""
+    """The table of nodes. With ``hosts`` it includes certificates and free disk space."""
     table = Table(box=None, pad_edge=False, header_style="bold")
     columns = ["NODE", "ADDRESS", "HOST", "ROLE", "STATE", *(["CERT", "FREE"] if hosts else []), "LABELS"]
     for column in columns:
@@ -75,7 +75,7 @@ def nodes_table(nodes: Sequence[NodeStatus], *, hosts: bool = False) -> Table:
     for node in nodes:
         labels = " ".join(f"{key}={value}" for key, value in sorted(node.labels.items()) if key != manual_drain.LABEL)
         host = node.declared.host if node.declared is not None else "?"
-        told = [_certificate(node), _room(node)] if hosts else []
+        told = [_certificate(node), _free_space(node)] if hosts else []
         table.add_row(node.name, node.address, host, node.role, node.state, *told, labels)
     return table
 
@@ -87,8 +87,8 @@ def _certificate(node: NodeStatus) -> str:
     return f"{node.certificate.left / 86400:.0f} d" if not node.certificate.expired else "EXPIRED"
 
 
-def _room(node: NodeStatus) -> str:
-    """The disk with the least room."""
+def _free_space(node: NodeStatus) -> str:
+    """The free space of the fullest disk."""
     disks = [disk for disk in node.disks if disk.mounted and disk.size]
     if not disks:
         return "?"

@@ -1,4 +1,4 @@
-"""``proxmox-swarm stacks status``, and ``stacks`` alone: what runs, service by service, as the swarm tells it."""
+"""The service table of ``stacks status``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 from rich.table import Table
 
-from proxmox_swarm.cli.options import say, say_aside
+from proxmox_swarm.cli.options import say, say_stderr
 from proxmox_swarm.cli.output.nodes_table import console
 from proxmox_swarm.common import hints
 from proxmox_swarm.operations.stacks.status import stacks_status
@@ -40,7 +40,7 @@ def print_services(stack: str, project: Path, names: Sequence[str], *, as_json: 
     if not found and not absent:
         say("there are no services")
     for warning in warnings:
-        say_aside(f"warning: {warning}")
+        say_stderr(f"warning: {warning}")
     return code
 
 
@@ -63,7 +63,7 @@ def _table(services: Sequence[ServiceOverview], now: datetime) -> Table:
 
 
 def _failure(service: ServiceOverview, now: datetime) -> str:
-    """What is wrong or worth knowing now, else what failed last."""
+    """The service's current problem or note, else its last failure."""
     if not service.status.whole:
         return service.status.reason
     if service.status.note:
@@ -73,7 +73,7 @@ def _failure(service: ServiceOverview, now: datetime) -> str:
 
 
 def _age(time: str, now: datetime) -> str:
-    """How long ago the engine's time was; "" for none."""
+    """The time since an engine timestamp; "" if there is none."""
     if not time:
         return ""
     seconds = max(0, int((now - datetime.fromisoformat(f"{time[:19]}+00:00")).total_seconds()))

@@ -52,20 +52,20 @@ class DeclaredNode:
             "Spec": {"Role": self.role, "Availability": self.availability, "Labels": dict(self.labels)},
             "Description": {
                 "Hostname": self.name,
-                "Resources": {"NanoCPUs": self.cpu * NANO, "MemoryBytes": _offered(self.memory)},
+                "Resources": {"NanoCPUs": self.cpu * NANO, "MemoryBytes": _usable_memory(self.memory)},
             },
             "Status": {"State": "ready"},
         }
 
 
-def allowed(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
-    """The nodes that fulfil all of a service's constraints, or may do so."""
+def matching_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
+    """The nodes that satisfy, or may satisfy, all of a service's constraints."""
     return [node for node in nodes if all(fulfils(constraint, node) for constraint in constraints_of(spec))]
 
 
-def able(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
-    """Those of them that take tasks now: neither drained nor paused."""
-    return [node for node in allowed(spec, nodes) if node.availability == "active"]
+def schedulable_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
+    """The matching nodes that are neither drained nor paused."""
+    return [node for node in matching_nodes(spec, nodes) if node.availability == "active"]
 
 
 def constraints_of(spec: Json) -> list[str]:
@@ -73,14 +73,14 @@ def constraints_of(spec: Json) -> list[str]:
     return list(placement.placement_of(spec).get("Constraints") or ())
 
 
-def is_read(constraint: str) -> bool:
-    """Whether the engine takes the constraint at all."""
+def is_valid_constraint(constraint: str) -> bool:
+    """Whether the engine accepts the constraint's syntax."""
     key, _, value = constraint.partition("==" if "==" in constraint else "!=")
     return bool(_KEY.fullmatch(key.strip()) and _VALUE.fullmatch(value.strip()))
 
 
 def why_invalid(constraint: str) -> str:
-    """What a constraint has to look like."""
+    """Describe the syntax that a constraint must have."""
     return f"{constraint!r} is not a valid constraint. It takes {_FORM}"
 
 
@@ -94,7 +94,7 @@ def is_possible(constraint: str) -> bool:
 
 
 def is_known(constraint: str, node: DeclaredNode) -> bool:
-    """Whether the declaration is enough to tell if the node fulfils the constraint."""
+    """Whether the settings are enough to decide if the node satisfies the constraint."""
     found = _CONSTRAINT.fullmatch(constraint)
     if found is None:
         return True  # the engine rejects it on any node
@@ -128,7 +128,7 @@ def why_none(constraints: Sequence[str], nodes: Sequence[DeclaredNode]) -> str:
 
 
 def names(nodes: Iterable[DeclaredNode | str]) -> str:
-    """Nodes, services or ports, as a list in a sentence."""
+    """Format nodes, services or ports as a list in a sentence."""
     return ", ".join(node if isinstance(node, str) else node.name for node in nodes)
 
 
@@ -158,6 +158,6 @@ def _actual(nodes: Sequence[DeclaredNode], label: str | None) -> str:
     return "; ".join(f"{names(who)} {'has' if len(who) == 1 else 'have'} {what}" for what, who in groups.items())
 
 
-def _offered(memory: float) -> int:
-    """The bytes that an engine offers of a machine's memory in GiB: the kernel keeps a 64th for its page table, and more."""
+def _usable_memory(memory: float) -> int:
+    """The bytes that an engine offers on a machine with this many GiB. The kernel keeps at least a 64th."""
     return int(memory * GIB * 63 / 64) - _KERNEL

@@ -10,10 +10,10 @@ from proxmox_swarm.compose.capacity.constraints import (
     GIB,
     NANO,
     DeclaredNode,
-    allowed,
     constraints_of,
     is_known,
     is_possible,
+    matching_nodes,
     names,
 )
 from proxmox_swarm.swarm.engine.api import Json
@@ -37,7 +37,7 @@ class Demand:
 
 def demand_of(name: str, spec: Json, nodes: Sequence[DeclaredNode]) -> Demand:
     """The demand of one service, by its full name."""
-    possible = allowed(spec, nodes)
+    possible = matching_nodes(spec, nodes)
     # A global service certainly has a task on these nodes, and perhaps on the other possible ones.
     certain = [node for node in possible if all(is_known(constraint, node) for constraint in constraints_of(spec))]
     accept = (spec.get("Labels") or {}).get(ACCEPT)
@@ -57,11 +57,11 @@ def demand_of(name: str, spec: Json, nodes: Sequence[DeclaredNode]) -> Demand:
 def waits_for_a_node(spec: Json, nodes: Sequence[DeclaredNode]) -> bool:
     """Whether it is a global service that no node matches yet. The engine accepts it, with no tasks."""
     is_global = mode_of({"Spec": spec}).startswith("global")
-    return is_global and all(map(is_possible, constraints_of(spec))) and not allowed(spec, nodes)
+    return is_global and all(map(is_possible, constraints_of(spec))) and not matching_nodes(spec, nodes)
 
 
 def tasks_at_once(spec: Json, nodes: int) -> int:
-    """How many tasks of a service run at the same time if so many nodes can take one."""
+    """How many tasks of a service run at the same time on a given number of nodes."""
     mode = mode_of({"Spec": spec})
     if mode.startswith("global"):
         return nodes
@@ -78,7 +78,7 @@ def per_task(spec: Json, kind: str) -> Mapping[str, int]:
 
 
 def needs_of(spec: Json) -> Iterator[tuple[str, Json]]:
-    """Each thing that limits how many tasks fit on a node, in words, with a spec that needs only this."""
+    """Each limit on the tasks per node, as a description and a spec that has only this limit."""
     limit = placement_of(spec).get("MaxReplicas")
     if limit:
         yield f"max_replicas_per_node is {limit}", {"TaskTemplate": {"Placement": {"MaxReplicas": limit}}}

@@ -1,4 +1,4 @@
-"""Every reason why services can never run on the declared nodes, or no engine takes them.
+"""Find services that can never run on the declared nodes, or that the engine would reject.
 
 What a change of state can cure is no objection: a drained or paused node may be active tomorrow. Nor is what only a running
 node can tell. Jobs never block each other, because their tasks wait.

@@ -38,8 +38,8 @@ def unknown(text: str, labels: Mapping[str, str]) -> str:
     return ""
 
 
-def literally(text: str) -> str:
-    """The text written so that the engine leaves it as it is."""
+def escaped(text: str) -> str:
+    """Escape a text, so that the engine does not expand it."""
     return f"{{{{`{text}`}}}}"
 
 

@@ -1,4 +1,4 @@
-"""What the engine refuses in one service's spec on whatever nodes, told before anything is changed.
+"""Find what the engine would reject in a service's spec on any node, before anything is changed.
 
 Each rule yields the field as a Compose file has it, and what to write instead. They are those of swarmkit
 (manager/controlapi/service.go, common.go, template/expand.go) and moby (daemon/cluster/convert/service.go,
@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from proxmox_swarm.compose.capacity import placeholders
-from proxmox_swarm.compose.capacity.constraints import NANO, constraints_of, is_read, names, why_invalid
+from proxmox_swarm.compose.capacity.constraints import NANO, constraints_of, is_valid_constraint, names, why_invalid
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.services.rollout.health import mode_of
 
@@ -62,7 +62,7 @@ _LEAST = {
 
 
 def refusals(name: str, spec: Json) -> list[str]:
-    """Why no engine takes this service, each reason with what to write instead. Empty when one does."""
+    """Why the engine would reject this service, each reason with what to write instead."""
     return [*_name(name), *(reason for rule in _RULES for reason in rule(spec))]
 
 
@@ -142,7 +142,7 @@ def _routing_mesh(spec: Json) -> Iterator[str]:
 
 def _constraints(spec: Json) -> Iterator[str]:
     for constraint in constraints_of(spec):
-        if not is_read(constraint):
+        if not is_valid_constraint(constraint):
             yield why_invalid(constraint)
 
 
@@ -160,7 +160,7 @@ def _placeholders(spec: Json) -> Iterator[str]:
         if wrong := placeholders.unknown(text, labels):
             yield (
                 f"{field} has {wrong}, which the engine cannot fill in. Write a placeholder that it has, such as "
-                f"{{{{.Node.Hostname}}}}, or for that text itself {placeholders.literally(wrong)}"
+                f"{{{{.Node.Hostname}}}}, or for that text itself {placeholders.escaped(wrong)}"
             )
 
 

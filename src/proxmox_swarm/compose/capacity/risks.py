@@ -1,4 +1,4 @@
-"""What runs, and will trouble its operator later. Preview warns of it: no stack that runs is refused."""
+"""Warn in a preview of services that run but will cause trouble later."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from proxmox_swarm.compose.capacity.constraints import (
     DeclaredNode,
-    able,
     constraints_of,
     is_known,
     names,
+    schedulable_nodes,
     why_none,
 )
 from proxmox_swarm.compose.capacity.demand import waits_for_a_node
@@ -29,7 +29,7 @@ _BROKEN = ((29, 1, 0), (29, 5, 0))
 
 
 def risks(stacks: Iterable[StackSpec], nodes: Sequence[DeclaredNode], engine: str | None) -> list[str]:
-    """What to tell of stacks to which there are no objections; ``engine`` is the declared version, such as 29.8.2."""
+    """The warnings for stacks that can run. ``engine`` is the declared version, such as 29.8.2."""
     stacks = list(stacks)
     services = [(name, spec) for stack in stacks for name, spec in stack.services.items()]
     found = [
@@ -39,7 +39,7 @@ def risks(stacks: Iterable[StackSpec], nodes: Sequence[DeclaredNode], engine: st
             *_stuck(spec, nodes),
             *_without_effect(spec),
             *_without_tasks(spec, nodes),
-            *_away_from_its_data(spec, nodes),
+            *_unpinned_volumes(spec, nodes),
         )
     ]
     return [*found, *_snapshot(stacks, engine)]
@@ -68,9 +68,9 @@ def _without_tasks(spec: Json, nodes: Sequence[DeclaredNode]) -> Iterator[str]:
         yield f"it runs nowhere until a node matches its constraints: {why_none(constraints_of(spec), nodes)}"
 
 
-def _away_from_its_data(spec: Json, nodes: Sequence[DeclaredNode]) -> Iterator[str]:
-    """Local volumes of a service that no constraint keeps on one node: after a drain it starts on another, without them."""
-    possible = able(spec, nodes)
+def _unpinned_volumes(spec: Json, nodes: Sequence[DeclaredNode]) -> Iterator[str]:
+    """Warn of local volumes of a service that is not pinned to a node: after a drain it starts without them."""
+    possible = schedulable_nodes(spec, nodes)
     if volumes := left_behind(spec, possible):
         pins = [c for c in constraints_of(spec) if "==" in c and not c.strip().lower().startswith("node.platform.")]
         if all(is_known(pin, node) for pin in pins for node in possible):  # else it may be one that matches one node
@@ -83,7 +83,7 @@ def _away_from_its_data(spec: Json, nodes: Sequence[DeclaredNode]) -> Iterator[s
 
 
 def _snapshot(stacks: Sequence[StackSpec], engine: str | None) -> Iterator[str]:
-    """Secrets and configs are in the swarm's state, which every manager has and sends to one that was away."""
+    """Warn of large secrets and configs: they are in the Raft snapshot that managers send to one that was offline."""
     contents = [content for stack in stacks for content in (*stack.secrets.values(), *stack.configs.values())]
     total = sum(len(content.data) for content in contents)
     first, fixed = _BROKEN

@@ -1,4 +1,4 @@
-"""Updates that start the new task first and have no node for it: the engine waits for one without end.
+"""Find start-first updates that have no node for the new task. The engine would wait forever.
 
 Source: swarmkit manager/orchestrator/update/updater.go.
 """
@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from proxmox_swarm.compose.capacity import conflicts
-from proxmox_swarm.compose.capacity.constraints import DeclaredNode, able, allowed
+from proxmox_swarm.compose.capacity.constraints import DeclaredNode, matching_nodes, schedulable_nodes
 from proxmox_swarm.compose.capacity.demand import demand_of, needs_of
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.services.placement import placement_of, room
@@ -24,8 +24,8 @@ def starts_first(spec: Json, key: str = "UpdateConfig") -> bool:
 
 
 def without_room(spec: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
-    """What leaves no room for one more task of a service that runs as declared; empty if there is room."""
-    possible = [node.as_listed() for node in allowed(spec, nodes)]
+    """Why one more task of a service that runs as declared does not fit; empty if it does."""
+    possible = [node.as_listed() for node in matching_nodes(spec, nodes)]
 
     def is_full(part: Json) -> bool:
         rooms = [room(part, node, []) for node in possible]
@@ -38,8 +38,8 @@ def without_room(spec: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
 
 
 def blocked(old: Json, new: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
-    """What leaves no room for a ``new`` task while the ``old`` ones run, wherever they are; empty if there may be room."""
-    before, after = able(old, nodes), able(new, nodes)
+    """Why a ``new`` task does not fit while the ``old`` ones run, wherever they are; empty if it may fit."""
+    before, after = schedulable_nodes(old, nodes), schedulable_nodes(new, nodes)
     task = {"Spec": old.get("TaskTemplate") or {}, "Status": {"PortStatus": old.get("EndpointSpec") or {}}}
     limit = placement_of(new).get("MaxReplicas")
 
@@ -62,7 +62,7 @@ def blocked(old: Json, new: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
 
 
 def crowded(name: str, old: Json, services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> list[str]:
-    """What leaves no room for one more task of a service beside the other ``services``, if its own needs stay the same."""
+    """Why one more task of an unchanged service does not fit beside the other ``services``."""
     new = services[name]
     own, before = demand_of(name, new, nodes), demand_of(name, old, nodes)
     if not own.tasks or own.tasks != before.tasks or dict(needs_of(old)).keys() != dict(needs_of(new)).keys():

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_network
 
-from proxmox_swarm.compose.capacity.constraints import DeclaredNode, able, names
+from proxmox_swarm.compose.capacity.constraints import DeclaredNode, names, schedulable_nodes
 from proxmox_swarm.compose.capacity.demand import demand_of
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects.network_spec import IPAM, Fields
@@ -22,7 +22,7 @@ INGRESS = "ingress"
 
 @dataclass(frozen=True)
 class Range:
-    """Addresses that no overlay may have, and whose they are."""
+    """An address range that no overlay may use, and its owner."""
 
     subnet: IPv4Network
     owner: str
@@ -109,7 +109,7 @@ def uses(
         for service, spec in on_it.items():
             if mode_of({"Spec": spec}).endswith("-job"):
                 continue  # its tasks give their addresses back
-            possible = able(spec, nodes)
+            possible = schedulable_nodes(spec, nodes)
             count = sum(demand_of(service, spec, possible).tasks.values()) if possible else 0
             tasks += count
             # The scheduler prefers the node with the fewest tasks of the service.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from proxmox_swarm.compose.capacity.constraints import GIB, NANO, DeclaredNode, able
+from proxmox_swarm.compose.capacity.constraints import GIB, NANO, DeclaredNode, schedulable_nodes
 from proxmox_swarm.compose.capacity.demand import per_task, tasks_at_once
 from proxmox_swarm.swarm.engine.api import Json
 
@@ -17,7 +17,7 @@ def totals(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> dict[
     once; a service without a limit adds nothing to ``limited``.
     """
     active = [node for node in nodes if node.availability == "active"]
-    tasks = {name: tasks_at_once(spec, len(able(spec, nodes))) for name, spec in services.items()}
+    tasks = {name: tasks_at_once(spec, len(schedulable_nodes(spec, nodes))) for name, spec in services.items()}
 
     def total(kind: str, key: str) -> int:
         return sum(per_task(spec, kind).get(key, 0) * tasks[name] for name, spec in services.items())

@@ -1,1 +1,1 @@
-"""Compose files written from what runs: the way back of :mod:`proxmox_swarm.compose.compose`."""
+"""Write Compose files from running services: the reverse of :mod:`proxmox_swarm.compose.compose`."""

@@ -25,12 +25,12 @@ def key_of(stack: str, service: str) -> str:
 
 
 def text(stack: str, services: Sequence[str], running: Running) -> str:
-    """The file of a stack with these services. What it says they are is for :mod:`differences` to check."""
+    """The Compose file for these services. :mod:`differences` checks how exact it is."""
     declared = Declared(stack)
     written: dict[str, Any] = {}
     for name in services:
         key = key_of(stack, name)
-        written[key] = one.written(key, running.services[name], running.networks, declared)
+        written[key] = one.to_compose(key, running.services[name], running.networks, declared)
     default = declared.found["networks"].get("default")
     if default is not None and not default:  # it is there anyway
         del declared.found["networks"]["default"]
@@ -42,7 +42,7 @@ def text(stack: str, services: Sequence[str], running: Running) -> str:
 
 
 def _literal(value: Any) -> Any:
-    """Dollar signs doubled, or Docker would take them for variables; in keys it does not look for any."""
+    """Double the dollar signs in values, so that Docker does not take them for variables."""
     if isinstance(value, Mapping):
         return {key: _literal(entry) for key, entry in value.items()}
     if isinstance(value, list):
@@ -51,13 +51,13 @@ def _literal(value: Any) -> Any:
 
 
 class _Dumper(yaml.SafeDumper):
-    """Says each thing where it stands, several lines as such, and in quotes what anybody might take for no text."""
+    """Writes no aliases, uses block style for several lines, and quotes ambiguous strings."""
 
     def ignore_aliases(self, _data: Any) -> bool:
         return True
 
     def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:
-        """List entries stand further in than their key."""
+        """Indent list entries below their key."""
         super().increase_indent(flow, indentless=False)
 
 

@@ -1,4 +1,4 @@
-"""Which variables of a service hold what looks like a password or key. Nothing here tells the values."""
+"""Find variables of a service that look like passwords or keys. Never returns their values."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ _NO_KEY = re.compile(r"[^a-zA-Z0-9._-]+")
 
 
 class Declared:
-    """Fills while services are written. ``found`` has, by kind and key, what stands at the end of the file."""
+    """Collects top-level objects while services are written. ``found`` has them by kind and key."""
 
     def __init__(self, stack: str) -> None:
         self.stack = stack
@@ -25,11 +25,11 @@ class Declared:
         }
 
     def external(self, kind: Kind, name: str) -> str:
-        """The key of something that is there already, and that the stack only uses."""
+        """The key of an existing object that the stack only uses."""
         return self._key(kind, name, {"external": True}, name)
 
     def own(self, kind: Kind, name: str, body: Mapping[str, Any]) -> str:
-        """The key of something that the stack makes where it is missing."""
+        """The key of an object that the stack creates if it is missing."""
         return self._key(kind, name, body, f"{self.stack}_")
 
     def _key(self, kind: Kind, name: str, body: Mapping[str, Any], prefix: str) -> str:

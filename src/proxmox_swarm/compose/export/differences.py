@@ -1,4 +1,4 @@
-"""What a Compose file, read by the Docker CLI, makes of services that run: where it says another thing than they are."""
+"""Compare running services with what the Docker CLI makes of their exported Compose file."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _OURS = frozenset({STACK, IMAGE_LABEL, BY_HAND})
 
 @dataclass(frozen=True)
 class Difference:
-    """A field of a service that will be another one. Of a mapping, only the entries that differ.
+    """A field of a service that will change. For a mapping, only the entries that differ.
 
     ``restarts``: its tasks start anew for it.
     """
@@ -38,7 +38,7 @@ class Difference:
 
     @property
     def restarts(self) -> bool:
-        """Whether tasks start anew for it."""
+        """Whether the change restarts tasks."""
         return self.field not in _OF_THE_SERVICE
 
 
@@ -59,7 +59,7 @@ def name_in(stack: str, service: str, spec: StackSpec) -> str:
 
 
 def of_networks(spec: StackSpec, running: Running) -> dict[str, str]:
-    """What is another way, by network: a network cannot be changed, so it would be in the way."""
+    """The differences by network. A network cannot be changed, so any difference blocks the deployment."""
     found = {
         name: network_spec.differences(network_spec.read(body), running.networks[name])
         for name, body in spec.networks.items()
@@ -83,7 +83,7 @@ def _differences(name: str, declared: Fields, live: Fields) -> Iterator[Differen
 
 
 def _is_same(field: str, mine: Any, theirs: Any) -> bool:
-    """A default is one on either side, and an empty list is none."""
+    """Compare two values, treating defaults and empty lists as absent."""
     if field == "networks":
         mine, theirs = (
             {name: {**one, "aliases": one.get("aliases") or None} for name, one in (side or {}).items()}

@@ -1,4 +1,4 @@
-"""What runs in a swarm, whoever made it, and which of it is meant to be which stack."""
+"""Read the running services of a swarm, and group them into stacks."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Running:
     networks: Mapping[str, Fields]
 
     def stacks(self, names: Sequence[str], under: str = "") -> dict[str, list[str]]:
-        """The services that are meant, by the stack that they shall be: stacks and single services are named alike.
+        """The selected services by target stack. A name may be that of a stack or of a service.
 
         ``under`` is the name of the one stack that all of them shall be. Raises SwarmError.
         """
@@ -47,8 +47,8 @@ class Running:
         return {stack: sorted(services) for stack, services in found.items()}
 
 
-def look(swarm: Swarm) -> Running:
-    """All that runs. Raises NoManager, EngineError."""
+def read_running(swarm: Swarm) -> Running:
+    """Read all services and networks. Raises NoManager, EngineError."""
     limit = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(limit).engine
     return persist(lambda: _running(engine), limit)
@@ -83,7 +83,7 @@ def _name(engine: EngineApi, listed: Mapping[str, Json], target: str) -> str:
 
 
 def _declared(network: Json, swarm: Json) -> Fields:
-    """What somebody has said of a network, without the engine's choices: a subnet of the swarm's pool is one."""
+    """A network's explicit settings, without those that the engine chose, such as a subnet from the pool."""
     fields = network_spec.read(network)
     pools = [ipaddress.ip_network(pool) for pool in swarm.get("DefaultAddrPool") or ()]
     chosen = {subnet for subnet in fields["subnets"] if _is_of_pool(subnet, pools, swarm.get("SubnetSize") or 24)}

@@ -1,4 +1,4 @@
-"""One service as a Compose file says it, from its fields (:mod:`proxmox_swarm.swarm.services.service_spec`).
+"""Convert a service's fields (:mod:`proxmox_swarm.swarm.services.service_spec`) to a Compose service.
 
 What is the default is left out. What Compose has no word for is left out too: :mod:`differences` finds it.
 """
@@ -38,11 +38,11 @@ _PLAIN = re.compile(r"[\w./@+-]+", re.ASCII)
 
 
 class FileMode(int):
-    """A number that people read in octal."""
+    """A number that is written in octal."""
 
 
-def written(key: str, fields: Fields, networks: Mapping[str, Fields], declared: Declared) -> dict[str, Any]:
-    """The service under this key; ``declared`` is told of all that it refers to."""
+def to_compose(key: str, fields: Fields, networks: Mapping[str, Fields], declared: Declared) -> dict[str, Any]:
+    """The Compose service for this key. Adds the objects that it refers to to ``declared``."""
     health = _plain(fields.get("healthcheck"))
     if health.get("test") == ["NONE"]:
         health = {"disable": True}
@@ -73,14 +73,14 @@ def written(key: str, fields: Fields, networks: Mapping[str, Fields], declared: 
         fields = {**fields, "labels": {**(fields.get("labels") or {}), BY_HAND: fields["name"]}}
     joined, deploy = _networks(key, fields, networks, declared), _deploy(fields)
     return {
-        **_without_nothing(found),
+        **_without_empty(found),
         **({"networks": joined} if joined else {}),
         **({"deploy": deploy} if deploy else {}),
     }
 
 
 def image(fields: Mapping[str, Any]) -> str:
-    """The image as somebody has typed it: the digest is the engine's, unless the stack's file has it."""
+    """The image without the digest that the engine resolved, unless the stack's file had it."""
     live = str(fields["image"])
     typed = str((fields.get("labels") or {}).get(IMAGE_LABEL) or "")
     tag, _, digest = live.partition("@")
@@ -115,7 +115,7 @@ def _deploy(fields: Fields) -> dict[str, Any]:
         if (one := entry.get("DiscreteResourceSpec"))
     ]
     spread = [entry["spread"]["spread_descriptor"] for entry in fields.get("preferences") or () if entry.get("spread")]
-    return _without_nothing(
+    return _without_empty(
         {
             "mode": None if mode == "replicated" else mode,
             "replicas": None if replicas == 1 else replicas,
@@ -157,12 +157,12 @@ def _resources(found: Mapping[str, Any] | None) -> dict[str, Any]:
 
 
 def _labels(found: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Those that somebody has set: the Docker CLI adds the others itself."""
+    """The labels that were set explicitly. The Docker CLI adds the others."""
     return {name: value for name, value in (found or {}).items() if name not in (STACK, IMAGE_LABEL)}
 
 
 def is_by_hand(fields: Mapping[str, Any], stack: str) -> bool:
-    """Whether a service is to go without what ``docker stack deploy`` would have given it as one of this stack.
+    """Whether the service lacks what ``docker stack deploy`` adds to a service of this stack.
 
     One that is on the stack's own network alone is not: it would lose that.
     """
@@ -189,7 +189,7 @@ def _mount(target: str, mount: Mapping[str, Any], declared: Declared) -> Any:
     options = mount.get("volume_options") or {}
     if source and (kind == "volume" or (kind == "cluster" and not source.startswith("group:"))):
         source = _volume(source, options, declared)
-    found = _without_nothing(
+    found = _without_empty(
         {
             "type": kind,
             "source": source or None,
@@ -218,11 +218,11 @@ def _volume(name: str, options: Mapping[str, Any], declared: Declared) -> str:
         "driver_opts": driver.get("options"),
         "labels": _labels(options.get("labels")),
     }
-    return declared.own("volumes", name, _without_nothing(body))
+    return declared.own("volumes", name, _without_empty(body))
 
 
 def _files(kind: Kind, named: str, fields: Fields, declared: Declared) -> Iterator[Any]:
-    """Secrets or configs. No engine tells what a secret holds, so they stay those of the swarm."""
+    """Secrets or configs. The engine does not return a secret's value, so they stay external."""
     for target, entry in _entries(fields.get(kind)):
         if not target:  # a config for the engine, not for the container
             continue
@@ -238,7 +238,7 @@ def _files(kind: Kind, named: str, fields: Fields, declared: Declared) -> Iterat
 
 
 def _networks(key: str, fields: Fields, networks: Mapping[str, Fields], declared: Declared) -> Any:
-    """The service's networks; None for what Compose does where nothing is said."""
+    """The service's networks; None if they are Compose's default."""
     found: dict[str, dict[str, Any]] = {}
     for name, joined in _entries(fields.get("networks")):
         there = networks.get(name)
@@ -249,14 +249,14 @@ def _networks(key: str, fields: Fields, networks: Mapping[str, Fields], declared
         aliases = list(joined.get("aliases") or ())
         if aliases[-1:] == [key] and not is_by_hand(fields, declared.stack):  # the Docker CLI adds it
             aliases.pop()
-        found[network] = _without_nothing({"aliases": aliases, "driver_opts": joined.get("driver_opts")})
+        found[network] = _without_empty({"aliases": aliases, "driver_opts": joined.get("driver_opts")})
     if found == {"default": {}}:
         return None
     return found if any(found.values()) else list(found)
 
 
 def _network(fields: Fields) -> dict[str, Any]:
-    return _without_nothing(
+    return _without_empty(
         {
             "driver": fields["driver"] if fields["driver"] != "overlay" else None,
             "attachable": fields["attachable"] or None,
@@ -282,7 +282,7 @@ def _last(value: Any) -> Any:
     return value[-1] if isinstance(value, list) else value
 
 
-def _without_nothing(found: Mapping[str, Any]) -> dict[str, Any]:
-    """The same without what is not said: nothing, empty texts, lists and mappings, also below."""
-    kept = {key: _without_nothing(value) if isinstance(value, Mapping) else value for key, value in found.items()}
+def _without_empty(found: Mapping[str, Any]) -> dict[str, Any]:
+    """Recursively remove None and empty strings, lists and mappings."""
+    kept = {key: _without_empty(value) if isinstance(value, Mapping) else value for key, value in found.items()}
     return {key: value for key, value in kept.items() if value is not None and value not in ([], {})}

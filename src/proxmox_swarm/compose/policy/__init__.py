@@ -1,4 +1,4 @@
-"""Rules that a stack's owner has set: what runs well, and is not wanted. Known in a preview, without asking any node."""
+"""Check the rules in the ``policy`` settings, in a preview and without contacting any node."""
 
 from proxmox_swarm.compose.policy.verdicts import judge
 

@@ -1,4 +1,4 @@
-"""What breaks a rule."""
+"""A policy violation."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Breach:
-    """``rule`` is a key of ``policy``; ``text`` says what is there, why that is ruled out, and what to write instead."""
+    """A violation. ``rule`` is a key of ``policy``; ``text`` describes the problem and the fix."""
 
     rule: str
     text: str

@@ -10,7 +10,7 @@ from proxmox_swarm.settings.model import Settings
 
 
 def breaches(settings: Settings) -> Iterator[Breach]:
-    """Managers that stand too close, or may be deleted by a slip."""
+    """Find managers that share a host or are not protected from deletion."""
     most = -(-len(settings.managers) // len(settings.proxmox.hosts))
     by_host: dict[str, list[str]] = defaultdict(list)
     for node in settings.managers:

@@ -78,7 +78,7 @@ _RULES: Mapping[str, tuple[str, Callable[[Json], Iterator[str]]]] = {
 
 
 def breaches(spec: Json, way_in: Collection[int]) -> Iterator[tuple[str, str, str]]:
-    """What a service breaks: the rule, the service's key in a Compose file, and the words. ``way_in`` has the open ports."""
+    """A service's violations, each as rule, Compose key and message. ``way_in`` has the open ports."""
     for rule, (key, found) in _RULES.items():
         yield from ((rule, key, text) for text in found(spec))
     ports = [port.get("PublishedPort") for port in (spec.get("EndpointSpec") or {}).get("Ports") or ()]

@@ -13,7 +13,7 @@ from proxmox_swarm.settings.schema import Exempt, Policy
 
 
 def judge(settings: Settings, specs: Mapping[str, StackSpec]) -> tuple[list[str], list[str]]:
-    """Why the stacks are refused, and what is advised against."""
+    """Sort the violations into errors and warnings."""
     policy = settings.policy
     if policy == Policy():
         return [], []
@@ -25,7 +25,7 @@ def judge(settings: Settings, specs: Mapping[str, StackSpec]) -> tuple[list[str]
     for breach in found:
         if (breach.rule, breach.service, breach.node) not in exempt:
             told[levels[breach.rule]].append(_text(breach))
-    return told["refuse"], [*told["advise"], *_needless(policy.exceptions, found, known)]
+    return told["refuse"], [*told["advise"], *_unused_exceptions(policy.exceptions, found, known)]
 
 
 def _of_services(settings: Settings, specs: Iterable[StackSpec]) -> Iterator[Breach]:
@@ -40,7 +40,7 @@ def _of_services(settings: Settings, specs: Iterable[StackSpec]) -> Iterator[Bre
 
 
 def _text(breach: Breach) -> str:
-    """A breach, with the way around it."""
+    """Describe a violation, and how to exempt it."""
     about = {"rule": breach.rule, "service": breach.service, "node": breach.node, "reason": "WHY"}
     line = ", ".join(f"{key}: {value}" for key, value in about.items() if value)
     subject = breach.service or breach.node or "managers"
@@ -50,8 +50,8 @@ def _text(breach: Breach) -> str:
     )
 
 
-def _needless(exceptions: Iterable[Exempt], found: Iterable[Breach], known: Collection[str]) -> Iterator[str]:
-    """Exceptions that nothing needs: a misspelt one, or one whose service has changed since."""
+def _unused_exceptions(exceptions: Iterable[Exempt], found: Iterable[Breach], known: Collection[str]) -> Iterator[str]:
+    """Exceptions that match nothing: misspelled ones, or those whose service has changed."""
     needed = {(breach.rule, breach.service, breach.node) for breach in found}
     for index, one in enumerate(exceptions):
         if (one.rule, one.service, one.node) not in needed:

@@ -1,1 +1,1 @@
-"""The embedded lab as the commands use it: started, entered, stopped."""
+"""Start, enter and stop the lab. No other production code imports the lab."""

@@ -1,4 +1,4 @@
-"""``make up``: a machine with nothing on it gets everything that a stack in the lab needs: tools, image, lab."""
+"""``make up``: install the tools, build the machine image and start the lab."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from proxmox_swarm.operations.lab.images import fill_registry
 
 
 def prepare(say: Callable[[str], None]) -> None:
-    """What the lab needs of this machine, built or installed where it is absent: packages, Pulumi, the machine image."""
+    """Install or build what the lab needs: packages, Pulumi and the machine image."""
     _prepare_tools(say)
     image.ensure(say)
 
@@ -35,7 +35,7 @@ def bring_up(
     machines: str | None = None,
     pve: str | None = None,
 ) -> None:
-    """From a fresh Debian or Ubuntu machine to a lab that runs, and into its network, where the stack is brought up.
+    """Prepare a Debian or Ubuntu machine, start the lab and enter its network.
 
     Can be run again after a kill at any point. ``kernel``, ``machines`` and ``pve`` are as in ``Lab.up``.
     """

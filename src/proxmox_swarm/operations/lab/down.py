@@ -1,4 +1,4 @@
-"""``make down``: the lab's stack destroyed, the lab stopped, nothing left."""
+"""``make down``: destroy the lab's stack and stop the lab."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Into the lab's network, where its nodes and its Proxmox VE are reached."""
+"""Run in the lab's network, where its nodes and its Proxmox VE API are reachable."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from proxmox_swarm.lab import Lab
 
 
 def enter_lab() -> None:
-    """Go on inside the lab's network, as after ``lab exec``, unless this process is there already.
+    """Move this process into the lab's network, as ``lab exec`` does.
 
     Other stacks are reached from where the command was started; for one that lives in the lab too, that is
     ``lab exec -- proxmox-swarm …``. Raises CommandError when the lab does not run.
@@ -29,7 +29,7 @@ def enter_lab() -> None:
 
 
 def run_inside(lab: Lab, words: Sequence[str], project: Path) -> int:
-    """Run a command inside the lab's network to its end; its exit status."""
+    """Run a command in the lab's network and return its exit status."""
     with subprocess.Popen(lab.command(words), cwd=project, env=lab.environment()) as process:
         while True:
             try:

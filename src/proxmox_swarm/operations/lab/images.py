@@ -1,4 +1,4 @@
-"""The images that a stack's services run, put into the lab's registry: no other can be reached from there."""
+"""Fill the lab's registry, the only one that its nodes can reach."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from proxmox_swarm.runner.stack_settings import read_settings
 
 
 def fill_registry(lab: Lab, stack: str, project: Path, say: Callable[[str], None], file: Path | None = None) -> None:
-    """Put what the declared stacks run there; ``file`` replaces the stack's own settings file.
+    """Push the images of the declared stacks. ``file`` replaces the stack's settings file.
 
     Raises CommandError for a Compose file that cannot be read, and ImageError.
     """

@@ -1,1 +1,1 @@
-"""Commands about the nodes: reached, started, drained, updated."""
+"""Connect to, start, drain and update nodes."""

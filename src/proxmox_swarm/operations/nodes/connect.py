@@ -1,4 +1,4 @@
-"""``connect`` and ``known-hosts``: OpenSSH to a node by its declared name, known by the stack's pinned host key alone."""
+"""``connect``: run OpenSSH to a node by name, trusting only its pinned host key."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from proxmox_swarm.project.stack_nodes import stack_nodes
 
 
 def connect(stack: str, project: Path, node: str, command: Sequence[str]) -> NoReturn:
-    """Become ``ssh`` to a declared node; it ends with the status of ``command``. Raises CommandError."""
+    """Replace this process with ``ssh`` to a declared node. Raises CommandError."""
     # As `status` finds the node, so that its advice works while the settings or the state cannot be read.
     known = {one.name: one.target for one in read_declaration(stack, project).deployed.nodes}
     target = known.get(node) or stack_nodes(stack, project).target(node)
@@ -30,7 +30,7 @@ def connect(stack: str, project: Path, node: str, command: Sequence[str]) -> NoR
 
 
 def ssh_command(target: Target, command: Sequence[str], environment: Mapping[str, str], *, terminal: bool) -> list[str]:
-    """The command line. ``command`` arrives on the node word for word, as it was given here."""
+    """Build the ssh command line. ``command`` is quoted, so the node gets the same arguments."""
     words = [
         "ssh",
         # The pinned key comes from the stack's outputs, whatever known_hosts holds; nothing is written anywhere.

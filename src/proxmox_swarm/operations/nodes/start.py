@@ -1,4 +1,4 @@
-"""``proxmox-swarm start``: the machines of nodes that are off, by Proxmox VE's own API.
+"""``start``: power on the machines of nodes.
 
 ``up`` starts them too, but asks the managers first, and does nothing where those have no quorum because they are off.
 """
@@ -14,7 +14,7 @@ from proxmox_swarm.runner.stack_settings import read_settings
 
 
 def start(stack: str, project: Path, names: Sequence[str], say: Callable[[str], None]) -> None:
-    """Start the machines of declared nodes; one that runs is left alone. Raises CommandError, ProxmoxError."""
+    """Start the machines of declared nodes, unless they run. Raises CommandError, ProxmoxError."""
     settings = read_settings(project, stack)
     unknown = [name for name in names if name not in settings.nodes]
     if unknown:

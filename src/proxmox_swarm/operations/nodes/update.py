@@ -1,4 +1,4 @@
-"""``proxmox-swarm update``: the packages of the nodes' systems, and the reboots they ask for, node after node."""
+"""``update``: update system packages and reboot if needed, one node at a time."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import maintenance
 from proxmox_swarm.swarm.quorum import leadership
 
@@ -31,13 +30,13 @@ def update(
     dry_run: bool,
     now: bool = False,
 ) -> None:
-    """Update the named nodes, or all. One that fails, or does not come back from its reboot, ends it there.
+    """Update the named nodes, or all. Stops at the first node that fails or does not return from its reboot.
 
     Outside the update window no node is begun with, unless it is to be ``now``. Raises CommandError, OperationError.
     """
     nodes = stack_nodes(stack, project)
     window = None if now or dry_run else nodes.settings.os.update_window
-    turns = _in_turn(nodes, names)
+    turns = _update_order(nodes, names)
     for turn, target in enumerate(turns):
         if window and not window.is_open(datetime.now(UTC)):
             closed = f"the update window ({window.written}) is closed"
@@ -47,7 +46,7 @@ def update(
             rest = hints.command(stack, "update", *(left.node for left in turns[turn:]), *["--security"] * security)
             raise CommandError(f"{closed} by now. The other nodes wait for the next one, or for `{rest} --now`")
         if not dry_run:
-            _await_copies(nodes, target, say)  # newer packages restart its server
+            _wait_for_gluster(nodes, target, say)  # newer packages restart its server
         with connect(target, system_update.CONNECT_TIMEOUT) as conn:
             found = system_update.update(conn, install=not dry_run, security=security)
         listed = [f"{name} {new}" for name, (_, new) in found.packages.items()]
@@ -57,21 +56,21 @@ def update(
         )
         say(f"{target.node}: {done}{'; waits for a reboot' if found.reboot else ''}")
         if found.reboot and not dry_run:
-            _await_copies(nodes, target, say)
+            _wait_for_gluster(nodes, target, say)
             _reboot(nodes, target)
             say(f"{target.node}: rebooted, ready")
 
 
-def _in_turn(nodes: StackNodes, names: Sequence[str]) -> list[Target]:
-    """Workers, then managers, the leader last: each election would cost a moment in which nothing can be changed."""
+def _update_order(nodes: StackNodes, names: Sequence[str]) -> list[Target]:
+    """Workers, then managers, with the leader last to avoid extra elections."""
     chosen = [nodes.target(name) for name in names or nodes.settings.nodes]
     managers = {node.name for node in nodes.settings.managers}
-    leader = leadership.address_of_leader(Swarm(nodes.managers, nodes.cluster_id))
+    leader = leadership.address_of_leader(nodes.swarm)
     return sorted(chosen, key=lambda target: (target.node in managers, target.address == leader))
 
 
-def _await_copies(nodes: StackNodes, target: Target, say: Callable[[str], None]) -> None:
-    """A server of GlusterFS stops only when the two others have all files."""
+def _wait_for_gluster(nodes: StackNodes, target: Target, say: Callable[[str], None]) -> None:
+    """Wait until the two other GlusterFS servers have all files."""
     if target.node in nodes.settings.file_servers:
         limit = nodes.settings.deadlines.drain
         glusterfs.await_copies(target, limit, lambda why: say(f"{target.node} waits: {why}"))

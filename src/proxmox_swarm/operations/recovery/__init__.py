@@ -1,1 +1,1 @@
-"""Commands for what went wrong: a copy of raft's state, and the ways back from a loss."""
+"""Back up the Raft state, and recover from lost managers, hosts and runs."""

@@ -1,4 +1,4 @@
-"""``proxmox-swarm backup``: raft's state in a private file."""
+"""``backup``: save the Raft state to a private file."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from pathlib import Path
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.runner.run import Say
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import backup
 from proxmox_swarm.swarm.recovery.backup_file import write_backup
 
@@ -27,7 +26,7 @@ def take_backup(stack: str, project: Path, to: Path | None, node: str, *, stop_d
         raise CommandError(f"{node} is no declared manager; those are {', '.join(managers)}")
     deadlines = nodes.settings.deadlines
     taken = backup.take(
-        Swarm(nodes.managers, nodes.cluster_id),
+        nodes.swarm,
         node=node,
         stop_decisions=stop_decisions,
         drain_timeout=deadlines.drain,
@@ -36,17 +35,17 @@ def take_backup(stack: str, project: Path, to: Path | None, node: str, *, stop_d
     manifest = taken.manifest
     file = write_backup(to or default_file(nodes, manifest.node), manifest, taken.content)
     say(f"backup    {file}")
-    say(f"of        {manifest.node}, {told(manifest.contents)}; dockerd was away there for {taken.down:.0f} s")
+    say(f"of        {manifest.node}, {format_counts(manifest.contents)}; dockerd was away there for {taken.down:.0f} s")
     say("          It holds the swarm's private keys and the values of its secrets: keep it as you keep those.")
     if manifest.autolock:
         say("          The managers are locked: without today's unlock key it is of no use. Keep both, apart.")
 
 
 def default_file(nodes: StackNodes, node: str) -> Path:
-    """Where a backup of a node goes when nobody says."""
+    """The default path of a node's backup."""
     return Path.cwd() / f"swarm-{nodes.settings.stack}-{node}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.backup"
 
 
-def told(contents: Mapping[str, int]) -> str:
-    """Counts in words."""
+def format_counts(contents: Mapping[str, int]) -> str:
+    """Format the object counts of a backup."""
     return ", ".join(f"{count} {kind}" for kind, count in contents.items()) or "contents not counted"

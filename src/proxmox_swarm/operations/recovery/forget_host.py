@@ -1,4 +1,4 @@
-"""``proxmox-swarm forget-host``: a Proxmox VE host that is gone for good leaves swarm and state, with all that was on it.
+"""``forget-host``: remove everything on a permanently lost Proxmox VE host from the swarm and the state.
 
 Proxmox VE cannot delete that any more: it answers 595 for the host for ever. Afterwards an ordinary ``up`` makes the nodes
 anew where they are declared.
@@ -17,7 +17,7 @@ from proxmox_swarm.proxmox.hosts import NO_MEMBER, OFFLINE, whereabouts
 from proxmox_swarm.proxmox.ownership import answering
 from proxmox_swarm.runner import killed_run
 from proxmox_swarm.runner.run import Say, state_home
-from proxmox_swarm.runner.scope.lost_host import Lost, RecordedMember, forget, lost_with, members
+from proxmox_swarm.runner.scope.lost_host import Lost, RecordedMember, forget, members, resources_on
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.runner.state import hosts_of_nodes
@@ -29,7 +29,7 @@ from proxmox_swarm.swarm.status.inventory import Inventory, read_inventory
 
 
 def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool]) -> None:
-    """Take what was on ``host`` out of the swarm and of the stack's state, after ``confirm`` was asked.
+    """Remove what was on ``host`` from the swarm and the stack's state, after confirmation.
 
     Refused unless Proxmox VE itself calls the host offline or no member, and unless its machines are silent. The dead members
     go first, while the quorum allows it: a manager that is added before would need a larger majority than there is. Can be
@@ -38,7 +38,7 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
     settings = read_settings(stack.project, stack.name)
     killed_run.release_lock(stack)
     state = stack.deployment()
-    lost = lost_with(state, host)
+    lost = resources_on(state, host)
     if not lost:
         if host not in settings.proxmox.hosts:
             raise CommandError(
@@ -53,7 +53,7 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
     recorded = members(state)
     gone = {name: recorded[name] for name in lost.nodes if name in recorded}
     left = [member for name, member in recorded.items() if name not in gone]
-    swarm = _require_silent(gone, left)
+    swarm = _require_dead(gone, left)
     say(f"{host} {why}. Of stack {stack.name} this was on it:")
     _show(lost, gone, swarm, say)
     _warn(host, lost, client, say)
@@ -62,8 +62,8 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
     for name, member in gone.items():
         _remove(member, left, settings)
         say(f"{name} is out of the swarm")
-    say(f"state before this is kept in {_change(stack, host)}")
-    _next(settings, stack, host, lost, say)
+    say(f"state before this is kept in {_remove_from_state(stack, host)}")
+    _print_next_step(settings, stack, host, lost, say)
 
 
 def _require_gone(client: Client, host: str) -> str:
@@ -89,8 +89,8 @@ def _require_lost(settings: Settings, nodes: Sequence[str], host: str, there: Ma
         )
 
 
-def _require_silent(gone: Mapping[str, RecordedMember], left: Sequence[RecordedMember]) -> Inventory | None:
-    """Make sure that none of the lost machines lives, by their own word and the swarm's; the swarm, where there is one."""
+def _require_dead(gone: Mapping[str, RecordedMember], left: Sequence[RecordedMember]) -> Inventory | None:
+    """Check that no lost machine answers or is ready in the swarm. Returns the swarm's inventory, if any."""
     if not gone:
         return None
     managers = [member.target for member in left if member.role == "manager"]
@@ -141,8 +141,8 @@ def _warn(host: str, lost: Lost, client: Client, say: Say) -> None:
         )
 
 
-def _change(stack: Stack, host: str) -> Path:
-    """Keep the state as it is, then take the host out of what is there at this moment: a person took a while to answer."""
+def _remove_from_state(stack: Stack, host: str) -> Path:
+    """Save a copy of the state, then remove the host. Reads the state again, as it may have changed during the prompt."""
     root = state_home()
     root.mkdir(parents=True, exist_ok=True, mode=0o700)
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
@@ -151,7 +151,7 @@ def _change(stack: Stack, host: str) -> Path:
     return kept
 
 
-def _next(settings: Settings, stack: Stack, host: str, lost: Lost, say: Say) -> None:
+def _print_next_step(settings: Settings, stack: Stack, host: str, lost: Lost, say: Say) -> None:
     up = hints.up(stack.name)
     still = [name for name in lost.nodes if name in settings.nodes and settings.nodes[name].host == host]
     if still:

@@ -1,4 +1,4 @@
-"""``proxmox-swarm unlock``: managers that wait for their key get it."""
+"""``unlock``: give locked managers their unlock key."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ from proxmox_swarm.project.stack_nodes import of_outputs
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.swarm.cluster import autolock
-from proxmox_swarm.swarm.engine.managers import Swarm
 
 KEYS = ("unlockKey", "previousUnlockKey")
 
 
 def unlock(stack: str, project: Path, key: str | None) -> list[str]:
-    """Unlock every declared manager that is locked, with ``key`` or those in the stack's secret outputs; their names.
+    """Unlock the locked managers with ``key``, or with the keys in the stack's outputs. Returns their names.
 
     Raises CommandError, SwarmLocked where no key fits.
     """
@@ -24,4 +23,4 @@ def unlock(stack: str, project: Path, key: str | None) -> list[str]:
     outputs = open_stack(stack, project).outputs(secrets=key is None)
     nodes = of_outputs(read_settings(project, stack), outputs)
     keys = [str(outputs.get(name) or "") for name in KEYS] if key is None else [key]
-    return autolock.unlock_managers(Swarm(nodes.managers, nodes.cluster_id), keys)
+    return autolock.unlock_managers(nodes.swarm, keys)

@@ -1,1 +1,1 @@
-"""``proxmox-swarm stacks``: one command a file, and what they share."""
+"""Operations on Docker stacks and their services."""

@@ -1,4 +1,4 @@
-"""``proxmox-swarm stacks import``: Compose files of what runs already, for the next ``up`` to take it over as it is."""
+"""``stacks import``: write Compose files for running services, so that the next ``up`` adopts them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,6 @@ from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.toolchain import docker_cli
 
 FILE = "compose.yaml"
@@ -31,7 +30,7 @@ _UNTOLD = frozenset({"env", "command", "entrypoint", "healthcheck"})
 
 @dataclass(frozen=True)
 class Options:
-    """``under``: the stack that all shall be; ``folder``: where its file goes."""
+    """``under`` is the stack to import all services into; ``folder`` is where its file goes."""
 
     under: str = ""
     folder: str = ""
@@ -39,14 +38,14 @@ class Options:
 
 
 def import_stacks(stack: str, project: Path, names: Sequence[str], say: Say, options: Options = Options()) -> None:
-    """Write the Compose file of each stack, say what to declare, and what Compose cannot say of the services.
+    """Write each stack's Compose file, then print the settings to add and what Compose cannot express.
 
     Nothing in the swarm is changed. Raises CommandError, OperationError.
     """
     if options.under and not re.fullmatch(r"[a-zA-Z0-9][\w-]*", options.under, re.ASCII):
         raise CommandError(f"--as {options.under}: a stack's name has letters, digits, hyphens and underscores")
     nodes = stack_nodes(stack, project)
-    found = running.look(Swarm(nodes.managers, nodes.cluster_id))
+    found = running.read_running(nodes.swarm)
     stacks = found.stacks(names, options.under)
     if options.folder and len(stacks) > 1:
         raise CommandError(f"--to is for one stack, and these are {len(stacks)}: {', '.join(stacks)}")
@@ -68,7 +67,7 @@ def import_stacks(stack: str, project: Path, names: Sequence[str], say: Say, opt
         text = compose_file.text(name, services, found)
         spec = _write(name, project / files[name], text, private=any(secret.values()))
         say(f"{name}: {len(services)} service{'s' if len(services) > 1 else ''} in {files[name]}")
-        for line in [*_notes(name, services, spec, found), *_about_secrets(stack, name, secret)]:
+        for line in [*_notes(name, services, spec, found), *_secret_warnings(stack, name, secret)]:
             say(f"  {line}")
     say(f"For Pulumi.{stack}.yaml, under config:")
     for line in _settings(files):
@@ -77,7 +76,7 @@ def import_stacks(stack: str, project: Path, names: Sequence[str], say: Say, opt
 
 
 def _write(name: str, file: Path, text: str, *, private: bool) -> StackSpec:
-    """Put the file there once the Docker CLI has read it. Returns what that made of it."""
+    """Write the file if the Docker CLI accepts it, and return the resulting specs."""
     file.parent.mkdir(parents=True, exist_ok=True)
     handle, temporary = tempfile.mkstemp(dir=file.parent, prefix=f".{FILE}-")  # nobody else can read it
     try:
@@ -101,7 +100,7 @@ def _settings(files: Mapping[str, Path]) -> list[str]:
 
 
 def _notes(stack: str, services: Sequence[str], spec: StackSpec, found: Running) -> list[str]:
-    """What will not be as it is."""
+    """Describe what the next `up` will change."""
     notes = []
     different = differences.of_services(stack, services, spec, found)
     for name in services:
@@ -123,8 +122,8 @@ def _notes(stack: str, services: Sequence[str], spec: StackSpec, found: Running)
 
 
 def _difference(one: Difference) -> str:
-    """A field in words, and what to do about it."""
-    live, declared = (_told(one.field, side) for side in (one.live, one.declared))
+    """Describe a field that will change, and what to do about it."""
+    live, declared = (_format_value(one.field, side) for side in (one.live, one.declared))
     if not one.live:
         return f"{one.field} will have {declared}, which `docker stack deploy` adds"
     if one.declared:
@@ -135,14 +134,14 @@ def _difference(one: Difference) -> str:
     )
 
 
-def _told(field: str, value: Any) -> str:
+def _format_value(field: str, value: Any) -> str:
     if field in _UNTOLD:
         return ", ".join(value) if isinstance(value, Mapping) else "(not shown: it may hold passwords)"
     return yaml.safe_dump(value, default_flow_style=True, width=10_000).removesuffix("\n...\n").strip()
 
 
-def _about_secrets(stack: str, name: str, found: Mapping[str, Sequence[str]]) -> list[str]:
-    """Variables that look like passwords stand in the file as they are: how to have them encrypted."""
+def _secret_warnings(stack: str, name: str, found: Mapping[str, Sequence[str]]) -> list[str]:
+    """Warn of variables that look like passwords, and explain how to encrypt them."""
     lines = [
         f"{service}: {', '.join(variables)} look like passwords" for service, variables in found.items() if variables
     ]

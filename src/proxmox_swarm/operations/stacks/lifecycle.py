@@ -1,4 +1,4 @@
-"""``proxmox-swarm stacks``: what runs in the swarm brought up, taken down and restarted in order; and its other commands.
+"""``stacks up``, ``down`` and ``restart``.
 
 Pulumi does the first two, so its state is true at any moment, also after a kill. ``up`` aims at no resources: of those that
 it is not aimed at, Pulumi takes one for a duplicate where its dependencies have changed (pulumi issue 24303; measured).
@@ -13,18 +13,17 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.stacks.selection import choose
+from proxmox_swarm.operations.stacks.selection import select_stacks
 from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.runner.operations.destroy import destroy
 from proxmox_swarm.runner.operations.up import Report
 from proxmox_swarm.runner.operations.up import up as up_all
-from proxmox_swarm.runner.progress import line
+from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.run import Confirm, Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.run_options import RunOptions
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import own_volumes
 from proxmox_swarm.swarm.services import restart as domain
@@ -35,22 +34,22 @@ STACKS = "**$swarm:index:Stack"
 
 
 def up(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, report: Report | None = None) -> None:
-    """Any other `up`, but that of the stacks which are down only the named ones come back, after those they come after.
+    """Run `up`. Of the stacks that are down, deploy only the named ones and those they depend on.
 
     Raises CommandError.
     """
     settings = read_settings(stack.project, stack.name)
-    chosen = choose(names, settings, {name: declared.after for name, declared in settings.stacks.items()})
+    chosen = select_stacks(names, settings, {name: declared.after for name, declared in settings.stacks.items()})
     _say_others(chosen, names, "come before them", say)
     if names:
-        wanted = {*chosen, *(_there(stack) & settings.stacks.keys())}
+        wanted = {*chosen, *(_deployed_stacks(stack) & settings.stacks.keys())}
         options = replace(RunOptions.of(stack.environment), stacks=tuple(sorted(wanted)))
         stack = stack.with_options(options)
     up_all(stack, say, confirm=confirm, report=report)
 
 
 def down(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, *, remove_volumes: bool) -> None:
-    """Remove the named stacks, or all, after those that come after them; with their volumes where that is asked for.
+    """Remove the named stacks, or all, and the stacks that depend on them. ``remove_volumes`` also removes their volumes.
 
     What they share stays: overlays, secrets. Raises CommandError, OperationError.
     """
@@ -59,7 +58,7 @@ def down(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, 
     for name, declared in settings.stacks.items():
         for before in declared.after:
             followers[before].append(name)
-    chosen = choose(names, settings, followers)
+    chosen = select_stacks(names, settings, followers)
     _say_others(chosen, names, "come after them", say)
     cleared = [name for name in chosen if remove_volumes or settings.stacks[name].remove_volumes]
     specs = read_compose_files(stack.project, settings) if cleared else {}
@@ -68,29 +67,29 @@ def down(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, 
     owned = volume_names.owned_by(body for name in cleared for body in specs[name].services.values())
     if held := {volume: owner for volume, owner in owned.items() if volume not in kept}:
         say(f"volumes that go with them, and their data: {', '.join(sorted(held))}")
-    there = _there(stack)
+    there = _deployed_stacks(stack)
     if found := [name for name in chosen if name in there]:
         targets = [word for name in found for word in ("--target", f"{STACKS}::{name}")]
         destroy(stack, say, options=["--target-dependents", *targets], confirm=confirm)
-    if left := _there(stack) & {*chosen}:
+    if left := _deployed_stacks(stack) & {*chosen}:
         raise CommandError(f"stack {', '.join(sorted(left))} is still there; no volume was removed")
     if held:
         nodes = stack_nodes(stack.name, stack.project)
         hosts = list(nodes.targets.values())
-        for host in own_volumes.remove(Swarm(nodes.managers, nodes.cluster_id), held, kept, hosts):
+        for host in own_volumes.remove(nodes.swarm, held, kept, hosts):
             say(f"{host} did not answer: its volumes are still there. Run this again when it is back")
     say(f"down: {', '.join(chosen) or 'there are no stacks'}")
 
 
 def restart(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
-    """Start the tasks of the named stacks anew, or of all: one service after the other, in the order of the stacks.
+    """Restart the services of the named stacks, or of all, one at a time in stack order.
 
     Ends with the first that does not come to stand. Raises CommandError, OperationError.
     """
     nodes = stack_nodes(stack, project)
     settings = nodes.settings
-    for name in choose(names, settings):
-        services = services_of(Swarm(nodes.managers, nodes.cluster_id), name)
+    for name in select_stacks(names, settings):
+        services = services_of(nodes.swarm, name)
         if not services:
             say(f"{name}: not in the swarm; `{hints.command(stack, 'stacks', 'up', name)}` brings it up")
         for service in services:
@@ -99,8 +98,8 @@ def restart(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
                 continue
             started = time.monotonic()
             timeout = settings.stacks[name].timeout
-            status = domain.restart(Swarm(nodes.managers, nodes.cluster_id), service.name, timeout=timeout)
-            say(line("restart", f"{service.name}: {status.progress}", time.monotonic() - started))
+            status = domain.restart(nodes.swarm, service.name, timeout=timeout)
+            say(progress_line("restart", f"{service.name}: {status.progress}", time.monotonic() - started))
 
 
 def _say_others(chosen: Sequence[str], names: Sequence[str], why: str, say: Say) -> None:
@@ -108,7 +107,7 @@ def _say_others(chosen: Sequence[str], names: Sequence[str], why: str, say: Say)
         say(f"{', '.join(others)} too: they {why}")
 
 
-def _there(stack: Stack) -> set[str]:
-    """The stacks that Pulumi has on record."""
+def _deployed_stacks(stack: Stack) -> set[str]:
+    """The Docker stacks in the Pulumi state."""
     resources = stack.deployment().get("resources") or []
     return {r["urn"].rpartition("::")[2] for r in resources if r["type"] == "swarm:index:Stack"}

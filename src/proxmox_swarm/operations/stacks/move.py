@@ -1,4 +1,4 @@
-"""``proxmox-swarm stacks move``: a service's local volume taken to the node where the service is to run."""
+"""``stacks move``: copy a local volume to another node."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def move(
     replace: bool = False,
     remove_source: bool = False,
 ) -> None:
-    """Copy a volume to node ``to``, and say what is left to do. Raises CommandError, OperationError."""
+    """Copy a volume to node ``to`` and print the remaining steps. Raises CommandError, OperationError."""
     nodes = stack_nodes(stack, project)
     target = nodes.target(to)
     origin = nodes.target(source) if source else domain.find(volume, list(nodes.targets.values()), target)
@@ -42,7 +42,7 @@ def move(
 
 
 def _progress(say: Say) -> Callable[[int], None]:
-    """Tells now and then how much has gone over."""
+    """Return a callback that periodically prints the amount copied."""
     total, last = 0, time.monotonic()
 
     def passed(size: int) -> None:

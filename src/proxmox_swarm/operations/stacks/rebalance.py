@@ -1,4 +1,4 @@
-"""``proxmox-swarm rebalance``: one uneven service after the other. Runs where the nodes can be reached."""
+"""``rebalance``: restart unevenly spread services, one at a time."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from proxmox_swarm.project.stack_nodes import stack_nodes
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import rebalance as domain
 
 
@@ -19,11 +18,9 @@ def rebalance(
     dry_run: bool,
     timeout: float,
 ) -> None:
-    """Even out the named services, or all that are uneven; says what is done, and why what is not. Raises CommandError,
-    OperationError.
-    """
+    """Rebalance the named services, or all uneven ones, and print why any is skipped. Raises CommandError, OperationError."""
     nodes = stack_nodes(stack, project)
-    plans = domain.plan(Swarm(nodes.managers, nodes.cluster_id), services)
+    plans = domain.plan(nodes.swarm, services)
     touched = 0
     for plan in plans:
         if plan.untouched:
@@ -34,7 +31,7 @@ def rebalance(
         say(f"{plan.name}: uneven{_listed(plan.spread)}; {would} all {plan.tasks} tasks, {plan.policy}")
         if dry_run:
             continue
-        done = domain.even_out(Swarm(nodes.managers, nodes.cluster_id), plan, timeout=timeout)
+        done = domain.even_out(nodes.swarm, plan, timeout=timeout)
         rest = (
             "" if done.even else "; STILL UNEVEN: the scheduler passes over a node, or tasks start before others stop"
         )

@@ -1,4 +1,4 @@
-"""Which stacks a command is about: those that are named, or all, in their order."""
+"""Select the stacks that a command works on."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.settings import Settings
 
 
-def choose(names: Collection[str], settings: Settings, others: Mapping[str, Iterable[str]] | None = None) -> list[str]:
-    """The named stacks, or all, with the ``others`` that each brings along. Raises CommandError for one not declared."""
+def select_stacks(
+    names: Collection[str], settings: Settings, others: Mapping[str, Iterable[str]] | None = None
+) -> list[str]:
+    """The named stacks, or all, plus the ``others`` of each, in stack order. Raises CommandError for an unknown name."""
     if unknown := sorted({*names} - settings.stacks.keys()):
         known = ", ".join(settings.stacks_in_order) or "none"
         raise CommandError(

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from proxmox_swarm.operations.stacks.selection import choose
+from proxmox_swarm.operations.stacks.selection import select_stacks
 from proxmox_swarm.project.declaration import read_declaration
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import overview
@@ -29,7 +29,7 @@ def stacks_status(stack: str, project: Path, names: Sequence[str]) -> StacksStat
     expected, unread = declared.services()
     warnings = [*declared.warnings, *unread]
     if declared.settings is not None:
-        chosen = choose(names, declared.settings)
+        chosen = select_stacks(names, declared.settings)
     else:
         chosen = [*names] or sorted({*(service.stack for service in expected), *declared.down})
     services = overview.look(Swarm(declared.managers, declared.deployed.cluster_id), expected)

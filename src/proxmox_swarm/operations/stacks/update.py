@@ -1,4 +1,4 @@
-"""``proxmox-swarm stacks update``: images whose tag was pushed anew, rolled out one service after the other.
+"""``stacks update``: roll out images whose tag has a new digest, one service at a time.
 
 ``up`` keeps the digest that a tag had when it was deployed, so a run changes no more than a preview shows.
 """
@@ -12,13 +12,12 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.stacks.selection import choose
+from proxmox_swarm.operations.stacks.selection import select_stacks
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.runner.environment import open_stack
-from proxmox_swarm.runner.progress import line
+from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.swarm.engine.errors import EngineError
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import image_update as domain
 from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
 from proxmox_swarm.swarm.services.of_stack import StackService, services_of
@@ -37,24 +36,22 @@ def update(
     auto: bool = False,
     dry_run: bool = False,
 ) -> None:
-    """Roll out what the tags of the named stacks' images stand for now, in the order of the stacks.
+    """Roll out the current digests of the named stacks' image tags, in stack order.
 
     Only for some ``services``, or with ``auto`` for those that are labelled for it. Ends with the first that fails to
     converge. Raises CommandError, also where a registry did not answer; OperationError.
     """
     nodes = stack_nodes(stack, project)
     found = [
-        (name, service)
-        for name in choose(names, nodes.settings)
-        for service in services_of(Swarm(nodes.managers, nodes.cluster_id), name)
+        (name, service) for name in select_stacks(names, nodes.settings) for service in services_of(nodes.swarm, name)
     ]
-    if unknown := sorted({*services} - {word for name, one in found for word in _words(name, one)}):
+    if unknown := sorted({*services} - {word for name, one in found for word in _names(name, one)}):
         known = ", ".join(service.name for _, service in found) or "none"
         raise CommandError(f"no service {', '.join(unknown)} runs in these stacks; there are: {known}")
     found = [
         (name, service)
         for name, service in found
-        if (not services or {*services} & _words(name, service)) and (service.auto_update or not auto)
+        if (not services or {*services} & _names(name, service)) and (service.auto_update or not auto)
     ]
     if not found:
         say(f'no service has the deploy label {AUTO_UPDATE}: "true"' if auto else "no services to update")
@@ -63,11 +60,11 @@ def update(
     silent = []
     for name, service in found:
         image, auth, roll_back = recorded.get(service.name, ("", "", False))
-        if untouched := _untouched(service, image):
+        if untouched := _skip_reason(service, image):
             say(f"{service.name}: {untouched}")
             continue
         try:
-            new = domain.look_up(Swarm(nodes.managers, nodes.cluster_id), image, auth=auth)
+            new = domain.look_up(nodes.swarm, image, auth=auth)
         except EngineError as error:
             silent.append(service.name)
             say(f"{service.name}: the registry does not say what {image} is: {error.message}")
@@ -80,25 +77,25 @@ def update(
             started = time.monotonic()
             timeout = nodes.settings.stacks[name].timeout
             status = domain.roll_out(
-                Swarm(nodes.managers, nodes.cluster_id),
+                nodes.swarm,
                 service.name,
                 new,
                 timeout=timeout,
                 auth=auth,
                 roll_back=roll_back,
             )
-            say(line("update", f"{service.name}: {status.progress}", time.monotonic() - started))
+            say(progress_line("update", f"{service.name}: {status.progress}", time.monotonic() - started))
     if silent:
         raise CommandError(f"not checked, because a registry did not answer for them: {', '.join(silent)}")
 
 
-def _words(stack: str, service: StackService) -> set[str]:
-    """What a service may be called: by its name in the swarm, or as in its stack's file."""
+def _names(stack: str, service: StackService) -> set[str]:
+    """A service's names: in the swarm, and in its Compose file."""
     return {service.name, service.name.removeprefix(f"{stack}_")}
 
 
-def _untouched(service: StackService, image: str) -> str:
-    """Why a service is left as it is."""
+def _skip_reason(service: StackService, image: str) -> str:
+    """Why a service is not updated; "" if it is."""
     if service.is_job:
         return "a job, not run again"
     if not image:
@@ -119,7 +116,8 @@ def _recorded(stack: Stack, services: Sequence[str]) -> Mapping[str, tuple[str, 
         told = json.loads(stack.run("stack", "export", "--show-secrets"))
         found = {name: inputs for name, inputs in _inputs(told["deployment"]).items() if name in services}
     return {
-        name: (_told(inputs["image"]), _told(inputs.get("auth")), is_wanted(inputs)) for name, inputs in found.items()
+        name: (_plaintext(inputs["image"]), _plaintext(inputs.get("auth")), is_wanted(inputs))
+        for name, inputs in found.items()
     }
 
 
@@ -127,5 +125,5 @@ def _inputs(state: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     return {r["urn"].rpartition("::")[2]: r["inputs"] for r in state.get("resources") or [] if r["type"] == SERVICE}
 
 
-def _told(secret: Any) -> str:
+def _plaintext(secret: Any) -> str:
     return str(json.loads(secret["plaintext"]) or "") if isinstance(secret, dict) else str(secret or "")

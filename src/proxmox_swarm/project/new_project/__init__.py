@@ -1,4 +1,4 @@
-"""A project of one's own: what stands in its folder, and from where others get the same version of this package."""
+"""Create a project folder, with a requirement that pins this version of the package."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ IGNORED = ("gitignore", ".gitignore")
 
 
 def write(folder: Path) -> list[str]:
-    """Make the folder a project; the names of what was written. Raises CommandError where it is one."""
+    """Write the project's files and return their names. Raises CommandError if the folder is a project already."""
     if (folder / PROJECT).exists():
         raise CommandError(f"{folder} is a Pulumi project already. Nothing was written")
     texts = {
@@ -37,7 +37,7 @@ def write(folder: Path) -> list[str]:
 
 
 def requirement() -> str:
-    """This package as pip is told of it: from where it came."""
+    """The pip requirement for this package, from the source it was installed from."""
     here = metadata.distribution("proxmox-swarm")
     origin = json.loads(here.read_text("direct_url.json") or "{}")
     if vcs := origin.get("vcs_info"):

@@ -1,1 +1,1 @@
-"""What Pulumi is run for: up, preview, refresh, destroy."""
+"""The Pulumi operations: up, preview, refresh and destroy."""

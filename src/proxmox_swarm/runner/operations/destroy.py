@@ -10,8 +10,8 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.runner import killed_run, machines, recorded, sessions
-from proxmox_swarm.runner.run import Confirm, Run, Say, begin, clear_killed_run, say_excluded
+from proxmox_swarm.runner import killed_run, machines, sessions, state_updates
+from proxmox_swarm.runner.run import Confirm, Run, Say, clear_killed_run, lock_stack, say_excluded
 from proxmox_swarm.runner.scope import deletion, exclusions
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.scope.protection import Ask
@@ -42,7 +42,7 @@ def destroy(
     if confirmed not in (None, stack.name):
         raise CommandError(f"--confirm names {confirmed!r}, but the stack is {stack.name}. Nothing was destroyed")
     settings = read_settings(stack.project, stack.name)
-    with begin(stack.with_lenient_rules(), say) as run:
+    with lock_stack(stack.with_lenient_rules(), say) as run:
         if run is None or not resources_of(run.state):
             say(f"stack {stack.name} {'is empty' if run else 'does not exist'}: nothing to destroy")
             return
@@ -75,7 +75,7 @@ def destroy(
             confirm(f"Destroy this part of stack {stack.name}? This cannot be undone.")
 
         clear_killed_run(run, settings, offline)
-        recorded.update(run.stack, settings, run.state, lambda state: _prepare(state, vms))
+        state_updates.update(run.stack, settings, run.state, lambda state: _prepare(state, vms))
         with sessions.session(run.record, run.stack.command(*words, "--yes", "--skip-preview"), run.stack) as process:
             if process.wait() != 0:
                 raise CommandError(
@@ -94,7 +94,7 @@ def _survey(
     if not hosts:
         return [], Exclusions()
     offline = exclusions.on_hosts(run.state, machines.offline_hosts(settings, hosts))
-    if killed_run.unfinished(run.state):  # a VM that is being deleted is still listed
+    if killed_run.pending_urns(run.state):  # a VM that is being deleted is still listed
         machines.wait_for_tasks(run.state, settings, offline.hosts)
     reachable = [r for r in own_vms(run.state) if not excluded.covers(r) and host_of(r) not in offline.hosts]
     if selected:  # usually services: a VM that cannot be looked up is no obstacle

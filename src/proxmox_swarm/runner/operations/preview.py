@@ -10,21 +10,21 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
-from proxmox_swarm.runner import can_refresh, machines, recorded, sessions
+from proxmox_swarm.runner import machines, reachability, sessions, state_updates
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home
 from proxmox_swarm.runner.run import Say, say_excluded
 from proxmox_swarm.runner.scope import exclusions, protection, rebuilds, renamed_host, renamed_nodes
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import Json, booted
+from proxmox_swarm.runner.state import Json, booted_nodes
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.toolchain import keep_no_logs
 
 
 @dataclass
 class Refresh:
-    """Asks a preview to refresh first, as ``up`` does, and receives what a plan has to say about it."""
+    """Requests a refresh before the preview, and receives its outcome for the plan."""
 
     #: why there was no refresh
     obstacle: str = ""
@@ -51,28 +51,32 @@ def preview(
     settings = read_settings(stack.project, stack.name)
     excluded, state = Exclusions(), stack.deployment()
     renamed = renamed_nodes.pending(settings, state)
-    renamed_nodes.follow(state, renamed)
+    renamed_nodes.record_renames(state, renamed)
     followed: dict[str, tuple[str, str]] = {}
     obstacle, busy = "", []
     if has_proxmox_credentials(stack.environment):
         try:
-            followed = renamed_host.followers(settings, state)
-            renamed_host.follow(state, followed)
+            followed = renamed_host.moved_nodes(settings, state)
+            renamed_host.record_moves(state, followed)
             excluded = exclusions.find(settings, state)
             busy = machines.locked_disk_holders(settings, state) if refresh else []
         except machines.ProxmoxError as error:
-            obstacle = can_refresh.NO_PROXMOX
+            obstacle = reachability.NO_PROXMOX
             say(f"note: every host is taken for one that is there, as Proxmox VE cannot be asked: {error}")
     else:
-        obstacle = can_refresh.NO_CREDENTIALS
+        obstacle = reachability.NO_CREDENTIALS
         stack = Stack(stack.name, stack.project, {**stack.environment, **machines.PLACEHOLDER_CREDENTIALS})
     excluded = exclusions.with_requested(settings, state, excluded, exclude)
     exclusions.require_excludable(settings, state, excluded)
     say_excluded(excluded, say)
-    nodes = [node for node in booted(state) if node.node not in excluded.all_nodes] if refresh and not obstacle else []
-    down = can_refresh.unreachable(nodes)
+    nodes = (
+        [node for node in booted_nodes(state) if node.node not in excluded.all_nodes]
+        if refresh and not obstacle
+        else []
+    )
+    down = reachability.unreachable(nodes)
     if nodes and len(down) == len(nodes):
-        obstacle, down = can_refresh.NO_LOGIN, []
+        obstacle, down = reachability.NO_LOGIN, []
     run = RunOptions.of(stack.environment)
     # As `up` does, take nodes that are down first: in another order the quorum check may refuse.
     run = replace(run, first=tuple(dict.fromkeys([*run.first, *down])), excluded=excluded.all_nodes, prepared=True)
@@ -84,28 +88,28 @@ def preview(
     if refresh is not None:
         refresh.obstacle, refresh.renamed = obstacle, renamed
         if not obstacle:
-            endpoint = recorded.use_working_endpoint(settings, state)
+            endpoint = state_updates.use_working_endpoint(settings, state)
             options = [*options, "--refresh", *exclusions.options_for(busy)]
 
     def prepare(deployment: Json) -> bool:
         """What `up` changes in the state before it starts Pulumi."""
         return (
-            renamed_nodes.follow(deployment, renamed)
+            renamed_nodes.record_renames(deployment, renamed)
             | (endpoint is not None and endpoint(deployment))
-            | renamed_host.follow(deployment, followed)
-            | exclusions.without_order(deployment, excluded)
+            | renamed_host.record_moves(deployment, followed)
+            | exclusions.drop_ordering(deployment, excluded)
             | rebuilds.roll_back(settings, deployment, excluded.all_nodes, [])
             | protection.lift(deployment, going)
         )
 
-    with _copy(stack, prepare) if prepare(state) else nullcontext(stack) as used:
+    with _temporary_copy(stack, prepare) if prepare(state) else nullcontext(stack) as used:
         words = ["pulumi", "preview", "--stack", stack.name, *excluded.options, *options]
         return sessions.run(words, used.project, used.environment, stdout=output).returncode
 
 
 @contextmanager
-def _copy(stack: Stack, change: Callable[[Json], bool]) -> Iterator[Stack]:
-    """A copy of the stack with a changed state, gone afterwards."""
+def _temporary_copy(stack: Stack, change: Callable[[Json], bool]) -> Iterator[Stack]:
+    """A temporary copy of the stack with a changed state."""
     exported: Json = json.loads(stack.run("stack", "export"))
     change(exported.get("deployment") or {})
     with tempfile.TemporaryDirectory() as folder:

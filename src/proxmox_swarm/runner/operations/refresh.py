@@ -1,4 +1,4 @@
-"""``refresh``: what is there read into a stack's state, around what is away."""
+"""``refresh``: update a stack's state, skipping offline hosts."""
 
 from __future__ import annotations
 
@@ -6,19 +6,19 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.runner.run import Say, begin, refresh_state, say_excluded
+from proxmox_swarm.runner.run import Say, lock_stack, refresh_state, say_excluded
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 
 
 def refresh(stack: Stack, say: Say, *, exclude: Sequence[str] = (), options: Sequence[str] = ()) -> int:
-    """Run ``pulumi refresh`` with further ``options``, but for what is away and nodes to ``exclude``; its exit status.
+    """Run ``pulumi refresh`` without offline hosts and the nodes in ``exclude``. Returns its exit status.
 
     What a killed run left is cleared first. Raises CommandError, ProxmoxError.
     """
     settings = read_settings(stack.project, stack.name)
-    with begin(stack.with_lenient_rules(), say) as run:
+    with lock_stack(stack.with_lenient_rules(), say) as run:
         if run is None:
             raise CommandError(f"stack {stack.name} has no state yet. Run `{hints.up(stack.name)}` first")
         excluded = exclusions.find(settings, run.state, exclude=exclude)

@@ -1,4 +1,4 @@
-"""``up``: a stack brought to what its settings declare, from whatever an earlier run left behind to a table of nodes.
+"""``up``: clean up after earlier runs, refresh, preview and apply.
 
 Runs where the nodes can be reached: for the lab, inside its network (``lab exec``).
 """
@@ -21,9 +21,9 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import machines, sessions, temp_folder
 from proxmox_swarm.runner.environment import has_proxmox_credentials
 from proxmox_swarm.runner.known_hosts import pin, write_known_hosts
-from proxmox_swarm.runner.lock import refusal, told_in
-from proxmox_swarm.runner.progress import Progress, line
-from proxmox_swarm.runner.run import Confirm, Run, Say, begin, refresh_state, say_excluded
+from proxmox_swarm.runner.lock import locked_error, locks_in
+from proxmox_swarm.runner.progress import Progress, progress_line
+from proxmox_swarm.runner.run import Confirm, Run, Say, lock_stack, refresh_state, say_excluded
 from proxmox_swarm.runner.scope import (
     exclusions,
     failed_workloads,
@@ -65,7 +65,7 @@ def up(
     node that is no longer declared is deleted only if it is in ``remove`` or its name is the answer to ``ask``.
     """
     settings = read_settings(stack.project, stack.name)
-    with begin(stack, say, create=True) as run:
+    with lock_stack(stack, say, create=True) as run:
         if run is None:
             raise AssertionError("begin() creates the stack")
         state = _apply_renames(stack, settings, run.state, say)
@@ -75,7 +75,7 @@ def up(
         else:
             _report_missing_prerequisites(settings, say)
         stack = stack.with_options(_run_options(stack, state, excluded))
-        with protection.lifted(stack, settings, state, remove, ask):
+        with protection.unprotected(stack, settings, state, remove, ask):
             _preview_and_confirm(stack, settings, state, excluded, options, confirm, say)
         _apply(replace(run, stack=stack, state=state), settings, excluded, options)
         write_known_hosts(stack)
@@ -88,12 +88,12 @@ def up(
 def _apply_renames(stack: Stack, settings: Settings, state: Json, say: Say) -> Json:
     """Record renamed nodes and renamed hosts in the state, and return the state."""
     if renamed := renamed_nodes.pending(settings, state):
-        stack.edit(lambda deployment: renamed_nodes.follow(deployment, renamed))
+        stack.edit(lambda deployment: renamed_nodes.record_renames(deployment, renamed))
         say(f"renamed   {', '.join(f'{old} to {new}' for old, new in renamed.items())}, in the state")
         state = stack.deployment()
-    if followed := renamed_host.followers(settings, state):
+    if followed := renamed_host.moved_nodes(settings, state):
         say(f"moved     {', '.join(f'{node}: {new}, before {old}' for node, (old, new) in followed.items())}")
-        stack.edit(lambda deployment: renamed_host.follow(deployment, followed))
+        stack.edit(lambda deployment: renamed_host.record_moves(deployment, followed))
         state = stack.deployment()
     return state
 
@@ -111,7 +111,7 @@ def _refresh_and_repair(run: Run, settings: Settings, excluded: Exclusions) -> J
     stack = run.stack
     refresh_state(run, settings, excluded)
     if excluded:
-        stack.edit(lambda deployment: exclusions.without_order(deployment, excluded))
+        stack.edit(lambda deployment: exclusions.drop_ordering(deployment, excluded))
     state = stack.deployment()
     renamed_nodes.require_no_conflict(settings, state)
     _roll_back_rebuilds(stack, settings, state, excluded, run.say)
@@ -151,7 +151,7 @@ def _apply(run: Run, settings: Settings, excluded: Exclusions, options: Sequence
             raise CommandError(f"{error}\nDown now: {', '.join(down)}") from error
         raise
     if not progress.changed:
-        run.say(line("up", "no change", time.monotonic() - progress.started))
+        run.say(progress_line("up", "no change", time.monotonic() - progress.started))
 
 
 def _roll_back_rebuilds(stack: Stack, settings: Settings, state: Json, excluded: Exclusions, say: Say) -> None:
@@ -162,19 +162,19 @@ def _roll_back_rebuilds(stack: Stack, settings: Settings, state: Json, excluded:
     for error in machines.delete_files(settings, unused):
         say(f"warning: {error}. Delete it by hand: it holds a node's private host key")
     stack.edit(lambda deployment: rebuilds.roll_back(settings, deployment, excluded.all_nodes, []))
-    say(line("repair", "an unfinished rebuild was rolled back", 0))
+    say(progress_line("repair", "an unfinished rebuild was rolled back", 0))
 
 
 def _report_missing_prerequisites(settings: Settings, say: Say) -> None:
-    """Before the first machines are made: whether Proxmox VE has what they need. `up` goes on and fails where it must."""
+    """Before the first VMs are created, warn of what Proxmox VE lacks. The run continues."""
     if hints.in_lab() or not has_proxmox_credentials(os.environ):
         return
     for problem in machines.missing_prerequisites(settings):
-        say(line("check", problem, 0))
+        say(progress_line("check", problem, 0))
 
 
 def _report_unreachable(state: dict[str, Any], stack: Stack, excluded: Exclusions, say: Say) -> None:
-    """A node that is cut off takes minutes to fail: said at once, with the way to go on without it."""
+    """Name unreachable nodes at once, with the command to skip them: they take minutes to fail."""
     members = [r.get("outputs", {}) for r in resources_of(state) if r["type"] == MEMBER]
     unreachable = [m for m in members if m.get("verdict") == "unreachable" and m["node"] not in excluded.all_nodes]
     silent = [m["node"] for m in unreachable if not m.get("leaderless")]
@@ -187,20 +187,20 @@ def _report_unreachable(state: dict[str, Any], stack: Stack, excluded: Exclusion
 
 
 def _run_options(stack: Stack, state: Json, excluded: Exclusions) -> RunOptions:
-    """What the program is told: which nodes to take first and which are left alone, and whether there is a swarm yet.
+    """The program's options: nodes to update first, excluded nodes, and whether the swarm exists.
 
     Without one in the state the run has the shape of bring-up, whatever the last outputs say: a machine that is off has to be
     started before the swarm is looked for; in later runs it is the other way round.
     """
     options = RunOptions.of(stack.environment)
-    first = tuple(dict.fromkeys([*options.first, *_not_well(state)]))
+    first = tuple(dict.fromkeys([*options.first, *_unhealthy_nodes(state)]))
     options = replace(options, first=first, excluded=excluded.all_nodes, prepared=True)
     has_cluster = any(resource["type"] == CLUSTER for resource in resources_of(state))
     return options if has_cluster else replace(options, established=False)
 
 
-def _not_well(state: dict[str, Any]) -> list[str]:
-    """The nodes whose recorded verdict is not ok: they are taken first, since rebuilding them costs no quorum.
+def _unhealthy_nodes(state: dict[str, Any]) -> list[str]:
+    """The nodes whose recorded verdict is not ok. They go first, because rebuilding them costs no quorum.
 
     Drifted ones come after the others: such a manager is at work, and taking it out while another is dead would be refused,
     each time anew (a run that is cut short between drain and demotion leaves one).
@@ -211,7 +211,7 @@ def _not_well(state: dict[str, Any]) -> list[str]:
 
 
 def _show_preview(stack: Stack, options: Sequence[str]) -> None:
-    """Pulumi's own preview, for the person who is to agree."""
+    """Show Pulumi's preview before the confirmation."""
     words = ["pulumi", "preview", "--stack", stack.name, *(word for word in options if word not in OF_UP_ALONE)]
     if sessions.run(words, stack.project, stack.environment).returncode != 0:
         raise CommandError("the preview failed, see above. No node was changed")
@@ -245,7 +245,9 @@ def _up_despite_workloads(run: Run, progress: Progress, excluded: Exclusions, op
                 raise
             names = ", ".join(sorted(urn.rpartition("::")[2] for urn in progress.failed_urns))
             progress.say(
-                line("continue", f"with all that does not depend on {names}", time.monotonic() - progress.started)
+                progress_line(
+                    "continue", f"with all that does not depend on {names}", time.monotonic() - progress.started
+                )
             )
             without = failed_workloads.options(progress.failed_urns)
             continue
@@ -259,7 +261,7 @@ def _up_despite_workloads(run: Run, progress: Progress, excluded: Exclusions, op
 def _pulumi_up(run: Run, progress: Progress, excluded: Exclusions, options: Sequence[str]) -> None:
     """Run ``pulumi up`` in a session of its own and follow its events."""
     stack = run.stack
-    with temp_folder.made(run.record) as folder:
+    with temp_folder.created(run.record) as folder:
         events = folder / "events"
         output = folder / "output"
         environment = {**stack.environment, "PULUMI_DEBUG_COMMANDS": "1"}  # makes the CLI take --event-log
@@ -272,10 +274,10 @@ def _pulumi_up(run: Run, progress: Progress, excluded: Exclusions, options: Sequ
                 run.record, command, stack, env=environment, stdout=sink, stderr=subprocess.STDOUT
             ) as process,
         ):
-            _follow(process, events, progress)
+            _follow_events(process, events, progress)
         if process.returncode != 0:
-            if locks := told_in(output.read_text()):  # somebody began after we had looked
-                raise refusal(stack.name, locks[0])
+            if locks := locks_in(output.read_text()):  # somebody began after we had looked
+                raise locked_error(stack.name, locks[0])
             # What went wrong was said when it happened; the CLI's own words are for when nothing was, and it could.
             unsaid = (process.returncode > 0 and not progress.errors) or os.environ.get("PROXMOX_SWARM_DEBUG")
             raise CommandError(
@@ -283,7 +285,7 @@ def _pulumi_up(run: Run, progress: Progress, excluded: Exclusions, options: Sequ
             )
 
 
-def _follow(process: subprocess.Popen[bytes], events: Path, progress: Progress) -> None:
+def _follow_events(process: subprocess.Popen[bytes], events: Path, progress: Progress) -> None:
     rest = b""
     position = 0
     while True:

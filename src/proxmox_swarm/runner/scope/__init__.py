@@ -1,1 +1,1 @@
-"""What a run leaves alone: nodes and hosts that are away, and VMs that are protected."""
+"""The scope of a run: excluded nodes, protected VMs, renames and rebuilds."""

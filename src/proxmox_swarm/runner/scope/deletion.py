@@ -1,4 +1,4 @@
-"""What ``destroy`` deletes: the VMs in a stack's state, compared with what Proxmox VE has under their ids."""
+"""List the VMs that ``destroy`` deletes, and prepare the state for it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from proxmox_swarm.runner.state import (
 
 
 def record(state: Json, vms: Sequence[Vm]) -> None:
-    """Tell the provider where each VM is, and to skip those that are gone.
+    """Record each VM's current host, and mark those that are gone as retained.
 
     It deletes by recorded host and id. It fails for a VM that is missing there, and would delete one that reuses the id.
     """

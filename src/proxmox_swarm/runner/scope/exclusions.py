@@ -1,8 +1,8 @@
-"""What a run excludes so that all the rest can be worked on: nodes on Proxmox VE hosts that are away, and any on request.
+"""Exclude nodes from a run: those on offline Proxmox VE hosts, and those given with ``--exclude``.
 
 The engine leaves a resource as it is, in reality and in state, where ``--exclude`` names it. It also keeps whatever such a
 resource was last recorded to depend on, even what is declared no more, and refuses a program that declares those later
-than the resource itself (measured with 3.259.0). Most of that is mere order between nodes, which :func:`without_order`
+than the resource itself (measured with 3.259.0). Most of that is mere order between nodes, which :func:`drop_ordering`
 takes out of the state first.
 """
 
@@ -42,7 +42,8 @@ CLUSTER = "::swarm:index:SwarmCluster$"
 
 @dataclass(frozen=True)
 class Exclusions:
-    """``hosts`` with the reason why each is away; ``nodes`` with the host each is on; ``names`` of all resources there.
+    """Offline ``hosts`` with the reason, their ``nodes`` with the host of each, and the ``names`` of all excluded
+    resources.
 
     ``requested`` are nodes that a person excludes (``--exclude``), wherever they are.
     """
@@ -85,12 +86,12 @@ class Exclusions:
 
 
 def options_for(names: Iterable[str]) -> list[str]:
-    """The options for the CLI that leave the resources of these names alone."""
+    """The CLI options that exclude the resources with these names."""
     return [word for name in names for word in ("--exclude", f"**{CLUSTER}**::{name}")]
 
 
 def find(settings: Settings, state: Json, *, declared: bool = True, exclude: Sequence[str] = ()) -> Exclusions:
-    """Ask Proxmox VE which hosts of a stack are away: the recorded ones, and those declared.
+    """Find the nodes on offline hosts, both recorded and ``declared`` ones.
 
     Nodes to ``exclude`` on request come on top. Raises ProxmoxError; CommandError for one that is not there.
     """
@@ -104,7 +105,7 @@ def find(settings: Settings, state: Json, *, declared: bool = True, exclude: Seq
 
 
 def on_hosts(state: Json, hosts: Mapping[str, str], located: Mapping[str, str] | None = None) -> Exclusions:
-    """What of a state needs hosts that are offline. ``located`` is where the nodes' VMs are now."""
+    """The resources that need these offline hosts. ``located`` is the current host of each node's VM."""
     nodes = {}
     for node, needed in hosts_of_nodes(state).items():
         if offline := [host for host in [*needed, (located or {}).get(node, "")] if host in hosts]:
@@ -115,7 +116,7 @@ def on_hosts(state: Json, hosts: Mapping[str, str], located: Mapping[str, str] |
 
 
 def with_requested(settings: Settings, state: Json, excluded: Exclusions, names: Iterable[str]) -> Exclusions:
-    """Exclude further nodes. Raises CommandError for one that is not declared, or of which there is no machine yet."""
+    """Exclude more nodes. Raises CommandError for one that is not declared or has no machine yet."""
     made = vm_hosts(state)
     requested = tuple(dict.fromkeys(node for node in names if node not in excluded.nodes))
     for node in requested:
@@ -124,12 +125,12 @@ def with_requested(settings: Settings, state: Json, excluded: Exclusions, names:
             known = ", ".join(name for name in settings.nodes if name in made) or "none"
             raise CommandError(f"{node} cannot be excluded: {why}. Those that can: {known}")
     here = [name for name in excluded.nodes if name in settings.nodes]
-    names = [*excluded.names, *_all_of(settings, state, requested), *_declared_names(settings, here)]
+    names = [*excluded.names, *_resource_names(settings, state, requested), *_declared_names(settings, here)]
     return replace(excluded, requested=requested, names=tuple(dict.fromkeys(names)))
 
 
-def _all_of(settings: Settings, state: Json, nodes: Collection[str]) -> list[str]:
-    """The names of all resources that are a node's own."""
+def _resource_names(settings: Settings, state: Json, nodes: Collection[str]) -> list[str]:
+    """The names of all resources of these nodes."""
     parts = [name_of(r) for r in resources_of(state) if r["type"].startswith(PROXMOX) and node_of(r) in nodes]
     return [*nodes, *parts, *_features(state, nodes), *_declared_names(settings, nodes)]
 
@@ -173,7 +174,7 @@ def require_excludable(settings: Settings, state: Json, excluded: Exclusions) ->
 
 
 def require_clearable(stack: str, state: Json, excluded: Exclusions) -> None:
-    """Refuse to forget what a killed run left half made on a host that is away: it would be taken for whole later."""
+    """Refuse to clear an unfinished VM on an offline host: a later run would take it for finished."""
     for resource in creating(state):
         host = host_of(resource)
         if resource["type"] == VM and host in excluded.hosts:
@@ -185,8 +186,8 @@ def require_clearable(stack: str, state: Json, excluded: Exclusions) -> None:
             )
 
 
-def without_order(state: Json, excluded: Exclusions) -> bool:
-    """Take out of a state what excluded resources depend on of any other nodes; whether there was any.
+def drop_ordering(state: Json, excluded: Exclusions) -> bool:
+    """Remove the dependencies of excluded resources on other nodes from a state. Returns whether there were any.
 
     Nothing real hangs on it: the values are in the resources themselves, and the next run that takes them records it anew.
     """

@@ -1,4 +1,4 @@
-"""After a service has failed: what a further ``pulumi up`` leaves out so that the rest is done, and what is down.
+"""After a service failed: the options that let ``pulumi up`` finish the rest, and the services that are down.
 
 Pulumi stops at the first error. With ``--continue-on-error`` it would also go on after a node has failed, and delete the node
 that the failed one was to replace (pkg/resource/deploy/deployment_executor.go, performPostSteps).
@@ -20,7 +20,7 @@ _SCOPING = ("--target", "-t", "--exclude", "--continue-on-error", "--plan", "--r
 
 
 def can_continue(failed: Collection[str], options: Sequence[str]) -> bool:
-    """Whether all that failed, by URN, is in the stacks, and nothing else limits the run."""
+    """Whether only resources of Docker stacks failed, and no other option limits the run."""
     scoped = any(word.partition("=")[0] in _SCOPING for word in options)
     return bool(failed) and not scoped and all(f"::{WORKLOADS}$" in urn for urn in failed)
 
@@ -82,7 +82,7 @@ def _successors(state: Json) -> Mapping[str, Sequence[str]]:
 
 
 def _waiting(failed: Collection[str], state: Json) -> set[str]:
-    """The services that are no longer declared, and of whose successors one is not deployed yet."""
+    """The undeclared services that have a successor which is not deployed yet."""
     deployed = {
         name_of(r)
         for r in resources_of(state)

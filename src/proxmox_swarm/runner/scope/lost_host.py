@@ -1,4 +1,4 @@
-"""What of a stack's state is on a host that is gone for good, and the state without it. Pure functions."""
+"""Find the resources on a permanently lost host, and remove them from a state. Pure functions."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ OF_THE_MACHINE = (*(f"{OURS}{kind}" for kind in ("Claim", "HostState", "VmFirewa
 
 @dataclass(frozen=True)
 class RecordedMember:
-    """A membership as recorded, and the way to its node."""
+    """A recorded swarm member with its SSH target."""
 
     target: Target
     node_id: str
@@ -35,7 +35,7 @@ class RecordedMember:
 
 @dataclass(frozen=True)
 class Lost:
-    """``nodes`` and ``disks``: VM ids by node, of its machine and of its data disk's owner; ``files`` and other rests."""
+    """What was on the host. ``nodes`` and ``disks`` map nodes to the ids of their VM and of their disk's holder VM."""
 
     nodes: Mapping[str, int]
     disks: Mapping[str, int]
@@ -50,8 +50,8 @@ class Lost:
         return bool(self.nodes or self.disks or self.files)
 
 
-def lost_with(state: Json, host: str) -> Lost:
-    """What is on a host, what a killed run was making there included."""
+def resources_on(state: Json, host: str) -> Lost:
+    """The resources on a host, including those that a killed run was creating."""
     nodes: dict[str, int] = {}
     disks: dict[str, int] = {}
     files = []
@@ -80,11 +80,11 @@ def members(state: Json) -> dict[str, RecordedMember]:
 
 
 def forget(state: Json, host: str) -> bool:
-    """Take what is on a host out of a state, with what stands for its nodes; whether there was any.
+    """Remove a host's resources and those of its nodes from a state. Returns whether there were any.
 
     First boots stay: a node that is made anew elsewhere keeps its SSH host key.
     """
-    lost = lost_with(state, host)
+    lost = resources_on(state, host)
     resources: list[Json] = state.get("resources") or []
     kept = [r for r in resources if not _gone(r, host, lost)]
     missing = {r["urn"] for r in resources} - {r["urn"] for r in kept}

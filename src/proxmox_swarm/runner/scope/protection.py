@@ -1,4 +1,4 @@
-"""Protected nodes and data disks that the settings no longer have: deleted once a person has named them."""
+"""Delete protected nodes and data disks that are no longer declared, once the user names them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def protected(settings: Settings, state: Json) -> list[str]:
 
 
 def lift(state: Json, names: Collection[str]) -> bool:
-    """Take the protection off all that belongs to these nodes, and off these data disks; whether there was any."""
+    """Unprotect the resources of these nodes and data disks. Returns whether there were any."""
     changed = False
     for resource in resources_of(state):
         if resource.get("protect") and (node := node_of(resource)) and (node in names or name_of(resource) in names):
@@ -40,8 +40,8 @@ def lift(state: Json, names: Collection[str]) -> bool:
 
 
 @contextmanager
-def lifted(stack: Stack, settings: Settings, state: Json, named: Sequence[str], ask: Ask | None) -> Iterator[None]:
-    """Let undeclared nodes and disks be deleted that are ``named``, or that a person names when asked.
+def unprotected(stack: Stack, settings: Settings, state: Json, named: Sequence[str], ask: Ask | None) -> Iterator[None]:
+    """Allow deleting the undeclared nodes and disks that are ``named``, or whose names are typed at the prompt.
 
     Where what follows fails, as when the person says no to the preview, they are protected as before. Raises CommandError.
     """

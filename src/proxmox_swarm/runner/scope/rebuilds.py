@@ -1,4 +1,4 @@
-"""Rebuilds as a stack's state shows them: those that the settings ask for, and those that failed and were given up."""
+"""Detect requested rebuilds in a stack's state, and roll back abandoned ones."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Machines that are on another host while their own is no member of the Proxmox VE cluster any more: it has another name now,
-or high availability has started them elsewhere before it was removed.
+"""Keep VMs whose host left the Proxmox VE cluster: it was renamed, or high availability moved them before its removal.
 
 Once settings name the host where they are, a state that follows spares them: to Pulumi they would have to be made anew there.
 """
@@ -16,8 +15,8 @@ from proxmox_swarm.settings.model import Settings
 IMAGE = "proxmoxve:download/file:File"
 
 
-def followers(settings: Settings, state: Json) -> dict[str, tuple[str, str]]:
-    """Nodes that are declared where their machine is, while the state has it on a host that is gone: both hosts, by node.
+def moved_nodes(settings: Settings, state: Json) -> dict[str, tuple[str, str]]:
+    """The recorded and current host of each node whose recorded host is gone and whose VM is on its declared host.
 
     Proxmox VE is asked only where settings and state differ. Raises ProxmoxError.
     """
@@ -38,17 +37,17 @@ def followers(settings: Settings, state: Json) -> dict[str, tuple[str, str]]:
     }
 
 
-def follow(state: Json, nodes: Mapping[str, tuple[str, str]]) -> bool:
-    """Have a state say that nodes are on the other host; whether it said anything else."""
+def record_moves(state: Json, nodes: Mapping[str, tuple[str, str]]) -> bool:
+    """Record the nodes' new hosts in a state. Returns whether there were any."""
     for resource in resources_of(state):
         if (node := node_of(resource)) in nodes:
-            _follow(resource, *nodes[str(node)])
+            _move_resource(resource, *nodes[str(node)])
     for old, new in set(nodes.values()):
-        _follow_image(state, old, new)
+        _move_image(state, old, new)
     return bool(nodes)
 
 
-def _follow(resource: Json, old: str, new: str) -> None:
+def _move_resource(resource: Json, old: str, new: str) -> None:
     if resource["type"].startswith(PROXMOX):
         for side in ("inputs", "outputs"):
             if (resource.get(side) or {}).get("nodeName") == old:
@@ -63,8 +62,8 @@ def _follow(resource: Json, old: str, new: str) -> None:
                 disk["place"] = str(disk.get("place")).replace(f" on {old},", f" on {new},")
 
 
-def _follow_image(state: Json, old: str, new: str) -> None:
-    """The image that machines were made from goes by its host's name; it is nobody's any more where the other has one."""
+def _move_image(state: Json, old: str, new: str) -> None:
+    """Rename the old host's image resource, or remove it if the new host has one."""
     images = {name_of(resource): resource for resource in resources_of(state) if resource["type"] == IMAGE}
     image = images.get(f"image-{old}")
     if image is None or any(host_of(r) == old for r in resources_of(state) if r is not image):
@@ -74,14 +73,14 @@ def _follow_image(state: Json, old: str, new: str) -> None:
     if f"image-{new}" in images:
         state["resources"].remove(image)
     else:
-        _follow(image, old, new)
-    state["resources"] = _with(state["resources"], urn, renamed)
+        _move_resource(image, old, new)
+    state["resources"] = _replaced(state["resources"], urn, renamed)
 
 
-def _with(value: Any, old: str, new: str) -> Any:
-    """The same with one text in place of another, wherever it stands by itself."""
+def _replaced(value: Any, old: str, new: str) -> Any:
+    """Return the value with every string that equals ``old`` replaced by ``new``."""
     if isinstance(value, dict):
-        return {key: _with(inner, old, new) for key, inner in value.items()}
+        return {key: _replaced(inner, old, new) for key, inner in value.items()}
     if isinstance(value, list):
-        return [_with(inner, old, new) for inner in value]
+        return [_replaced(inner, old, new) for inner in value]
     return new if value == old else value

@@ -29,13 +29,13 @@ def pending(settings: Settings, state: Json) -> dict[str, str]:
 
 
 def require_no_conflict(settings: Settings, state: Json) -> None:
-    """Raise CommandError with what the program would refuse, before a person is asked to delete a node for it."""
+    """Raise CommandError for identity conflicts now, before the user is asked to delete a node."""
     if found := list(identities.conflicts(settings, _claims(state), vm_hosts(state))):
         raise CommandError("\n".join(f"{problem}. Nothing was changed" for problem in found))
 
 
-def follow(state: Json, names: Mapping[str, str]) -> bool:
-    """Give nodes their new ``names`` in a state; whether there are any."""
+def record_renames(state: Json, names: Mapping[str, str]) -> bool:
+    """Record the nodes' new ``names`` in a state. Returns whether there were any."""
     if not names:
         return False
     urns = {}

@@ -21,7 +21,7 @@ ANYWHERE = "anywhere"
 LIFETIME = "proxmox-swarm.lifetime"
 ONE_SHOT = "one-shot"
 LONG_RUNNING = "long-running"
-#: The name of a service that was made by hand, and goes on as it was made: see :mod:`proxmox_swarm.compose.by_hand`.
+#: The name of a service that was made by hand, and goes on as it was made: see :mod:`proxmox_swarm.compose.manual_services`.
 BY_HAND = "proxmox-swarm.made-by-hand"
 
 

@@ -34,5 +34,5 @@ def answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
         root = {"type": "pulumi:pulumi:Stack", "urn": f"urn:pulumi:{name}::swarm::pulumi:pulumi:Stack::swarm-{name}"}
         state.write_text(json.dumps({"version": 3, "checkpoint": {"latest": {"resources": [root]}}}))
     monkeypatch.setattr(operation, "preview_stack", preview)
-    monkeypatch.setattr(plan, "reach", lambda _: None)
+    monkeypatch.setattr(plan, "enter_stack", lambda _: None)
     return told

@@ -13,7 +13,7 @@ from proxmox_swarm.common.finding import Finding
 def test_it_says_what_to_do_and_ends_with_one_where_something_is_wrong(
     problem: str, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "reach", lambda _: None)
+    monkeypatch.setattr(module, "enter_stack", lambda _: None)
     monkeypatch.setattr(
         module, "findings", lambda *_: [Finding("settings"), Finding("bridge vmbr0", problem, "create it")]
     )

@@ -11,7 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands import plan
-from proxmox_swarm.operations.context import reach
+from proxmox_swarm.operations.context import enter_stack
 from tests import golden
 
 HOSTILE = "shop_<!channel>_@here_```*x*&y"
@@ -158,7 +158,7 @@ def test_an_address_that_is_none_is_refused_at_once_and_not_repeated(drift, wron
 
 
 def test_addresses_are_kept_in_the_stack_s_environment_file(drift, tmp_path, monkeypatch):
-    monkeypatch.setattr(plan, "reach", reach)
+    monkeypatch.setattr(plan, "enter_stack", enter_stack)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     file = tmp_path / "proxmox-swarm" / "prod.env"
     file.parent.mkdir()

@@ -17,7 +17,7 @@ from tests import golden
 
 def test_options_of_the_command_are_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
     ran: list[tuple[str, list[str], dict[str, str]]] = []
-    monkeypatch.setattr(module, "reach_with_pulumi", lambda name, _: Stack(name, Path(), {"A": "1"}))
+    monkeypatch.setattr(module, "prepare_pulumi", lambda name, _: Stack(name, Path(), {"A": "1"}))
     monkeypatch.setattr(os, "execvpe", lambda *call: ran.append(call))
     done = CliRunner().invoke(main.app, ["exec", "--stack", "prod", "--", "pulumi", "stack", "--show-urns"])
     assert done.exit_code == 0
@@ -26,7 +26,7 @@ def test_options_of_the_command_are_its_own(monkeypatch: pytest.MonkeyPatch) -> 
 
 @pytest.mark.parametrize(("words", "told"), [([], []), (["--", "/no/such"], ["/no/such"])])
 def test_what_cannot_be_run_is_told(monkeypatch: pytest.MonkeyPatch, words: list[str], told: list[str]) -> None:
-    monkeypatch.setattr(module, "reach_with_pulumi", lambda name, _: Stack(name, Path(), {}))
+    monkeypatch.setattr(module, "prepare_pulumi", lambda name, _: Stack(name, Path(), {}))
     failed = CliRunner().invoke(main.app, ["exec", "--stack", "prod", *words]).exception
     assert isinstance(failed, CommandError)
     golden.check(str(failed), *told)

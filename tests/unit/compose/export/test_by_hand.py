@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.compose import by_hand, recorder
+from proxmox_swarm.compose import manual_services, recorder
 from proxmox_swarm.compose.compose import read_stack
 from proxmox_swarm.compose.export import compose_file, differences
 from proxmox_swarm.compose.export.running import Running
@@ -53,7 +53,7 @@ def test_services_made_by_hand_stay_as_they_are_but_for_what_compose_cannot_say(
     file = tmp_path / "compose.yaml"
     file.write_text(compose_file.text("shop", list(running.services), running))
     spec = read_stack("shop", file, {}, docker)
-    spec = replace(spec, services=by_hand.as_made("shop", spec.services))
+    spec = replace(spec, services=manual_services.keep_manual_specs("shop", spec.services))
     assert list(spec.services) == ["shop_api", "shop_tool", "web"]
     found = {
         (one.service, one.field): one.live

@@ -22,7 +22,7 @@ def test_networks_go_by_name_and_subnets_of_the_pool_are_the_engines_choice(worl
             "IPAM": {"Driver": "default", "Config": [{"Subnet": subnet, "Gateway": subnet.replace(".0/24", ".1")}]},
         }
     world.add_service(swarm, "shop_web", {"a": 1}, Networks=[{"Target": "n0", "Aliases": ["web"]}])
-    found = running.look(Swarm(world.targets("a"), swarm.id, world))
+    found = running.read_running(Swarm(world.targets("a"), swarm.id, world))
     assert found.services["shop_web"]["networks"] == {"shop_default": {"aliases": ["web"]}}
     assert (found.networks["shop_default"]["subnets"], found.networks["fixed"]["subnets"]) == (
         {},

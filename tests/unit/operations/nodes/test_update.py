@@ -22,6 +22,7 @@ def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What is done, in turn. app-1 leads; all of them want a reboot, from which infra-2 does not come back."""
     done: list[str] = []
     nodes = SimpleNamespace(
+        swarm=None,
         settings=SimpleNamespace(
             nodes=TARGETS,
             os=SimpleNamespace(update_window=None),

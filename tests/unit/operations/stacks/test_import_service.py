@@ -46,7 +46,7 @@ class Swarm:
         self.services: dict[str, dict[str, Any]] = {"shop_web": WEB}
         self.declared: dict[str, None] = {}
         settings = SimpleNamespace(stack="prod", stacks=self.declared)
-        nodes = SimpleNamespace(managers=["a"], cluster_id="id", settings=settings)
+        nodes = SimpleNamespace(swarm=None, settings=settings)
         monkeypatch.setattr(import_service, "stack_nodes", lambda *_: nodes)
         monkeypatch.setattr(
             import_service.running, "look", lambda *_: Running(self.services, {"shop_default": NETWORK})

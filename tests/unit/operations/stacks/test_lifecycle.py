@@ -97,7 +97,7 @@ def removed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         return hosts
 
     monkeypatch.setattr(stacks.own_volumes, "remove", remove)
-    nodes = SimpleNamespace(managers=["a"], cluster_id="id", targets={"d": "d"})
+    nodes = SimpleNamespace(swarm=None, targets={"d": "d"})
     monkeypatch.setattr(stacks, "stack_nodes", lambda *_: nodes)
     return found
 
@@ -173,7 +173,7 @@ def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
         return ServiceStatus(name, name, "replicated", running=1, wanted=1, completed=0, whole=True, reason="")
 
     settings = stacks.read_settings(stack.project, "prod")
-    nodes = SimpleNamespace(managers=["a"], cluster_id="id", settings=settings)
+    nodes = SimpleNamespace(swarm=None, settings=settings)
     monkeypatch.setattr(stacks, "stack_nodes", lambda *_: nodes)
     monkeypatch.setattr(stacks, "services_of", lambda _swarm, name: services.get(name, []))
     monkeypatch.setattr(stacks.domain, "restart", restart)
@@ -199,7 +199,7 @@ def test_the_stack_may_be_named_in_front_of_the_command_and_no_command_is_status
     monkeypatch: pytest.MonkeyPatch, words: str, run: tuple[str, str]
 ) -> None:
     runs: list[tuple[str, str]] = []
-    monkeypatch.setattr(commands, "reach", lambda _: None)
+    monkeypatch.setattr(commands, "enter_stack", lambda _: None)
     monkeypatch.setattr(commands, "restart", lambda stack, *_: runs.append(("restart", stack)))
     monkeypatch.setattr(commands, "print_services", lambda stack, *_, **__: runs.append(("status", stack)) or 0)
     assert CliRunner().invoke(commands.app, ["stacks", *words.split()]).exit_code == 0

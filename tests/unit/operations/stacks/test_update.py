@@ -53,7 +53,7 @@ class Swarm:
         self.said: list[str] = []
         stacks = {name: SimpleNamespace(timeout=600) for name in self.services}
         settings = SimpleNamespace(stack="prod", stacks=stacks, stacks_in_order=["storage", "shop"])
-        nodes = SimpleNamespace(managers=["a"], cluster_id="id", settings=settings)
+        nodes = SimpleNamespace(swarm=None, settings=settings)
         monkeypatch.setattr(command, "stack_nodes", lambda *_: nodes)
         monkeypatch.setattr(command, "open_stack", lambda *_: self)
         monkeypatch.setattr(command, "services_of", lambda _swarm, stack: self.services[stack])

@@ -7,7 +7,7 @@ import pytest
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.proxmox.api.client import ProxmoxError
-from proxmox_swarm.runner import can_refresh, machines
+from proxmox_swarm.runner import machines, reachability
 from proxmox_swarm.runner.operations import preview as module
 from proxmox_swarm.runner.operations.preview import Refresh, preview
 from proxmox_swarm.runner.stack import Stack
@@ -22,8 +22,8 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh
 def pulumi(tmp_path, monkeypatch):
     monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
     monkeypatch.setattr(machines, "absent", lambda *_: {})
-    monkeypatch.setattr(can_refresh, "unreachable", lambda _: [])
-    monkeypatch.setattr(module, "booted", lambda _: [Target(name, "127.0.0.1", "u", KEY) for name in "ab"])
+    monkeypatch.setattr(reachability, "unreachable", lambda _: [])
+    monkeypatch.setattr(module, "booted_nodes", lambda _: [Target(name, "127.0.0.1", "u", KEY) for name in "ab"])
     fake = FakePulumi(tmp_path)
     fake.state = {"resources": of_node("docker-app-1", "pve01")}
     return fake
@@ -43,7 +43,7 @@ def test_it_refreshes_in_memory(pulumi):
 
 def test_not_without_credentials(pulumi):
     bare = {key: value for key, value in pulumi.stack.environment.items() if not key.startswith("PROXMOX_VE")}
-    assert outcome(pulumi, Stack("prod", pulumi.project, bare)) == (False, can_refresh.NO_CREDENTIALS)
+    assert outcome(pulumi, Stack("prod", pulumi.project, bare)) == (False, reachability.NO_CREDENTIALS)
 
 
 def test_not_without_proxmox(pulumi, monkeypatch):
@@ -51,16 +51,16 @@ def test_not_without_proxmox(pulumi, monkeypatch):
         raise ProxmoxError("no route")
 
     monkeypatch.setattr(machines, "absent", fail)
-    assert outcome(pulumi) == (False, can_refresh.NO_PROXMOX)
+    assert outcome(pulumi) == (False, reachability.NO_PROXMOX)
 
 
 def test_not_without_a_login(pulumi, monkeypatch):
-    monkeypatch.setattr(can_refresh, "unreachable", lambda nodes: [node.node for node in nodes])
-    assert outcome(pulumi) == (False, can_refresh.NO_LOGIN)
+    monkeypatch.setattr(reachability, "unreachable", lambda nodes: [node.node for node in nodes])
+    assert outcome(pulumi) == (False, reachability.NO_LOGIN)
 
 
 def test_a_node_that_is_down_comes_first_as_in_up(pulumi, monkeypatch):
-    monkeypatch.setattr(can_refresh, "unreachable", lambda _: ["b"])
+    monkeypatch.setattr(reachability, "unreachable", lambda _: ["b"])
     assert outcome(pulumi) == (True, "")
     assert RunOptions.of(pulumi.calls[-1]["environment"]).first == ("b",)
 
@@ -68,4 +68,4 @@ def test_a_node_that_is_down_comes_first_as_in_up(pulumi, monkeypatch):
 def test_a_closed_port_is_no_login():
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        assert can_refresh.unreachable([Target("a", "127.0.0.1", "u", KEY, closed.getsockname()[1])]) == ["a"]
+        assert reachability.unreachable([Target("a", "127.0.0.1", "u", KEY, closed.getsockname()[1])]) == ["a"]

@@ -50,14 +50,14 @@ def test_members_whose_recorded_verdict_is_not_ok_come_first() -> None:
         member("app-4"),
         {"type": MEMBER, "urn": "being made"},
     ]
-    assert module._not_well({"resources": resources}) == ["app-2", "app-3"]
-    assert module._not_well({}) == []
+    assert module._unhealthy_nodes({"resources": resources}) == ["app-2", "app-3"]
+    assert module._unhealthy_nodes({}) == []
 
 
 def test_those_that_are_drifted_come_after_those_that_are_dead() -> None:
     """A run that ended between draining a manager and demoting it leaves it drifted: taking it out first would be refused."""
     resources = [member("app-1", verdict="drifted"), member("app-2", verdict="left"), member("app-3", verdict="ok")]
-    assert module._not_well({"resources": resources}) == ["app-2", "app-1"]
+    assert module._unhealthy_nodes({"resources": resources}) == ["app-2", "app-1"]
 
 
 def test_a_state_without_a_swarm_gets_the_shape_of_bring_up_whatever_its_outputs_say(tmp_path: Path) -> None:

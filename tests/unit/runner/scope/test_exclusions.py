@@ -18,11 +18,11 @@ from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.exclusions import (
     Exclusions,
+    drop_ordering,
     on_hosts,
     require_clearable,
     require_excludable,
     with_requested,
-    without_order,
 )
 from proxmox_swarm.runner.state import OURS
 from proxmox_swarm.settings import Settings, load, read_stack_file, schema
@@ -89,7 +89,7 @@ def test_any_node_is_left_alone_by_wish_with_all_that_is_its_own(
     }
     assert left
     golden.check(str(left), "docker-infra-2")
-    assert without_order(state, left)
+    assert drop_ordering(state, left)
     assert "docker-infra-1" not in str(find(state, VM, "docker-infra-2")["dependencies"])
     both = with_requested(declared(), state, on_hosts(state, OFFLINE), ["docker-infra-2", "docker-app-1"])
     golden.check(str(both), "pve02", "docker-app-2, docker-infra-2", "docker-app-1")
@@ -220,7 +220,7 @@ def test_what_is_left_alone_hangs_on_no_other_node_afterwards(state: Json) -> No
     assert "docker-infra-1" in str(find(state, VM, "docker-infra-2")["dependencies"])
     left = on_hosts(state, OFFLINE)
 
-    assert without_order(state, left)
+    assert drop_ordering(state, left)
 
     for resource in state["resources"]:
         was = next(r for r in before["resources"] if r["urn"] == resource["urn"])
@@ -235,13 +235,13 @@ def test_what_is_left_alone_hangs_on_no_other_node_afterwards(state: Json) -> No
         find(state, VM, "docker-infra-2-data")["urn"],
     ]
     assert dangling(state) == set()
-    assert not without_order(state, left), "once is enough"
+    assert not drop_ordering(state, left), "once is enough"
 
 
 def test_nor_on_another_that_is_on_hosts(state: Json) -> None:
     """Their order changes, too: what was ill at last comes first."""
     state["resources"] += of_node("docker-infra-9", "pve02", after="docker-infra-2")
-    without_order(state, on_hosts(state, OFFLINE))
+    drop_ordering(state, on_hosts(state, OFFLINE))
     assert "docker-infra-2" not in str(find(state, VM, "docker-infra-9")["dependencies"])
 
 

@@ -6,7 +6,7 @@ import copy
 
 import pytest
 
-from proxmox_swarm.runner.scope.lost_host import forget, lost_with, members
+from proxmox_swarm.runner.scope.lost_host import forget, members, resources_on
 from tests.unit.runner.states import IMAGE, OURS, PREFIX, VM, Json, dangling, find, image, of_node, urn
 
 
@@ -39,12 +39,12 @@ def kinds(state: Json, name: str) -> set[str]:
 
 
 def test_machines_disks_and_files_there_are_named(state: Json) -> None:
-    lost = lost_with(state, "pve02")
+    lost = resources_on(state, "pve02")
     assert set(lost.nodes) == {"app-2", "infra-2"}
     assert set(lost.disks) == {"infra-2"}
     assert lost.vm_ids == {*lost.nodes.values(), lost.disks["infra-2"]}
     assert lost.files == ("image-pve02", "app-2", "infra-2")
-    assert not lost_with(state, "pve09")
+    assert not resources_on(state, "pve09")
 
 
 def test_all_that_stands_for_the_machines_goes_protected_or_not(state: Json) -> None:
@@ -107,7 +107,7 @@ def test_what_a_killed_run_was_doing_there_goes_too(state: Json) -> None:
         other,
     ]
     state["resources"].append(claim)
-    assert lost_with(state, "pve02").nodes["infra-9"] == 4209
+    assert resources_on(state, "pve02").nodes["infra-9"] == 4209
     forget(state, "pve02")
     assert state["pending_operations"] == [other]
     assert "Claim" not in kinds(state, "infra-9"), "whoever has its id is asked anew"

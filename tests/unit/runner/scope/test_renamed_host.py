@@ -13,7 +13,7 @@ from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.proxmox.hosts import NO_MEMBER
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.scope import exclusions
-from proxmox_swarm.runner.scope.renamed_host import follow, followers
+from proxmox_swarm.runner.scope.renamed_host import moved_nodes, record_moves
 from proxmox_swarm.runner.state import vm_hosts
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests import golden
@@ -60,7 +60,7 @@ def proxmox(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
 def test_the_state_follows_after_a_refresh_has_recorded_the_new_name_of_the_vms(proxmox, state):
     for name in THERE:
         find(state, VM, name)["inputs"]["nodeName"] = NEW
-    assert followers(declared(pve02=NEW), state) == dict.fromkeys(THERE, (OLD, NEW))
+    assert moved_nodes(declared(pve02=NEW), state) == dict.fromkeys(THERE, (OLD, NEW))
 
 
 def test_a_dead_host_whose_machines_run_elsewhere_is_no_renamed_one(
@@ -73,19 +73,19 @@ def test_a_dead_host_whose_machines_run_elsewhere_is_no_renamed_one(
 
 def test_the_state_follows_settings_with_the_new_name(proxmox: Any, state: Json) -> None:
     settings = declared(pve02=NEW)
-    found = followers(settings, state)
+    found = moved_nodes(settings, state)
     assert found == dict.fromkeys(THERE, (OLD, NEW))
-    assert follow(state, found)
+    assert record_moves(state, found)
     assert vm_hosts(state) == {name: node.host for name, node in settings.nodes.items()}
     assert f'"{OLD}"' not in str(state).replace("'", '"') and f"host {OLD}" not in str(state)
     assert find(state, IMAGE, f"image-{NEW}")["inputs"]["nodeName"] == NEW
     assert not dangling(state)
-    assert not followers(settings, state) and not exclusions.find(settings, state)
+    assert not moved_nodes(settings, state) and not exclusions.find(settings, state)
 
 
 def test_an_image_that_the_other_host_has_already_is_the_one(proxmox: Any, state: Json) -> None:
     """As where high availability has started machines on a host that has others."""
-    follow(state, dict.fromkeys(THERE, (OLD, "pve03")))
+    record_moves(state, dict.fromkeys(THERE, (OLD, "pve03")))
     names = [r["urn"].rpartition("::")[2] for r in state["resources"] if r["type"] == IMAGE]
     assert sorted(names) == ["image-pve01", "image-pve03"]
     assert not dangling(state)
@@ -94,4 +94,4 @@ def test_an_image_that_the_other_host_has_already_is_the_one(proxmox: Any, state
 def test_a_node_that_moves_to_another_host_by_settings_is_made_there(proxmox: Any, state: Json) -> None:
     """Its machine is where it was."""
     settings = declared(pve01="pve03", pve03="pve01")
-    assert set(followers(settings, state)) == set()
+    assert set(moved_nodes(settings, state)) == set()

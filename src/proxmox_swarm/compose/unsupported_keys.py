@@ -1,4 +1,4 @@
-"""What to write for a swarm instead of keys that only ``docker compose`` knows, and what a misspelt key may mean."""
+"""Hints for keys that Swarm does not support, and for misspelled keys."""
 
 from __future__ import annotations
 

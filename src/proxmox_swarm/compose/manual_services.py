@@ -1,4 +1,4 @@
-"""Services that somebody made with ``docker service create``, and that a stack's file declares now.
+"""Adopt services that were created with ``docker service create`` and that a Compose file now declares.
 
 ``docker stack deploy`` gives each service the stack's name in front of its own, a label on its containers, an alias on each
 network, a network where it names none, and privileges that are none. Each of these would start the tasks anew. A service
@@ -13,8 +13,8 @@ from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.services.labels import BY_HAND, STACK
 
 
-def as_made(stack: str, services: Mapping[str, Json]) -> dict[str, Json]:
-    """The services as the Docker CLI has them, those that were made by hand as they were; by their names."""
+def keep_manual_specs(stack: str, services: Mapping[str, Json]) -> dict[str, Json]:
+    """The service specs by name. Those created manually do not get what the Docker CLI adds for a stack."""
     found = {}
     for name, spec in services.items():
         made = (
@@ -41,5 +41,5 @@ def _as_made(stack: str, key: str, spec: Json) -> Json:
 
 
 def _without_last(alias: str, aliases: list[str]) -> list[str]:
-    """The Docker CLI adds its own as the last."""
+    """Remove the last entry, which the Docker CLI added."""
     return aliases[:-1] if aliases[-1:] == [alias] else aliases

@@ -1,7 +1,7 @@
 """Since when a stack has drifted."""
 
+from proxmox_swarm.plan.drift_date import dated
 from proxmox_swarm.plan.model import Change, Impact, Plan
-from proxmox_swarm.plan.since import dated
 from tests import golden
 
 DRIFTED = Plan("prod", (Change(Impact.CHANGE, "node", ("app-1",), "changed in place"),))

@@ -1,4 +1,4 @@
-"""Since when a stack has drifted. Nodes do not tell, but this machine remembers when it last found none."""
+"""Date a stack's drift by the last check on this machine that found none."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from proxmox_swarm.plan.model import Plan
 
 
 def dated(found: Plan, folder: Path, *, whole: bool) -> Plan:
-    """The plan with that time. One without changes is remembered in ``folder``, if the ``whole`` stack was looked at."""
+    """Add that time to the plan. A plan of the ``whole`` stack without changes is recorded in ``folder``."""
     file = folder / "no-drift"
     with suppress(OSError):  # not known, then
         if found.changes:

@@ -39,7 +39,7 @@ def update(stack: Stack, settings: Settings, state: Json, also: Callable[[Json],
 
 
 def use_working_endpoint(settings: Settings, state: Json) -> Callable[[Json], bool]:
-    """The change that gives a copy of this state an endpoint that answers; it returns whether one was needed."""
+    """Return a state edit that records a reachable endpoint. The edit returns whether it changed anything."""
     working = _other_endpoint(settings, state)
 
     def change(deployment: Json) -> bool:
