@@ -8,7 +8,6 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.known_hosts import known_hosts_file, write_known_hosts
 from proxmox_swarm.runner.stack import Stack
-from tests.unit.environment import clean_environment  # noqa: F401
 
 OURS = ["192.168.4.30 ssh-ed25519 NEW30", "192.168.4.3 ssh-ed25519 NEW3"]
 

@@ -5,6 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.unit.environment import clean_environment
+from tests.unit.setup.conftest import beside
+
+__all__ = ["beside", "clean_environment"]
+
 ROOT = Path(__file__).parents[3]
 
 

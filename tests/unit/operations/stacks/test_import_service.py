@@ -49,7 +49,7 @@ class Swarm:
         nodes = SimpleNamespace(swarm=None, settings=settings)
         monkeypatch.setattr(import_service, "stack_nodes", lambda *_: nodes)
         monkeypatch.setattr(
-            import_service.running, "look", lambda *_: Running(self.services, {"shop_default": NETWORK})
+            import_service.running, "read_running", lambda *_: Running(self.services, {"shop_default": NETWORK})
         )
 
     def take(self, *names: str, **options: Any) -> str:

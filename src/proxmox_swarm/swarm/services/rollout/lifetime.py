@@ -44,12 +44,6 @@ def is_scheduled(spec: Json) -> bool:
     return condition_of(spec) == "any" and is_one_shot(spec)
 
 
-def stops_for_good(spec: Json) -> bool:
-    """Whether this is a server that stays down after an orderly stop, such as a reboot of its node."""
-    is_job = any(mode.endswith("Job") for mode in spec.get("Mode") or {})
-    return not is_job and condition_of(spec) != "any" and not is_one_shot(spec)
-
-
 def seen_running(service: Json) -> Json:
     """The service as it is to be judged when its tasks kept running after its deployment."""
     spec = service["Spec"]
