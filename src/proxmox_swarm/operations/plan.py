@@ -35,22 +35,22 @@ def preview_stack(
     refresh: Refresh | None = None,
     *,
     say: Say,
-    say_aside: Say,
+    say_stderr: Say,
 ) -> int:
     """Preview a stack, even one without a state, and return Pulumi's exit status. ``output`` receives its output."""
     enter_stack(name)
     ensure_loopback()
     require_virtualenv(Path.cwd())
-    tools = use_tools(os.environ, say_aside)
+    tools = use_tools(os.environ, say_stderr)
     stack = Stack(name, Path.cwd(), os.environ)
     if not has_state(stack):
         if exclude:
             raise CommandError(f"{', '.join(exclude)} cannot be excluded: stack {name} has no machines yet")
         if output is None:  # Pulumi's JSON has to stay JSON
-            (say_aside if {"--json", "-j"} & {*options} else say)(f"{name}: {NO_STATE}")
+            (say_stderr if {"--json", "-j"} & {*options} else say)(f"{name}: {NO_STATE}")
         return preview_without_state(stack, tools, options, output)
     tools.link_plugins(pulumi_home(os.environ))
-    return run_preview(stack, say_aside, exclude=exclude, options=options, output=output, refresh=refresh)
+    return run_preview(stack, say_stderr, exclude=exclude, options=options, output=output, refresh=refresh)
 
 
 #: Has a preview look at what is there first.
@@ -62,7 +62,13 @@ def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
     refresh = Refresh()
     with tempfile.TemporaryFile() as output:
         status = preview_stack(
-            name, exclude, [*OPTIONS, *options], output, None if REFRESH in options else refresh, say=say, say_aside=say
+            name,
+            exclude,
+            [*OPTIONS, *options],
+            output,
+            None if REFRESH in options else refresh,
+            say=say,
+            say_stderr=say,
         )
         output.seek(0)
         said = output.read().decode()

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from proxmox_swarm.compose.capacity import DeclaredNode, able, objections, risks, totals
+from proxmox_swarm.compose.capacity import DeclaredNode, objections, risks, schedulable_nodes, totals
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
 from tests import golden
@@ -96,21 +96,21 @@ ON_1 = "node.hostname == docker-infra-1"
     ],
 )
 def test_the_nodes_that_could_take_a_task(constraints: list[str], expected: list[DeclaredNode]) -> None:
-    assert able(service(*constraints), CLUSTER) == expected
+    assert schedulable_nodes(service(*constraints), CLUSTER) == expected
 
 
 @pytest.mark.parametrize("availability", ["pause", "drain"])
 def test_a_node_out_of_use_takes_no_task_but_is_no_objection_to_the_stacks(availability: Any) -> None:
     nodes = [*APPS, *INFRAS, replace(MGMT, availability=availability)]
     pinned = service("node.labels.portainer.data == true")
-    assert able(pinned, nodes) == []
+    assert schedulable_nodes(pinned, nodes) == []
     assert objections({"portainer_server": pinned}, nodes) == []
 
 
 def test_labels_that_nobody_declared_may_be_on_adopted_nodes() -> None:
     nodes = [*APPS, *INFRAS, replace(MGMT, adopted=True)]
-    assert able(service("node.labels.disk == nvme"), nodes) == [nodes[-1]]
-    assert able(service("node.labels.portainer.data == no"), nodes) == []
+    assert schedulable_nodes(service("node.labels.disk == nvme"), nodes) == [nodes[-1]]
+    assert schedulable_nodes(service("node.labels.portainer.data == no"), nodes) == []
 
 
 @pytest.mark.parametrize(

@@ -101,7 +101,7 @@ def preview(
     leave: LeaveOption = None,
 ) -> None:
     """Show what `up` would change. Works without backend, network and credentials. Further options go to Pulumi."""
-    sys.exit(preview_stack(stack, [*(exclude or []), *(leave or [])], context.args, say=say, say_aside=say_stderr))
+    sys.exit(preview_stack(stack, [*(exclude or []), *(leave or [])], context.args, say=say, say_stderr=say_stderr))
 
 
 @app.command(context_settings=PULUMI_OPTIONS)
@@ -122,7 +122,7 @@ def around(context: typer.Context, stack: StackOption, leave: LeaveOption = None
     command, *options = context.args or [""]
     nodes = leave or []
     if command == "preview":
-        sys.exit(preview_stack(stack, nodes, options, say=say, say_aside=say_stderr))
+        sys.exit(preview_stack(stack, nodes, options, say=say, say_stderr=say_stderr))
     elif command == "refresh":
         sys.exit(run_refresh(prepare_run(stack, say_stderr), say_stderr, exclude=nodes, options=options))
     elif command == "up":
