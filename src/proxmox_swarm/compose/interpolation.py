@@ -33,7 +33,7 @@ class InterpolationError(ValueError):
 
 
 def substitute(text: str, known: Mapping[str, str], depth: int = 0) -> str:
-    """The text with its variables filled in. Raises Unfillable."""
+    """The text with its variables filled in. Raises InterpolationError."""
     if depth > MAX_DEPTH:
         raise InterpolationError(f"has more than {MAX_DEPTH} defaults inside of each other", "Use fewer.")
     parts, at, length = [], 0, 0
