@@ -1,15 +1,15 @@
-"""Commands of one's own on a node: before it joins the swarm, while it is in it, before it leaves, and when all is up."""
+"""The user's commands on a node: before it joins, after it joined, before it leaves, and after each `up`."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Literal, NotRequired
 
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, OperationError
-from proxmox_swarm.providers.support.base import Address, Props, Provider, say, target
+from proxmox_swarm.providers.support.base import Address, OnNode, Provider, say, target
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
@@ -21,29 +21,41 @@ HOOK = "hook"
 TRIGGERS = ("run", "local", "env", "secrets", "there", "recreated")
 
 
-class HookProvider(Provider):
-    """``run`` and ``undo`` are shell scripts. ``run`` again where it changed, or the machine did."""
+class State(OnNode[str]):
+    """``run`` and ``undo`` are shell scripts, and ``moments`` has the settings key of each."""
+
+    run: NotRequired[str | None]
+    undo: NotRequired[str | None]
+    moments: Mapping[str, str]
+    timeout: int
+    local: NotRequired[bool | None]
+    env: NotRequired[Mapping[str, str] | None]
+    secrets: NotRequired[Mapping[str, str]]
+
+
+class HookProvider(Provider[State]):
+    """Runs a hook, and again when it or the machine changes. A script cannot be checked, so there is no drift."""
 
     watched = (*TRIGGERS, "undo", "timeout", "machine")
     replacing = ("machine",)
 
-    def _differs(self, key: str, olds: Props, news: Props) -> bool:
+    def _differs(self, key: str, olds: State, news: State) -> bool:
         if key == "there" and is_unknown(news.get(key)):  # also after a change of a member that keeps its id
             return super()._differs("parts", olds, news) or bool(unknown_outputs.changing("node_id"))
         return super()._differs(key, olds, news)
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def create(self, props: State) -> CreateResult:
         """Run it. Raises CommandFailed: what comes after it in the graph then waits for the next `up`."""
         _run(props, "run")
-        return CreateResult(props["node"], props)
+        return CreateResult(props["node"], {**props})
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
-        """Run it again where it is another one, or finds other variables or something else there."""
+    def update(self, _id: str, _olds: State, _news: State) -> UpdateResult:
+        """Run it again if the script, its variables or its trigger changed."""
         if any(self._differs(key, _olds, _news) for key in TRIGGERS):
             _run(_news, "run")
-        return UpdateResult(_news)
+        return UpdateResult({**_news})
 
-    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+    def delete(self, _id: str, _props: State) -> None:
         """Run the other one, unless only the hook goes. A node that is to go is not kept by what fails on it."""
         if _props["node"] in declared_now.run.members:
             return
@@ -53,12 +65,12 @@ class HookProvider(Provider):
             say(HOOK, str(error))
 
 
-def _run(props: Props, which: str) -> None:
+def _run(props: State, which: Literal["run", "undo"]) -> None:
     from proxmox_swarm.host.features import hook as shell
 
     if not (script := props.get(which)):
         return
-    node, moment, timeout = target(props), props["moments"][which], float(props["timeout"])
+    node, moment, timeout = target(props), props["moments"][which], props["timeout"]
     secrets: dict[str, str] = plain(props.get("secrets")) or {}
     variables = {"NODE_NAME": node.node, "NODE_ADDRESS": node.address, **(props.get("env") or {}), **secrets}
     action, where = f"running {moment}", f"this machine, for {node.node}" if props.get("local") else str(node)
