@@ -7,28 +7,24 @@ all goes on until the first of them is done (measured: VMs waited 11 s for the b
 
 from __future__ import annotations
 
-import gc
-import threading
-from concurrent.futures import ThreadPoolExecutor
+import inspect
 
 PULUMIS = 4
 THREADS = 64
 
-_lock = threading.Lock()
-_done = False
-
 
 def widen() -> None:
-    """Let the provider process that we are in use up to 64 threads. Elsewhere, and with another Pulumi, this does nothing.
+    """Let the pool that runs this call use up to 64 threads. Elsewhere, and with another Pulumi, this does nothing.
 
     Another way is more provider processes, each an explicit provider resource: state would hold which resource belongs to
     which, and every process costs its start.
     """
-    global _done
-    with _lock:
-        if _done:
-            return
-        _done = True
-        for pool in gc.get_objects():
-            if type(pool) is ThreadPoolExecutor and pool._max_workers == PULUMIS:
-                pool._max_workers = THREADS
+    # The pool is found on this thread's stack. gc.get_objects() would also reference a tuple that gRPC's server thread is
+    # still building; that thread then ends with SystemError, and Pulumi waits forever.
+    frame = inspect.currentframe()
+    while frame and frame.f_code.co_name != "_worker":  # of concurrent.futures.thread
+        frame = frame.f_back
+    reference = frame.f_locals.get("executor_reference") if frame else None
+    pool = reference() if reference else None
+    if pool and pool._max_workers == PULUMIS:
+        pool._max_workers = THREADS

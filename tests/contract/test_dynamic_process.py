@@ -10,7 +10,6 @@ import re
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -38,7 +37,7 @@ from proxmox_swarm.providers.workloads.secret import SecretProvider
 from proxmox_swarm.providers.workloads.service import ServiceProvider
 from proxmox_swarm.swarm.objects.network_spec import network_fields
 from proxmox_swarm.swarm.services.service_spec import fields_of
-from tests.contract.waiting_provider import SECONDS, WaitingProvider
+from tests.contract.waiting_provider import CALLS, WaitingProvider
 
 ROOT = Path(__file__).parents[2]
 TOKEN = "lab@pve!canary=00000000-aaaa-bbbb-cccc-000000000000"
@@ -451,14 +450,9 @@ def assert_no_secrets(text: str) -> None:
 
 
 def test_operations_that_wait_do_not_hold_up_the_others(plugin: Plugin) -> None:
-    """Pulumi's own four threads would need four rounds for sixteen, and answer nothing else meanwhile."""
+    """Each call returns only when all have started, which Pulumi's own four threads would never allow."""
     provider = WaitingProvider()
     plugin.check(provider, {}, {"name": "first"})  # the process loads it
-    with ThreadPoolExecutor(17) as pool:
-        started = time.monotonic()
-        waiting = [pool.submit(plugin.create, provider, {"name": str(number)}) for number in range(16)]
-        time.sleep(SECONDS / 4)
-        plugin.check(provider, {}, {"name": "between"})
-        assert time.monotonic() - started < SECONDS
-        assert [future.result()[0] for future in waiting] == ["waited"] * 16
-        assert time.monotonic() - started < 3 * SECONDS
+    with ThreadPoolExecutor(CALLS) as pool:
+        made = pool.map(lambda number: plugin.create(provider, {"name": str(number)}), range(CALLS))
+        assert [id_ for id_, _ in made] == ["waited"] * CALLS

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import time
+import threading
 from typing import Any
 
 from pulumi.dynamic import CreateResult
 
 from proxmox_swarm.providers.support.base import Provider
 
-SECONDS = 1.0
+CALLS = 16
+_all_started = threading.Barrier(CALLS, timeout=30)
 
 
 class WaitingProvider(Provider):
     def create(self, props: dict[str, Any]) -> CreateResult:
-        time.sleep(SECONDS)
+        _all_started.wait()
         return CreateResult("waited", {})
