@@ -87,10 +87,11 @@ def run(parts, record, labs):
         return
     make("quick")
     make("python-3.13")
-    pytest(parts - set(TARGETS) - areas.vm_modules(), labs)
+    emulated = areas.vm_modules() | areas.expand(areas.FULL_KERNEL)
+    pytest(parts - set(TARGETS) - emulated, labs)
     make(areas.UPGRADE)
     make("chaos")
-    pytest(parts & areas.vm_modules(), "1")  # an emulated VM needs all processors
+    pytest(parts & emulated, "1")  # an emulated VM needs all processors
 
 
 if __name__ == "__main__":
