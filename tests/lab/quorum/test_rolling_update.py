@@ -137,7 +137,8 @@ def test_a_manager_that_is_down_is_rebuilt_before_the_healthy_ones(
     swarm, quorum, probe = watched
     begun = time.time()
     swarm.faults.crash(VM_ID["docker-app-3"])
-    swarm.declare(nodes={**generation(2, SEVEN), **generation(3, MANAGERS)}, pools={"default": {"cpu": 2}})
+    pools = {"default": {"cpu": 2}, "infra": {"cpu": 3}}  # as in the step before, so that no worker is power cycled
+    swarm.declare(nodes={**generation(2, SEVEN), **generation(3, MANAGERS)}, pools=pools)
 
     # In the order of the stack file it would be a healthy one's turn: the engines are asked, and it stays.
     assert "docker-app-3" in swarm.refused()

@@ -63,9 +63,10 @@ def contents(lab: Lab) -> dict[str, Any]:
     """All that a selftest could leave or change: in Proxmox VE, and the stack's files on the workstation."""
     paths = lab.paths
     own = paths.home / ".local" / "state" / "proxmox-swarm" / "selftest"
+    storage = paths.root / "storage"  # the lab empties its .trash in the background
     return {
         "machines": lab.status()["machines"],
-        "storage": sorted(path for path in (paths.root / "storage").rglob("*") if path.is_file()),
+        "storage": sorted(path for path in storage.glob("[!.]*/**/*") if path.is_file()),
         "state": sorted(paths.state.rglob("*")),
         "known hosts": paths.known_hosts.read_text(),
         "folders": [path for path in (*own.glob("*"), *paths.run.glob("selftest*")) if path.is_dir()],
