@@ -20,6 +20,7 @@ from pydantic import BaseModel
 
 from proxmox_swarm.settings import limits, schema, yaml_file
 from proxmox_swarm.settings.checks import values
+from proxmox_swarm.settings.parse import SECTIONS
 
 INTRODUCTION = f"""# Settings
 
@@ -78,7 +79,7 @@ def markdown() -> str:
 
 
 def models() -> dict[str, type[BaseModel]]:
-    """Every mapping of settings by the path that people write, in the order in which the models are declared."""
+    """Every mapping of settings by the path that people write, in the order of the top-level keys."""
     found: dict[str, type[BaseModel]] = {}
     for module in pkgutil.iter_modules(schema.__path__, f"{schema.__name__}."):
         for model in vars(importlib.import_module(module.name)).values():
@@ -86,7 +87,10 @@ def models() -> dict[str, type[BaseModel]]:
                 path = re.match(r"`([^`]+)`", model.__doc__ or "")
                 if path:
                     found[path[1]] = model
-    tops = list(dict.fromkeys(path.partition(".")[0] for path in found))
+    # Mappings that occur in several places, such as `hooks`, follow the nodes.
+    tops = list(SECTIONS)
+    nested = sorted({path.partition(".")[0] for path in found} - set(tops))
+    tops[tops.index("nodes") + 1 : tops.index("nodes") + 1] = nested
     return dict(sorted(found.items(), key=lambda entry: (tops.index(entry[0].partition(".")[0]), entry[0].count("."))))
 
 

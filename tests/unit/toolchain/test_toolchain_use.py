@@ -167,7 +167,7 @@ def test_the_command_says_what_to_do_when_nothing_is_there(
 
 
 def test_the_command_needs_only_the_standard_library() -> None:
-    source = Path(toolchain.__file__).resolve().parent.parent / "src"
+    source = Path(toolchain.__file__).resolve().parents[2]
     loaded = subprocess.run(
         [sys.executable, "-S", "-c", "import proxmox_swarm.toolchain.__main__, sys; print(*sys.modules)"],
         env={"PYTHONPATH": str(source)},

@@ -11,7 +11,7 @@ import pytest
 from proxmox_swarm.toolchain import versions
 from tests import golden
 
-REPOSITORY = versions.FOLDER.parent
+REPOSITORY = versions.FOLDER.parents[2]
 PINS = versions.pinned()
 
 
