@@ -35,6 +35,7 @@ class LdapProvider(HostFeatureProvider[State]):
 
     feature, title = "ldap", "logins from the LDAP directory"
     watched = ("directory", "password", "user")
+    strict = True
 
     def apply_on(self, ssh: Connection, props: State, previous: State | None) -> None:
         """Set up logins. A failed creation is undone: Pulumi does not record it, so no later run would."""

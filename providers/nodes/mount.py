@@ -37,6 +37,7 @@ class MountProvider(HostFeatureProvider[State]):
 
     feature, title = "mount", "mount {path}"
     watched = ("source", "type", "options", "client", "key")
+    strict = True
 
     def instance(self, props: State) -> str:
         """A node has one resource per path."""

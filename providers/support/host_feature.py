@@ -30,6 +30,8 @@ class HostFeatureProvider(Provider[F]):
     title: ClassVar[str]
     #: What to do by hand after a removal that failed.
     cleanup: ClassVar[str] = ""
+    #: A failed removal is also an error on a node that leaves: its machine may live on, with what the feature granted.
+    strict: ClassVar[bool] = False
 
     replacing = ("machine",)
 
@@ -85,7 +87,7 @@ class HostFeatureProvider(Provider[F]):
         return ReadResult(id_, outputs, inputs=outputs)
 
     def delete(self, _id: str, props: F, /) -> None:
-        """Remove the feature. A failure is an error, unless the node is being rebuilt or removed: then it is a warning."""
+        """Remove the feature. A failure is a warning if the node is rebuilt or, unless ``strict``, removed."""
         node, logged_in = props["node"], False
         try:
             with log_in(props) as ssh:
@@ -95,7 +97,7 @@ class HostFeatureProvider(Provider[F]):
             replaced = (self.feature, node, self.instance(props)) in declared_now.run.features
             # Neither `destroy` nor a run with --target declares any node. There, only an offline node counts as gone.
             leaving = node not in declared_now.run.members and (declared_now.run.is_whole_run() or not logged_in)
-            if not (replaced or leaving):
+            if not replaced and (self.strict or not leaving):
                 raise
             cause = str(error).splitlines()[0].rstrip(".")
             say(node, f"{self.title.format_map(props)} not removed: {cause}. {self.cleanup}".rstrip())

@@ -39,6 +39,8 @@ def test_a_failed_removal_is_an_error_unless_the_machine_goes(kind, run, online,
     def remove_from(*_):
         raise CommandFailed("removing", target="app-2", cause="busy")
 
+    # A machine may outlive its node, and must not keep logins or a mount's key unnoticed.
+    fails = fails or (kind in (ldap.LdapProvider, mount.MountProvider) and run != "machine replaced")
     monkeypatch.setattr(host_feature, "log_in", log_in)
     monkeypatch.setattr(kind, "remove_from", remove_from)
     declared_now.run.members = {"app-2"} if run in ("node stays", "machine replaced") else set()
