@@ -53,7 +53,7 @@ class Node:
         elif program == "systemd-escape":
             out = f"{Path(names[0]).name}.{words[1].rpartition('=')[2]}"
         elif program == "apt-get" and names[0] == "install":
-            new = {*names[1:], f"lib{names[1]}"} - self.packages
+            new = {*names[1:], f"lib{names[1]}", names[1].replace("-server", "-client")} - self.packages
             out = "".join(f"Inst {name} (1 Debian)\n" for name in new)
             self.packages |= set() if "--simulate" in words else new
         elif program == "dpkg":
@@ -91,7 +91,7 @@ def node(tmp_path, monkeypatch):
     there = Node(tmp_path)
     remote = "proxmox_swarm.host.remote."
     names = ("firewall", "gluster_server", "ldap", "mount", "virtual_ip")
-    for module in (importlib.import_module(f"{remote}features.{name}") for name in names):
+    for module in (undo, *(importlib.import_module(f"{remote}features.{name}") for name in names)):
         for name, value in vars(module).items():
             if isinstance(value, Path):
                 monkeypatch.setattr(module, name, tmp_path / value.relative_to("/"))
@@ -173,10 +173,30 @@ def test_what_the_node_had_before_stays(node, name):
     assert node.snapshot() == before
 
 
-def test_a_client_that_fstab_needs_stays(node):
+@pytest.mark.parametrize(
+    ("name", "package", "file", "text"),
+    [
+        ("nfs", "nfs-common", "etc/fstab", "nas:/backup /backup nfs4 defaults 0 0\n"),
+        ("nfs", "nfs-common", "etc/systemd/system/backup.mount", "[Mount]\nWhere=/backup\nType=nfs\n"),
+        ("glusterfs", "glusterfs-client", "etc/fstab", "nas:/backup /backup glusterfs defaults 0 0\n"),
+        ("glusterfs", "glusterfs-client", "proc/self/mountinfo", "9 1 0:5 / /backup rw - fuse.glusterfs nas:/b rw\n"),
+        ("ceph", "ceph-common", "etc/ceph/ceph.client.admin.keyring", "key\n"),
+    ],
+)
+def test_a_client_that_the_user_needs_stays(node, name, package, file, text):
+    apply, remove = features(node.root)[name]
+    apply()
+    (node.root / file).write_text(text)
+    remove()
+    assert package in node.packages
+
+
+def test_a_client_that_fstab_needs_stays_if_the_units_are_already_gone(node):
     apply, remove = features(node.root)["nfs"]
     apply()
     (node.root / "etc/fstab").write_text("nas:/backup /backup nfs4 defaults 0 0\n")
+    for unit in node.units.glob("media.*"):
+        unit.unlink()
     remove()
     assert "nfs-common" in node.packages
 

@@ -24,7 +24,6 @@ from proxmox_swarm.host.remote.shared.files import MARK, read, write
 
 UNITS = Path("/etc/systemd/system")
 PROCESSES = Path("/proc")
-FSTAB = Path("/etc/fstab")
 #: The package manager and systemd are asked for one mount at a time.
 LOCK = Path("/run/proxmox-swarm-mount.lock")
 #: For what uses a mount to end by itself, as containers of a service that was just changed.
@@ -174,16 +173,11 @@ def apply(path: str, texts: Texts, source: str, servers: Servers = (), *, later:
 
 def remove(path: str, absent: Texts) -> None:
     """Undo :func:`apply`. Without the folder, a container that still binds it does not start."""
-    units = read_texts(path, absent)
-    ours = any(MARK in (text or "") for text in units.values())
+    ours = any(MARK in (text or "") for text in read_texts(path, absent).values())
     if ours:
         unmount(path)
         install_units(path, absent)
-    # The user may have come to rely on the client for mounts of their own.
-    kind = re.search(r"^Type=(nfs|\w+)", units["mount"] or "", re.MULTILINE)
-    others = f"{read(FSTAB)}\n{read(PROCESSES / 'self/mountinfo')}"
-    in_use = kind and re.search(rf"^[^#\n]*\s(fuse\.)?{kind[1]}4?\s", others, re.MULTILINE)
-    if not undo.finish(f"mount {path}", keep_packages=bool(in_use)) and ours:
+    if not undo.finish(f"mount {path}") and ours:
         with suppress(OSError):  # not empty
             Path(path).rmdir()
 

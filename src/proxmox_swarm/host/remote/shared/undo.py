@@ -9,6 +9,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -19,6 +20,13 @@ from proxmox_swarm.host.remote.shared.commands import is_active, run
 from proxmox_swarm.host.remote.shared.files import read, write
 
 RECORD = Path("/var/lib/proxmox-swarm/features.json")
+FSTAB = Path("/etc/fstab")
+MOUNTS = Path("/proc/self/mountinfo")
+UNITS = Path("/etc/systemd/system")
+#: Purging ceph-common deletes this folder with all keyrings in it. The package itself has only ``rbdmap`` there.
+CEPH = Path("/etc/ceph")
+#: The file system types that each client package mounts, as patterns.
+CLIENTS = {"nfs-common": "nfs4?", "nfs-utils": "nfs4?", "glusterfs-client": "glusterfs", "ceph-common": "ceph"}
 
 
 @contextmanager
@@ -70,7 +78,16 @@ def install(feature: str, program: str, package: Mapping[str, str], timeout: flo
     packages.need(program, package, timeout, note)
 
 
-def finish(feature: str, *, keep_packages: bool = False, timeout: float = 90) -> bool:
+def _in_use(names: list[str]) -> bool:
+    """Whether one of these packages is a file system client that something outside the record relies on."""
+    if "ceph-common" in names and any(file.name != "rbdmap" for file in CEPH.glob("*")):
+        return True
+    kinds = "|".join(CLIENTS[name] for name in names if name in CLIENTS)
+    mounts = "\n".join(read(file) or "" for file in (FSTAB, MOUNTS, *UNITS.glob("*.mount")))
+    return bool(kinds and re.search(rf"^(Type=|[^#\n]*[ \t])(fuse\.)?({kinds})(\s|$)", mounts, re.MULTILINE))
+
+
+def finish(feature: str, *, timeout: float = 90) -> bool:
     """Undo what was recorded, after the feature has removed its own files. Return whether there was an entry."""
     with _record() as record:
         entry = record["features"].pop(feature, None)
@@ -82,7 +99,7 @@ def finish(feature: str, *, keep_packages: bool = False, timeout: float = 90) ->
         heirs = [other for other in record["features"].values() if {*other["needs"]} & {*entry["packages"]}]
         if heirs:
             heirs[0]["packages"] = sorted({*heirs[0]["packages"], *entry["packages"]})
-        elif entry["packages"] and not keep_packages and (manager := packages.find(timeout)):
+        elif entry["packages"] and not _in_use(entry["packages"]) and (manager := packages.find(timeout)):
             manager.purge(entry["packages"])
         for unit, active in entry["enabled"].items():
             run("systemctl", "enable", *(["--now"] if active else []), unit)
