@@ -31,6 +31,9 @@ def with_handovers(changes: Iterable[Change], steps: Sequence[Step]) -> Iterator
                 notes.setdefault(("network", old), []).append(f"{step.name} takes over its subnet")
                 stopped |= {name for name in held.get("services") or () if (SERVICE, name) not in removed}
     for change in changes:
+        if change.impact is Impact.NEW:  # as a predecessor, it is in the state but the refresh did not find it
+            yield change
+            continue
         name = change.names[0] if len(change.names) == 1 else ""
         if change.kind == "service" and name in stopped and change.impact > Impact.DOWN:
             change = replace(change, impact=Impact.DOWN, words="recreated: all tasks stop, then start")
