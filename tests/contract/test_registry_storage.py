@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import io
+import re
+import shutil
 import socket
 import subprocess
 import tarfile
@@ -15,6 +17,7 @@ import pytest
 import requests
 
 from proxmox_swarm.lab import registry
+from proxmox_swarm.lab.image.cache import ImageError
 from proxmox_swarm.lab.prerequisites import search_path
 from proxmox_swarm.lab.registry import declaration, shelf
 from proxmox_swarm.lab.registry.packages import Packages
@@ -143,3 +146,25 @@ def test_images_take_no_room_twice(storage: Path, tmp_path: Path) -> None:
     data = [path for path in storage.rglob("data") if path.is_file()]
     assert len(data) == 3
     assert all(path.stat().st_nlink == 2 for path in data)
+
+
+@pytest.mark.parametrize("absent", ["ld-linux", "libc.so", None])
+def test_an_image_needs_the_loader_and_libraries_of_its_programs(tmp_path, monkeypatch, absent):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr(declaration, "FOLDER", tmp_path / "images")
+    folder = tmp_path / "images" / "tool"
+    needed = re.findall(r"/\S+", subprocess.check_output(["ldd", "/usr/bin/true"], text=True))
+    for path in ["/usr/bin/true", *needed]:
+        if not absent or absent not in path:
+            copy = folder / "files" / path.lstrip("/")
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(path, copy)
+    (folder / "image.yaml").write_text("from:\n")
+    if absent is None:
+        assert registry.ensure(["tool"], tmp_path / "storage", print) == []
+        return
+    for _ in range(2):  # the failed image is not cached
+        with pytest.raises(ImageError) as raised:
+            registry.ensure(["tool"], tmp_path / "storage", print)
+        assert "/usr/bin/true" in str(raised.value)
+        assert absent in str(raised.value)

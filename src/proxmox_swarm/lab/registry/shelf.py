@@ -14,6 +14,7 @@ from pathlib import Path
 from proxmox_swarm.lab.image.build import BuildError
 from proxmox_swarm.lab.image.cache import ImageError, cache_root, locked
 from proxmox_swarm.lab.paths import write
+from proxmox_swarm.lab.registry import linking
 from proxmox_swarm.lab.registry.build import Blobs, Built, Report, build
 from proxmox_swarm.lab.registry.declaration import Image, find
 from proxmox_swarm.lab.registry.packages import Packages
@@ -78,6 +79,7 @@ class _Shelf:
         started = time.monotonic()
         try:
             built = build(image, parent, self.blobs, packages, work, self._step)
+            linking.check([self.blobs.path(layer["digest"].removeprefix("sha256:")) for layer in built.layers], work)
         except BuildError as error:
             raise ImageError(f"image {image.repository} cannot be built: {error}") from error
         write(self._record(image), json.dumps(dataclasses.asdict(built)), 0o644)
