@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import subprocess
 import warnings
 from collections.abc import Callable, Iterable, Iterator
@@ -33,7 +34,9 @@ class Project(Site):
         self.faults = self._lab.faults
         project.mkdir()
         for entry in ROOT.iterdir():
-            if entry.name not in (STACK_FILE, ".lab", ".git", ".test-results"):
+            if entry.name == "stacks":  # a mounted file that is a link out of the project gets a warning
+                shutil.copytree(entry, project / entry.name, symlinks=True)
+            elif entry.name not in (STACK_FILE, ".lab", ".git", ".test-results"):
                 (project / entry.name).symlink_to(entry)
         self.declare()
 

@@ -52,7 +52,7 @@ class Mounted:
             ):
                 warn(
                     f"service {self.service}: {self.written} leads to {resolved}, outside of the project, which is copied "
-                    "from the machine that runs `up`. Copy it into the project, or write its relative path"
+                    "from the machine that runs `up`. Copy it into the project, or mount the link's target instead"
                 )
             if self.real.is_file():
                 return [(self.real, self.target)]
