@@ -88,15 +88,14 @@ class HostFeatureProvider(Provider[F]):
 
     def delete(self, _id: str, props: F, /) -> None:
         """Remove the feature. A failure is a warning if the node is rebuilt or, unless ``strict``, removed."""
-        node, logged_in = props["node"], False
+        node = props["node"]
         try:
             with log_in(props) as ssh:
-                logged_in = True
                 self.remove_from(ssh, props)
         except OperationError as error:
             replaced = (self.feature, node, self.instance(props)) in declared_now.run.features
-            # Neither `destroy` nor a run with --target declares any node. There, only an offline node counts as gone.
-            leaving = node not in declared_now.run.members and (declared_now.run.is_whole_run() or not logged_in)
+            # `destroy` declares no node, nor does a rebuild at this point. A damaged node must not block either.
+            leaving = node not in declared_now.run.members
             if not replaced and (self.strict or not leaving):
                 raise
             cause = str(error).splitlines()[0].rstrip(".")

@@ -26,7 +26,7 @@ PROPS = {**manager(2), "path": "/mnt/media", "program": "motd"}
         ("machine replaced", False, False),
         ("node leaves", True, False),
         ("node leaves", False, False),
-        ("destroy or target", True, True),
+        ("destroy or target", True, False),  # also the rebuild of an only manager, which precedes all checks
         ("destroy or target", False, False),
     ],
 )
