@@ -47,12 +47,12 @@ class Handover:
     made: dict[str, Network] = field(default_factory=dict)
 
     def before(self, service: str) -> list[pulumi.Resource]:
-        """The networks whose creation removes this service: it must not be updated at the same time."""
-        return [
-            self.made[name]
-            for name, olds in self.networks.items()
-            if name in self.made and any(service in old["services"] for old in olds.values())
-        ]
+        """The networks whose creation or replacement removes this service: it must not be deployed at the same time.
+
+        Pulumi deletes the services that the state has on a replaced network, even one that has left it in this run.
+        """
+        stopped_by = {name for name, held in self.stopping.items() if service in held["services"]}
+        return [made for name, made in self.made.items() if stopped_by & {name, *self.networks.get(name, ())}]
 
     def network(self, name: str, body: Mapping[str, Any], swarm: SwarmRef, opts: pulumi.ResourceOptions) -> Network:
         """Declare a network. One that has moved keeps its resource: deleting the old one would remove the network."""

@@ -97,3 +97,17 @@ def test_the_plan_names_the_successor_and_the_services_that_stop():
     changes = {change.names[0]: change for change in with_handovers(of_services(steps), steps)}
     assert changes["s_db"].impact == Impact.DOWN
     assert "s_front" in changes["s_web"].words
+
+
+def test_a_service_waits_for_a_replaced_network_that_it_leaves():
+    state = network("back", {}) | network("other", {}) | service("s_db", {"networks": {"back": {}, "other": {}}})
+    found = find(state, {"s_db": {}, "s_web": {}}, {"back": {"internal": True}, "other": {}})
+    found.made.update(back="the new back", other="the same other")
+    assert found.before("s_db") == ["the new back"]
+    assert found.before("s_web") == []
+
+
+def test_a_service_waits_for_the_network_that_takes_the_subnet_of_its_own():
+    found = find(network("back", SUBNET) | service("s_db", ON_BACK), {"s_db": {}}, {"rear": SUBNET})
+    found.made.update(rear="rear")
+    assert found.before("s_db") == ["rear"]
