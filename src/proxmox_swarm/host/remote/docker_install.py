@@ -17,7 +17,6 @@ import base64
 import binascii
 import hashlib
 import re
-import shutil
 import socket
 import subprocess
 import time
@@ -29,6 +28,7 @@ from typing import Any
 from proxmox_swarm.host.remote.shared import packages
 from proxmox_swarm.host.remote.shared.commands import run
 from proxmox_swarm.host.remote.shared.dnf import Dnf
+from proxmox_swarm.host.remote.shared.engine import answers, dockerd
 from proxmox_swarm.host.remote.shared.manager import PackageManager, dns_advice
 
 PACKAGES = ("docker-ce", "docker-ce-cli", "containerd.io")
@@ -48,11 +48,6 @@ def said(*argv: str, timeout: float) -> str:
         raise SystemExit(
             f"{' '.join(argv[:3])} is still running: raise the boot deadline, or check what it is waiting for"
         ) from None
-
-
-def dockerd() -> str | None:
-    """Where dockerd is: Docker's packages put it into /usr/bin, Debian's into /usr/sbin."""
-    return shutil.which("dockerd", path="/usr/bin:/usr/sbin:/usr/local/bin:/usr/local/sbin")
 
 
 def primary_fingerprints(armored: str) -> list[str]:
@@ -134,18 +129,6 @@ def chosen(manager: PackageManager, version: str | None) -> list[str]:
             f"available: {known}" + (f". {dns_advice(manager.unresolved)}" if manager.unresolved else "")
         )
     return [f"{PACKAGES[0]}{match}", f"{PACKAGES[1]}{match}", *PACKAGES[2:]]
-
-
-def answers() -> bool:
-    """Whether dockerd answers a ping on its socket."""
-    try:
-        with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(5)
-            connection.connect("/var/run/docker.sock")
-            connection.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
-            return b" 200 " in connection.recv(100)
-    except OSError:
-        return False
 
 
 def service(verb: str) -> str:

@@ -22,8 +22,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
-import socket
 import subprocess
 import time
 from pathlib import Path
@@ -32,6 +30,7 @@ from typing import Any
 from proxmox_swarm.host.remote.shared import packages
 from proxmox_swarm.host.remote.shared.commands import run
 from proxmox_swarm.host.remote.shared.dnf import Dnf
+from proxmox_swarm.host.remote.shared.engine import answers, dockerd
 from proxmox_swarm.host.remote.shared.files import MARK, is_foreign, read, write
 
 DAEMON = Path("/etc/docker/daemon.json")
@@ -49,11 +48,6 @@ LOADED = Path("/proc/modules")
 #: dockerd reads its file some moments after the signal.
 RELOAD_TIMEOUT = 10.0
 INSTALL_TIMEOUT = 180.0
-
-
-def dockerd() -> str | None:
-    """Where dockerd is: Docker's packages put it into /usr/bin, Debian's into /usr/sbin."""
-    return shutil.which("dockerd", path="/usr/bin:/usr/sbin:/usr/local/bin:/usr/local/sbin")
 
 
 def resolved_runs() -> bool:
@@ -152,23 +146,6 @@ def parsed(text: str | None) -> Any:
 def as_text(daemon: dict[str, Any]) -> str:
     """daemon.json as it is written."""
     return json.dumps(daemon, indent=2, sort_keys=True) + "\n"
-
-
-def answers(deadline: float) -> bool:
-    """Whether dockerd answers a ping on its socket before the deadline (monotonic seconds)."""
-    while True:
-        try:
-            with socket.socket(socket.AF_UNIX) as connection:
-                connection.settimeout(5)
-                connection.connect("/var/run/docker.sock")
-                connection.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
-                if b" 200 " in connection.recv(100):
-                    return True
-        except OSError:
-            pass
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
 
 
 def has_reloaded(since: float) -> bool:

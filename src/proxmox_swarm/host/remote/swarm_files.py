@@ -26,7 +26,6 @@ import itertools
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tarfile
@@ -36,8 +35,8 @@ from pathlib import Path
 from typing import IO, Any
 
 from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared.engine import answers
 
-SOCKET = "/var/run/docker.sock"
 GUARD = "proxmox-swarm-docker-back"
 MARK = "proxmox-swarm-recovery"
 STATE = "docker-state.json"
@@ -93,23 +92,6 @@ def start(timeout: float, verb: str = "start") -> None:
     said = run("journalctl", "-u", "docker.service", "-n", "30", "--no-pager", "-o", "cat").stdout.splitlines()
     errors = [line for line in said if "failed to start daemon" in line or "level=fatal" in line]
     raise SystemExit("dockerd did not start again: " + " ".join([*errors[-1:], *said[-3:]]))
-
-
-def answers(deadline: float) -> bool:
-    """Whether dockerd answers a ping on its socket before the deadline (monotonic seconds)."""
-    while True:
-        try:
-            with socket.socket(socket.AF_UNIX) as connection:
-                connection.settimeout(5)
-                connection.connect(SOCKET)
-                connection.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
-                if b" 200 " in connection.recv(100):
-                    return True
-        except OSError:
-            pass
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
 
 
 def is_state(name: str) -> bool:
