@@ -7,7 +7,6 @@ mounts and networks away with it.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import logging
 import os
 import signal
@@ -17,6 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.lab import control, machine_kind, machines, pve_version, supplies
 from proxmox_swarm.lab.credentials import TOKEN_ID, Credentials
 from proxmox_swarm.lab.image.links import chosen, drop_unused, link_image, linked
@@ -255,15 +255,11 @@ def _hold(paths: Paths) -> int:
     """The lock that one daemon a directory holds while it lives."""
     descriptor = os.open(paths.root / "daemon.lock", os.O_RDWR | os.O_CREAT, 0o600)
     deadline = time.monotonic() + _LOCK_WAIT
-    while True:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            if time.monotonic() > deadline:
-                raise SystemExit(f"another lab daemon runs in {paths.root}") from None
-            time.sleep(0.1)
-        else:
-            return descriptor
+    while not try_lock(descriptor):
+        if time.monotonic() > deadline:
+            raise SystemExit(f"another lab daemon runs in {paths.root}")
+        time.sleep(0.1)
+    return descriptor
 
 
 def _as_init() -> None:

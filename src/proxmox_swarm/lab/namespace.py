@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ctypes
-import fcntl
 import os
 import signal
 import subprocess
@@ -13,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.lab import machine_kind, machines
 from proxmox_swarm.lab.control import Client, ControlError, NotRunningError
 from proxmox_swarm.lab.errors import LabError
@@ -50,16 +50,12 @@ def locked(paths: Paths) -> Iterator[None]:
     descriptor = os.open(paths.root / "up.lock", os.O_RDWR | os.O_CREAT, 0o600)
     deadline = time.monotonic() + _LOCK_DEADLINE
     try:
-        while True:
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-            except BlockingIOError:
-                if time.monotonic() > deadline:
-                    raise LabError(
-                        f"another `lab up` or `lab down` of {paths.root} has been at work for {_LOCK_DEADLINE:.0f} s"
-                    ) from None
-                time.sleep(0.05)
+        while not try_lock(descriptor):
+            if time.monotonic() > deadline:
+                raise LabError(
+                    f"another `lab up` or `lab down` of {paths.root} has been at work for {_LOCK_DEADLINE:.0f} s"
+                )
+            time.sleep(0.05)
         yield
     finally:
         os.close(descriptor)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import os
 import time
@@ -14,6 +13,7 @@ from typing import Any
 
 from proxmox_swarm.common import hints, interrupts
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.runner import killed_run, machines, sessions, state_updates, temp_folder
 from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.scope import exclusions
@@ -126,12 +126,8 @@ def _local_lock(folder: Path, stack: Stack) -> Iterator[None]:
     """Allow one run at a time on this machine: a second would take the first one's processes for leftovers."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     with (folder / "up.lock").open("a") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise CommandError(
-                f"another run on stack {stack.name} is at work on this machine: wait for it, or end it"
-            ) from None
+        if not try_lock(lock):
+            raise CommandError(f"another run on stack {stack.name} is at work on this machine: wait for it, or end it")
         yield
 
 

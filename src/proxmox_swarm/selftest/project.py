@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import json
 import os
@@ -18,6 +17,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project import new_project
 from proxmox_swarm.runner import known_hosts, sessions, temp_folder
@@ -63,10 +63,8 @@ class Project:
         """Lock the folder: a second test would remove the first one's cluster. Raises CommandError."""
         self.folder.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         with self.folder.with_name(f"{self.folder.name}.lock").open("a") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise CommandError("another selftest of this stack runs on this machine. Wait for it to end") from None
+            if not try_lock(lock):
+                raise CommandError("another selftest of this stack runs on this machine. Wait for it to end")
             yield
 
     def plan(self) -> Plan | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import tempfile
@@ -11,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.toolchain.errors import ToolchainError
 
 Report = Callable[[str], None]
@@ -66,19 +66,14 @@ def locked(report: Report) -> Iterator[None]:
 def _acquire(descriptor: int, report: Report) -> None:
     started = time.monotonic()
     next_line = 0.0
-    while True:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            waited = time.monotonic() - started
-            if waited > LOCK_DEADLINE:
-                raise ToolchainError(
-                    f"another run has been preparing the tools for more than {LOCK_DEADLINE:.0f} s: "
-                    f"end it (`fuser {root() / 'lock'}` names it) and run this again"
-                ) from None
-            if waited >= next_line:
-                report(f"waiting for another run that is preparing the tools ({waited:.0f} s)")
-                next_line = waited + 10
-            time.sleep(0.2)
-        else:
-            return
+    while not try_lock(descriptor):
+        waited = time.monotonic() - started
+        if waited > LOCK_DEADLINE:
+            raise ToolchainError(
+                f"another run has been preparing the tools for more than {LOCK_DEADLINE:.0f} s: "
+                f"end it (`fuser {root() / 'lock'}` names it) and run this again"
+            )
+        if waited >= next_line:
+            report(f"waiting for another run that is preparing the tools ({waited:.0f} s)")
+            next_line = waited + 10
+        time.sleep(0.2)

@@ -1,6 +1,5 @@
 """Keeps built images: one directory a recipe, made under a lock and renamed into place when whole."""
 
-import fcntl
 import hashlib
 import os
 import shutil
@@ -12,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from proxmox_swarm.common.errors import ReportedError
+from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.lab.image import build, recipe
 from proxmox_swarm.toolchain import docker_engine
 from proxmox_swarm.toolchain.progress import progress_line
@@ -120,18 +120,12 @@ def locked(root: Path, report: Callable[[str], None]) -> Iterator[None]:
     root.mkdir(parents=True, exist_ok=True)
     with (root / "lock").open("w") as lock:
         deadline = time.monotonic() + LOCK_TIMEOUT
-        waiting = False
-        while True:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-            except BlockingIOError:
-                if time.monotonic() > deadline:
-                    raise ImageError(f"another process has held {root / 'lock'} for {LOCK_TIMEOUT:.0f} s") from None
-                if not waiting:
-                    report("image     waiting for another process that builds it")
-                    waiting = True
-                time.sleep(0.5)
+        if not try_lock(lock):
+            report("image     waiting for another process that builds it")
+        while not try_lock(lock):
+            if time.monotonic() > deadline:
+                raise ImageError(f"another process has held {root / 'lock'} for {LOCK_TIMEOUT:.0f} s")
+            time.sleep(0.5)
         for stale in root.glob("building-*"):  # of a build that was killed; nobody else can be building now
             shutil.rmtree(stale, ignore_errors=True)
         yield

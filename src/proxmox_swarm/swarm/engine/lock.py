@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import os
 import threading
@@ -11,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from proxmox_swarm.common.deadline import SYSTEM_CLOCK, Clock, Deadline
+from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.swarm.engine.errors import LockBusy
 
 #: Whoever holds the lock has deadlines of its own, of which a drain is the longest; the kernel frees it after a crash.
@@ -60,7 +60,7 @@ def cluster_lock(
     handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         deadline = Deadline.after(patience, clock)
-        if deadline.poll(lambda: _try(handle, shared=shared), 0.05) is None:
+        if deadline.poll(lambda: try_lock(handle, shared=shared) or None, 0.05) is None:
             holder = (
                 os.pread(handle, 200, 0).decode(errors="replace").strip() or "several processes, working on workers"
             )
@@ -81,11 +81,3 @@ def cluster_lock(
                 os.ftruncate(handle, 0)
     finally:
         os.close(handle)
-
-
-def _try(handle: int, *, shared: bool) -> bool | None:
-    try:
-        fcntl.flock(handle, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return None
-    return True
