@@ -15,8 +15,6 @@ from proxmox_swarm.host import files
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection
 
-__all__ = ["HostSpec", "apply", "observe", "wanted"]
-
 #: Keys that dockerd takes over on SIGHUP, and what to tell it where one is gone: of most it keeps the value until it hears of
 #: another (moby daemon/reload.go). None where it goes back to its default by itself. ``features`` is not one of them: most
 #: take effect when dockerd starts, and one that it does not start with would be found out then.
@@ -66,21 +64,8 @@ class HostSpec:
     keep: bool = False
 
 
-def wanted(spec: HostSpec) -> dict[str, Any]:
-    """The declared values in the shape that :func:`observe` returns."""
-    return {
-        "daemon": dict(spec.daemon),
-        "dns_servers": list(spec.dns_servers),
-        "dns_search": list(spec.dns_search),
-        "apt_cache": spec.apt_cache,
-        "prune": spec.prune,
-        "sysctl": dict(spec.sysctl) or None,
-        "modules": list(spec.modules) or None,
-    }
-
-
 def observe(conn: Connection, spec: HostSpec) -> dict[str, Any]:
-    """The actual values, equal to ``wanted(spec)`` when nothing has drifted. Raises HostError."""
+    """The actual values, equal to the declared ones when nothing has drifted. Raises HostError."""
     found = run_script(conn, "host_state", {"paths": _PATHS}, what="reading the host's settings", timeout=60)
     return _values(found, spec)
 

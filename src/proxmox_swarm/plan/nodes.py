@@ -16,7 +16,6 @@ from proxmox_swarm.runner.state import MEMBER, OURS, VM
 HOST_STATE = f"{OURS}HostState"
 VM_FIREWALL = f"{OURS}VmFirewall"
 #: Nothing is said of it: it comes and goes with its node, or with that one's firewall.
-FIREWALL_PEER = f"{OURS}FirewallPeer"
 HA = "proxmoxve:index/haresource:Haresource"
 #: What a step on these means for the node.
 MEANING = {

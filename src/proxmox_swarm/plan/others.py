@@ -14,22 +14,6 @@ SWARM = {
     f"{OURS}ClusterSettings": ("swarm settings", {"fields", "guards", "init"}),
     f"{OURS}Autolock": ("autolock", {"enabled", "generation", "verdict"}),
 }
-#: Said by their providers in words of their own, or part of something that is told.
-SILENT = {
-    f"{OURS}{name}"
-    for name in (
-        "TokenRotation",
-        "CaRotation",
-        "Undeclared",
-        "External",
-        "Claim",
-        "FirstBoot",
-        "Generated",
-        "SavedState",
-        "RestoredState",
-        "Volumes",
-    )
-}
 #: A volume of GlusterFS, and what a step does to it.
 VOLUME = f"{OURS}GlusterVolume"
 VOLUMES = {

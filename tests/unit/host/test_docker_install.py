@@ -19,6 +19,7 @@ from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.host.target import Target
 from tests import golden
+from tests.unit.host import declared_state
 
 #: As `apt-cache madison` prints them: newest first, of Docker's own repository and of the distribution.
 TRIXIE = """\
@@ -410,10 +411,10 @@ def test_names_cache_and_daemon_json_come_first_then_the_engine(monkeypatch: pyt
     first, second = programs.args
     assert first["resolved"] and first["daemon"] and first["files"][files.APT][0]
     assert (second["version"], second["timeout"]) == ("29.8.2", 300)
-    assert actual == state.wanted(SPEC)
+    assert actual == declared_state.wanted(SPEC)
 
 
 def test_a_host_that_has_docker_is_asked_once(monkeypatch: pytest.MonkeyPatch) -> None:
     programs = Programs()
-    assert applied(programs, monkeypatch) == state.wanted(SPEC)
+    assert applied(programs, monkeypatch) == declared_state.wanted(SPEC)
     assert programs.names == ["host_state"]

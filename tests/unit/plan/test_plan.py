@@ -14,14 +14,13 @@ from pulumi.runtime import rpc
 from proxmox_swarm.plan.fields import UNKNOWN
 from proxmox_swarm.plan.model import Change, Field, Impact, Plan
 from proxmox_swarm.plan.nodes import (
-    FIREWALL_PEER,
     HA,
     HOST_STATE,
     VM_FIREWALL,
     Step,
     of_node,
 )
-from proxmox_swarm.plan.others import SILENT, SWARM, VOLUME
+from proxmox_swarm.plan.others import SWARM, VOLUME
 from proxmox_swarm.plan.read import read
 from proxmox_swarm.plan.render import LIMIT, as_json, as_markdown, as_text
 from proxmox_swarm.plan.services import SERVICE, USED
@@ -218,6 +217,24 @@ def test_a_start_order_is_told_as_it_is_declared() -> None:
     assert change is not None and [field.path for field in change.fields] == ["startup.order", "startup.up"]
 
 
+#: Reported by their providers, or as part of another resource.
+SILENT = {
+    f"{OURS}{name}"
+    for name in (
+        "TokenRotation",
+        "CaRotation",
+        "Undeclared",
+        "External",
+        "Claim",
+        "FirstBoot",
+        "Generated",
+        "SavedState",
+        "RestoredState",
+        "Volumes",
+    )
+}
+
+
 def test_nothing_that_changes_is_left_out() -> None:
     """Each provider's resources are told as part of a node, as a service or what it uses, or by themselves."""
     kinds = {
@@ -232,7 +249,7 @@ def test_nothing_that_changes_is_left_out() -> None:
             HOST_STATE,
             VIRTUAL_IP,
             FIREWALL,
-            FIREWALL_PEER,
+            f"{OURS}FirewallPeer",
             VM_FIREWALL,
             LDAP,
             MOUNT,

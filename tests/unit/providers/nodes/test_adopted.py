@@ -25,6 +25,7 @@ from proxmox_swarm.proxmox.ownership import Inventory
 from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberState
 from tests import golden
+from tests.unit.host import declared_state
 from tests.unit.providers.props import KEY, boot, claim, host, manager, member
 
 ADOPTED = {
@@ -211,7 +212,7 @@ class Host:
 
     def apply(self, _: Connection, spec: HostSpec, **options: Any) -> dict[str, Any]:
         self.asked.append(("apply", spec))
-        return host_state.wanted(spec)
+        return declared_state.wanted(spec)
 
     def observe(self, _: Connection, spec: HostSpec) -> dict[str, Any]:
         self.asked.append(("observe", spec))
