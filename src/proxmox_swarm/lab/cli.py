@@ -12,8 +12,10 @@ import typer
 
 from proxmox_swarm.lab import fault_cli
 from proxmox_swarm.lab.control import ControlError, NotRunningError
+from proxmox_swarm.lab.image import ImageError
 from proxmox_swarm.lab.lab import Lab
 from proxmox_swarm.lab.namespace import LabError
+from proxmox_swarm.lab.prerequisites import PrerequisiteError
 
 app = typer.Typer(no_args_is_help=True, add_completion=False, help=__doc__, pretty_exceptions_enable=False)
 app.add_typer(fault_cli.app, name="fault")
@@ -36,9 +38,6 @@ Pve = Annotated[str | None, typer.Option(help="The version of Proxmox VE to emul
 @app.command()
 def up(kernel: Kernel = None, machines: Machines = None, pve: Pve = None) -> None:
     """Start the lab; harmless when it runs."""
-    from proxmox_swarm.lab.image import ImageError
-    from proxmox_swarm.lab.prerequisites import PrerequisiteError
-
     try:
         Lab().up(_say, kernel, machines=machines, pve=pve)
     except (LabError, ImageError, PrerequisiteError, NotRunningError, ControlError, OSError) as error:
@@ -118,7 +117,6 @@ def images(
 ) -> None:
     """Put images into the lab's registry under their public names, from where its nodes pull them."""
     from proxmox_swarm.lab import registry
-    from proxmox_swarm.lab.image import ImageError
 
     if not names:
         print("\n".join(registry.known()))

@@ -131,10 +131,9 @@ def wait_for_tasks(state: dict[str, Any], settings: Settings, offline: Collectio
 
     A machine that is being deleted is still listed: a refresh would take it for one that is there. Raises ProxmoxError.
     """
-    resources: list[dict[str, Any]] = state.get("resources") or []
     pending: list[dict[str, Any]] = state.get("pending_operations") or []
     machines: set[tuple[str, int]] = set()
-    for resource in [*resources, *(operation["resource"] for operation in pending)]:
+    for resource in [*resources_of(state), *(operation["resource"] for operation in pending)]:
         values = {**(resource.get("inputs") or {}), **(resource.get("outputs") or {})}
         if resource["type"] == VM and values.get("vmId") and (host := host_of(resource)):
             machines.add((host, int(values["vmId"])))

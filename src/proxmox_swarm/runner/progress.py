@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -16,6 +17,8 @@ from proxmox_swarm.settings.model import Settings
 
 DYNAMIC = "pulumi-python:dynamic/swarm:"
 PROVIDERS = "pulumi:providers:"
+#: Pulumi's colour directives, such as <{%reset%}>.
+COLOUR = re.compile(r"<\{%.*?(?:%\}>|\Z)", re.DOTALL)
 STACK = "swarm:index:Stack"
 SERVICE = "Service"
 QUIET = {"same", "read", "refresh"}
@@ -179,7 +182,7 @@ class Progress:
 
     def _diagnostic(self, diagnostic: Mapping[str, Any]) -> None:
         severity = diagnostic.get("severity")
-        text = reason(_uncoloured(diagnostic["message"]))
+        text = reason(COLOUR.sub("", diagnostic["message"]))
         subject, _, words = text.partition(": ")
         if severity in {"info", "info#err"} and subject in SHOWN:
             self._say(progress_line(subject, words, time.monotonic() - self.started))
@@ -205,12 +208,3 @@ class Progress:
 def progress_line(phase: str, text: str, seconds: float) -> str:
     """Format a progress line: subject, detail and duration."""
     return f"{phase:<9} {text:<54} {seconds:>4.0f} s"
-
-
-def _uncoloured(text: str) -> str:
-    out, _, rest = text.partition("<{%")
-    while rest:
-        _, _, rest = rest.partition("%}>")
-        piece, _, rest = rest.partition("<{%")
-        out += piece
-    return out

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 from proxmox_swarm.components.machines.proxmox.rebuild import built_for
@@ -102,18 +103,21 @@ def drop_references(resource: Json, urns: set[str]) -> bool:
     return changed
 
 
+def with_urns(value: Any, urns: Mapping[str, str]) -> Any:
+    """A copy of a part of the state, with the new URN wherever an old one is."""
+    if isinstance(value, dict):
+        return {key: with_urns(inner, urns) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [with_urns(inner, urns) for inner in value]
+    return urns.get(value, value) if isinstance(value, str) else value
+
+
 def unfinished_vms(state: dict[str, Any]) -> dict[str, int]:
     """VMs that were being created and are not recorded, with their ids: resource and VM have the same name."""
-    pending: list[dict[str, Any]] = state.get("pending_operations") or []
-    resources: list[dict[str, Any]] = state.get("resources") or []
     # One that is replaced stays recorded, marked, while its successor is made: the old machine is deleted first.
-    made = {r["urn"] for r in resources if not (r.get("pendingReplacement") or r.get("delete"))}
-    creating = {o["resource"]["urn"]: o["resource"].get("inputs") or {} for o in pending if o["type"] == "creating"}
-    return {
-        urn.rpartition("::")[2]: int(inputs.get("vmId") or 0)
-        for urn, inputs in creating.items()
-        if urn not in made and f"{VM}::" in urn
-    }
+    made = {r["urn"] for r in resources_of(state) if not (r.get("pendingReplacement") or r.get("delete"))}
+    vms = [r for r in creating(state) if r["urn"] not in made and f"{VM}::" in r["urn"]]
+    return {name_of(r): int((r.get("inputs") or {}).get("vmId") or 0) for r in vms}
 
 
 def recorded_hosts(state: Json) -> set[str]:

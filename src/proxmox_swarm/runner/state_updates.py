@@ -24,12 +24,11 @@ def update(stack: Stack, settings: Settings, state: Json, also: Callable[[Json],
 
     Writing drops the state's pending operations, so clean up after a killed run first. Raises CommandError.
     """
-    working = _other_endpoint(settings, state)
+    use_endpoint = use_working_endpoint(settings, state)
 
     def change(deployment: Json) -> bool:
         before = copy.deepcopy(deployment)
-        if working is not None:
-            _use_endpoint(deployment, settings, working)
+        use_endpoint(deployment)
         _keep_unreferenced_disks(deployment)
         also(deployment)
         return deployment != before

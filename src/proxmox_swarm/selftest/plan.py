@@ -20,6 +20,7 @@ from proxmox_swarm.proxmox.ownership import answering
 from proxmox_swarm.proxmox.shell import Shell, SshError
 from proxmox_swarm.proxmox.survey import configured_addresses
 from proxmox_swarm.runner.stack_settings import PROJECT
+from proxmox_swarm.selftest.leftovers import vm_ids
 from proxmox_swarm.settings import Settings, SettingsError, read_stack_file, resolve
 from proxmox_swarm.settings.derive import address_on
 from proxmox_swarm.settings.includes import with_includes
@@ -90,7 +91,7 @@ def choose(
     hosts = _hosts(stack, wishes)
     config["proxmox"]["hosts"] = {name: config["proxmox"]["hosts"][name] for name in hosts}
     guests = ask("cluster/resources", type="vm")
-    ids = _free_ids({int(guest["vmid"]) for guest in guests} | _declared_ids(stack), len(hosts) + 1)
+    ids = _free_ids({int(guest["vmid"]) for guest in guests} | set(vm_ids(stack)), len(hosts) + 1)
     taken = {address for address, _ in configured_addresses(guests, ask)} | _declared_addresses(stack)
     probe = probe or partial(_answering, Shell.of(stack, hosts[0], ask))
     addresses = {nic.network: _addresses(stack, nic, taken, wishes, probe) for nic in model.nics}
@@ -169,11 +170,6 @@ def _hosts(stack: Settings, wishes: Options) -> list[str]:
     used = [node.host for node in (*stack.managers, *stack.workers)]
     names = list(wishes.hosts or dict.fromkeys([*used, *stack.proxmox.hosts]))
     return [names[number % len(names)] for number in range(wishes.nodes)]
-
-
-def _declared_ids(stack: Settings) -> set[int]:
-    nodes = stack.nodes.values()
-    return {node.vm_id for node in nodes} | {node.data.holder_id for node in nodes if node.data}
 
 
 def _free_ids(taken: Collection[int], wanted: int) -> list[int]:

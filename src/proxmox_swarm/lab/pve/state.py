@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.lab.paths import write
 from proxmox_swarm.lab.pve.errors import PveError
 
 Value = str | int
@@ -144,11 +144,7 @@ class State:
             "storages": self.storages,
             "firewalls": self.firewalls,
         }
-        temporary = self.path.with_suffix(".new")
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "w") as stream:
-            json.dump(raw, stream)
-        temporary.replace(self.path)
+        write(self.path, json.dumps(raw))
 
     def resolver(self, host: str) -> dict[str, str]:
         """The host's search domain and name servers, as ``nodes/{node}/dns`` has them."""

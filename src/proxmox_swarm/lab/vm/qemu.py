@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import logging
 import os
 import shlex
 import shutil
@@ -14,8 +13,6 @@ from qemu.qmp import QMPClient, QMPError
 
 from proxmox_swarm.lab.machines.machine import MachineError
 from proxmox_swarm.lab.vm.image import VmImage
-
-log = logging.getLogger(__name__)
 
 #: The root file system has the first SCSI target, all others come and go.
 TARGETS = range(1, 256)

@@ -23,6 +23,7 @@ from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.run import Confirm, Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.runner.state import name_of, resources_of
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import own_volumes
@@ -109,5 +110,4 @@ def _say_others(chosen: Sequence[str], names: Sequence[str], why: str, say: Say)
 
 def _deployed_stacks(stack: Stack) -> set[str]:
     """The Docker stacks in the Pulumi state."""
-    resources = stack.deployment().get("resources") or []
-    return {r["urn"].rpartition("::")[2] for r in resources if r["type"] == "swarm:index:Stack"}
+    return {name_of(r) for r in resources_of(stack.deployment()) if r["type"] == "swarm:index:Stack"}

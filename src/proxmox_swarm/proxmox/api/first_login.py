@@ -26,8 +26,7 @@ def fingerprint_of(endpoint: str) -> str:
         raise ProxmoxError(
             f"{endpoint} does not answer: {error}. Is it a Proxmox VE host, and port 8006 open?"
         ) from error
-    digest = hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).hexdigest().upper()
-    return ":".join(digest[at : at + 2] for at in range(0, len(digest), 2))
+    return hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).digest().hex(":").upper()
 
 
 def is_trusted(endpoint: str) -> bool:

@@ -17,6 +17,7 @@ from proxmox_swarm.runner.state import (
     host_of,
     name_of,
     node_of,
+    resources_of,
 )
 
 #: What stands for a node's machine besides what Proxmox VE has: made anew with the next one.
@@ -74,7 +75,7 @@ def members(state: Json) -> dict[str, RecordedMember]:
             str(inputs["cluster_id"]),
             str(inputs["role"]),
         )
-        for resource in state.get("resources") or []
+        for resource in resources_of(state)
         if resource["type"] == MEMBER and (inputs := resource.get("inputs"))
     }
 
@@ -85,7 +86,7 @@ def forget(state: Json, host: str) -> bool:
     First boots stay: a node that is made anew elsewhere keeps its SSH host key.
     """
     lost = resources_on(state, host)
-    resources: list[Json] = state.get("resources") or []
+    resources = resources_of(state)
     kept = [r for r in resources if not _gone(r, host, lost)]
     missing = {r["urn"] for r in resources} - {r["urn"] for r in kept}
     for resource in kept:
@@ -103,6 +104,5 @@ def _gone(resource: Json, host: str, lost: Lost) -> bool:
 
 
 def _there(state: Json, host: str) -> Iterator[Json]:
-    recorded = state.get("resources") or []
     pending = [operation["resource"] for operation in state.get("pending_operations") or []]
-    return (r for r in [*recorded, *pending] if r["type"].startswith(PROXMOX) and host_of(r) == host)
+    return (r for r in [*resources_of(state), *pending] if r["type"].startswith(PROXMOX) and host_of(r) == host)

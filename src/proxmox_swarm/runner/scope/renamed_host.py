@@ -6,10 +6,19 @@ Once settings name the host where they are, a state that follows spares them: to
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 from proxmox_swarm.runner import machines
-from proxmox_swarm.runner.state import OURS, PROXMOX, Json, host_of, hosts_of_nodes, name_of, node_of, resources_of
+from proxmox_swarm.runner.state import (
+    OURS,
+    PROXMOX,
+    Json,
+    host_of,
+    hosts_of_nodes,
+    name_of,
+    node_of,
+    resources_of,
+    with_urns,
+)
 from proxmox_swarm.settings.model import Settings
 
 IMAGE = "proxmoxve:download/file:File"
@@ -74,13 +83,4 @@ def _move_image(state: Json, old: str, new: str) -> None:
         state["resources"].remove(image)
     else:
         _move_resource(image, old, new)
-    state["resources"] = _replaced(state["resources"], urn, renamed)
-
-
-def _replaced(value: Any, old: str, new: str) -> Any:
-    """Return the value with every string that equals ``old`` replaced by ``new``."""
-    if isinstance(value, dict):
-        return {key: _replaced(inner, old, new) for key, inner in value.items()}
-    if isinstance(value, list):
-        return [_replaced(inner, old, new) for inner in value]
-    return new if value == old else value
+    state["resources"] = with_urns(state["resources"], {urn: renamed})

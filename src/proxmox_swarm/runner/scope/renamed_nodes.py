@@ -11,7 +11,7 @@ from typing import Any
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components.machines.proxmox import identities
-from proxmox_swarm.runner.state import OURS, Json, name_of, node_of, resources_of, vm_hosts
+from proxmox_swarm.runner.state import OURS, Json, name_of, node_of, resources_of, vm_hosts, with_urns
 from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
 
@@ -53,7 +53,7 @@ def record_renames(state: Json, names: Mapping[str, str]) -> bool:
         if resource["type"] == ROOT:
             for node in (resource.get("outputs") or {}).get("nodes") or []:
                 node["name"] = names.get(node["name"], node["name"])
-    state["resources"] = _with_urns(state["resources"], urns)
+    state["resources"] = with_urns(state["resources"], urns)
     return True
 
 
@@ -69,11 +69,3 @@ def _rename_in(value: Any, names: Mapping[str, str], *, own: bool = False) -> No
         value = list(value.values())
     for inner in value if isinstance(value, list) else ():
         _rename_in(inner, names)
-
-
-def _with_urns(value: Any, urns: Mapping[str, str]) -> Any:
-    if isinstance(value, dict):
-        return {key: _with_urns(inner, urns) for key, inner in value.items()}
-    if isinstance(value, list):
-        return [_with_urns(inner, urns) for inner in value]
-    return urns.get(value, value) if isinstance(value, str) else value

@@ -89,7 +89,7 @@ class _Probe:
     @property
     def manages(self) -> bool:
         """Whether it is a working manager of a swarm."""
-        return self.local is not None and self.local.state == "active" and self.local.control and not self.local.error
+        return self.local is not None and self.local.manages
 
     @property
     def settled(self) -> bool:

@@ -26,6 +26,11 @@ class LocalSwarm:
     root: str
 
     @property
+    def manages(self) -> bool:
+        """Whether the engine is a manager of a swarm that has a leader."""
+        return self.state == "active" and self.control and not self.error
+
+    @property
     def expired(self) -> bool:
         """Whether the engine says that its certificate is over (swarmkit ca/certificates.go): it never comes back then."""
         return self.state == "error" and "not valid after" in self.error

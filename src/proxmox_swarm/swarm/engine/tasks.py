@@ -15,6 +15,17 @@ def state_of(task: Json) -> str:
     return str((task.get("Status") or {}).get("State") or "new")
 
 
+def time_of(task: Json) -> str:
+    """When the task reached its state, in RFC 3339; empty if that is not known."""
+    return str((task.get("Status") or {}).get("Timestamp") or "")
+
+
+def is_of(task: Json, spec: Json) -> bool:
+    """Whether a task was created from this spec of its service."""
+    template, own = spec.get("TaskTemplate") or {}, task.get("Spec") or {}
+    return all(own.get(key) == template.get(key) for key in ("ContainerSpec", "ForceUpdate"))
+
+
 def unfinished_tasks(engine: EngineApi, node_id: str, deadline: Deadline) -> list[Json]:
     """The tasks that still run, or are about to, on a node."""
     tasks = persist(lambda: engine.tasks({"node": [node_id]}), deadline)

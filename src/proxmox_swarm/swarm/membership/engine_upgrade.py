@@ -7,7 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from proxmox_swarm.common.errors import CommandFailed, HostError
+from proxmox_swarm.host import docker_install
 from proxmox_swarm.host.docker_install import Engine
+from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
@@ -60,9 +62,6 @@ def plan(
 
 
 def _look(host: Target, version: str) -> Engine:
-    from proxmox_swarm.host import docker_install
-    from proxmox_swarm.host.ssh.connection import connect
-
     with connect(host, CONNECT_TIMEOUT) as connection:
         return docker_install.look(connection, version, timeout=LOOK)
 

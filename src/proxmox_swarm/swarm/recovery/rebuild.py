@@ -156,7 +156,7 @@ def await_engine(target: Target, timeout: float, *, access: Access = SSH) -> Loc
 
     def settled() -> LocalSwarm | None:
         local = get_local_swarm_info(access, target)
-        return local if local is not None and (_leads(local) or local.state in ("locked", "inactive")) else None
+        return local if local is not None and (local.manages or local.state in ("locked", "inactive")) else None
 
     return Deadline.after(timeout, access.clock).poll(settled, 0.5)
 
@@ -164,7 +164,7 @@ def await_engine(target: Target, timeout: float, *, access: Access = SSH) -> Loc
 def await_workload(target: Target, copy: Copy, *, timeout: float, access: Access = SSH) -> None:
     """Wait until the workers have reconnected and the old machine's tasks are replaced. Raises SwarmError."""
     local = get_local_swarm_info(access, target)
-    if local is None or not _leads(local):
+    if local is None or not local.manages:
         return
     engine, limit = access.engine(target), Deadline.after(timeout, access.clock)
     missing: list[str] = []
@@ -185,10 +185,6 @@ def await_workload(target: Target, copy: Copy, *, timeout: float, access: Access
     drain.await_services(engine, set(copy.running.services), target, limit)
 
 
-def _leads(local: LocalSwarm) -> bool:
-    return local.state == "active" and local.control and not local.error
-
-
 def _ask(access: Access, target: Target) -> Running | None:
     """What the engine reports, if it is a working manager. Raises RebuildRefused if there are other managers."""
     local = get_local_swarm_info(access, target)
@@ -200,7 +196,7 @@ def _ask(access: Access, target: Target) -> Running | None:
         raise _refused(
             target, cause, "Declare them, or remove them with an `up` of its own first. Nothing was changed."
         )
-    if not _leads(local):
+    if not local.manages:
         return None
     engine, limit = access.engine(target), Deadline.after(REQUESTS, access.clock)
     return Running(

@@ -30,7 +30,7 @@ class ManagerObservation:
     @property
     def leads_somewhere(self) -> bool:
         """Whether it is a manager of a swarm that has a leader."""
-        return self.place is not None and self.place.state == "active" and self.place.control and not self.place.error
+        return self.place is not None and self.place.manages
 
     @property
     def could_vote(self) -> bool:

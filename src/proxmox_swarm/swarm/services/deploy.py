@@ -17,7 +17,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.tasks import is_of, state_of
 from proxmox_swarm.swarm.objects import volumes
 from proxmox_swarm.swarm.services import image_check, images, shared_data
 from proxmox_swarm.swarm.services.drift import (
@@ -33,7 +33,7 @@ from proxmox_swarm.swarm.services.labels import BY_HAND, has_external_replicas
 from proxmox_swarm.swarm.services.placement import may_run, placement_of
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, error_of, judge, mode_of, update_of
-from proxmox_swarm.swarm.services.rollout.rollback import is_of, is_wanted
+from proxmox_swarm.swarm.services.rollout.rollback import is_wanted
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 from proxmox_swarm.swarm.services.service_spec import is_same, spec_of
 

@@ -9,7 +9,7 @@ from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.tasks import state_of, time_of
 from proxmox_swarm.swarm.services.expected import ExpectedService, compare, with_history
 from proxmox_swarm.swarm.services.images import image_of
 from proxmox_swarm.swarm.services.labels import STACK
@@ -66,18 +66,14 @@ def _overview(
 ) -> ServiceOverview:
     running = [task for task in tasks if health.runs(task, down)]
     failed = [task for task in tasks if state_of(task) in ("failed", "rejected")]
-    last = max(failed, key=_time, default=None)
+    last = max(failed, key=time_of, default=None)
     return ServiceOverview(
         stack=(service["Spec"].get("Labels") or {}).get(STACK, ""),
         status=status,
         image=image_of(service["Spec"]),
-        since=max(map(_time, running), default=""),
+        since=max(map(time_of, running), default=""),
         nodes=tuple(sorted({names.get(task["NodeID"], "a removed node") for task in running})),
         failure=None
         if last is None
-        else Failure(_time(last), names.get(last.get("NodeID") or "", "a removed node"), health.error_of(last)),
+        else Failure(time_of(last), names.get(last.get("NodeID") or "", "a removed node"), health.error_of(last)),
     )
-
-
-def _time(task: Json) -> str:
-    return str((task.get("Status") or {}).get("Timestamp") or "")

@@ -10,9 +10,9 @@ from typing import Literal
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.tasks import is_of, state_of, time_of
 from proxmox_swarm.swarm.services import images
-from proxmox_swarm.swarm.services.rollout import blocked, health, rollback
+from proxmox_swarm.swarm.services.rollout import blocked, health
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
 #: A task's error when its image could not be pulled: engines before 29 say why only in the log of the node's dockerd.
@@ -103,11 +103,11 @@ def find(
     node, reason, output = "", status.reason, ""
     try:
         tasks = engine.tasks({"service": [service["ID"]]})
-        new = [task for task in tasks if task["ID"] not in earlier and rollback.is_of(task, service["Spec"])]
+        new = [task for task in tasks if task["ID"] not in earlier and is_of(task, service["Spec"])]
         exits = ending != "late" and not status.is_job
         failed = [task for task in new if health.error_of(task) or (exits and state_of(task) == "complete")]
         unfinished = [task for task in new if health.is_coming(task)]
-        if last := max(failed or unfinished or new, key=_time_of, default=None):
+        if last := max(failed or unfinished or new, key=time_of, default=None):
             node = nodes.hostname_of(engine.node(last["NodeID"])) if last.get("NodeID") else ""
             where, output = f"{state_of(last)}{f' on {node}' if node else ''}", _output(engine, last)
             if failed:
@@ -199,7 +199,3 @@ def _output(engine: EngineApi, task: Json) -> str:
     lines = [_ESCAPES.sub("", line).rstrip()[:_LONGEST] for line in text.splitlines()[-LINES:]]
     printable = ["".join(c for c in line if c.isprintable() or c == "\t") for line in lines]
     return "".join(f"\n  | {line}" for line in printable if line)
-
-
-def _time_of(task: Json) -> str:
-    return str((task.get("Status") or {}).get("Timestamp") or "")

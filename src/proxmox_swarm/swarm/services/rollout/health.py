@@ -16,7 +16,7 @@ from typing import Any
 from proxmox_swarm.common.redact import redact
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.tasks import is_of, state_of
 from proxmox_swarm.swarm.services.placement import takes_tasks
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.service_spec import MODES, Mode
@@ -140,7 +140,7 @@ def _judge(service: Json, tasks: list[Json], by_id: Mapping[str, Json], now: flo
     missing = [found for found in absent if found not in resting]
     no_place = bool(absent) and all(_NO_NODE in error_of(found[0]) for found in absent)
     # The updater takes a run that ends well within its monitoring time for a failure (swarmkit orchestrator/update).
-    ran_well = resting and not missing and all(_is_current(service, found[0]) for found in slots.values())
+    ran_well = resting and not missing and all(is_of(found[0], service["Spec"]) for found in slots.values())
     paused = "" if ran_well else _paused(service)
     stuck = _stuck(service, slots, down, by_id, now)
     lacks = running + len(resting) < wanted
@@ -212,12 +212,6 @@ def _is_resting(service: Json, found: Sequence[Json], down: Collection[str]) -> 
             return False
         newest = found[1]
     return state_of(newest) == "complete" and not has_failed(service, newest)
-
-
-def _is_current(service: Json, task: Json) -> bool:
-    """Whether a task was created from the service's current spec."""
-    template, spec = service["Spec"].get("TaskTemplate") or {}, task.get("Spec") or {}
-    return all(spec.get(key) == template.get(key) for key in ("ContainerSpec", "ForceUpdate"))
 
 
 def _next_run(service: Json, resting: Sequence[Sequence[Json]], now: float) -> str:

@@ -13,7 +13,7 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.retry import persist
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.tasks import is_of, state_of
 from proxmox_swarm.swarm.services.rollout import health
 
 #: Seconds to wait for a rollback at least, even if the deployment has used up its own time.
@@ -22,11 +22,6 @@ POLL = 0.5
 
 Outcome = Literal["rolled_back", "rollback_paused", "rolling_back"]
 _OUTCOMES: dict[str, Outcome] = {"rollback_completed": "rolled_back", "rollback_paused": "rollback_paused"}
-
-
-def is_of(task: Json, spec: Json) -> bool:
-    """Whether a task was created from this spec of its service."""
-    return all(task["Spec"].get(key) == spec["TaskTemplate"].get(key) for key in ("ContainerSpec", "ForceUpdate"))
 
 
 def is_wanted(fields: Mapping[str, Any]) -> bool:
