@@ -1,4 +1,4 @@
-"""``SwarmCluster``: the nodes of a swarm, and the order in which they are created and changed."""
+"""``SwarmCluster``: a swarm, from its machines to the resources that need all its members."""
 
 from __future__ import annotations
 
@@ -9,15 +9,13 @@ import pulumi
 
 from proxmox_swarm.components.features import glusterfs, hook
 from proxmox_swarm.components.internal import order
-from proxmox_swarm.components.machines.base import Context, Resources
+from proxmox_swarm.components.internal.sequence import NodeSequence
+from proxmox_swarm.components.machines.base import Context
 from proxmox_swarm.components.machines.kinds import machine_for
-from proxmox_swarm.components.manager_quorum import ManagerQuorum
 from proxmox_swarm.components.node import SwarmNode
 from proxmox_swarm.components.node_ref import NodeRef, UnknownNode
 from proxmox_swarm.components.swarm_ref import SwarmRef
-from proxmox_swarm.components.worker_pool import WorkerPool
 from proxmox_swarm.compose.capacity import DeclaredNode
-from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.workloads.service import Service
 from proxmox_swarm.settings.model import Settings
 
@@ -54,8 +52,6 @@ class SwarmCluster(pulumi.ComponentResource):
             machine.check()
         super().__init__("swarm:index:SwarmCluster", name, None, opts)
         self.settings = settings
-        self.members: dict[str, Member] = {}
-        self.pools: dict[str, WorkerPool] = {}
 
         context = Context(
             self, endpoint, excluded_nodes or left, datastores, file_endings or {}, file_stems or {}, rekeyed
@@ -69,6 +65,7 @@ class SwarmCluster(pulumi.ComponentResource):
             for name, machine in machines.items()
         }
 
+        sequence = NodeSequence(settings, self.nodes, self)
         if established:
             turns = order.rolling(
                 machines.values(),
@@ -78,9 +75,11 @@ class SwarmCluster(pulumi.ComponentResource):
                 last=engines.managers_last if engines else (),
                 file_servers=settings.file_servers,
             )
-            self._roll(turns)
+            sequence.roll(turns)
         else:
-            self._bring_up(order.lanes(machines.values()))
+            sequence.bring_up(order.lanes(machines.values()))
+        self.quorum, self.pools, self.members = sequence.quorum, sequence.pools, sequence.members
+        self.cluster, self.autolock = self.quorum.cluster, self.quorum.autolock
         for platform in context.platforms.values():
             platform.finish()
 
@@ -89,55 +88,6 @@ class SwarmCluster(pulumi.ComponentResource):
         self.undeclared = self.quorum.find_undeclared(self.members, parent=self)
         self.ca = self.quorum.rotate_ca([*self.members.values(), self.undeclared])
         self.register_outputs({"clusterId": self.cluster.cluster_id})
-
-    def _bring_up(self, lanes: Mapping[str, str | None]) -> None:
-        """Create a swarm: machines in parallel lanes, then managers one by one, then all workers at once."""
-        for name, previous in lanes.items():
-            before = self.nodes[previous].machine.resource if previous else None
-            self.nodes[name].declare_machine([before] if before else [])
-            self.nodes[name].configure_host([])
-        managers = [self.nodes[spec.name] for spec in self.settings.managers]
-        if managers[0].is_only_manager:
-            self._start_with(managers[0])
-        else:
-            self._declare_quorum([node.host for node in managers])
-            for name, waits_for in ManagerQuorum.rolling_order([node.name for node in managers]).items():
-                self._join(self.nodes[name], self.nodes[name].prepare([self.members[other] for other in waits_for]))
-        for spec in self.settings.workers:
-            self._join(self.nodes[spec.name], self.nodes[spec.name].prepare([managers[-1].member]))
-
-    def _roll(self, turns: Mapping[str, Sequence[str]]) -> None:
-        """Change a running swarm: each node waits until those before it are members again."""
-        # The only manager is not first in an engine upgrade, which begins with the workers.
-        if (head := self.nodes[next(iter(turns))]).is_only_manager:
-            head.declare_machine([])
-            head.configure_host([])
-            self._start_with(head)
-        else:
-            self._declare_quorum([])
-        for name, waits_for in turns.items():
-            if name not in self.members:
-                node, before = self.nodes[name], [self.members[other] for other in waits_for]
-                node.declare_machine(before)
-                node.configure_host([*self.quorum.checks, *before])
-                self._join(node, node.prepare(before))
-
-    def _start_with(self, only_manager: SwarmNode) -> None:
-        """Put the only manager before the swarm's resources, so that a run can start or rebuild it without a quorum."""
-        prepared = only_manager.prepare([])
-        self._declare_quorum(prepared)
-        self._join(only_manager, prepared)
-
-    def _declare_quorum(self, after: Resources) -> None:
-        opts = pulumi.ResourceOptions(parent=self)
-        self.quorum = ManagerQuorum("managers", self.settings, self._managers, after, opts)
-        self.cluster, self.autolock = self.quorum.cluster, self.quorum.autolock
-        for pool in dict.fromkeys(node.pool for node in self.settings.workers):
-            self.pools[pool] = WorkerPool(pool, self.cluster, opts)
-
-    def _join(self, node: SwarmNode, after: Resources) -> None:
-        group = self.quorum if node.spec.role == "manager" else self.pools[node.spec.pool]
-        self.members[node.name] = group.add(node, [*self.quorum.checks, *after])
 
     @property
     def host_keys(self) -> dict[str, pulumi.Output[str]]:
