@@ -9,9 +9,8 @@ from pulumi import ResourceOptions
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, Resource
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support.base import Address, Addresses, OnNode, Props, say
+from proxmox_swarm.providers.support.base import Address, Addresses, OnNode, Props, log_in, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
-from proxmox_swarm.providers.support.on_node import log_in
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.ssh.connection import Connection

@@ -9,8 +9,7 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import Unreachable
-from proxmox_swarm.providers.support.base import Provider, target
-from proxmox_swarm.providers.support.on_node import CONNECT_TIMEOUT
+from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, Provider, target
 from proxmox_swarm.providers.workarounds import unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import plain
 

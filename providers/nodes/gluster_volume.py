@@ -9,8 +9,7 @@ from pulumi import ResourceOptions
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, say
-from proxmox_swarm.providers.support.on_node import log_in
+from proxmox_swarm.providers.support.base import Addresses, Props, Provider, log_in, say
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:

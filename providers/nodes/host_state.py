@@ -12,8 +12,7 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.errors import CommandFailed, HostError, OperationError, Unreachable
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support import drained, node_keys
-from proxmox_swarm.providers.support.base import OnNode, Props, Provider, S, inputs_of, say, target
-from proxmox_swarm.providers.support.on_node import CONNECT_TIMEOUT
+from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, OnNode, Props, Provider, S, inputs_of, say, target
 from proxmox_swarm.providers.support.power_cycle import is_booting, is_deleted
 from proxmox_swarm.providers.workarounds import changed_keys, declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain

@@ -29,8 +29,10 @@ from proxmox_swarm.providers.workarounds import changed_keys, slow_exit, thread_
 from proxmox_swarm.providers.workarounds.wire_values import Properties, is_unknown, plain
 
 if TYPE_CHECKING:
+    from proxmox_swarm.host.ssh.connection import Connection
     from proxmox_swarm.swarm.engine.managers import Swarm
 
+CONNECT_TIMEOUT = 15.0
 Props = Mapping[str, Any]
 #: How a node is reached, as resources are given it: ``node``, ``address``, ``user``, ``host_key``.
 Address = Mapping[str, Input[str]]
@@ -172,6 +174,13 @@ def target(props: Props) -> Target:
 def targets(entries: Iterable[Props]) -> list[Target]:
     """The managers' SSH addresses out of resource properties."""
     return [target(entry) for entry in entries]
+
+
+def log_in(props: Props) -> Connection:
+    """Log in to the node that a resource is on. Raises HostError."""
+    from proxmox_swarm.host.ssh import connection
+
+    return connection.connect(target(props), CONNECT_TIMEOUT)
 
 
 def swarm_of(props: Props) -> Swarm:

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, TypeVar
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support.base import OnNode, Props, Provider, say
-from proxmox_swarm.providers.support.on_node import log_in
+from proxmox_swarm.providers.support.base import OnNode, Props, Provider, log_in, say
 from proxmox_swarm.providers.workarounds import declared_now
 
 if TYPE_CHECKING:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from proxmox_swarm.common.errors import OperationError, Unreachable
-from proxmox_swarm.providers.support.base import Props, say, target
+from proxmox_swarm.providers.support.base import Props, log_in, say, target
 from proxmox_swarm.providers.support.machine_control import control_of
-from proxmox_swarm.providers.support.on_node import log_in
 from proxmox_swarm.providers.workarounds import declared_now
 
 
