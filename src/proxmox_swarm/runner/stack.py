@@ -16,7 +16,6 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import lock, sessions
 from proxmox_swarm.runner.backend_url import without_password
 from proxmox_swarm.runner.lock import Lock
-from proxmox_swarm.runner.machines import advice
 from proxmox_swarm.settings.run_options import RunOptions, with_lenient_rules
 
 STACKS = ".pulumi/stacks"
@@ -194,6 +193,8 @@ class Stack:
 
 def _errors(said: str) -> str:
     """The distinct error lines of the CLI's output; the whole output if there are none, or when debugging."""
+    from proxmox_swarm.runner.machines import advice  # it loads the API client, which many commands do not need
+
     lines = [line.strip() for line in said.splitlines()]
     errors = list(dict.fromkeys(line for line in lines if line.startswith(("error:", "* "))))
     errors += dict.fromkeys(f"→ {what_to_do}" for line in errors if (what_to_do := advice(line)))
