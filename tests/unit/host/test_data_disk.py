@@ -32,6 +32,7 @@ class Machine:
         self.serials: dict[Path, str] = {root / "sda": ""}
         self.blkid, self.mounted, self.size, self.dockerd = (2, ""), "", 10 << 30, "active"
         self.fails = ""
+        self.at_start_limit: set[str] = set()
         for folder in (self.disk, self.units, self.by_id, self.link.parent, self.docker / "volumes"):
             folder.mkdir(parents=True)
         for name, value in {"BY_ID": self.by_id, "UNITS": self.units, "DOCKER": self.docker, "run": self.run}.items():
@@ -59,6 +60,11 @@ class Machine:
         self.log.append(words)
         if self.fails and self.fails in words:
             return subprocess.CompletedProcess(argv, 1, "", "no")
+        if argv[:2] == ("systemctl", "reset-failed"):
+            self.at_start_limit -= set(argv)
+            return subprocess.CompletedProcess(argv, 0, "", "")
+        if self.at_start_limit & set(argv) and {"start", "--now"} & set(argv):
+            return subprocess.CompletedProcess(argv, 1, "", "Start request repeated too quickly.")
         if argv[0] == "systemctl":
             return subprocess.CompletedProcess(argv, 0, self._systemctl(*argv[1:]), "")
         answers = {
@@ -178,6 +184,8 @@ def boots_without_its_disk(machine: Machine) -> None:
         where.unlink()
         where.mkdir()
     machine.mounted, machine.dockerd = "", "inactive"
+    # Each connection to docker.socket tries the mount again, until systemd refuses to start it.
+    machine.at_start_limit = {data_disk.unit_of(str(machine.root / "mnt")), "docker.service"}
 
 
 def test_a_rescue_does_not_start_an_engine_that_is_down_for_another_reason(machine: Machine) -> None:

@@ -292,6 +292,8 @@ def work(disk: dict[str, Any], former: str, timeout: float, *, may_stop: bool) -
         if starts:
             run("systemctl", "stop", BACK)
             must("systemctl", "stop", *ENGINE)
+        # Each connection to docker.socket has tried the mounts again, so systemd may be refusing further starts.
+        run("systemctl", "reset-failed", unit_of(mount), unit_of(str(DOCKER / "volumes")), *ENGINE)
         return mount_disk(device, mount, former, stranded=stranded)
     finally:
         if starts:
