@@ -139,7 +139,7 @@ def test_each_failure_has_its_verdict_in_time_and_the_next_run_puts_it_right(ser
         absent=service("absent", image="192.168.2.20:5000/nowhere:1"),
         sick=service("sick", container=sick),
         loop=service("loop", SLEEP, "x"),
-        homeless=service("homeless", options={"timeout": 10}, **nowhere),
+        homeless=service("homeless", options={"timeout": 25}, **nowhere),  # it includes the time to connect
         web=service("web", SLEEP, "x", UpdateConfig={**PATIENT, "FailureAction": "rollback"}),
         steady=service("steady", SLEEP, "x", UpdateConfig=PATIENT),
     )
