@@ -243,7 +243,7 @@ def test_without_the_directory_the_local_admin_waits_for_nothing(directory: Proj
     assert login(directory, "alice", f"echo {PASSWORD} | sudo -S id -un") == "root\n"
     directory.ssh(ADDRESS[WORKER], f"systemctl kill --signal={signal} directory")
     try:
-        directory.ssh(address, "systemctl restart sssd")
+        directory.ssh(address, "systemctl reset-failed sssd; systemctl restart sssd")  # systemd limits starts
         begun = time.monotonic()
         assert (
             login(directory, "ansible", "sudo -n id -un; sudo -n -l > /dev/null; getent group docker > /dev/null")
