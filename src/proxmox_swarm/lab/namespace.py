@@ -53,7 +53,7 @@ def locked(paths: Paths) -> Iterator[None]:
         while not try_lock(descriptor):
             if time.monotonic() > deadline:
                 raise LabError(
-                    f"another `lab up` or `lab down` of {paths.root} has been at work for {_LOCK_DEADLINE:.0f} s"
+                    f"another `lab up` or `lab down` of {paths.root} has been running for {_LOCK_DEADLINE:.0f} s"
                 )
             time.sleep(0.05)
         yield

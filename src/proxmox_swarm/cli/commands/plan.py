@@ -101,16 +101,16 @@ def drift(
     Changes neither nodes nor state.
     """
     named = (notify or [], alertmanager or [])
-    told = receivers.find(named, {})
+    targets = receivers.find(named, {})
     try:
         enter_stack(stack)  # where the environment may name some
-        told = receivers.find(named, os.environ)
+        targets = receivers.find(named, os.environ)
         os.environ.update(with_lenient_rules(os.environ))
         found = make_plan(stack, exclude or [], REFRESH, say=say_stderr)
     except Exception as error:
-        receivers.notify(told, notice.of_failure(stack, error), say_stderr)
+        receivers.notify(targets, notice.of_failure(stack, error), say_stderr)
         raise
     found = dated(found, run_folder(Stack(stack, Path.cwd(), os.environ)), whole=not exclude)
     typer.echo(RENDERED[form](found))
-    receivers.notify(told, notice.of_plan(found), say_stderr)
+    receivers.notify(targets, notice.of_plan(found), say_stderr)
     sys.exit(1 if found.refused else DRIFTED if found.changes else 0)

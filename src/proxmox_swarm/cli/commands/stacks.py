@@ -106,7 +106,7 @@ def update_command(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Say what would be done, change nothing.")] = False,
     stack: StackOption = hints.LAB,
 ) -> None:
-    """Roll out images whose tag was pushed anew, such as `latest`, one service after the other."""
+    """Roll out images whose tag was pushed again, such as `latest`, one service after the other."""
     enter_stack(stack)
     update(stack, Path.cwd(), names or [], say, services=service or [], auto=auto, dry_run=dry_run)
 

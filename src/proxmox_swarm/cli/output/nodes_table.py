@@ -75,8 +75,8 @@ def nodes_table(nodes: Sequence[NodeStatus], *, hosts: bool = False) -> Table:
     for node in nodes:
         labels = " ".join(f"{key}={value}" for key, value in sorted(node.labels.items()) if key != manual_drain.LABEL)
         host = node.declared.host if node.declared is not None else "?"
-        told = [_certificate(node), _free_space(node)] if hosts else []
-        table.add_row(node.name, node.address, host, node.role, node.state, *told, labels)
+        details = [_certificate(node), _free_space(node)] if hosts else []
+        table.add_row(node.name, node.address, host, node.role, node.state, *details, labels)
     return table
 
 

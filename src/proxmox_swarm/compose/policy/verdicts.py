@@ -21,11 +21,11 @@ def judge(settings: Settings, specs: Mapping[str, StackSpec]) -> tuple[list[str]
     found = [*managers.breaches(settings), *_of_services(settings, specs.values())]
     known = {*settings.nodes, *(service for spec in specs.values() for service in spec.services)}
     exempt = {(one.rule, one.service, one.node) for one in policy.exceptions}
-    told: dict[str, list[str]] = {"off": [], "advise": [], "refuse": []}
+    by_level: dict[str, list[str]] = {"off": [], "advise": [], "refuse": []}
     for breach in found:
         if (breach.rule, breach.service, breach.node) not in exempt:
-            told[levels[breach.rule]].append(_text(breach))
-    return told["refuse"], [*told["advise"], *_unused_exceptions(policy.exceptions, found, known)]
+            by_level[levels[breach.rule]].append(_text(breach))
+    return by_level["refuse"], [*by_level["advise"], *_unused_exceptions(policy.exceptions, found, known)]
 
 
 def _of_services(settings: Settings, specs: Iterable[StackSpec]) -> Iterator[Breach]:
