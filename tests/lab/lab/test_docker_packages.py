@@ -137,3 +137,14 @@ def test_a_version_that_is_not_there_installs_nothing(offered: Path) -> None:
     said = on_debian(offered, "install 29.8.3 2>&1 || true; show 2>&1 || true")
     assert re.search(r"docker-ce 29\.8\.3 .*debian trixie", said) and "29.8.20, 29.8.2, 28.5.2" in said
     assert "no packages found matching docker-ce" in said
+
+
+def test_a_purge_keeps_a_package_that_another_one_needs(offered: Path) -> None:
+    def purge(*names: str) -> str:
+        call = f"import docker_install; docker_install.packages.find().purge({list(names)})"
+        return f'(cd /offered; python3 -B -S -c "{call}"); show 2>/dev/null | cut -d " " -f 1'
+
+    said = on_debian(
+        offered, f"install 29.8.2; {purge('containerd.io')}; echo then; {purge('docker-ce', 'containerd.io')}"
+    )
+    assert said.split() == ["containerd.io", "docker-ce", "docker-ce-cli", "then", "docker-ce-cli"]

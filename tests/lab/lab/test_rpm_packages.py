@@ -156,3 +156,15 @@ def test_nfs_and_keepalived_are_installed_at_once_and_the_sample_is_nobodys(root
         """,
     )
     assert said == ["True", "nfs-utils-1-1.el9", "False"]
+
+
+def test_a_purge_keeps_a_package_that_another_one_needs(root: Path) -> None:
+    said = on_node(
+        root,
+        """
+        docker install 29.8.3
+        call virtual_ip "packages.need('keepalived', PACKAGE, 60)"; show keepalived
+        call virtual_ip "packages.find().purge(['keepalived', 'docker-ce-cli'])"; show keepalived; show
+        """,
+    )
+    assert said == ["keepalived-1-1.el9", "", ENGINE.format("29.8.3")]
