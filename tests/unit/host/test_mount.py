@@ -172,7 +172,7 @@ def test_it_is_there_on_demand_and_a_second_time_changes_nothing(node: Node) -> 
     assert node.mounts == {"autofs": "systemd-1", "nfs4": MEDIA}
     node.log.clear()
     node.put()
-    assert node.log == ["start media.mount"]
+    assert node.log == ["reset-failed media.mount", "start media.mount"]
 
 
 def test_a_source_with_spaces_is_known_again(node: Node) -> None:

@@ -30,6 +30,8 @@ class Node:
     def __init__(self, root):
         self.root, self.units = root, root / "etc/systemd/system"
         self.packages, self.enabled, self.active, self.rules = {"libc6"}, set(), set(), {}
+        #: Units that have hit systemd's start limit. It refuses to start them until `reset-failed` (systemd.unit(5)).
+        self.limited = set()
         folders = "etc/systemd/system etc/sudoers.d etc/pam.d usr/local/lib usr/share/pam-configs"
         for folder in f"{folders} var/lib run mnt proc/self/ns".split():
             (root / folder).mkdir(parents=True)
@@ -77,7 +79,9 @@ class Node:
         elif verb in ("enable", "disable"):
             self.enabled = self.enabled | {*units} if verb == "enable" else self.enabled - {*units}
         if verb == "start" or (verb == "enable" and now):
-            self.active |= {*units}
+            self.active |= {*units} - self.limited
+        elif verb == "reset-failed":
+            self.limited -= {*units}
         elif verb == "stop" or (verb == "disable" and now):
             self.active -= {*units}
         return 0, ""
@@ -145,6 +149,21 @@ def test_remove_undoes_apply(node, name):
     assert node.snapshot() == before
     remove()
     assert node.snapshot() == before
+
+
+@pytest.mark.parametrize(
+    ("name", "unit"),
+    [
+        ("ldap", "sssd.service"),
+        ("virtual_ip", "keepalived.service"),
+        ("glusterfs", "glusterd.service"),
+        ("nfs", "media.mount"),
+    ],
+)
+def test_a_unit_that_has_hit_the_start_limit_is_started(node, name, unit):
+    node.limited.add(unit)
+    features(node.root)[name][0]()
+    assert unit in node.active
 
 
 @pytest.mark.parametrize("order", [list, reversed])

@@ -140,7 +140,7 @@ def activate(files: Files) -> None:
     if config is not None:
         for unit in SOCKETS:  # one that is absent would fail all: Debian 12 has sssd-pam-priv, 13 does not
             run("systemctl", "disable", "--now", unit)
-        run("systemctl", "reset-failed", *SOCKETS)
+        run("systemctl", "reset-failed", *SOCKETS, UNIT)  # the start limit would also refuse a rollback
         run("systemctl", "enable", "--now", "sssd.service")
 
 

@@ -133,6 +133,7 @@ def answers(server: tuple[str, int]) -> bool:
 def attempt(path: str, servers: Servers) -> str:
     """Mount it. Return the error if the server is offline; raise SystemExit if it refuses."""
     name = unit(path, "mount").name
+    run("systemctl", "reset-failed", name)  # containers that retry the mount can hit the start limit
     if run("systemctl", "start", name, timeout=90).returncode == 0:
         return ""
     result, number = must("systemctl", "show", "--value", "--property=Result,InvocationID", name).split()

@@ -59,6 +59,7 @@ def apply(args: dict[str, Any]) -> None:
             undo.replace(FEATURE, CONFIG, texts[CONFIG])
         run("systemctl", "stop", UNIT)
     run("systemctl", "enable", UNIT)
+    run("systemctl", "reset-failed", UNIT)  # clears the start limit
     run("systemctl", "start", UNIT)
     if not is_active(UNIT):
         raise SystemExit(f"{journal(UNIT)}\nkeepalived does not run: see journalctl -u keepalived")
