@@ -14,7 +14,7 @@ PARALLEL := --dist loadfile --no-loadscope-reorder --numprocesses
 PYTEST := $(BIN)/pytest
 # A script's `&` ignores SIGINT, and children inherit that. Pulumi then waits seconds for its plugins to exit.
 RUN := env --default-signal=INT $(BIN)/python -m
-QUICK_TESTS := $(PARALLEL) $$(($$(nproc) + 1)) -m "not slow" tests/contract tests/unit
+WITHOUT_LAB := $(PARALLEL) $$(($$(nproc) + 1)) tests/contract tests/unit
 
 # Where it is set, each command compiles the program anew: a quarter of the time it takes to start.
 unexport PYTHONDONTWRITEBYTECODE
@@ -53,12 +53,12 @@ test: $(READY)
 	  { status=$$?; [ $$status != 5 ] || echo "make test: no test has '$(WHAT)' in its path or name" >&2; exit $$status; }
 else
 test: test-quick ## Lint, unit and contract tests, and two end-to-end journeys in the lab (needs root); WHAT="rolling update": the tests about one thing
-	@$(SUDO) $(PYTEST) $(PARALLEL) 2 --verbose tests/lab/journeys
+	@$(SUDO) $(PYTEST) $(PARALLEL) 2 --verbose -m end_to_end tests/lab/journeys tests/contract
 endif
 
-test-quick: lint ## Lint, unit and contract tests: no lab
+test-quick: lint ## Lint, unit tests and the quick contract tests: no lab
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
-	@$(SUDO) $(PYTEST) $(QUICK_TESTS)
+	@$(SUDO) $(PYTEST) $(WITHOUT_LAB) -m "not slow and not end_to_end"
 
 test-changed: $(READY) ## The slow tests that concern the files changed since BASE (default: upstream, else HEAD); LIST=1 only names them
 	@$(SUDO) $(BIN)/python -m tests.tiers changed --base "$(BASE)" --labs $(LABS) $(if $(LIST),--list)
@@ -77,7 +77,7 @@ test-transitions: $(READY) ## Generated changes to stacks, checked against a mod
 test-python: $(READY) ## Unit and contract tests on Python 3.13, from PATH or from conda-forge
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
 	@python=$$(./tests/tiers/python.sh 3.13) && $(MAKE) --no-print-directory venv VENV=.venv-3.13 PYTHON=$$python
-	@$(SUDO) .venv-3.13/bin/pytest $(QUICK_TESTS)
+	@$(SUDO) .venv-3.13/bin/pytest $(WITHOUT_LAB) -m "not slow"
 
 coverage: $(READY) ## Line and branch coverage of `make test`, including the provider process (a report, not a gate)
 	@$(SUDO) rm -rf .test-results/coverage

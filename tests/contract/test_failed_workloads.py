@@ -6,8 +6,12 @@ import json
 import shlex
 import sys
 
+import pytest
+
 from proxmox_swarm.runner.scope import failed_workloads
 from tests.contract.test_plain_pulumi import PROD, project, sh
+
+pytestmark = pytest.mark.end_to_end
 
 __all__ = ["project"]
 

@@ -19,6 +19,8 @@ from proxmox_swarm import toolchain
 from proxmox_swarm.runner.empty_state import preview_without_state
 from proxmox_swarm.runner.stack import Stack
 
+pytestmark = pytest.mark.end_to_end
+
 PROGRAM = """
 import os
 

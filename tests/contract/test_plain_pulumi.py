@@ -16,6 +16,8 @@ from proxmox_swarm.runner import backend
 from proxmox_swarm.runner.environment import open_stack, save_variables
 from proxmox_swarm.toolchain import versions
 
+pytestmark = pytest.mark.end_to_end
+
 #: Reads what is in the file `there`, so that a refresh has something to find.
 PROGRAM = """
 import os, pathlib, pulumi

@@ -5,8 +5,12 @@ from __future__ import annotations
 import json
 import sys
 
+import pytest
+
 from proxmox_swarm.plan import read
 from tests.contract.test_plain_pulumi import PROD, project, sh
+
+pytestmark = pytest.mark.end_to_end
 
 __all__ = ["project"]
 

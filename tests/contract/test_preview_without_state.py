@@ -15,6 +15,8 @@ from proxmox_swarm import toolchain
 from proxmox_swarm.plan.render import NO_STATE
 from proxmox_swarm.project import new_project
 
+pytestmark = pytest.mark.end_to_end
+
 ROOT = Path(__file__).parents[2]
 COMMAND = str(Path(sys.prefix) / "bin" / "proxmox-swarm")
 

@@ -15,6 +15,8 @@ from proxmox_swarm import toolchain
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.toolchain import versions
 
+pytestmark = pytest.mark.end_to_end
+
 PROJECT = "name: proof\nruntime: python\n"
 
 DYNAMIC = """

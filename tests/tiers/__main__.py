@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 import subprocess
 import sys
 import time
@@ -52,7 +53,9 @@ def everything():
 
 
 def slow_contract_modules():
-    return {module for module in areas.expand("contract/*") if "pytest.mark.slow" in (ROOT / module).read_text()}
+    """The contract modules that `make test-quick` leaves out, in whole or in part."""
+    marker = re.compile(r"pytest\.mark\.(slow|end_to_end)")
+    return {module for module in areas.expand("contract/*") if marker.search((ROOT / module).read_text())}
 
 
 def for_changes(base):

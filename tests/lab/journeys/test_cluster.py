@@ -10,7 +10,7 @@ from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.support import assert_whole, kill, pending, taken, until
 from tests.lab.watch import QuorumWatch
 
-pytestmark = pytest.mark.scenario
+pytestmark = [pytest.mark.end_to_end, pytest.mark.scenario]
 
 #: FIRST founds the swarm. DATA is the node with a data disk; it is on the same host, so the two can swap roles.
 FIRST, SECOND, SURVIVOR = MANAGERS

@@ -9,7 +9,7 @@ from tests.lab.project import ADDRESS, Project
 from tests.lab.stacks.shop import MANAGER, TOKEN, Shop, fields_in
 from tests.lab.support import assert_whole, until
 
-pytestmark = pytest.mark.scenario
+pytestmark = [pytest.mark.end_to_end, pytest.mark.scenario]
 
 WORKER, WORKERS_HOST = "docker-infra-2", "pve02"
 
