@@ -72,16 +72,21 @@ class Site:
         self, *argv: str, check: bool = True, timeout: float = 600, environment: dict[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
         """A command in the project's folder, as a person would type it."""
-        done = subprocess.run(
-            argv,
-            cwd=self.project,
-            env=environment or self.environment,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=timeout,
-        )
+        try:
+            done = subprocess.run(
+                argv,
+                cwd=self.project,
+                env=environment or self.environment,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                check=False,
+                timeout=timeout,
+            )
+        except subprocess.TimeoutExpired as error:
+            output = ((error.stdout or b"") + (error.stderr or b"")).decode(errors="replace")
+            logs.TRANSCRIPTS[self.folder].append(f"{time.strftime('%H:%M:%S')} timeout: {shlex.join(argv)}\n{output}")
+            raise
         if argv[-2:] != ("env", "-0"):  # the lab's credentials
             ended = f"{time.strftime('%H:%M:%S')} exit status {done.returncode}: {shlex.join(argv)}"
             logs.TRANSCRIPTS[self.folder].append(f"{ended}\n{done.stdout}{done.stderr}")
