@@ -8,11 +8,19 @@ from proxmox_swarm.swarm.engine.retry import persist
 
 #: A task in one of these states runs no more (swarmkit api/types.proto).
 ENDED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")
+#: The scheduler has not sent such a task to a node. That of a global service names its node nevertheless, and stays in
+#: this state after a drain (swarmkit manager/dispatcher/assignments.go, orchestrator/global).
+UNASSIGNED = ("new", "pending")
 
 
 def state_of(task: Json) -> str:
     """new, pending, assigned, accepted, preparing, ready, starting, running, complete, failed, rejected, …."""
     return str((task.get("Status") or {}).get("State") or "new")
+
+
+def is_on_node(task: Json) -> bool:
+    """Whether a task has been sent to its node and has not ended."""
+    return state_of(task) not in (*UNASSIGNED, *ENDED)
 
 
 def time_of(task: Json) -> str:
@@ -29,4 +37,4 @@ def is_of(task: Json, spec: Json) -> bool:
 def unfinished_tasks(engine: EngineApi, node_id: str, deadline: Deadline) -> list[Json]:
     """The tasks that still run, or are about to, on a node."""
     tasks = persist(lambda: engine.tasks({"node": [node_id]}), deadline)
-    return [task for task in tasks if state_of(task) not in ENDED]
+    return [task for task in tasks if is_on_node(task)]

@@ -15,7 +15,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
-from proxmox_swarm.swarm.engine.tasks import ENDED, state_of
+from proxmox_swarm.swarm.engine.tasks import is_on_node
 from proxmox_swarm.swarm.objects import network_spec, network_users
 from proxmox_swarm.swarm.objects.network_spec import Fields
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
@@ -140,7 +140,7 @@ def _tasks_on(engine: EngineApi, network_id: str) -> list[str]:
         up[task["NodeID"]]
         for task in engine.tasks({})
         if task.get("NodeID") in up
-        and state_of(task) not in ENDED
+        and is_on_node(task)
         and any(one["Network"]["ID"] == network_id for one in task.get("NetworksAttachments") or [])
     ]
 

@@ -16,7 +16,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
-from proxmox_swarm.swarm.engine.tasks import ENDED, state_of
+from proxmox_swarm.swarm.engine.tasks import is_on_node
 from proxmox_swarm.swarm.services import placement
 from proxmox_swarm.swarm.services.local_volumes import local_volumes
 from proxmox_swarm.swarm.services.rollout import health
@@ -188,7 +188,7 @@ def _others(snapshot: Snapshot, service: Json, node: Json) -> list[Json]:
     return [
         task
         for task in snapshot.tasks
-        if task.get("NodeID") == node["ID"] and task.get("ServiceID") != service["ID"] and state_of(task) not in ENDED
+        if task.get("NodeID") == node["ID"] and task.get("ServiceID") != service["ID"] and is_on_node(task)
     ]
 
 

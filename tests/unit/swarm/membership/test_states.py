@@ -340,6 +340,17 @@ def test_tasks_that_do_not_end_stop_a_removal_before_the_node_leaves(world: Worl
     assert world["d"].state == "inactive"
 
 
+@pytest.mark.parametrize("state", ["new", "pending"])
+def test_a_task_that_was_never_assigned_does_not_stop_a_removal(world: World, state: str) -> None:
+    swarm = world.build(["a"], ["d"])
+    node = world.node_of(world["d"])
+    node.tasks = [{"ID": "t1", "ServiceID": "web", "DesiredState": "shutdown", "Status": {"State": state}}]
+    lifecycle.remove(
+        Swarm(world.targets("a"), swarm.id, world), MemberSpec(world.target("d"), "worker"), node.id, drain_timeout=5
+    )
+    assert world["d"].state == "inactive"
+
+
 def test_tasks_of_a_machine_that_died_a_moment_ago_are_not_waited_for(world: World) -> None:
     """The swarm has it as ready for some more seconds, and its tasks as running for a day."""
     swarm = world.build(["a"], ["d"])

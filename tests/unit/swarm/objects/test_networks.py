@@ -152,6 +152,16 @@ def test_the_ingress_network_is_replaced_while_no_service_publishes_on_it(site: 
     assert site.make("ingress", ingress=True, mtu=1400) != made
 
 
+def test_removal_does_not_wait_for_a_task_that_was_never_assigned(site: Site) -> None:
+    made = site.make()
+    del site.swarm.services[site.join(made)["ID"]]
+    (task,) = site.world.node_of(site.world["d"]).tasks
+    task.update(DesiredState="shutdown", Status={"State": "pending"})
+    began = site.world.now
+    site.remove(made)
+    assert site.world.now - began < 5
+
+
 def test_removal_waits_for_tasks_that_end_and_names_the_services_that_do_not(site: Site) -> None:
     made = site.make()
     service = site.join(made)

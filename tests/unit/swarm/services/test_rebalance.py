@@ -89,6 +89,21 @@ def test_what_is_skipped_and_why(world: World, swarm: FakeSwarm) -> None:
     assert updates(world) == []
 
 
+def test_a_task_that_was_never_assigned_takes_no_room(world: World, swarm: FakeSwarm) -> None:
+    def reserving(cpus: int) -> dict:
+        return {"Resources": {"Reservations": {"NanoCPUs": cpus * 10**9}}}
+
+    world.add_service(swarm, "web", {"d": 3, "e": 2})["Spec"]["TaskTemplate"] |= reserving(1)
+    for name in "abc":
+        pending = {"ID": f"big.{name}", "ServiceID": "big", "Spec": reserving(999), "Status": {"State": "pending"}}
+        world.node_of(world[name]).tasks.append(pending)
+    engine = world.engine(world.target("a"))
+    nodes = engine.nodes()
+    for node in nodes:
+        node["Description"]["Resources"] = {"NanoCPUs": 4 * 10**9}
+    assert [plan.name for plan in rebalance.uneven(engine.services(), engine.tasks({}), nodes)] == ["web"]
+
+
 def test_a_drained_node_gets_no_tasks(world: World, swarm: FakeSwarm) -> None:
     for name in "abce":
         node = world.node_of(world[name])
