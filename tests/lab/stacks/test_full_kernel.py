@@ -285,6 +285,9 @@ def cluster(swarm: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     debian.unpack(swarm, tmp_path_factory.mktemp("client"), "ceph-common")
     with ceph.running(swarm, tmp_path_factory.mktemp("ceph")) as running:
         yield running
+        # While the servers still run: the kernel would wait for them when the node ends, and the lab could not stop it.
+        unmount = "systemctl stop docker.socket docker 'mnt-*.automount' 'mnt-*.mount'"
+        swarm.everywhere(lambda address: swarm.ssh(address, unmount))
 
 
 def on_ceph(swarm: Project, user: str, key: str, *, stack: bool = False, **others: str) -> None:
