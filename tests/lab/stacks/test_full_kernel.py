@@ -285,7 +285,7 @@ def cluster(swarm: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     debian.unpack(swarm, tmp_path_factory.mktemp("client"), "ceph-common")
     with ceph.running(swarm, tmp_path_factory.mktemp("ceph")) as running:
         yield running
-        # While the servers still run: the kernel would wait for them when the node ends, and the lab could not stop it.
+        # Unmount before Ceph stops: a node that waits for Ceph's servers cannot be killed.
         unmount = "systemctl stop docker.socket docker 'mnt-*.automount' 'mnt-*.mount'"
         swarm.everywhere(lambda address: swarm.ssh(address, unmount))
 

@@ -8,8 +8,8 @@ from proxmox_swarm.swarm.engine.retry import persist
 
 #: A task in one of these states runs no more (swarmkit api/types.proto).
 ENDED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")
-#: The scheduler has not sent such a task to a node. That of a global service names its node nevertheless, and stays in
-#: this state after a drain (swarmkit manager/dispatcher/assignments.go, orchestrator/global).
+#: A task in one of these states has not been sent to a node. A global service's task already has a NodeID, and keeps
+#: its state when that node is drained (swarmkit manager/dispatcher/assignments.go, orchestrator/global).
 UNASSIGNED = ("new", "pending")
 
 

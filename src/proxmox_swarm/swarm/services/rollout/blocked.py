@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, state_of
 from proxmox_swarm.swarm.services.placement import may_run, room, takes_tasks
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.watch import Snapshot
@@ -25,7 +25,7 @@ def tasks_of(snapshot: Snapshot, service: Json) -> list[Json]:
     for task in tasks:
         if task.get("DesiredState") not in _WANTED:
             continue
-        if state_of(task) in ("new", "pending") or (place_of(task) in retried and health.is_coming(task)):
+        if state_of(task) in UNASSIGNED or (place_of(task) in retried and health.is_coming(task)):
             found.append(task)
         elif health.is_coming(task):
             return []

@@ -16,7 +16,7 @@ from typing import Any
 from proxmox_swarm.common.redact import redact
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.tasks import is_of, state_of
+from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, is_of, state_of
 from proxmox_swarm.swarm.services.placement import takes_tasks
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.service_spec import MODES, Mode
@@ -207,7 +207,7 @@ def _is_resting(service: Json, found: Sequence[Json], down: Collection[str]) -> 
     """Whether the last run in a slot ended well, as it is meant to, and nothing stands in the way of the next."""
     newest = found[0]
     if state_of(newest) != "complete":
-        waits = state_of(newest) in ("new", "pending", *_STARTING) and not error_of(newest)
+        waits = state_of(newest) in (*UNASSIGNED, *_STARTING) and not error_of(newest)
         if not waits or newest.get("NodeID") in down or len(found) == 1:
             return False
         newest = found[1]
