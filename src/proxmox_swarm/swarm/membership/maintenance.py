@@ -15,6 +15,7 @@ from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import MachineOff, OperationError, QuorumAtRisk, SwarmError
+from proxmox_swarm.swarm.engine.local import local_swarm
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.retry import persist
@@ -236,29 +237,45 @@ def _find_node(access: Access, target: Target, everyone: Sequence[Json]) -> Json
 
 
 def _await_back(swarm: Swarm, target: Target, node_id: str, key: str, limit: Deadline) -> None:
+    reason = ""
+
     def back() -> bool | None:
-        local = get_local_swarm_info(swarm.access, target)
-        if local is not None and local.state == "locked":
-            autolock.unlock(swarm.access, target, key)
-            return None
-        if local is None or local.state != "active" or local.error:
-            return None
-        try:
-            manager = swarm.manager(swarm.deadline(1))
-            node = nodes.find(manager.engine.nodes(), node_id)
-        except OperationError:
-            return None
-        if node is None or not nodes.is_ready(node) or (nodes.in_raft(node) and not nodes.reachable(node)):
-            return None
-        return True
+        nonlocal reason
+        reason = _not_back(swarm, target, node_id, key)
+        return None if reason else True
 
     if limit.poll(back, 0.2) is None:
         raise SwarmError(
             "waiting for the node to come back",
             target=str(target),
-            cause=f"it is not ready after {limit.seconds:.0f} s, and stays drained",
+            cause=f"it is not ready after {limit.seconds:.0f} s, and stays drained: {reason}",
             hint="Check `systemctl status docker` there, then run this again.",
         )
+
+
+def _not_back(swarm: Swarm, target: Target, node_id: str, key: str) -> str:
+    """Why the node is not ready yet; "" once it is. Unlocks a locked engine."""
+    try:
+        local = local_swarm(swarm.access.engine(target).info())
+    except OperationError as error:
+        return f"its engine does not answer ({_first_line(error)})"
+    if local.state == "locked":
+        autolock.unlock(swarm.access, target, key)
+    if local.state != "active" or local.error:
+        return f"its engine's swarm state is {local.state}" + (f" ({local.error})" if local.error else "")
+    try:
+        node = nodes.find(swarm.manager(swarm.deadline(1)).engine.nodes(), node_id)
+    except OperationError as error:
+        return f"no manager answers ({_first_line(error)})"
+    if node is None:
+        return f"the swarm no longer lists node {node_id}"
+    if not nodes.is_ready(node):
+        return f"the swarm lists it as {nodes.state_of(node)}"
+    return "the leader does not reach this manager" if nodes.in_raft(node) and not nodes.reachable(node) else ""
+
+
+def _first_line(error: OperationError) -> str:
+    return error.cause.partition("\n")[0] or error.action
 
 
 def _availability(value: str) -> Any:

@@ -234,6 +234,17 @@ def test_a_node_that_does_not_come_back_is_told_and_stays_drained(world: World) 
     assert node.spec["Availability"] == "drain"
 
 
+def test_the_error_of_a_node_that_does_not_come_back_has_what_its_engine_reports(world: World) -> None:
+    swarm = world.build(["a"], ["d"])
+    with pytest.raises(SwarmError, match="inactive"):
+        maintenance.with_node_drained(
+            Swarm(world.targets("a"), swarm.id, world),
+            world.target("d"),
+            lambda: world.engine(world.target("d")).swarm_leave(force=True),
+            **OUT,
+        )
+
+
 def test_tasks_that_do_not_end_keep_the_action_from_running(world: World) -> None:
     world.build(["a"], ["d"])
     world.node_of(world["d"]).tasks = [{"ID": "t", "ServiceID": "db", "Status": {"State": "running"}}]
