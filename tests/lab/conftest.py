@@ -13,6 +13,7 @@ import pytest
 from proxmox_swarm.lab import Lab
 from tests.lab import logs
 from tests.lab.costs import Costs
+from tests.lab.hosts.fleet import Fleet
 from tests.lab.project import Project
 from tests.lab.support import SEVEN, Site
 
@@ -93,6 +94,8 @@ def _end(folder: Path) -> None:
             for machine in lab.status()["machines"]:
                 if machine["status"] == "running":
                     lab.faults.crash(machine["vmid"])  # a shutdown waits for containers, and the disks go anyway
+            for host in lab.status().get("bareHosts", []):
+                lab.bare_hosts.stop(host["name"], cut=True)
     finally:
         lab.down()
         shutil.rmtree(folder)
@@ -104,6 +107,12 @@ def cluster(site: Site) -> Site:
     """The seven nodes, up."""
     site.make("up")
     return site
+
+
+@pytest.fixture(scope="module")
+def fleet(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Fleet:
+    """A running lab for bare hosts, and a project folder that does not exist yet."""
+    return Fleet(site, tmp_path_factory.mktemp("fleet") / "project")
 
 
 @pytest.fixture(scope="module")

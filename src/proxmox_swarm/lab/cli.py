@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
-from proxmox_swarm.lab import fault_cli
+from proxmox_swarm.lab import fault_cli, host_cli
 from proxmox_swarm.lab.control import ControlError, NotRunningError
 from proxmox_swarm.lab.image import ImageError
 from proxmox_swarm.lab.lab import Lab
@@ -19,6 +19,7 @@ from proxmox_swarm.lab.prerequisites import PrerequisiteError
 
 app = typer.Typer(no_args_is_help=True, add_completion=False, help=__doc__, pretty_exceptions_enable=False)
 app.add_typer(fault_cli.app, name="fault")
+app.add_typer(host_cli.app, name="host")
 
 
 def _say(text: str) -> None:
@@ -59,6 +60,9 @@ def status(as_json: Annotated[bool, typer.Option("--json", help="As JSON.")] = F
     print(f"lab       up in {lab.paths.root}, hosts {', '.join(up_hosts)}")
     rows = [_row(m) for m in found["machines"]]
     _table(["VMID", "NAME", "HOST", "STATE", "TAGS"], rows)
+    if bare := found.get("bareHosts"):
+        rows = [[host["name"], host["address"], host["user"], "on" if host["on"] else "off"] for host in bare]
+        _table(["BARE HOST", "ADDRESS", "USER", "POWER"], rows)
 
 
 def _row(machine: dict[str, Any]) -> list[str]:

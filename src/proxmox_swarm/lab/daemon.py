@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.common.file_lock import try_lock
-from proxmox_swarm.lab import control, machine_kind, machines, pve_version, supplies
+from proxmox_swarm.lab import bare_hosts, control, machine_kind, machines, pve_version, supplies
 from proxmox_swarm.lab.credentials import TOKEN_ID, Credentials
 from proxmox_swarm.lab.image.links import chosen, drop_unused, link_image, linked
 from proxmox_swarm.lab.network import DNS_SERVERS, HOSTS, REGISTRY, Network
@@ -68,7 +68,7 @@ class Daemon:
         faults = Faults()
         source = chosen(paths, supplied.image)
         boot_image = link_image(paths, source)
-        drop_unused(paths, storages, boot_image)
+        drop_unused(paths, storages, boot_image, bare_hosts.images(paths.bare_hosts))
         folders = {supplies.PACKAGES_PATH: supplied.packages.directory} if supplied.packages else {}
         self._images = ImageServer(DNS_SERVERS[0], folders=folders)
         self._images.offer(boot_image, source.sha512)
@@ -85,13 +85,17 @@ class Daemon:
         )  # fmt: skip
         self._ssh = HypervisorSsh(self._pve, self._credentials.host_key, self._credentials.public_key)
         self._hosts = HostPower(self._pve, self._ssh)
+        self._bare = bare_hosts.BareHosts(
+            paths.bare_hosts, self._machines, boot_image, self._credentials.public_key, self._publish_names
+        )
         self._control = control.Server(
             self._paths.control,
             {
                 "status": self._status, "stats": self._stats, "ready": self._wait_ready, "shutdown": self._shutdown,
                 "fault": self._add_fault, "clear": self._clear, "crash": self._crash, "link": self._link,
                 "host-up": self._host_up, "image": self._offer_image, "pve-version": self._read_pve_version,
-                "save": self._save,
+                "save": self._save, "bare-add": self._bare.add, "bare-start": self._bare.start,
+                "bare-stop": self._bare.stop, "bare-remove": self._bare.remove,
             },
         )  # fmt: skip
 
@@ -121,7 +125,9 @@ class Daemon:
             raise
         self._ready.set()
         log.info("ready")
-        background = asyncio.gather(asyncio.to_thread(self._schema.load), self._hosts.boot(), self._machines.boot())
+        background = asyncio.gather(
+            asyncio.to_thread(self._schema.load), self._hosts.boot(), self._machines.boot(), self._bare.boot()
+        )
         await self._end.wait()
         background.cancel()
         await self._stop()
@@ -142,7 +148,7 @@ class Daemon:
         timeout = _POWER_OFF_VM if isinstance(self._machines, QemuMachines) else _POWER_OFF
         await asyncio.gather(
             *(self._machines.shutdown(vmid, timeout) for vmid in running),
-            self._ssh.close(), self._images.stop(), self._dns.stop(), self._registry.stop(),
+            self._bare.close(), self._ssh.close(), self._images.stop(), self._dns.stop(), self._registry.stop(),
             return_exceptions=True,
         )  # fmt: skip
         await self._machines.close()
@@ -178,7 +184,7 @@ class Daemon:
         return {
             "ready": self._ready.is_set(), "error": self._error, "machines": guests, "pve": self._pve.power.pve_version,
             "hosts": {host: {"address": a, "up": not self._pve.faults.is_down(host)} for host, a in HOSTS.items()},
-            "faults": self._pve.faults.rules(), "stats": self._pve.record.counts,
+            "faults": self._pve.faults.rules(), "stats": self._pve.record.counts, "bareHosts": self._bare.status(),
         }  # fmt: skip
 
     async def _stats(self, _: Mapping[str, Any]) -> dict[str, Any]:
@@ -238,7 +244,7 @@ class Daemon:
     # -- names -------------------------------------------------------------------------------------------------------
 
     def _publish_names(self) -> None:
-        names = {**HOSTS, "registry": REGISTRY}
+        names = {**self._bare.names(), **HOSTS, "registry": REGISTRY}
         for vm in self._pve.state.vms.values():
             address = str(vm.config.get("ipconfig0", ""))
             for part in address.split(","):

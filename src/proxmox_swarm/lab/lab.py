@@ -18,8 +18,9 @@ from proxmox_swarm.lab.pve.faults import Kind
 
 Report = Callable[[str], None]
 #: What ``lab down --purge`` removes: machines, disks and every stack's state. Credentials and the registry stay.
-_PURGED = ("pve", "storage", "images", "state", "run", "log", "home", "known_hosts", "pulumi-home", "kernel")
+_PURGED = ("pve", "storage", "images", "state", "run", "log", "home", "known_hosts", "pulumi-home", "kernel", "bare")
 _SAVE_TIMEOUT = 600.0
+BARE_USER = "pi"
 
 
 def _silent(_: str) -> None:
@@ -63,6 +64,37 @@ class Faults:
         self._client.ask("clear", timeout=60.0)
 
 
+class BareHosts:
+    """Computers that the Proxmox VE API does not know. Each is a mapping with name, address, user, hostKey and on."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    def __getitem__(self, name: str) -> dict[str, Any]:
+        """One host as it is now."""
+        hosts: list[dict[str, Any]] = self._client.ask("status")["bareHosts"]
+        return {host["name"]: host for host in hosts}[name]
+
+    def add(self, name: str, address: str, *, user: str = BARE_USER, disk: Path | None = None) -> dict[str, Any]:
+        """Create a host and switch it on. Returns before it has booted."""
+        return dict(self._ask("add", name, disk, address=address, user=user))
+
+    def start(self, name: str, *, address: str | None = None, disk: Path | None = None) -> None:
+        """Switch a host on, with a new ``address``, or with the image file ``disk`` plugged in for this boot."""
+        self._ask("start", name, disk, address=address)
+
+    def stop(self, name: str, *, cut: bool = False) -> None:
+        """Shut a host down, or ``cut`` its power."""
+        self._ask("stop", name, cut=cut)
+
+    def remove(self, name: str) -> None:
+        """Delete a host and its disk."""
+        self._ask("remove", name)
+
+    def _ask(self, verb: str, name: str, disk: Path | None = None, **more: Any) -> Any:
+        return self._client.ask(f"bare-{verb}", timeout=90.0, name=name, disk=disk and str(disk.absolute()), **more)
+
+
 class Lab:
     """One lab, identified by its directory (default: ``$PROXMOX_SWARM_LAB``, else ``.lab`` in the project)."""
 
@@ -70,6 +102,7 @@ class Lab:
         self.paths = Paths((directory or default_directory()).absolute())
         self._client = Client(self.paths.control)
         self.faults = Faults(self._client)
+        self.bare_hosts = BareHosts(self._client)
 
     def up(
         self,

@@ -75,6 +75,11 @@ class Paths:
         return self.root / "storage"
 
     @property
+    def bare_hosts(self) -> Path:
+        """The disks of the bare hosts."""
+        return self.root / "bare"
+
+    @property
     def images(self) -> Path:
         """The machine images in use, by digest."""
         return self.root / "images"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -50,9 +51,9 @@ def linked(paths: Paths, path: Path) -> Path:
     return path
 
 
-def drop_unused(paths: Paths, storages: Storages, current: Path) -> None:
-    """Remove earlier images that neither a volume nor a file on a storage refers to."""
-    used = {str(current), *(volume.image or "" for volume in storages.state.volumes)}
+def drop_unused(paths: Paths, storages: Storages, current: Path, kept: Iterable[str] = ()) -> None:
+    """Remove earlier images that are not ``kept``, and that neither a volume nor a file on a storage refers to."""
+    used = {str(current), *kept, *(volume.image or "" for volume in storages.state.volumes)}
     for host in HOSTS:
         used |= {str(file.path.resolve()) for file in storages.files(host, "local")}
     for path in paths.images.iterdir():
