@@ -8,7 +8,7 @@ import pulumi
 
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.components.workloads import Workloads
-from proxmox_swarm.settings.model import Node
+from proxmox_swarm.settings.model import AnyNode
 
 
 def outputs(cluster: SwarmCluster, workloads: Workloads) -> dict[str, Any]:
@@ -35,11 +35,11 @@ def outputs(cluster: SwarmCluster, workloads: Workloads) -> dict[str, Any]:
         "unlockKey": pulumi.Output.secret(cluster.autolock.key),
         "previousUnlockKey": pulumi.Output.secret(cluster.autolock.previous_key),
         "dockerContext": f"docker context create {settings.marker} "
-        f"--docker host=ssh://{settings.access.user}@{settings.managers[0].address}",
+        f"--docker host=ssh://{settings.managers[0].user}@{settings.managers[0].address}",
     }
 
 
-def _node(cluster: SwarmCluster, node: Node) -> dict[str, Any]:
+def _node(cluster: SwarmCluster, node: AnyNode) -> dict[str, Any]:
     member = cluster.members[node.name]
     return {
         "name": node.name,

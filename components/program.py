@@ -66,8 +66,8 @@ async def declare() -> SwarmCluster:
         devices=last.devices,
         excluded_nodes=run.excluded,
         rekeyed=await ssh_keys.check(settings, recorded, run.excluded),
-        file_endings={name: rebuild.file_ending(node, recorded) for name, node in settings.nodes.items()},
-        file_stems={name: rebuild.file_stem(settings, name, recorded) for name in settings.nodes},
+        file_endings={name: rebuild.file_ending(node, recorded) for name, node in settings.vms.items()},
+        file_stems={name: rebuild.file_stem(settings, name, recorded) for name in settings.vms},
         folders=glusterfs.folders(settings, planned.services),
         engines=await engine_upgrade.find(settings, recorded) if last.established else None,
     )

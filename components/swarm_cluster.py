@@ -31,7 +31,7 @@ class SwarmCluster(pulumi.ComponentResource):
         name: str,
         settings: Settings,
         *,
-        endpoint: str,  # of Proxmox VE
+        endpoint: str = "",  # of Proxmox VE; only VMs need it
         established: bool,  # whether the swarm exists; decides the order, and changes no resource
         existing_nodes: Container[str] | None = None,  # the nodes that are in the swarm; None for all
         update_first: Sequence[str] = (),  # nodes that lead the rolling order
@@ -125,7 +125,7 @@ class SwarmCluster(pulumi.ComponentResource):
         """One node, for ``NodeCommand`` and other resources of your own. Raises UnknownNode."""
         if (node := self.nodes.get(name)) is None:
             raise UnknownNode(name, self.nodes)
-        user, ready = self.settings.access.user, [node.member, *node.installing]
+        user, ready = node.spec.user, [node.member, *node.installing]
         return NodeRef(name, node.spec.address, user, node.machine.host_key, node.member.engine_id, ready)
 
     def run_after_up(self, services: Sequence[Service]) -> None:

@@ -26,7 +26,7 @@ def before_join(node: SwarmNode, after: Resources) -> Resources:
         node.managers if node.established else [],
         node.options(after),
         open=settings.os.firewall.open,
-        nodes={name: [nic.address for nic in other.nics] for name, other in settings.nodes.items()},
+        nodes={name: other.addresses for name, other in settings.nodes.items()},
         data_path_port=settings.cluster.data_path_port,
         shared_address=settings.cluster.virtual_ip is not None,
         files=bool(settings.glusterfs) or None,

@@ -27,9 +27,9 @@ def before_join(node: SwarmNode, after: Resources) -> Resources:
         node.name,
         node.at,
         node.options(after),
-        folder=_folder(node.spec),
+        folder=_folder(settings.vms[node.name]),
         servers=settings.file_servers,
-        bricks={name: _brick(node.spec, name) for name in settings.glusterfs},
+        bricks={name: _brick(settings.vms[node.name], name) for name in settings.glusterfs},
         install_timeout=settings.deadlines.boot,
     )
     return [server]
@@ -59,7 +59,9 @@ def volumes(
             name,
             [node.address for node in servers],
             pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=after)),
-            bricks=[f"{settings.storage_address(node.spec)}:{_brick(node.spec, name)}" for node in servers],
+            bricks=[
+                f"{settings.storage_address(node.spec)}:{_brick(settings.vms[node.name], name)}" for node in servers
+            ],
             folders=folders.get(name, []),
             clients=[settings.storage_address(node) for node in settings.nodes.values()],
         )

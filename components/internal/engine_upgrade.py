@@ -28,7 +28,8 @@ async def find(settings: Settings, recorded: Recorded) -> Upgrade | None:
     cluster_id = next((entry.get("cluster_id") for entry in recorded.of("Cluster").values()), None)
     # A node that is rebuilt gets its engine with its new machine, an older one too.
     generations = {name: entry["generation"] for name, entry in recorded.of("FirstBoot").items()}
-    staying = [node.name for node in settings.nodes.values() if generations.get(node.name, 1) == node.generation]
+    # An existing host keeps its own engine.
+    staying = [node.name for node in settings.vms.values() if generations.get(node.name, 1) == node.generation]
     asked = [target(hosts[name]) for name in staying if name in hosts and hosts[name].get("docker") != version]
     if not asked or not cluster_id:
         return None

@@ -56,7 +56,7 @@ class Recorded:
         root: Outputs = next(
             (r["outputs"] for urn, r in self.resources.items() if "::pulumi:pulumi:Stack::" in urn), {}
         )
-        return {node["name"]: node["host"] for node in root.get("nodes") or []}
+        return {node["name"]: node["host"] for node in root.get("nodes") or [] if "host" in node}
 
     def _named(self, suffix: str, within: str = _CLUSTER) -> dict[str, Outputs]:
         split = ((*urn.rpartition("::"), entry) for urn, entry in self.resources.items())

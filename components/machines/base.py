@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 import pulumi
 
-from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.settings.model import AnyNode, Settings
 
 Resources = Sequence[pulumi.Resource]
 
@@ -26,6 +26,10 @@ class Capacity(NamedTuple):
 
     cpu: int
     memory: float
+
+
+#: The largest size that the settings accept, so that no reservation is refused for a machine of unknown size.
+UNKNOWN_CAPACITY = Capacity(512, 4096)
 
 
 class Platform(Protocol):
@@ -75,7 +79,7 @@ class Machine(ABC):
     #: The ``disk`` input of ``HostState``, if there is a data disk. Set by ``declare``.
     data_disk: dict[str, Any] | None = None
 
-    def __init__(self, settings: Settings, node: Node) -> None:
+    def __init__(self, settings: Settings, node: AnyNode) -> None:
         self.settings = settings
         self.node = node
 
@@ -86,14 +90,14 @@ class Machine(ABC):
         return {
             "node": node.name,
             "address": node.address,
-            "user": self.settings.access.user,
+            "user": node.user,
             "host_key": self.host_key,
         }
 
     @property
     def capacity(self) -> Capacity:
-        """The declared size, which reservations are checked against."""
-        return Capacity(self.node.cpu, self.node.memory)
+        """The size that reservations are checked against."""
+        return UNKNOWN_CAPACITY
 
     @property
     def lane(self) -> Lane:

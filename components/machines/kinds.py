@@ -3,19 +3,32 @@
 from __future__ import annotations
 
 from proxmox_swarm.components.machines.base import Machine
-from proxmox_swarm.components.machines.proxmox.vms import CreatedVm, ImportedVm
+from proxmox_swarm.components.machines.existing_host import ExistingHost
+from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.proxmox import endpoint
-from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.settings.model import AnyNode, HostNode, Settings
 
 
-def machine_for(settings: Settings, node: Node) -> Machine:
+def machine_for(settings: Settings, node: AnyNode) -> Machine:
     """Return the machine that the settings declare for a node. Registers no resource."""
+    if isinstance(node, HostNode):
+        return ExistingHost(settings, node)
+    from proxmox_swarm.components.machines.proxmox.vms import CreatedVm, ImportedVm  # loads the Proxmox VE SDK
+
     return (ImportedVm if node.adopted else CreatedVm)(settings, node)
+
+
+def declared_nodes(settings: Settings) -> list[DeclaredNode]:
+    """The nodes as the capacity checks need them."""
+    return [
+        DeclaredNode(m.node.name, m.node.role, m.node.availability, m.node.labels, *m.capacity, m.adopted)
+        for m in (machine_for(settings, node) for node in settings.nodes.values())
+    ]
 
 
 def find_endpoint(settings: Settings) -> str:
     """The ``endpoint`` argument of ``SwarmCluster``: the first Proxmox VE endpoint that answers."""
-    return endpoint.first_answering(settings.proxmox.endpoints)
+    return endpoint.first_answering(settings.proxmox.endpoints) if settings.vms else ""
 
 
 def has_credentials() -> bool:

@@ -57,6 +57,7 @@ STACK_COMMANDS = [
     "lab/stacks/test_volume_move",
     "lab/stacks/test_image_updates",
 ]
+HOSTS = ["lab/hosts/*"]
 TOOLS = ["contract/*", "lab/lab/test_production_preview"]
 
 #: Tests by the start of a changed file's path, without `PACKAGE`; the longest match counts.
@@ -153,6 +154,7 @@ AREAS = {
     "host/ssh/": ["lab/nodes/test_node_unreachable", "lab/up/test_first_up"],
     "host/system_update": PACKAGES,
     "lab/": [*LAB, *JOURNEYS],
+    **dict.fromkeys(["lab/bare_hosts", "lab/host_cli", "components/machines/existing_host"], HOSTS),
     "lab/image/": [*LAB, *JOURNEYS],
     "lab/machines/": [*LAB, *JOURNEYS],
     "lab/pve/": [*LAB, *SETUP, "lab/nodes/test_done_in_proxmox"],

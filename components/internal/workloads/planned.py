@@ -14,8 +14,7 @@ from typing import Any
 import pulumi
 
 from proxmox_swarm.components.features import firewall
-from proxmox_swarm.components.machines.base import Machine
-from proxmox_swarm.components.machines.kinds import machine_for
+from proxmox_swarm.components.machines.kinds import declared_nodes
 from proxmox_swarm.components.stack_config import encrypted_env
 from proxmox_swarm.compose import capacity, policy
 from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
@@ -47,7 +46,7 @@ def plan(settings: Settings) -> Planned:
 
     See :mod:`proxmox_swarm.compose.capacity` and :mod:`proxmox_swarm.compose.policy`.
     """
-    nodes = [_declared(machine_for(settings, node)) for node in settings.nodes.values()]
+    nodes = declared_nodes(settings)
     specs = _read(settings, nodes)
     services = {name: body for spec in specs.values() for name, body in spec.services.items()}
     refused, advised = policy.judge(settings, specs)
@@ -89,16 +88,3 @@ def _require_encryption(settings: Settings, specs: Mapping[str, StackSpec]) -> N
             f"network {', '.join(encrypted)} is encrypted, which needs Docker Engine {network_spec.FLOOR} or newer "
             f"(CVE-2026-92542). Set docker.version to {network_spec.FLOOR}"
         )
-
-
-def _declared(machine: Machine) -> capacity.DeclaredNode:
-    node = machine.node
-    return capacity.DeclaredNode(
-        name=node.name,
-        role=node.role,
-        availability=node.availability,
-        labels=node.labels,
-        cpu=machine.capacity.cpu,
-        memory=machine.capacity.memory,
-        adopted=machine.adopted,
-    )

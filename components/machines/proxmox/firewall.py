@@ -31,7 +31,7 @@ def make(
         tag=settings.marker,
         machine=machine,
         open=wanted.open,
-        nodes=sorted(nic.address for other in settings.nodes.values() for nic in other.nics),
+        nodes=sorted(address for other in settings.nodes.values() for address in other.addresses),
         data_path_port=settings.cluster.data_path_port,
         shared_address=settings.cluster.virtual_ip is not None,
         files=bool(settings.glusterfs),

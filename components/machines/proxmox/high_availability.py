@@ -69,7 +69,7 @@ def keep_apart(
     are declared on one host, or one is not under HA with rules.
     """
     kept = [resource for resource in managers if resource is not None]
-    homes = {node.host for node in settings.managers if node.ha and node.ha.group is None}
+    homes = {node.host for node in settings.manager_vms if node.ha and node.ha.group is None}
     if 1 < len(kept) == len(managers) == len(homes) < len(settings.proxmox.hosts):
         _rule(settings, "managers", kept, provider, parent, type="resource-affinity", affinity="negative")
 

@@ -23,25 +23,25 @@ def examine(
         endpoints = list(dict.fromkeys([endpoint, *settings.proxmox.endpoints]))
         client = Client(endpoints, insecure=settings.proxmox.insecure)
         located = whereabouts(settings, client)
-        used = {node.host for node in settings.nodes.values()} | {vm["nodeName"] for vm in recorded.vms.values()}
+        used = {node.host for node in settings.vms.values()} | {vm["nodeName"] for vm in recorded.vms.values()}
         offline = absent(client, {*used, *homes.values(), *located.values()})
         problems = list(_offline(settings, recorded, excluded, offline, located))
         problems += [*_failover(settings, client), *_start_order(settings, client)]
         if preview and not offline:  # in `up` the claims ask
             problems += _taken(settings, recorded, client)
         warnings: list[str] = []
-        for node in settings.nodes.values():
+        for node in settings.vms.values():
             if node.devices and node.name not in excluded and node.host not in offline:
                 for text, blocks in _devices(settings, node, recorded, client):
                     (problems if blocks else warnings).append(text)
         for name, host in located.items():
-            node = settings.nodes[name]
+            node = settings.vms[name]
             if homes.get(name) == node.host != host and name not in excluded and node.host not in offline:
                 warnings.append(_migrated(node, host, recorded, client))
                 problems += _restart_elsewhere(settings, node, host, recorded, client)
     except ProxmoxError as error:
         # Services can be deployed without Proxmox VE. A move and a renamed host look the same.
-        moving = [name for name, node in settings.nodes.items() if homes.get(name, node.host) != node.host]
+        moving = [name for name, node in settings.vms.items() if homes.get(name, node.host) != node.host]
         if moving and not preview:
             return [f"the host of {', '.join(moving)} has changed, and Proxmox VE cannot be asked: {error}"], []
         return [], [f"hosts, HA and rights were not checked: {error}"]
@@ -52,7 +52,7 @@ def _homes(settings: Settings, recorded: Recorded) -> dict[str, str]:
     """The host that each existing node was built for: that of its first-boot file, which no migration moves."""
     vms, snippets = recorded.vms, recorded.snippets
     homes = {name: snippets.get(name, vms[name])["nodeName"] for name in recorded.of("Claim") if name in vms}
-    return homes | {name: node.host for name, node in settings.nodes.items() if node.adopted and name in homes}
+    return homes | {name: node.host for name, node in settings.vms.items() if node.adopted and name in homes}
 
 
 def _offline(
@@ -65,14 +65,14 @@ def _offline(
     """A program cannot exclude resources or edit the state, which is what these hosts need."""
     up = f"`proxmox-swarm up --stack {settings.stack}`"
     homes, vms = _homes(settings, recorded), recorded.vms
-    for name, node in settings.nodes.items():
+    for name, node in settings.vms.items():
         if node.host in offline and homes.get(name) != node.host:
             yield (
                 f"{name} is declared on {node.host}, which {offline[node.host]}: it cannot be created there now. Declare "
                 f"it on another host, or remove it until {node.host} is back"
             )
     for name, home in homes.items():
-        now, declared = located.get(name), settings.nodes[name].host if name in settings.nodes else None
+        now, declared = located.get(name), settings.vms[name].host if name in settings.vms else None
         host = next((host for host in (vms[name]["nodeName"], home, now) if host in offline), None)
         if host is None:
             continue
@@ -101,7 +101,7 @@ def _offline(
 def _taken(settings: Settings, recorded: Recorded, client: Client) -> Iterator[str]:
     """New ids and addresses that the node's claim would find in use."""
     claims = recorded.of("Claim")
-    for name, node in settings.nodes.items():
+    for name, node in settings.vms.items():
         claim = claims.get(name, {})
         ids, held = [node.vm_id, *([node.data.holder_id] if node.data else [])], claim.get("addresses") or []
         addresses = [nic.address for nic in node.nics]

@@ -15,10 +15,10 @@ def renames(settings: Settings, claims: Claims) -> dict[str, str]:
     """The new name of each node that has ``renamedFrom`` and is still recorded under another name, by that name."""
     owners = {int(claim["vm_ids"][0]): name for name, claim in claims.items() if claim.get("vm_ids")}
     found = {}
-    for name, node in settings.nodes.items():
+    for name, node in settings.vms.items():
         old = owners.get(node.vm_id)
         # After a second rename, renamedFrom may still be the first name.
-        if node.renamed_from and name not in claims and old and (old == node.renamed_from or old not in settings.nodes):
+        if node.renamed_from and name not in claims and old and (old == node.renamed_from or old not in settings.vms):
             found[old] = name
     return found
 
@@ -31,9 +31,9 @@ def conflicts(settings: Settings, claims: Claims, machines: Container[str]) -> I
         if name in machines
         for held in (*claim.get("vm_ids", ()), *claim.get("addresses", ()))
     }
-    for name, node in settings.nodes.items():
+    for name, node in settings.vms.items():
         old = node.renamed_from
-        if old and old in claims and old not in settings.nodes and name not in claims:
+        if old and old in claims and old not in settings.vms and name not in claims:
             yield (
                 f"{name} is renamed from {old}, which is VM {int(claims[old]['vm_ids'][0])}, but has id {node.vm_id}. "
                 "Keep the id in the `up` that renames it"
@@ -49,7 +49,7 @@ def conflicts(settings: Settings, claims: Claims, machines: Container[str]) -> I
             if holders.get(label, name) != name:
                 taken.setdefault(holders[label], []).append(label)
         for other, labels in taken.items():
-            is_rename = other not in settings.nodes and name not in claims
+            is_rename = other not in settings.vms and name not in claims
             yield f"{name} has {' and '.join(labels)} of {other}. " + (
                 _rename(node, other, claims[other])
                 if is_rename

@@ -40,7 +40,7 @@ class HostImages:
                 # The timeout means nothing to a finished download, so it is no reason for an update.
                 opts=pulumi.ResourceOptions(parent=parent, provider=provider, ignore_changes=["uploadTimeout"]),
             )
-            for host in dict.fromkeys(node.host for node in settings.nodes.values() if not node.adopted)
+            for host in dict.fromkeys(node.host for node in settings.vms.values() if not node.adopted)
         }
 
     def on(self, host: str) -> pve.download.File:

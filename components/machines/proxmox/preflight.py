@@ -49,7 +49,7 @@ def _renamed_nodes(settings: Settings, recorded: Recorded) -> Iterator[str]:
 def moved_data_disks(settings: Settings, recorded: Recorded) -> Iterator[str]:
     """Pulumi would replace the VM that owns the disk."""
     hosts, vms = recorded.of("HostState"), recorded.vms
-    for name, node in settings.nodes.items():
+    for name, node in settings.vms.items():
         place = str((hosts.get(name, {}).get("disk") or {}).get("place"))
         found = re.fullmatch(r"(\S+) on (\S+), VM (\d+)", place)
         if node.data is None or found is None or (holder := vms.get(node.data.holder_name)) is None:
@@ -68,7 +68,7 @@ def protected(settings: Settings, recorded: Recorded) -> Iterator[str]:
         return
     vms = recorded.vms
     for name in recorded.of("Claim"):
-        node = settings.nodes.get(name)
+        node = settings.vms.get(name)
         if node is None:
             going, what = name, f"{name} is not in the settings any more: its VM, its data disk and all volumes there"
         elif node.data is None and holder_name(name) in vms:
@@ -85,7 +85,7 @@ def abandoned_rebuilds(settings: Settings, recorded: Recorded) -> Iterator[str]:
     """A failed rebuild leaves the VM's first-boot file waiting for deletion. Going back would upload it, then delete it."""
     first_boots, vms, last_hosts = recorded.of("FirstBoot"), recorded.vms, recorded.declared_hosts
     for name, snippet in recorded.snippets.items():
-        node, first_boot, used = settings.nodes.get(name), first_boots.get(name), rebuild.file_of(vms.get(name, {}))
+        node, first_boot, used = settings.vms.get(name), first_boots.get(name), rebuild.file_of(vms.get(name, {}))
         if node is None or first_boot is None or not used:
             continue
         unfinished = (

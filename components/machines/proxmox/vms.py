@@ -7,16 +7,24 @@ from typing import Any, cast
 
 import pulumi
 
-from proxmox_swarm.components.machines.base import Context, Lane, Machine, Resources
+from proxmox_swarm.components.machines.base import Capacity, Context, Lane, Machine, Resources
 from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.components.machines.proxmox.platform import ProxmoxPlatform, vm_address
 from proxmox_swarm.components.machines.proxmox.virtual_machine import VirtualMachine, VirtualMachineArgs
 from proxmox_swarm.providers.nodes.first_boot import FirstBoot
 from proxmox_swarm.settings import schema
+from proxmox_swarm.settings.model import Node
 
 
 class ProxmoxVm(Machine):
     """What created and imported VMs have in common."""
+
+    node: Node
+
+    @property
+    def capacity(self) -> Capacity:
+        """The VM's size."""
+        return Capacity(self.node.cpu, self.node.memory)
 
     @property
     def lane(self) -> Lane:
@@ -88,7 +96,7 @@ class ImportedVm(ProxmoxVm):
         """Refuse the Proxmox VE firewall: its rules would filter nothing on network cards that are left as they are."""
         firewall = self.settings.os.firewall
         if firewall is not None and firewall.proxmox:
-            imported = [node.name for node in self.settings.nodes.values() if node.adopted]
+            imported = [node.name for node in self.settings.vms.values() if node.adopted]
             raise pulumi.RunError(
                 f"os.firewall.proxmox cannot be turned on: imported machines keep their network cards as they are "
                 f"({', '.join(imported)}). Rebuild them with `generation: 2`, or take the key away"

@@ -126,8 +126,8 @@ def _nodes(state: Json, outputs: Json) -> tuple[DeclaredNode, ...]:
             DeclaredNode(
                 name=name,
                 address=target.address,
-                host=node["host"],
-                vm_id=node["vmId"],
+                host=node.get("host", ""),
+                vm_id=node.get("vmId"),
                 role=declared["role"],
                 availability=declared["availability"],
                 labels=dict(declared["labels"] or {}),

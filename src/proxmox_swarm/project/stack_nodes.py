@@ -13,7 +13,7 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings
-from proxmox_swarm.settings.model import Node
+from proxmox_swarm.settings.model import AnyNode
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.status.report import DeclaredNode
 
@@ -55,8 +55,7 @@ class StackNodes:
 
         One that no `up` has brought up has no host key.
         """
-        user = self.settings.access.user
-        places = [self.targets.get(n.name, Target(n.name, n.address, user, "")) for n in self.settings.managers]
+        places = [self.targets.get(n.name, Target(n.name, n.address, n.user, "")) for n in self.settings.managers]
         known = {(place.node, place.address) for place in places}
         return places + [r.target for r in self.recorded if (r.target.node, r.target.address) not in known]
 
@@ -64,7 +63,7 @@ class StackNodes:
     def manager_machines(self) -> list[tuple[str, int]]:
         """The name and VM id of every machine where a manager may run, recorded ones first."""
         recorded = [(manager.target.node, manager.vm_id) for manager in self.recorded if manager.vm_id is not None]
-        return list(dict.fromkeys([*recorded, *((node.name, node.vm_id) for node in self.settings.managers)]))
+        return list(dict.fromkeys([*recorded, *((node.name, node.vm_id) for node in self.settings.manager_vms)]))
 
     @property
     def declared(self) -> list[DeclaredNode]:
@@ -96,12 +95,13 @@ class StackNodes:
             )
         return ""
 
-    def _declared(self, node: Node) -> DeclaredNode:
+    def _declared(self, node: AnyNode) -> DeclaredNode:
+        vm = self.settings.vms.get(node.name)
         return DeclaredNode(
             name=node.name,
             address=node.address,
-            host=node.host,
-            vm_id=node.vm_id,
+            host=vm.host if vm else "",
+            vm_id=vm.vm_id if vm else None,
             role=node.role,
             availability=node.availability,
             labels=dict(node.labels),
@@ -126,7 +126,7 @@ def of_outputs(settings: Settings, outputs: Mapping[str, Any]) -> StackNodes:
     keys = outputs["sshHostKeys"]
     recorded = tuple(
         RecordedManager(
-            Target(node["name"], node["address"], settings.access.user, keys.get(node["name"], "")), node["vmId"]
+            Target(node["name"], node["address"], settings.access.user, keys.get(node["name"], "")), node.get("vmId")
         )
         for node in outputs.get("nodes") or []
         if node["role"] == "manager"
@@ -138,7 +138,7 @@ def node_targets(settings: Settings, outputs: Mapping[str, Any]) -> dict[str, Ta
     """Each declared node's SSH address with the host key in the stack's outputs."""
     keys = outputs["sshHostKeys"]
     return {
-        node.name: Target(node.name, node.address, settings.access.user, keys[node.name])
+        node.name: Target(node.name, node.address, node.user, keys[node.name], node.port)
         for node in settings.nodes.values()
         if node.name in keys
     }

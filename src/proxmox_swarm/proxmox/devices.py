@@ -47,7 +47,7 @@ def _problem(
             f"plug the device in, or correct the mapping under {_MENU}",
         )
     available = sum(f"node={node.host}" in text.split(",") for text in entry["map"])
-    neighbours = (other for other in settings.nodes.values() if other.host == node.host)
+    neighbours = (other for other in settings.vms.values() if other.host == node.host)
     users = [other.name for other in neighbours for used in other.devices.get(kind, ()) if used == name]
     if len(users) > available:
         problem = f"{node.host} has {available}, and it is declared for {', '.join(users)}"

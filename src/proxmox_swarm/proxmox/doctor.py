@@ -47,10 +47,10 @@ def examine(settings: Settings, version: str, ask: Ask, user: str = "USER") -> I
         elif members[host].get("status") != "online":
             yield Finding(f"host {host}", "offline", "start it; or go on without it: `up` leaves out what is on it")
         else:
-            nodes = [node for node in settings.nodes.values() if node.host == host]
+            nodes = [node for node in settings.vms.values() if node.host == host]
             if "maxmem" in members[host]:  # told to those alone who have Sys.Audit, which is not needed otherwise
                 yield _memory(host, members[host], nodes)
-            yield from _storages(settings, host, [n for n in settings.nodes.values() if n.vm_id not in guests], ask)
+            yield from _storages(settings, host, [n for n in settings.vms.values() if n.vm_id not in guests], ask)
             yield from _bridges(host, nodes, ask)
             for node in nodes:
                 yield from devices.examine(settings, node, ask)
@@ -96,8 +96,8 @@ def _firewall(settings: Settings, ask: Ask) -> Iterator[Finding]:
 
 def _ids(settings: Settings, guests: Mapping[int, str]) -> Finding:
     """VM ids that somebody else has."""
-    wanted = {node.vm_id: node.name for node in settings.nodes.values()}
-    wanted |= {node.data.holder_id: node.data.holder_name for node in settings.nodes.values() if node.data}
+    wanted = {node.vm_id: node.name for node in settings.vms.values()}
+    wanted |= {node.data.holder_id: node.data.holder_name for node in settings.vms.values() if node.data}
     taken = [
         f"{vm_id} is '{guests[vm_id]}'" for vm_id, name in wanted.items() if guests.get(vm_id, name) not in (name, "")
     ]
@@ -106,7 +106,7 @@ def _ids(settings: Settings, guests: Mapping[int, str]) -> Finding:
 
 def _addresses(settings: Settings, guests: Mapping[int, str], used: Iterator[tuple[str, int]]) -> Finding:
     """Addresses of nodes to be made that somebody else is configured with; ``used`` is read only where there are any."""
-    missing = {nic.address: node for node in settings.nodes.values() if node.vm_id not in guests for nic in node.nics}
+    missing = {nic.address: node for node in settings.vms.values() if node.vm_id not in guests for nic in node.nics}
     taken = [
         f"{address} of {missing[address].name} is that of guest {vm_id} {guests[vm_id]}".rstrip()
         for address, vm_id in (used if missing else ())
@@ -155,7 +155,7 @@ def _storages(settings: Settings, host: str, missing: Sequence[Node], ask: Ask) 
         else:
             free = int(found.get("avail", 0)) / GIB
             room = _sizes(missing if found.get("shared") else own).get(name, 0)
-            if name == keys.images and len(own) == sum(node.host == host for node in settings.nodes.values()):
+            if name == keys.images and len(own) == sum(node.host == host for node in settings.vms.values()):
                 room += IMAGE  # no node is there yet, so nor is the image
             short = f"{free:.0f} GiB free, and what is to be made there may grow to {room}" if room > free else ""
             yield Finding(what, short, "make room, or declare smaller disks or another storage")

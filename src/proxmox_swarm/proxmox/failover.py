@@ -14,7 +14,7 @@ BOOT = "boot disk"
 
 def obstacles(settings: Settings, version: str, ask: Ask) -> Iterator[Finding]:
     """What was looked at, for each node that is to be under HA; nothing is asked where there is none. Raises ProxmoxError."""
-    nodes = [node for node in settings.nodes.values() if node.ha]
+    nodes = [node for node in settings.vms.values() if node.ha]
     if not nodes:
         return
     shared = _shared(ask)

@@ -12,9 +12,9 @@ from proxmox_swarm.settings.model import Settings
 def examine(settings: Settings, ask: Ask) -> Iterator[Finding]:
     """The image on each host that is online and needs it, the agent of each machine that runs."""
     online = {entry["node"] for entry in ask("nodes") if entry.get("status") == "online"}
-    for host in sorted(online & {node.host for node in settings.nodes.values() if not node.adopted}):
+    for host in sorted(online & {node.host for node in settings.vms.values() if not node.adopted}):
         yield _image(settings, host, ask)
-    ours = {(node.vm_id, node.name) for node in settings.nodes.values() if not node.adopted}
+    ours = {(node.vm_id, node.name) for node in settings.vms.values() if not node.adopted}
     for guest in ask("cluster/resources", type="vm"):
         if (guest["vmid"], guest.get("name")) in ours and guest.get("status") == "running" and guest["node"] in online:
             yield _agent(guest["name"], f"nodes/{guest['node']}/qemu/{guest['vmid']}", ask)

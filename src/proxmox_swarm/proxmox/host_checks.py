@@ -34,7 +34,7 @@ def examine(settings: Settings, host: str, shell: Shell, new: Sequence[Node]) ->
     own = [node for node in new if node.host == host]
     checks: dict[str, Callable[[str], Finding]] = {}
     checks[f"other storages of {host}"] = lambda what: _storages(what, host, shell)
-    if settings.os.dns is None and any(node.host == host and not node.adopted for node in settings.nodes.values()):
+    if settings.os.dns is None and any(node.host == host and not node.adopted for node in settings.vms.values()):
         checks[f"name servers of {host}"] = lambda _: _name_servers(host, shell, own)
     if own:
         checks[f"addresses of the new nodes on {host}"] = lambda what: _addresses(what, shell, own)

@@ -42,6 +42,6 @@ def whereabouts(settings: Settings, client: Client) -> dict[str, str]:
     guests = {guest.vm_id: guest for guest in client.guests()}
     return {
         name: guest.host
-        for name, node in settings.nodes.items()
+        for name, node in settings.vms.items()
         if (guest := guests.get(node.vm_id)) and (settings.marker in guest.tags or guest.name == name)
     }

@@ -46,7 +46,7 @@ def checks(settings: Settings, renew: str = "proxmox-swarm setup") -> Iterator[F
         if not (found[0].problem and urlsplit(endpoint).hostname in silent):
             yield from found
     ids, names = {guest.vm_id for guest in guests}, {guest.name for guest in guests}
-    new = [node for node in settings.nodes.values() if node.vm_id not in ids and node.name not in names]
+    new = [node for node in settings.vms.values() if node.vm_id not in ids and node.name not in names]
     online = [name for name in settings.proxmox.hosts if name in members and name not in off]
     yield from _hosts(settings, online, client, new)
     try:

@@ -55,7 +55,7 @@ def wanted(settings: Settings, version: str) -> Mapping[str, list[str]]:
         if role not in found.setdefault(path, []):
             found[path].append(role)
 
-    if any(node.ha for node in settings.nodes.values()):
+    if any(node.ha for node in settings.vms.values()):
         add("/", "SwarmHA")
     if orders_start(settings):
         add("/", "SwarmStartup")
@@ -64,7 +64,7 @@ def wanted(settings: Settings, version: str) -> Mapping[str, list[str]]:
     for host in settings.proxmox.hosts.values():
         for name in (host.images, host.snippets):
             add(f"/storage/{name}", "SwarmFiles")
-    for node in settings.nodes.values():
+    for node in settings.vms.values():
         if node.cpu_type.startswith(_OWN_MODEL):
             model = f"/mapping/cpu/{node.cpu_type.removeprefix(_OWN_MODEL)}"
             add(model if release(version) >= _MAPPED_MODELS else "/nodes", "SwarmModels")
@@ -80,11 +80,11 @@ def wanted(settings: Settings, version: str) -> Mapping[str, list[str]]:
 
 def orders_start(settings: Settings) -> bool:
     """Whether we give any machine a start order."""
-    return any(node.startup and not node.adopted for node in settings.nodes.values())
+    return any(node.startup and not node.adopted for node in settings.vms.values())
 
 
 def _datastores(settings: Settings, node: str) -> Iterator[str]:
-    declared = settings.nodes[node]
+    declared = settings.vms[node]
     yield str(declared.datastore)
     if declared.data:
         yield declared.data.datastore

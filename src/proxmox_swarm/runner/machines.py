@@ -1,6 +1,6 @@
 """Everything that the runner and the general commands need from Proxmox VE.
 
-These functions work on the nodes that are VMs (:func:`vm_nodes`) or on the VMs in a state. They connect only if there
+These functions work on the nodes that are VMs (``Settings.vms``) or on the VMs in a state. They connect only if there
 is a VM to ask about, so callers need no special case for other nodes. Unless stated otherwise they raise ProxmoxError.
 """
 
@@ -22,20 +22,15 @@ from proxmox_swarm.proxmox.hosts import absent, whereabouts
 from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.proxmox.power import power_of
 from proxmox_swarm.runner.state import VM, Json, claims, host_of, name_of, resources_of, unfinished_vms, vm_id_of
-from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.settings.model import Settings
 
 #: Variables for a preview without credentials: the provider requires a token, and never uses it.
 PLACEHOLDER_CREDENTIALS = {"PROXMOX_VE_API_TOKEN": endpoint.PLACEHOLDER_TOKEN}
 
 
-def vm_nodes(settings: Settings) -> Mapping[str, Node]:
-    """The declared nodes that are VMs, by name."""
-    return settings.nodes
-
-
 def declared_hosts(settings: Settings) -> dict[str, str]:
     """The declared Proxmox VE host of each VM, by node."""
-    return {name: node.host for name, node in vm_nodes(settings).items()}
+    return {name: node.host for name, node in settings.vms.items()}
 
 
 def offline_hosts(settings: Settings, hosts: Collection[str]) -> dict[str, str]:
@@ -67,7 +62,7 @@ def replacement_endpoint(settings: Settings, recorded: Sequence[str]) -> str | N
 
 def missing_prerequisites(settings: Settings) -> list[str]:
     """What Proxmox VE lacks for creating the VMs, each with its fix."""
-    if not vm_nodes(settings):
+    if not settings.vms:
         return []
     from proxmox_swarm.proxmox.doctor import examine  # only a first run needs it
 
@@ -88,7 +83,7 @@ def start(settings: Settings, names: Sequence[str], say: Callable[[str], None]) 
     failed: list[str] = []
     for name in names:
         try:
-            guest = _require_own_vm(settings, name, guests.get(settings.nodes[name].vm_id))
+            guest = _require_own_vm(settings, name, guests.get(settings.vms[name].vm_id))
             now = client.status(guest)  # the list is seconds old
             if now["status"] == "running" and now.get("qmpstatus") != "prelaunch":  # as a backup starts one that is off
                 say(f"{name}: runs already ({guest})")
@@ -103,7 +98,7 @@ def start(settings: Settings, names: Sequence[str], say: Callable[[str], None]) 
 
 def _require_own_vm(settings: Settings, name: str, guest: Guest | None) -> Guest:
     """Return the guest if it is this node's VM. Raises CommandError."""
-    vm_id = settings.nodes[name].vm_id
+    vm_id = settings.vms[name].vm_id
     if guest is None:
         raise CommandError(f"{name}: Proxmox VE has no machine {vm_id}; `{hints.up(settings.stack)}` makes it")
     # A machine that was just made has no name in the list yet.
@@ -118,7 +113,7 @@ def locked_disk_holders(settings: Settings, state: Json) -> list[str]:
     Raises ProxmoxError.
     """
     made = {name_of(resource) for resource in resources_of(state) if resource["type"] == VM}
-    disks = [node.data for node in vm_nodes(settings).values() if node.data]
+    disks = [node.data for node in settings.vms.values() if node.data]
     owners = {disk.holder_id: disk.holder_name for disk in disks if disk.holder_name in made}
     if not owners:
         return []

@@ -33,7 +33,7 @@ def update(stack: Stack, settings: Settings, state: Json, also: Callable[[Json],
         for vm in own_vms(deployment):
             record_option(vm, UNREFERENCED, False)  # older states have the provider's default
             if name_of(vm) == node_of(vm):
-                node = settings.nodes.get(name_of(vm))
+                node = settings.vms.get(name_of(vm))
                 record_option(vm, PURGE, node is None or node.purged_on_rebuild)
         also(deployment)
         return deployment != before

@@ -57,12 +57,12 @@ def workstation() -> Facts:
 
 def stack(settings: Settings) -> Facts:
     """The shape of a stack's settings."""
-    nics = {nic.network: nic for node in settings.nodes.values() for nic in node.nics}
+    nics = {nic.network: nic for node in settings.vms.values() for nic in node.nics}
     return {
         "hosts": len(settings.proxmox.hosts),
         "managers": len(settings.managers),
         "workers": len(settings.workers),
-        "data disks": sum(node.data is not None for node in settings.nodes.values()),
+        "data disks": sum(node.data is not None for node in settings.vms.values()),
         "image format": settings.proxmox.image.kind,
         "networks": [{"tagged": n.vlan is not None, "prefix": n.prefix, "mtu": n.mtu} for n in nics.values()],
         "insecure": settings.proxmox.insecure,
@@ -100,7 +100,7 @@ def _all_storages(host: Shell) -> list[Facts]:
 def nodes(settings: Settings, targets: Mapping[str, Target], ask: Ask) -> list[Facts]:
     """Each node's VM and, if it runs, the node's own facts."""
     found = []
-    for name, node in settings.nodes.items():
+    for name, node in settings.vms.items():
         facts: Facts = {"node": name, "host": node.host}
         try:
             facts["vm"] = _only(VM_STATUS, ask(f"nodes/{node.host}/qemu/{node.vm_id}/status/current"))
@@ -126,7 +126,7 @@ def failed_tasks(settings: Settings, ask: Ask) -> list[Facts]:
 
 def shapes(settings: Settings, ask: Ask) -> Facts:
     """Field names and types of the API's answers, without any value: the lab's API can be compared with them."""
-    node = settings.managers[0]
+    node = settings.manager_vms[0]
     host, vm = "nodes/{host}", "nodes/{host}/qemu/{vm}"
     paths = ("version", "nodes", "cluster/resources", f"{host}/storage", f"{host}/network", f"{host}/tasks")
     found = {}

@@ -14,7 +14,7 @@ from proxmox_swarm.settings import Settings
 
 def vm_ids(settings: Settings) -> list[int]:
     """The ids of all VMs, those of the nodes before those that own their data disks."""
-    nodes = settings.nodes.values()
+    nodes = settings.vms.values()
     return [*(node.vm_id for node in nodes), *(node.data.holder_id for node in nodes if node.data)]
 
 
@@ -66,7 +66,7 @@ def remove(client: Client, settings: Settings) -> None:
 
 def disks(client: Client, settings: Settings) -> Iterator[tuple[str, str]]:
     """Host and volume of each disk that belongs to one of the cluster's VM ids."""
-    for host, storage in dict.fromkeys((node.host, node.datastore) for node in settings.nodes.values()):
+    for host, storage in dict.fromkeys((node.host, node.datastore) for node in settings.vms.values()):
         for volume in client.read(f"nodes/{host}/storage/{storage}/content", content="images"):
             if int(volume.get("vmid") or 0) in vm_ids(settings):
                 yield host, volume["volid"]

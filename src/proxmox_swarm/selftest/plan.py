@@ -86,8 +86,10 @@ def choose(
     probe: Probe | None = None,
 ) -> Plan:
     """Plan a cluster beside ``stack``. Raises CommandError, ProxmoxError."""
+    if not stack.vms:
+        raise CommandError(f"selftest creates VMs like those of stack {stack.stack}, which has only existing hosts")
     config = inherited(project, stack.stack)
-    model = stack.managers[0]
+    model = (*stack.manager_vms, *stack.vms.values())[0]
     hosts = _hosts(stack, wishes)
     config["proxmox"]["hosts"] = {name: config["proxmox"]["hosts"][name] for name in hosts}
     guests = ask("cluster/resources", type="vm")
@@ -112,7 +114,7 @@ def choose(
             "ip": {network: found[number] for network, found in addresses.items()},
             # The token may have no rights on the host's default datastore if no node uses it.
             "datastore": next(
-                (node.datastore for node in stack.nodes.values() if node.host == host),
+                (node.datastore for node in stack.vms.values() if node.host == host),
                 stack.proxmox.hosts[host].datastore,
             ),
         }
@@ -149,7 +151,7 @@ def inherited(project: Path, stack: str) -> Config:
 
 def describe(settings: Settings) -> Iterator[str]:
     """Describe what the cluster uses, for the confirmation."""
-    for node in settings.nodes.values():
+    for node in settings.vms.values():
         addresses = ", ".join(nic.address for nic in node.nics)
         yield (
             f"  VM {node.vm_id} {node.name} on {node.host}: {node.role}, {addresses}, {node.cpu} CPUs, "
@@ -167,7 +169,7 @@ def _hosts(stack: Settings, wishes: Options) -> list[str]:
         raise CommandError(f"stack {stack.stack} declares no host {', '.join(unknown)}; it has: {known}")
     if len(wishes.hosts) > wishes.nodes:
         raise CommandError(f"--host is given {len(wishes.hosts)} times, and the test cluster has {wishes.nodes} nodes")
-    used = [node.host for node in (*stack.managers, *stack.workers)]
+    used = [node.host for node in (*stack.manager_vms, *stack.vms.values())]
     names = list(wishes.hosts or dict.fromkeys([*used, *stack.proxmox.hosts]))
     return [names[number % len(names)] for number in range(wishes.nodes)]
 
@@ -207,7 +209,7 @@ def _addresses(
         if used := [address for address in asked if address in taken] or probe(nic, asked):
             raise CommandError(f"{', '.join(used)} is in use or declared by stack {stack.stack}. Give another --ip")
         return asked
-    candidates = islice((str(a) for a in _after_nodes(stack.nodes, nic, subnet) if str(a) not in taken), PROBED)
+    candidates = islice((str(a) for a in _after_nodes(stack.vms, nic, subnet) if str(a) not in taken), PROBED)
     found: list[str] = []
     while batch := list(islice(candidates, wishes.nodes - len(found))):
         answers = probe(nic, batch)

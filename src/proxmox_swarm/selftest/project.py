@@ -108,7 +108,7 @@ class Project:
         keys = {r["outputs"]["node"]: r["outputs"]["host_public_key"] for r in recorded if r["type"] == FIRST_BOOT}
         return {
             name: Target(name, node.address, settings.access.user, keys[name])
-            for name, node in settings.nodes.items()
+            for name, node in settings.vms.items()
             if name in keys
         }
 

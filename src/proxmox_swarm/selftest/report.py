@@ -56,11 +56,11 @@ class Report:
 
     def add_settings(self, project: Path, settings: Settings) -> None:
         """Describe the stack, and learn its names and secrets."""
-        nodes, hosts = settings.nodes.values(), settings.proxmox.hosts.values()
+        nodes, hosts = settings.vms.values(), settings.proxmox.hosts.values()
         add = self.names.add
         add("host", [*settings.proxmox.hosts, *(host.ssh[0] for host in hosts if host.ssh)])
         add("host", [urlsplit(endpoint).hostname for endpoint in settings.proxmox.endpoints])
-        add("node", settings.nodes)
+        add("node", settings.vms)
         add("storage", [name for h in hosts for name in (h.datastore, h.images, h.snippets, *h.datastores)])
         add("network", [nic.network for node in nodes for nic in node.nics])
         add("bridge", [nic.bridge for node in nodes for nic in node.nics])

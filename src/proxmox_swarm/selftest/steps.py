@@ -64,7 +64,7 @@ class Cluster:
         self._project, self._plan, self._client, self._say = project, plan, client, say
         self._settings = plan.settings()
         self._config = workload.with_image(copy.deepcopy(plan.config))
-        self._nodes = list(self._settings.nodes.values())
+        self._nodes = list(self._settings.vms.values())
         self._manager = self._nodes[0]
         #: The node with the data disk: it is resized and rebuilt.
         self._subject = next(node for node in self._nodes if node.data)
@@ -75,7 +75,7 @@ class Cluster:
         """Create the nodes from the image."""
         self._up()
         self._wait_for_swarm(self._nodes)
-        return f"{', '.join(self._settings.nodes)} ready in the swarm"
+        return f"{', '.join(self._settings.vms)} ready in the swarm"
 
     def nodes(self) -> str:
         """Check cloud-init and the guest agent, and what ``doctor`` checks on nodes."""
@@ -273,7 +273,7 @@ class Cluster:
     def _reach_all(self, client: Node, server: Node) -> None:
         def check() -> str:
             result = self._service(client).names(server.address)
-            if result.get("names") == sorted(self._settings.nodes):
+            if result.get("names") == sorted(self._settings.vms):
                 return ""
             detail = result.get("error") or f"only {', '.join(result['names'])} answered"
             return f"requests from {client.name} to port {workload.PUBLISHED} of {server.name}: {detail}"

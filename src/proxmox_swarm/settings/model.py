@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from graphlib import TopologicalSorter
+from typing import ClassVar
 
 from pydantic import SecretStr
 
@@ -58,6 +60,11 @@ class Node(schema.Node):
         return self.nics[0].address
 
     @property
+    def addresses(self) -> list[str]:
+        """The address on each network."""
+        return [nic.address for nic in self.nics]
+
+    @property
     def data(self) -> DataDisk | None:
         """The data disk, where the node has one."""
         if self.holder_id is None:
@@ -77,6 +84,29 @@ class Node(schema.Node):
         return "" if found == self.address else found
 
 
+class HostNode(schema.ExistingHost):
+    """One swarm node on an existing host: its keys, and those of its pool under them."""
+
+    name: str
+
+    #: The host's interfaces and disks are not declared, and it existed before the stack.
+    nics: ClassVar[tuple[Nic, ...]] = ()
+    data: ClassVar[None] = None
+    adopted: ClassVar[bool] = True
+
+    @property
+    def addresses(self) -> list[str]:
+        """The one address that the stack knows."""
+        return [self.address]
+
+    def data_path_address(self, _network: str) -> str:
+        """Always "": overlay traffic uses the host's one address."""
+        return ""
+
+
+AnyNode = Node | HostNode
+
+
 @dataclass(frozen=True)
 class Settings:
     """Everything one stack declares.
@@ -87,8 +117,9 @@ class Settings:
 
     project: str
     stack: str
+    #: without endpoints and hosts if the section is not written
     proxmox: schema.Proxmox
-    nodes: Mapping[str, Node]
+    nodes: Mapping[str, AnyNode]
     access: schema.Access
     os: schema.Os
     docker: schema.Docker
@@ -112,6 +143,16 @@ class Settings:
         if isinstance(secret, FromCommand):
             raise TypeError(f"secret {name} comes from a command: use components.stack_config.read_settings()")
         return secret.get_secret_value() if isinstance(secret, SecretStr) else None
+
+    @cached_property
+    def vms(self) -> Mapping[str, Node]:
+        """The nodes that are VMs on Proxmox VE."""
+        return {name: node for name, node in self.nodes.items() if isinstance(node, Node)}
+
+    @cached_property
+    def hosts(self) -> Mapping[str, HostNode]:
+        """The nodes that are existing hosts."""
+        return {name: node for name, node in self.nodes.items() if isinstance(node, HostNode)}
 
     @property
     def stacks_in_order(self) -> tuple[str, ...]:
@@ -139,7 +180,7 @@ class Settings:
         )
         return (*self.os.mounts, *shared)
 
-    def storage_address(self, node: Node) -> str:
+    def storage_address(self, node: AnyNode) -> str:
         """The address for files: on the network for storage if all nodes are on it, else the first one."""
         found = [nic.address for other in self.nodes.values() for nic in other.nics if nic.network == STORAGE]
         own = next((nic.address for nic in node.nics if nic.network == STORAGE), node.address)
@@ -151,11 +192,16 @@ class Settings:
         return f"{self.project}-{self.stack}".lower()
 
     @property
-    def managers(self) -> tuple[Node, ...]:
+    def managers(self) -> tuple[AnyNode, ...]:
         """The managers in the order of :attr:`nodes`."""
         return tuple(n for n in self.nodes.values() if n.role == "manager")
 
     @property
-    def workers(self) -> tuple[Node, ...]:
+    def manager_vms(self) -> tuple[Node, ...]:
+        """The managers that are VMs."""
+        return tuple(n for n in self.vms.values() if n.role == "manager")
+
+    @property
+    def workers(self) -> tuple[AnyNode, ...]:
         """The workers in the order of :attr:`nodes`."""
         return tuple(n for n in self.nodes.values() if n.role == "worker")

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from pydantic import SecretStr, TypeAdapter, ValidationError
 
@@ -15,7 +15,7 @@ from proxmox_swarm.settings.errors import Path, Problem, did_you_mean, listed, s
 from proxmox_swarm.settings.schema.types import HostName, Keys, Name, RegistryHost, StackName
 from proxmox_swarm.settings.schema.workloads import SecretSource
 from proxmox_swarm.settings.secret_commands import FromCommand
-from proxmox_swarm.settings.translate import alias, translate, unknown_key
+from proxmox_swarm.settings.translate import alias, missing_key, translate, unknown_key
 
 SECTIONS: Mapping[str, str] = {
     "proxmox": "object",
@@ -39,9 +39,14 @@ SECTIONS: Mapping[str, str] = {
 }
 """The top-level keys, with the type that Pulumi's config schema gives each."""
 
+#: The sections that a stack needs, unless all its nodes are existing hosts.
+_FOR_VMS = ("proxmox", "networks", "access")
 _REQUIRED = ("proxmox", "networks", "nodes", "access")
+#: What a stack without a ``proxmox`` section has. Only VMs read the image.
+NO_PROXMOX = schema.Proxmox.model_construct(endpoints=[], hosts={}, image=None)  # type: ignore[arg-type]
 
 Model = TypeVar("Model", bound=Keys)
+Spec = TypeVar("Spec", bound=schema.Node | schema.ExistingHost)
 
 
 @dataclass(frozen=True)
@@ -58,6 +63,20 @@ class NodeDraft:
         return self.paths.get(name, ("nodes", self.name, alias(schema.Node, name)))
 
 
+@dataclass(frozen=True)
+class HostDraft:
+    """An existing host with its pool's settings under its own. The fields are those of :class:`NodeDraft`."""
+
+    name: str
+    spec: schema.ExistingHost
+    paths: Mapping[str, Path]
+    known: bool
+
+    def path(self, name: str) -> Path:
+        """Where the value of a field was written."""
+        return self.paths.get(name, ("nodes", self.name, alias(schema.ExistingHost, name)))
+
+
 @dataclass
 class Draft:
     """What could be read, and what was wrong with the rest."""
@@ -66,7 +85,9 @@ class Draft:
     proxmox: schema.Proxmox | None = None
     networks: dict[str, schema.Network] = field(default_factory=dict)
     network_names: frozenset[str] = frozenset()
+    #: The nodes that are VMs. ``members`` has all nodes.
     nodes: dict[str, NodeDraft] = field(default_factory=dict)
+    hosts: dict[str, HostDraft] = field(default_factory=dict)
     all_nodes: bool = False
     access: schema.Access | None = None
     os: schema.Os | None = None
@@ -83,6 +104,11 @@ class Draft:
     stacks: dict[str, schema.Stack] = field(default_factory=dict)
 
     @property
+    def members(self) -> dict[str, NodeDraft | HostDraft]:
+        """The VMs and the existing hosts."""
+        return {**self.nodes, **self.hosts}
+
+    @property
     def mac_seed(self) -> str | None:
         """proxmox.macSeed, if that section could be read."""
         return self.proxmox.mac_seed if self.proxmox else None
@@ -94,12 +120,17 @@ def parse(config: Mapping[str, object]) -> Draft:
     problems = draft.problems
     problems += [unknown_key((str(name),), tuple(SECTIONS)) for name in config if name not in SECTIONS]
     pools_make_nodes = numbered.makes_any(config.get("pools"))
+    has_vms = pools_make_nodes or not _only_hosts(config.get("nodes"))
+    if not has_vms:  # Pulumi.yaml's default for a section that is not written is {}
+        config = {name: value for name, value in config.items() if name not in _FOR_VMS or value != {}}
     for name in _REQUIRED:
-        if name not in config and not (name == "nodes" and pools_make_nodes):
+        if name not in config and (has_vms if name in _FOR_VMS else not pools_make_nodes):
             problems.append(Problem((name,), None, "missing", _accepted_section(name)))
 
     draft.proxmox = _section(schema.Proxmox, config, "proxmox", problems)
-    draft.access = _section(schema.Access, config, "access", problems)
+    draft.access = _section(schema.Access, config if has_vms else {"access": {}, **config}, "access", problems)
+    if has_vms and draft.access is not None and not draft.access.keys:
+        problems.append(missing_key(schema.Access, ("access",), "keys"))
     draft.os = _section(schema.Os, config, "os", problems)
     draft.docker = _section(schema.Docker, config, "docker", problems)
     draft.cluster = _section(schema.Cluster, config, "cluster", problems)
@@ -120,17 +151,27 @@ def parse(config: Mapping[str, object]) -> Draft:
     written = _mapping(config, "nodes", problems, may_be_empty=pools_make_nodes)
     raw_nodes = numbered.with_numbered(written, pools, draft.proxmox, problems)
     for name, value in raw_nodes.items():
-        node = _entry(schema.Node, HostName, ("nodes", name), value, problems)
-        if node is not None:
-            draft.nodes[name] = _with_pool(name, node, pools, problems)
+        if _is_host(value):
+            if host := _entry(schema.ExistingHost, HostName, ("nodes", name), value, problems):
+                draft.hosts[name] = HostDraft(name, *_with_pool(name, host, pools, problems))
+        elif node := _entry(schema.Node, HostName, ("nodes", name), value, problems):
+            draft.nodes[name] = NodeDraft(name, *_with_pool(name, node, pools, problems))
+    members = draft.members
     draft.all_nodes = (
-        bool(raw_nodes)
-        and None not in pools.values()
-        and all(n in draft.nodes and draft.nodes[n].known for n in raw_nodes)
+        bool(raw_nodes) and None not in pools.values() and all(n in members and members[n].known for n in raw_nodes)
     )
     draft.glusterfs = _entries(schema.SharedVolume, Name, config, "glusterfs", problems)
     _workloads(config, draft)
     return draft
+
+
+def _is_host(node: object) -> bool:
+    """Whether a node, as it is written, is an existing host. With an ``id``, ``address`` is a mistake for ``ip``."""
+    return isinstance(node, Mapping) and "address" in node and "id" not in node
+
+
+def _only_hosts(nodes: object) -> bool:
+    return isinstance(nodes, Mapping) and bool(nodes) and all(map(_is_host, nodes.values()))
 
 
 def _workloads(config: Mapping[str, object], draft: Draft) -> None:
@@ -176,8 +217,10 @@ def _entries(
 
 
 def _with_pool(
-    name: str, node: schema.Node, pools: Mapping[str, schema.Pool | None], problems: list[Problem]
-) -> NodeDraft:
+    name: str, node: Spec, pools: Mapping[str, schema.Pool | None], problems: list[Problem]
+) -> tuple[Spec, dict[str, Path], bool]:
+    """The node over its pools, where each value was written, and whether the pools could be read."""
+    model = type(node)
     if node.pool not in pools:
         problems.append(
             Problem(
@@ -190,17 +233,18 @@ def _with_pool(
         )
     values: dict[str, Any] = {}
     paths: dict[str, Path] = {}
-    layers: list[tuple[Path, schema.Pool | None]] = [(("pools", "default"), pools["default"])]
+    layers: list[tuple[Path, Keys | None]] = [(("pools", "default"), pools["default"])]
     if node.pool != "default":
         layers.append((("pools", node.pool), pools.get(node.pool)))
     layers.append((("nodes", name), node))
-    for path, layer in layers:
-        for key in layer.model_fields_set & schema.Node.model_fields.keys() if layer is not None else ():
+    usable = [(path, layer) for path, layer in layers if layer is not None]
+    for path, layer in usable:
+        for key in layer.model_fields_set & model.model_fields.keys():
             value = getattr(layer, key)
             values[key] = {**values.get(key, {}), **value} if key == "labels" else value
-            paths[key] = (*path, alias(schema.Node, key))
-    spec = schema.Node.model_construct(_fields_set=set(values), **values)
-    return NodeDraft(name, spec, paths, known=all(layer is not None for _, layer in layers))
+            paths[key] = (*path, alias(model, key))
+    spec = model.model_construct(_fields_set=set(values), **values)
+    return cast(Spec, spec), paths, len(usable) == len(layers)
 
 
 def _section(model: type[Model], config: Mapping[str, object], name: str, problems: list[Problem]) -> Model | None:

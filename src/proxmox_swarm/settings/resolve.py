@@ -10,8 +10,8 @@ from proxmox_swarm.settings import limits, rules, schema
 from proxmox_swarm.settings.derive import mac_address, natural
 from proxmox_swarm.settings.errors import SettingsError
 from proxmox_swarm.settings.includes import with_includes
-from proxmox_swarm.settings.model import Nic, Node, Settings
-from proxmox_swarm.settings.parse import Draft, NodeDraft, parse
+from proxmox_swarm.settings.model import AnyNode, HostNode, Nic, Node, Settings
+from proxmox_swarm.settings.parse import NO_PROXMOX, Draft, HostDraft, NodeDraft, parse
 from proxmox_swarm.settings.rules.networks import DEFAULT_ADDRESS_POOL, addresses
 
 
@@ -38,8 +38,7 @@ def resolve(config: Mapping[str, object], *, project: str, stack: str) -> Settin
     if problems:
         raise SettingsError(problems, project=project, stack=stack)
     if not (
-        draft.proxmox
-        and draft.access
+        draft.access
         and draft.os
         and draft.docker
         and draft.cluster
@@ -49,16 +48,19 @@ def resolve(config: Mapping[str, object], *, project: str, stack: str) -> Settin
         and draft.policy
     ):
         raise AssertionError("a piece of the settings is missing and nothing was reported")
-    nodes = {name: _node(draft, draft.proxmox, draft.nodes[name]) for name in sorted(draft.nodes, key=natural)}
+    proxmox, user = draft.proxmox or NO_PROXMOX, draft.access.user
+    vms = {name: _node(draft, proxmox, node, user) for name, node in draft.nodes.items()}
+    hosts = {name: _host(host, user) for name, host in draft.hosts.items()}
+    nodes: dict[str, AnyNode] = {name: vms.get(name) or hosts[name] for name in sorted(draft.members, key=natural)}
     return Settings(
         project=project,
         stack=stack,
-        proxmox=draft.proxmox,
+        proxmox=proxmox,
         nodes=nodes,
         access=draft.access,
         os=draft.os,
         docker=draft.docker,
-        cluster=_cluster(draft.cluster, nodes),
+        cluster=_cluster(draft.cluster, vms),
         deadlines=draft.deadlines,
         rolling=draft.rolling,
         guards=draft.guards,
@@ -71,7 +73,11 @@ def resolve(config: Mapping[str, object], *, project: str, stack: str) -> Settin
     )
 
 
-def _node(draft: Draft, proxmox: schema.Proxmox, node: NodeDraft) -> Node:
+def _host(host: HostDraft, user: str) -> HostNode:
+    return HostNode.model_construct(**{**dict(host.spec), "name": host.name, "user": host.spec.user or user})
+
+
+def _node(draft: Draft, proxmox: schema.Proxmox, node: NodeDraft, user: str) -> Node:
     spec = node.spec
     nics = []
     for name, _, address in addresses(draft, node):
@@ -90,7 +96,8 @@ def _node(draft: Draft, proxmox: schema.Proxmox, node: NodeDraft) -> Node:
             )
         )
     datastore = spec.datastore or proxmox.hosts[spec.host].datastore
-    return Node.model_construct(**{**dict(spec), "name": node.name, "datastore": datastore, "nics": tuple(nics)})
+    filled = {"name": node.name, "datastore": datastore, "nics": tuple(nics), "user": user, "port": 22}
+    return Node.model_construct(**{**dict(spec), **filled})
 
 
 def _cluster(written: schema.Cluster, nodes: Mapping[str, Node]) -> schema.Cluster:
@@ -98,7 +105,7 @@ def _cluster(written: schema.Cluster, nodes: Mapping[str, Node]) -> schema.Clust
     filled = {
         "address_pool": written.address_pool or [DEFAULT_ADDRESS_POOL],
         # "" for each node's own first network.
-        "data_path": written.data_path or ("" if len(first_networks) > 1 else next(iter(first_networks))),
+        "data_path": written.data_path or ("" if len(first_networks) != 1 else next(iter(first_networks))),
     }
     return written.model_copy(update=filled)
 

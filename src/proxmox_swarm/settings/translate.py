@@ -76,6 +76,12 @@ def translate(model: type[Keys], path: Path, error: ValidationError) -> Iterator
             yield Problem(where, shown, _why(detail), accepted, _hint(kind, value))
 
 
+def missing_key(model: type[Keys], path: Path, name: str) -> Problem:
+    """The problem of a key that only some stacks require."""
+    extra = cast(dict[str, str], model.model_fields[name].json_schema_extra)
+    return Problem((*path, alias(model, name)), None, "missing", extra["accepted"], f"Example: {extra['example']}")
+
+
 def _why(detail: ErrorDetails) -> str:
     kind = detail["type"]
     context = detail.get("ctx", {})

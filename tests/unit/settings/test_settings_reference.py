@@ -37,6 +37,7 @@ def test_every_mapping_inside_another_has_its_own_table() -> None:
 
 def test_every_key_of_the_example_stacks_is_on_the_page(repository: Path) -> None:
     tables = {path: keys_of(model) for path, model in models().items()}
+    del tables["nodes.<host>"]  # these stacks have only VMs
     for file in ("Pulumi.prod.yaml", "Pulumi.lab.yaml"):
         config = yaml.safe_load((repository / file).read_text())["config"]
         for path, keys in tables.items():
@@ -72,7 +73,7 @@ def test_the_default_is_accepted_or_explained(model: type[BaseModel], name: str,
         assert "default" not in says or says["otherwise"]
     elif kind(says) == "duration":  # held in seconds, written with a unit
         assert accept(model, name, says["otherwise"]) == default
-    else:
+    elif "required" not in says["otherwise"]:
         accept(model, name, default)
 
 

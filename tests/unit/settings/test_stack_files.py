@@ -195,4 +195,4 @@ def test_pulumi_yaml_types_every_top_level_key(repository: Path) -> None:
         assert value["description"]
         assert ("items" in value) == (value["type"] == "array")
         # A typed key without a default is required by Pulumi itself.
-        assert ("default" in value) == (key not in ("proxmox", "networks"))
+        assert "default" in value, key

@@ -11,9 +11,11 @@ from proxmox_swarm.settings.model import Settings
 
 def breaches(settings: Settings) -> Iterator[Breach]:
     """Find managers that share a host or are not protected from deletion."""
-    most = -(-len(settings.managers) // len(settings.proxmox.hosts))
+    if not settings.manager_vms:
+        return
+    most = -(-len(settings.manager_vms) // len(settings.proxmox.hosts))
     by_host: dict[str, list[str]] = defaultdict(list)
-    for node in settings.managers:
+    for node in settings.manager_vms:
         by_host[node.host].append(node.name)
         if len(by_host[node.host]) > most:
             others = ", ".join(by_host[node.host][:-1])

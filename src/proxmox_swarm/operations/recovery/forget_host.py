@@ -153,7 +153,7 @@ def _remove_from_state(stack: Stack, host: str) -> Path:
 
 def _print_next_step(settings: Settings, stack: Stack, host: str, lost: Lost, say: Say) -> None:
     up = hints.up(stack.name)
-    still = [name for name in lost.nodes if name in settings.nodes and settings.nodes[name].host == host]
+    still = [name for name in lost.nodes if name in settings.vms and settings.vms[name].host == host]
     if still:
         say(
             f"next: in Pulumi.{stack.name}.yaml declare {', '.join(still)} on another host, or take out what is not to come "

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.components.machines.kinds import declared_nodes
 from proxmox_swarm.compose import capacity, policy
 from proxmox_swarm.operations.secrets import set_secret
 from proxmox_swarm.project.catalog import files
@@ -72,10 +73,7 @@ def _settings_with(found: Addition, file: Path, stack: str) -> Settings:
 def _check(project: Path, settings: Settings) -> None:
     """The checks of a preview that need no cluster: the Compose files, ports, placement and policy."""
     specs = read_compose_files(project, settings)
-    nodes = [
-        capacity.DeclaredNode(node.name, node.role, node.availability, node.labels, node.cpu, node.memory, node.adopted)
-        for node in settings.nodes.values()
-    ]
+    nodes = declared_nodes(settings)
     services = {name: body for spec in specs.values() for name, body in spec.services.items()}
     refused, _ = policy.judge(settings, specs)
     if objections := [*capacity.objections(services, nodes), *refused]:

@@ -28,7 +28,7 @@ def would_delete_vm(settings: Settings, state: Json, excluded: Collection[str]) 
     root = next((r for r in resources_of(state) if r["type"] == "pulumi:pulumi:Stack"), {})
     datastores = {node["name"]: node.get("datastore") for node in (root.get("outputs") or {}).get("nodes") or []}
     for vm in vms:
-        node = settings.nodes.get(str(node_of(vm)))
+        node = settings.vms.get(str(node_of(vm)))
         if node is None or (name_of(vm) != node.name and node.data is None):
             return True
         if name_of(vm) == node.name and (
@@ -48,7 +48,7 @@ def roll_back(settings: Settings, state: Json, excluded: Collection[str], unused
     """
     changed = False
     for vm in own_vms(state):
-        node, built = settings.nodes.get(name_of(vm)), rebuild.built_for(str(vm.get("replacementTrigger")))
+        node, built = settings.vms.get(name_of(vm)), rebuild.built_for(str(vm.get("replacementTrigger")))
         if node is None or built is None or node.name in excluded:
             continue
         own = [r for r in resources_of(state) if node_of(r) == node.name]

@@ -170,6 +170,15 @@ def mount_source(value: str) -> str:
     return value
 
 
+def host_address(value: str) -> str:
+    """An IPv4 address, or a DNS name in lower case."""
+    if "@" in value or ":" in value:
+        refuse("an IPv4 address or a name alone: the account goes into `user`, and the port into `port`")
+    if re.fullmatch(r"[0-9.]+", value):
+        return str(ipv4(value))
+    return value.lower() if is_word("domain name", value) else refuse("not an IPv4 address or a DNS name")
+
+
 def ssh_address(value: object) -> tuple[str, int]:
     """``host`` or ``host:port``; an IPv6 address is in brackets."""
     if found := re.fullmatch(r"\[([0-9A-Fa-f:.]+)\](?:(:)(.*))?", text(value)):

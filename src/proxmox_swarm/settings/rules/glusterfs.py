@@ -27,6 +27,9 @@ def _nodes(draft: Draft, path: Path, names: list[str]) -> Iterator[Problem]:
         node = draft.nodes.get(name)
         if name in names[:index]:
             yield Problem((*path, index), show(name), "listed twice", "three nodes")
+        elif name in draft.hosts:
+            why = "an existing host has no data disk to keep files on"
+            yield Problem((*path, index), show(name), why, "a VM with `data`. Existing hosts can mount the volume")
         elif node is None:
             if draft.all_nodes:
                 yield Problem(

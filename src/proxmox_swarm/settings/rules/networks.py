@@ -147,6 +147,7 @@ def _data_path(draft: Draft) -> Iterator[Problem]:
         )
         return
     absent = [node.name for node in draft.nodes.values() if node.known and name not in used_networks(draft, node)]
+    absent += draft.hosts
     if absent:
         yield Problem(
             path,

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from proxmox_swarm.settings.derive import HOLDER_OFFSET, holder_name, mac_address, natural
 from proxmox_swarm.settings.errors import Path, Problem, did_you_mean, listed, show
-from proxmox_swarm.settings.parse import Draft, NodeDraft
+from proxmox_swarm.settings.parse import Draft, HostDraft, NodeDraft
 from proxmox_swarm.settings.rules import secrets
 from proxmox_swarm.settings.rules.networks import used_networks
 
@@ -39,7 +39,7 @@ def quorum(managers: int) -> int:
 def _managers(draft: Draft) -> Iterator[Problem]:
     if not draft.all_nodes:
         return
-    managers = [node for node in draft.nodes.values() if node.spec.role == "manager"]
+    managers = [node for node in draft.members.values() if node.spec.role == "manager"]
     names = listed(sorted((node.name for node in managers), key=natural))
     count = len(managers)
     guards = draft.guards
@@ -65,10 +65,11 @@ def _managers(draft: Draft) -> Iterator[Problem]:
         yield from _spread(managers)
 
 
-def _spread(managers: list[NodeDraft]) -> Iterator[Problem]:
+def _spread(managers: list[NodeDraft | HostDraft]) -> Iterator[Problem]:
     by_host: dict[str, list[str]] = {}
     for node in managers:
-        by_host.setdefault(node.spec.host, []).append(node.name)
+        if isinstance(node, NodeDraft):
+            by_host.setdefault(node.spec.host, []).append(node.name)
     for host, names in by_host.items():
         if len(managers) - len(names) < quorum(len(managers)):
             yield Problem(
@@ -84,7 +85,7 @@ def _lanes(draft: Draft) -> Iterator[Problem]:
     """Zero workers are as good as one: the default is always accepted."""
     if draft.rolling is None or not draft.all_nodes:
         return
-    workers = sum(node.spec.role == "worker" for node in draft.nodes.values())
+    workers = sum(node.spec.role == "worker" for node in draft.members.values())
     if draft.rolling.max_unavailable > max(workers, 1):
         yield Problem(
             ("rolling", "maxUnavailable"),
@@ -151,7 +152,7 @@ def _holders(draft: Draft) -> Iterator[Problem]:
                 f"the owner of its data disk, {name}, would have {len(name)} characters; Proxmox VE takes {MAX_NAME}",
                 f"a host name of up to {MAX_NAME - len(holder_name(''))} characters for a node with a data disk",
             )
-        if name in draft.nodes:
+        if name in draft.members:
             yield Problem(
                 ("nodes", name),
                 None,
@@ -187,7 +188,7 @@ def _devices(draft: Draft) -> Iterator[Problem]:
 
 def _hooks(draft: Draft) -> Iterator[Problem]:
     # By path: a pool's count for all of its nodes, and are told of once.
-    declared = {node.path("hooks"): node.spec.hooks for node in draft.nodes.values()}
+    declared = {node.path("hooks"): node.spec.hooks for node in draft.members.values()}
     declared["cluster", "hooks"] = draft.cluster.hooks if draft.cluster else None
     for path, hooks in declared.items():
         for variable, name in hooks.secrets.items() if hooks else ():

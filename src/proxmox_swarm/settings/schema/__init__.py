@@ -6,6 +6,7 @@ docs/settings.md is made from. The rest of the program reads these models, see :
 
 from proxmox_swarm.settings.schema.access import Access
 from proxmox_swarm.settings.schema.backup import Backup
+from proxmox_swarm.settings.schema.existing_host import ExistingHost
 from proxmox_swarm.settings.schema.firewall import Allow, Firewall
 from proxmox_swarm.settings.schema.glusterfs import SharedVolume
 from proxmox_swarm.settings.schema.hook import Hooks
@@ -46,6 +47,7 @@ __all__ = [
     "Dns",
     "Docker",
     "Exempt",
+    "ExistingHost",
     "Firewall",
     "Generate",
     "Guards",

@@ -24,7 +24,9 @@ class Access(Keys):
     keys: list[SshKey] = key(
         "SSH public keys that may log in. `up` adds and revokes them on running nodes.",
         "a list of OpenSSH public keys, at least one: ssh-ed25519, ecdsa, sk- keys, ssh-rsa of 2048 bits or more",
+        default=list,
         example="['ssh-ed25519 AAAAC3… me@desk']",
+        otherwise="**required** with VMs",
         min_length=1,
     )
     ldap: Maybe[Ldap] = key(

@@ -7,10 +7,9 @@ from typing import Literal
 from pydantic import field_validator
 
 from proxmox_swarm.settings.derive import HOLDER_OFFSET, image_ending, natural
-from proxmox_swarm.settings.schema.hook import Hooks
+from proxmox_swarm.settings.schema.member import Member
 from proxmox_swarm.settings.schema.types import (
     DATASTORE,
-    LABELS,
     Address4,
     BootSize,
     CpuType,
@@ -25,7 +24,6 @@ from proxmox_swarm.settings.schema.types import (
     HostPart,
     Interface,
     Keys,
-    Labels,
     Mac,
     Maybe,
     Memory,
@@ -281,15 +279,9 @@ class Startup(Keys):
     )
 
 
-class Pool(Keys):
+class Pool(Member):
     """`pools.default`: what every pool starts from, and every node without one."""
 
-    role: Literal["manager", "worker"] = key(
-        "The nodes' role in the swarm.", "manager or worker", default="worker", example="manager"
-    )
-    availability: Literal["active", "pause", "drain"] = key(
-        "Whether the scheduler gives the nodes tasks.", "active, pause or drain", default="active", example="drain"
-    )
     cpu: int = key("Virtual CPUs.", "a whole number, 1 to 512", default=2, example="4", ge=1, le=512)
     cpu_type: CpuType = key(
         "Kind of CPU. MongoDB and many AI images need `x86-64-v3`, which takes Intel Haswell, AMD Zen or newer. `host` is "
@@ -319,19 +311,6 @@ class Pool(Keys):
         example="[main, storage]",
         otherwise="the only network, where there is one",
         min_length=1,
-    )
-    labels: Labels = key(
-        "Node labels for placement. Those of `default`, the pool and the node are added up, and the node's own win.",
-        LABELS,
-        default=dict,
-        example='{storage: ssd, portainer.data: "true"}',
-    )
-    hooks: Maybe[Hooks] = key(
-        "Commands of your own.",
-        "a mapping with beforeJoin, afterJoin and beforeLeave",
-        default=None,
-        example="{beforeJoin: apt-get install -y nfs-common}",
-        otherwise="none",
     )
     ha: Maybe[Ha] = key(
         "Restart the machine on another host when its own dies.",
@@ -445,7 +424,7 @@ class NumberedPool(Pool):
 
 
 class Node(Pool):
-    """`nodes.<node>`: one node; the key is its host name and its name in Proxmox VE and in the swarm."""
+    """`nodes.<node>`: a node that is a VM; the key is its host name and its name in Proxmox VE and in the swarm."""
 
     pool: Name = key("The pool whose settings the node takes.", "a key of `pools`", default="default", example="app")
     host: Name = key("The Proxmox VE host the machine is on.", "a key of `proxmox.hosts`", example="pve01")

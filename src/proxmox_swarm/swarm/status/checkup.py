@@ -13,7 +13,7 @@ from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.host.script import run_script, start_script
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.settings.model import AnyNode, Settings
 from proxmox_swarm.swarm.engine.parallel import all_answers
 from proxmox_swarm.swarm.engine.ports import GOSSIP, PortSpec
 
@@ -59,7 +59,7 @@ def _of_node(settings: Settings, name: str, told: Mapping[str, Any], status: str
     yield Finding(f"DNS of {name}", problem, fix)
 
 
-def _probes(settings: Settings, source: str, node: Node) -> Iterator[Probe]:
+def _probes(settings: Settings, source: str, node: AnyNode) -> Iterator[Probe]:
     if source == node.name:
         return
     spec = PortSpec(node.role == "manager", settings.cluster.data_path_port)

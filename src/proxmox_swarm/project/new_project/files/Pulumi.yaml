@@ -12,16 +12,18 @@ config:
   proxmox:
     type: object
     description: "The Proxmox VE cluster: endpoints, hosts with their datastores, image, machines made at once. No credentials."
+    default: {}
   networks:
     type: object
     description: "Networks by name: VLAN, subnet, gateway, bridge."
+    default: {}
   pools:
     type: object
     description: "What groups of nodes have in common: role, CPU, memory, disks, networks, labels. Every pool starts from default."
     default: {}
   nodes:
     type: object
-    description: "Nodes by host name: pool, Proxmox VE host, VM id, address, and anything of the pool to override."
+    description: "Nodes by name: a VM (host, id, ip) or an existing host (address, hostKey), and anything of the pool to override."
     default: {}
   access:
     type: object

@@ -1,0 +1,64 @@
+"""Nodes that are declared by address."""
+
+from __future__ import annotations
+
+import asyncssh
+import pytest
+
+from proxmox_swarm.settings import SettingsError, resolve
+
+
+def host(address, **keys):
+    key = asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode().strip()
+    return {"address": address, "hostKey": key, **keys}
+
+
+def only_hosts(**sections):
+    nodes = {"anton": host("192.168.1.10", role="manager"), **sections.pop("nodes", {})}
+    return resolve({"nodes": nodes, **sections}, project="swarm", stack="robots")
+
+
+def refused(**sections):
+    with pytest.raises(SettingsError) as caught:
+        only_hosts(**sections)
+    return [problem.path for problem in caught.value.problems]
+
+
+def test_existing_hosts_need_no_other_section():
+    settings = only_hosts()
+    assert (list(settings.hosts), settings.vms, settings.proxmox.endpoints) == (["anton"], {}, [])
+
+
+def test_a_host_takes_its_own_keys_from_its_pool_and_ignores_those_of_vms():
+    pools = {"default": {"cpu": 8, "labels": {"a": "1"}}, "robots": {"user": "pi", "mayBeOffline": True}}
+    nodes = {"ida": host("Ida.lan", pool="robots", port=2222, labels={"b": "2"})}
+    settings = only_hosts(pools=pools, nodes=nodes, access={"user": "admin"})
+    ida = settings.nodes["ida"]
+    assert (ida.address, ida.user, ida.port, ida.may_be_offline) == ("ida.lan", "pi", 2222, True)
+    assert (ida.labels, settings.nodes["anton"].user) == ({"a": "1", "b": "2"}, "admin")
+
+
+@pytest.mark.parametrize(
+    ("keys", "wrong"),
+    [
+        ({"role": "manager", "mayBeOffline": True}, "mayBeOffline"),
+        ({"address": "192.168.1.10"}, "address"),
+        ({"address": "pi@ida.lan"}, "address"),
+        ({"address": "-oProxyCommand"}, "address"),
+        ({"address": "192.168.1.300"}, "address"),
+        ({"cpu": 2}, "cpu"),
+    ],
+)
+def test_a_wrong_key_is_named(keys, wrong):
+    nodes = {"ida": {**host("ida.lan"), **keys}}
+    assert refused(nodes=nodes, guards={"evenManagers": True}) == [("nodes", "ida", wrong)]
+
+
+def test_two_hosts_with_one_host_key_are_refused():
+    first = host("ida.lan")
+    assert refused(nodes={"ida": first, "otto": {**first, "address": "otto.lan"}}) == [("nodes", "otto", "hostKey")]
+
+
+def test_one_vm_needs_the_sections_of_vms():
+    missing = refused(nodes={"vm": {"host": "pve01", "id": 100, "ip": 30}})
+    assert missing == [("proxmox",), ("networks",), ("access",)]
