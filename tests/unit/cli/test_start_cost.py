@@ -23,4 +23,5 @@ def test_the_program_asks_for_the_provider_process_before_its_slow_imports():
         "early_start.provider_process = lambda: sys.modules.setdefault('asked', types.ModuleType('asked'))\n"
         "import proxmox_swarm.components.program"
     )
-    assert modules.index("asked") < min(map(modules.index, ("pydantic", "pulumi_proxmoxve")))
+    assert modules.index("asked") < modules.index("pydantic")
+    assert "pulumi_proxmoxve" not in modules, "a stack without VMs does not need it"

@@ -19,6 +19,7 @@ from proxmox_swarm.operations import status as status_operation
 from proxmox_swarm.project import declaration
 from proxmox_swarm.runner.stack import ROOT, SIGNATURE
 from proxmox_swarm.runner.state import OURS
+from proxmox_swarm.settings.model import Node
 from proxmox_swarm.swarm.services import overview
 from proxmox_swarm.swarm.status import collect
 from tests import golden
@@ -39,9 +40,16 @@ class Site:
         roles = {"a": "manager", "b": "worker"}
         same = {"host": "pve01", "availability": "active", "labels": {}}
         nodes = [{"name": n, "address": world.target(n).address, "role": role, **same} for n, role in roles.items()]
+        filled = {"vm_id": None, "user": "ansible", "nics": ()}
+        declared = {
+            n["name"]: SimpleNamespace(**{**dict(Node.model_construct()), **n, **filled}, data=None, adopted=False)
+            for n in nodes
+        }
         self.settings = SimpleNamespace(
+            hosts={},
             stack="prod",
-            nodes={n["name"]: SimpleNamespace(**n, vm_id=None, data=None, adopted=False) for n in nodes},
+            nodes=declared,
+            vms=declared,
             stacks={"web": None},
             stacks_in_order=["web"],
             cluster=SimpleNamespace(undeclared="report", backup=None),
