@@ -85,6 +85,7 @@ class SwarmNode:
             address=self.spec.address,
             user=machine.node.user,
             host_key=machine.host_key,
+            may_be_offline=self.address.get("may_be_offline"),
             managers=self.managers,
             machine=machine.id,
             wanted={
@@ -135,6 +136,7 @@ class SwarmNode:
             address=spec.address,
             user=machine.node.user,
             host_key=machine.host_key,
+            may_be_offline=self.address.get("may_be_offline"),
             managers=self.managers,
             cluster_id=cluster_id,
             role=spec.role,

@@ -92,6 +92,7 @@ class Machine(ABC):
             "address": node.address,
             "user": node.user,
             "host_key": self.host_key,
+            **({"may_be_offline": "true"} if node.may_be_offline else {}),
         }
 
     @property

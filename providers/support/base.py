@@ -10,7 +10,7 @@ import functools
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypedDict, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, TypedDict, TypeVar, cast
 
 from pulumi import Input
 from pulumi.dynamic import (
@@ -58,6 +58,7 @@ class OnNode(TypedDict, Generic[S]):
     address: S
     user: S
     host_key: S
+    may_be_offline: NotRequired[S | None]
 
 
 class InSwarm(TypedDict, Generic[S]):
@@ -168,7 +169,13 @@ def _with_kept_host_keys(old: Sequence[Props], new: Sequence[Props]) -> list[Pro
 
 def target(props: Props) -> Target:
     """A node's SSH address out of resource properties."""
-    return Target(node=props["node"], address=props["address"], user=props["user"], host_key=props["host_key"])
+    return Target(
+        node=props["node"],
+        address=props["address"],
+        user=props["user"],
+        host_key=props["host_key"],
+        may_be_offline=bool(props.get("may_be_offline")),
+    )
 
 
 def targets(entries: Iterable[Props]) -> list[Target]:

@@ -10,7 +10,7 @@ class Target:
     """One host to log in to.
 
     ``host_key`` is the pinned public key as OpenSSH writes it (``ssh-ed25519 AAAA…``): a host that shows another key is
-    refused, there is no trust on first use.
+    refused, there is no trust on first use. A host that ``may_be_offline`` gets only a short time to answer.
     """
 
     node: str
@@ -18,6 +18,7 @@ class Target:
     user: str
     host_key: str
     port: int = 22
+    may_be_offline: bool = False
 
     def __str__(self) -> str:
         return f"{self.node} ({self.address})"

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import socket
+import time
 from typing import Any
 
 import asyncssh
@@ -24,6 +25,10 @@ CHANNEL_TIMEOUT = 10.0
 
 #: The kernel of a host that runs answers a connection within its first two repetitions, however busy the host is.
 DIAL_TIMEOUT = 6.0
+#: For a host that may be offline, its name included: time for one repetition.
+SHORT_DIAL_TIMEOUT = 1.5
+#: Such a host is not dialled again for this long after a failure, so that a command waits for it only once.
+OFFLINE_FOR = 15.0
 
 Process = asyncssh.SSHClientProcess[bytes]
 Key = tuple[Target, Jump | None]
@@ -39,6 +44,7 @@ class Slot:
         self._connection: asyncssh.SSHClientConnection | None = None
         self._opening: asyncio.Task[asyncssh.SSHClientConnection] | None = None
         self._patience = 0.0
+        self._failure: tuple[float, Unreachable] | None = None
 
     async def get(self, timeout: float, tcp_timeout: float | None = None) -> tuple[asyncssh.SSHClientConnection, bool]:
         """The connection, and whether it was open before.
@@ -46,10 +52,12 @@ class Slot:
         Those who ask while somebody is trying share that try and its end: else each of them would wait in turn for a
         host that is off. Only one with more patience than the one who tried tries again.
         """
-        patience = tcp_timeout or min(timeout, DIAL_TIMEOUT)
+        patience = tcp_timeout or min(timeout, SHORT_DIAL_TIMEOUT if self.target.may_be_offline else DIAL_TIMEOUT)
         while True:
             if self._connection is not None and not self._connection.is_closed():
                 return self._connection, True
+            if tcp_timeout is None and self._failure is not None and time.monotonic() < self._failure[0]:
+                raise self._failure[1]
             if self._opening is None:
                 self._patience = patience
                 self._opening = asyncio.create_task(self._open(timeout, patience))
@@ -65,7 +73,12 @@ class Slot:
     async def _open(self, timeout: float, patience: float) -> asyncssh.SSHClientConnection:
         try:
             self._connection = await _open(self.target, self.jump, timeout, patience)
+            self._failure = None
             return self._connection
+        except Unreachable as error:
+            if self.target.may_be_offline:
+                self._failure = time.monotonic() + OFFLINE_FOR, error
+            raise
         finally:
             self._opening = None
 
