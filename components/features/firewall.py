@@ -9,6 +9,8 @@ from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.compose.capacity import published
 from proxmox_swarm.providers.nodes.firewall import Firewall
 from proxmox_swarm.settings import schema
+from proxmox_swarm.settings.model import AnyNode
+from proxmox_swarm.settings.schema.firewall import ANYONE
 from proxmox_swarm.swarm.engine.api import Json
 
 if TYPE_CHECKING:
@@ -25,13 +27,24 @@ def before_join(node: SwarmNode, after: Resources) -> Resources:
         node.at,
         node.managers if node.established else [],
         node.options(after),
-        open=settings.os.firewall.open,
+        open=open_on(settings.os.firewall, node.spec),
         nodes={name: other.addresses for name, other in settings.nodes.items()},
         data_path_port=settings.cluster.data_path_port,
         shared_address=settings.cluster.virtual_ip is not None,
         files=bool(settings.glusterfs) or None,
+        existing_host=node.name in settings.hosts or None,
     )
     return [own, *node.machine.firewall([*after, own])]
+
+
+def open_on(wanted: schema.Firewall, node: AnyNode) -> dict[str, list[str]]:
+    """What is open on one node. Without declared interfaces it may need DHCP for its address, and mDNS for its name."""
+    found = wanted.open_with(node.port)
+    if not node.nics:
+        found["68/udp"] = ["0.0.0.0/0"]
+    if node.address.endswith(".local"):
+        found["5353/udp"] = list(ANYONE)
+    return found
 
 
 def closed_ports(wanted: schema.Firewall, services: Mapping[str, Json]) -> Iterator[str]:

@@ -21,7 +21,7 @@ def after_join(node: SwarmNode, after: Resources) -> Resources:
         node.at,
         node.options(after, always_remove=True),
         virtual=str(wanted.address),
-        prefix=node.spec.nics[0].prefix,
+        prefix=node.spec.nics[0].prefix if node.spec.nics else None,
         port=wanted.port,
         peers=[manager.address for manager in settings.managers],
         install_timeout=settings.deadlines.boot,

@@ -24,6 +24,7 @@ class Inputs(TypedDict):
     data_path_port: int
     shared_address: bool  # there is a virtual IP
     files: NotRequired[bool | None]  # there is GlusterFS
+    existing_host: NotRequired[bool | None]  # it may have containers and servers of its own
 
 
 class State(OnNode[str], Inputs):
@@ -44,6 +45,8 @@ class FirewallProvider(HostFeatureProvider[State]):
         """Load the rules. A node that is being removed stays admitted until it has left."""
         from proxmox_swarm.host.features import firewall
 
+        if props.get("existing_host") and previous is None:
+            _spare_own_services(ssh, props)
         leaving = {*_addresses(previous or props)} - {*_addresses(props)}
         firewall.apply(ssh, _rules(props), guests=sorted(leaving))
         say(props["node"], "firewall in force")
@@ -88,12 +91,22 @@ class FirewallProvider(HostFeatureProvider[State]):
         return created
 
 
+def _spare_own_services(ssh: Connection, props: State) -> None:
+    """Refuse to cut off the host's own containers, and name the other servers that will be closed."""
+    from proxmox_swarm.host.features import firewall
+
+    swarm = ("2377/tcp", "7946/tcp", "7946/udp", f"{props['data_path_port']}/udp")
+    if closed := firewall.require_no_cut(ssh, {*props["open"], *swarm}):
+        say(props["node"], f"the firewall closes {', '.join(closed)}. To open them: os.firewall.allow")
+
+
 def _summary(props: State) -> str:
     ports = [
         port if "0.0.0.0/0" in subnets else f"{port} from {', '.join(subnets)}"
         for port, subnets in sorted(props["open"].items())
     ]
-    return f"firewall: open from outside are {', '.join(ports)}"
+    own = "; all else is closed, also the host's own servers" if props.get("existing_host") else ""
+    return f"firewall: open from outside are {', '.join(ports)}{own}"
 
 
 def _addresses(props: State) -> list[str]:

@@ -18,7 +18,7 @@ class Inputs(TypedDict):
     """One of ``peers``, the managers' addresses, holds ``virtual``. ``port`` must answer on that manager."""
 
     virtual: str
-    prefix: int
+    prefix: NotRequired[int | None]  # None: that of the node's own address
     port: NotRequired[int | None]
     peers: list[str]
     install_timeout: int
@@ -57,7 +57,7 @@ class VirtualIpProvider(HostFeatureProvider[State]):
 def _texts(props: State) -> tuple[str, str]:
     from proxmox_swarm.host.features import virtual_ip
 
-    config = virtual_ip.configuration(props["address"], props["peers"], props["virtual"], props["prefix"])
+    config = virtual_ip.configuration(props["address"], props["peers"], props["virtual"], props.get("prefix"))
     return config, virtual_ip.health_check(props["address"], props.get("port"))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from proxmox_swarm.common.errors import HostError
@@ -53,6 +53,31 @@ ExecStart=/bin/sh /usr/local/lib/proxmox-swarm/firewall /etc/proxmox-swarm-firew
 [Install]
 WantedBy=multi-user.target
 """
+
+
+class CutsOffContainers(HostError):
+    """The rules would cut off containers that are not the swarm's, by closing ``ports`` or ``bridges``."""
+
+    def __init__(self, target: str, ports: Mapping[str, str], bridges: Mapping[str, str]) -> None:
+        self.ports, self.bridges = ports, bridges
+        causes = [f"container {name} publishes {port}" for port, name in ports.items()]
+        causes += [f"network {name} has the bridge {bridge}" for bridge, name in bridges.items()]
+        hint = "Nothing was changed."
+        if ports:
+            hint += " Add the ports to os.firewall.allow; with `from: [127.0.0.1]` a port is closed on purpose."
+        if bridges:
+            hint += " Create such a network again with a bridge name that starts with br-, or remove os.firewall."
+        cause = f"the rules would cut off the host's own containers: {'; '.join(causes)}"
+        super().__init__("setting up the firewall", target=target, cause=cause, hint=hint)
+
+
+def require_no_cut(conn: Connection, opened: Collection[str]) -> list[str]:
+    """Return the ports that programs listen on besides ``opened``. Raises CutsOffContainers, HostError."""
+    found = _do(conn, "exposed", "listing the host's own ports")
+    ports = {port: name for port, name in sorted(found["containers"].items()) if port not in opened}
+    if ports or found["bridges"]:
+        raise CutsOffContainers(str(conn.target), ports, found["bridges"])
+    return [f"{port} ({name})" for port, name in sorted(found["programs"].items()) if port not in opened]
 
 
 def apply(conn: Connection, rules: Mapping[str, str], *, guests: Sequence[str] = ()) -> None:

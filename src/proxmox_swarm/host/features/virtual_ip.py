@@ -13,13 +13,15 @@ from proxmox_swarm.host.ssh.connection import Connection
 
 #: In the texts, the interface that has the node's own address: only the node knows its name.
 INTERFACE = "@INTERFACE@"
+#: The prefix length of that address, where the settings do not have it.
+PREFIX = "@PREFIX@"
 CHECK = "/usr/local/lib/proxmox-swarm/answers"
 #: Seconds between two announcements. A node that is gone is noticed after three of them.
 INTERVAL = 0.5
 TIMEOUT = 60.0
 
 
-def configuration(own: str, managers: Sequence[str], address: str, prefix: int) -> str:
+def configuration(own: str, managers: Sequence[str], address: str, prefix: int | None) -> str:
     """keepalived.conf of the manager at ``own``; who comes first in ``managers`` takes a free address first."""
     peers = "".join(f"        {other}\n" for other in managers if other != own)
     return f"""\
@@ -46,7 +48,7 @@ vrrp_instance swarm {{
     unicast_peer {{
 {peers}    }}
     virtual_ipaddress {{
-        {address}/{prefix}
+        {address}/{prefix or PREFIX}
     }}
     track_script {{
         answers

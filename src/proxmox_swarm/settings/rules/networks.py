@@ -208,6 +208,7 @@ def _virtual_ip(draft: Draft) -> Iterator[Problem]:
     nodes = {
         str(at): f"node {node.name} has it" for node in draft.nodes.values() for _, _, at in addresses(draft, node)
     }
+    nodes |= {host.spec.address: f"node {name} has it" for name, host in draft.hosts.items()}
     taken = {**_reserved(draft), **nodes}
     managers = [node for node in draft.nodes.values() if node.known and node.spec.role == "manager"]
     names = {name for node in managers for name in used_networks(draft, node)[:1] if name in draft.networks}

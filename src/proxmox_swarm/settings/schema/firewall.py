@@ -55,7 +55,11 @@ class Firewall(Keys):
     @property
     def open(self) -> dict[str, list[str]]:
         """For everything that is open, ``80/tcp`` or ``ping``, the subnets that reach it."""
-        found: dict[str, list[str]] = {"ping": list(self.ssh), "22/tcp": list(self.ssh)}
+        return self.open_with(22)
+
+    def open_with(self, ssh_port: int) -> dict[str, list[str]]:
+        """As :attr:`open`, for a node with this SSH port."""
+        found: dict[str, list[str]] = {"ping": list(self.ssh), f"{ssh_port}/tcp": list(self.ssh)}
         for entry in self.allow:
             for port in entry.ports:
                 found[port] = list(dict.fromkeys([*found.get(port, ()), *entry.sources]))

@@ -29,7 +29,7 @@ class Node:
         """What the program asks of the system."""
         words = " ".join(argv)
         if argv[0] == "ip":
-            listed = [{"ifname": "lo"}, {"ifname": "ens19", "addr_info": [{"local": OWN}]}]
+            listed = [{"ifname": "lo"}, {"ifname": "ens19", "addr_info": [{"local": OWN, "prefixlen": 22}]}]
             return subprocess.CompletedProcess(argv, 0, json.dumps(listed), "")
         if argv[1] in ("start", "stop", "disable"):
             self.did.append(argv[1])
@@ -57,6 +57,20 @@ def test_it_runs_with_the_interface_that_has_the_node_s_address(node: Node) -> N
     assert "interface ens19\n" in text and "unicast_src_ip 10.0.4.31\n" in text
     assert "10.0.4.31\n    }" not in text and "        10.0.4.30\n        10.0.4.32\n    }" in text, "no peer of itself"
     assert remote.main({**WANTED, "action": "check"}) == []
+
+
+def test_without_a_prefix_it_takes_that_of_the_node_s_address(node: Node) -> None:
+    wanted = {**WANTED, "config": virtual_ip.configuration(OWN, OTHERS, "10.0.5.20", None)}
+    remote.main(wanted)
+    assert " 10.0.5.20/22\n" in remote.CONFIG.read_text()
+    assert remote.main({**wanted, "action": "check"}) == []
+
+
+@pytest.mark.parametrize("address", ["10.0.8.20", "10.0.4.0", "10.0.7.255"])
+def test_an_address_outside_the_node_s_subnet_is_refused(node: Node, address: str) -> None:
+    with pytest.raises(SystemExit, match=r"10\.0\.4\.0/22"):
+        remote.main({**WANTED, "config": virtual_ip.configuration(OWN, OTHERS, address, None)})
+    assert not remote.CONFIG.exists()
 
 
 def test_what_is_in_force_is_not_restarted(node: Node) -> None:

@@ -5,18 +5,21 @@
 - ``apply``: keep the rules on trial, and load them at each boot with ``unit``. ``undo``: go back to the previous rules.
 - ``check``: return what differs from ``rules``.
 - ``remove``.
+- ``exposed``: return what the host itself serves: ``containers`` and ``programs`` by port, and its networks by ``bridges``.
 - ``admit``: treat the addresses in ``guests`` as nodes for an hour.
 """
 
 from __future__ import annotations
 
+import json
+import re
 import shutil
 import tempfile
 from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.host.remote.shared import undo
-from proxmox_swarm.host.remote.shared.commands import interface, run
+from proxmox_swarm.host.remote.shared.commands import interface, must, run
 from proxmox_swarm.host.remote.shared.files import write
 
 FEATURE = "firewall"
@@ -111,6 +114,39 @@ def admit(guests: list[str]) -> None:
             GUESTS.write_text(f"+{address}\n")
 
 
+def is_loopback(address: str) -> bool:
+    """Whether only the host itself reaches this address, as Docker or ss writes it."""
+    return address.strip("[]").startswith(("127.", "::ffff:127.")) or address.strip("[]") == "::1"
+
+
+def inspect(kind: str) -> list[dict[str, Any]]:
+    """All running containers, or all networks. One that is removed meanwhile is left out."""
+    ids = must("docker", kind, "ls", "--quiet").split()
+    return list(json.loads(run("docker", kind, "inspect", *ids).stdout or "[]")) if ids else []
+
+
+def exposed() -> dict[str, dict[str, str]]:
+    """What other machines reach on this host apart from the swarm's tasks, and the bridges that the rules would close."""
+    containers = {
+        f"{binding['HostPort']}/{port.partition('/')[2]}": one["Name"].lstrip("/")
+        for one in inspect("container")
+        if "com.docker.swarm.task.id" not in (one["Config"].get("Labels") or {})
+        for port, bindings in (one["NetworkSettings"].get("Ports") or {}).items()
+        for binding in bindings or ()
+        if not is_loopback(binding["HostIp"])
+    }
+    named = {(one.get("Options") or {}).get("com.docker.network.bridge.name"): one for one in inspect("network")}
+    bridges = {name: one["Name"] for name, one in named.items() if name and not name.startswith(INSIDE)}
+    programs = {}
+    for line in must("ss", "-Hlntup").splitlines():
+        protocol, _, _, _, local, *_ = line.split()
+        address, _, port = local.rpartition(":")
+        program = re.search(r'users:\(\("([^"]+)"', line)
+        if not is_loopback(address):
+            programs[f"{port}/{protocol}"] = program[1] if program else "kernel"
+    return {"containers": containers, "bridges": bridges, "programs": programs}
+
+
 def ours(saved: str) -> list[str]:
     """Return the lines of iptables-save that concern our chains."""
     return [line for line in saved.splitlines() if "PROXMOX-SWARM" in line]
@@ -136,6 +172,8 @@ def main(args: dict[str, Any]) -> Any:
     action = args["action"]
     if action == "check":
         return [] if is_in_force(args["rules"]) else ["rules"]
+    if action == "exposed":
+        return exposed()
     if action == "try":
         try_out(args)
     elif action == "apply":

@@ -1,11 +1,15 @@
 """Apply, check or remove keepalived's configuration, as ``action`` says.
 
 ``apply`` and ``check`` take the node's ``address`` and the texts ``config`` and ``script``; ``@INTERFACE@`` stands for the
-interface with that address. ``apply`` also takes the ``timeout`` of an installation. ``check`` returns what differs.
+interface with that address, ``@PREFIX@`` for its prefix length. ``apply`` also takes the ``timeout`` of an installation.
+``check`` returns what differs.
 """
 
 from __future__ import annotations
 
+import json
+import re
+from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +25,7 @@ CHECK = Path("/usr/local/lib/proxmox-swarm/answers")
 UNCONFINED_CHECK = Path("/usr/libexec/keepalived/proxmox-swarm-answers")
 PACKAGE = {"deb": "keepalived", "rpm": "keepalived"}
 INTERFACE = "@INTERFACE@"
+WITHOUT_PREFIX = re.compile(r"([0-9.]+)/@PREFIX@")
 UNIT = "keepalived.service"
 
 
@@ -35,12 +40,26 @@ def script_path() -> Path:
     return UNCONFINED_CHECK if isinstance(packages.find(), Dnf) else CHECK
 
 
+def with_prefix(virtual: str, own: str) -> str:
+    """Return the virtual IP with the prefix length of the node's own address. Refuses one in another subnet."""
+    listed = json.loads(run("ip", "-json", "-4", "address").stdout)
+    length = next(one["prefixlen"] for entry in listed for one in entry.get("addr_info", ()) if one["local"] == own)
+    subnet = IPv4Interface(f"{own}/{length}").network
+    if not subnet.network_address < IPv4Address(virtual) < subnet.broadcast_address:
+        raise SystemExit(
+            f"{virtual} is no host address in this manager's subnet {subnet}. Set cluster.virtualIp.address to a free "
+            "address in the subnet that all managers share"
+        )
+    return f"{virtual}/{length}"
+
+
 def wanted(args: dict[str, Any]) -> dict[Path, str]:
     """Return the texts of both files for this node."""
     name, script = interface(args["address"]), script_path()
     if not name:
         raise SystemExit(f"no interface has the address {args['address']}")
-    return {script: args["script"], CONFIG: args["config"].replace(INTERFACE, name).replace(str(CHECK), str(script))}
+    config = WITHOUT_PREFIX.sub(lambda found: with_prefix(found[1], args["address"]), args["config"])
+    return {script: args["script"], CONFIG: config.replace(INTERFACE, name).replace(str(CHECK), str(script))}
 
 
 def apply(args: dict[str, Any]) -> None:

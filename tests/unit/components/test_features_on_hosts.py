@@ -1,0 +1,36 @@
+"""The firewall and the virtual IP on existing hosts."""
+
+from __future__ import annotations
+
+from proxmox_swarm.components.features.firewall import open_on
+from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from tests.unit.components.graph import run
+from tests.unit.settings.test_existing_hosts import host, only_hosts, refused
+
+
+def graph_of(**sections):
+    settings = only_hosts(**sections)
+    return run(lambda: SwarmCluster("robots", settings, endpoint="", established=False))
+
+
+def test_the_firewall_opens_each_host_s_own_ssh_port_and_its_dhcp_client():
+    graph = graph_of(nodes={"ida": host("192.168.1.11", port=2222)}, os={"firewall": {"ssh": ["192.168.1.0/24"]}})
+    anton, ida = (graph[f"Firewall {name}"].inputs for name in ("anton", "ida"))
+    assert set(anton["open"]) == {"ping", "22/tcp", "68/udp"}
+    assert set(ida["open"]) == {"ping", "2222/tcp", "68/udp"}
+    assert (ida["open"]["2222/tcp"], ida["existing_host"]) == (["192.168.1.0/24"], True)
+
+
+def test_a_host_that_is_found_by_mdns_goes_on_answering_it():
+    settings = only_hosts(nodes={"ida": host("ida.local")})
+    firewall = only_hosts(os={"firewall": {}}).os.firewall
+    assert ["5353/udp" in open_on(firewall, node) for node in settings.nodes.values()] == [False, True]
+
+
+def test_a_host_finds_the_prefix_of_the_virtual_ip_itself():
+    inputs = graph_of(cluster={"virtualIp": {"address": "192.168.1.5"}})["VirtualIp anton"].inputs
+    assert (inputs["virtual"], inputs.get("prefix")) == ("192.168.1.5", None)
+
+
+def test_the_virtual_ip_is_not_a_host_s_address():
+    assert refused(cluster={"virtualIp": {"address": "192.168.1.10"}}) == [("cluster", "virtualIp", "address")]
