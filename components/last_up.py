@@ -36,9 +36,9 @@ async def last_up(established: bool | None = None) -> LastUp:
         if detail := node.get("detail"):
             pulumi.log.warn(f"{node['name']}: {detail}")
     for node in outputs.get("undeclared") or []:
-        pulumi.log.warn(
-            f"{node['hostname']} ({node['address']}, id {node['id']}) is in the swarm but not managed by this stack"
-        )
+        name = f"{node['hostname']} ({node['address']}, id {node['id']})"
+        if "enrolled" not in node:
+            pulumi.log.warn(f"{name} is in the swarm but not managed by this stack")
     nodes = outputs.get("nodes")
     return LastUp(
         bool(outputs.get("clusterId")),

@@ -39,7 +39,7 @@ class UndeclaredProvider(Provider[State]):
         """A change where something is there to be removed, or where the policy is another one."""
         found = super().diff(_id, olds, news)
         if found.changes and news.get("policy") == REMOVE:
-            for node in olds["nodes"]:
+            for node in _removable(olds["nodes"]):
                 demote = "demote, " if node["role"] == "manager" else ""
                 say(
                     node["hostname"],
@@ -56,7 +56,7 @@ class UndeclaredProvider(Provider[State]):
         nodes = _look(props)
         if nodes is None:
             nodes = props["nodes"]
-        removing = [node["id"] for node in nodes] if props["policy"] == REMOVE else []
+        removing = [node["id"] for node in _removable(nodes)] if props["policy"] == REMOVE else []
         outputs = {**props, "nodes": nodes, "removing": removing}
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "removing"))
 
@@ -67,7 +67,7 @@ class UndeclaredProvider(Provider[State]):
         if news["policy"] == REMOVE:
             removed = undeclared.remove(
                 swarm_of(news),
-                [node["id"] for node in olds["nodes"]],
+                [node["id"] for node in _removable(olds["nodes"])],
                 news["addresses"],
                 news["members"],
                 drain_timeout=news["deadlines"]["drain"],
@@ -78,6 +78,10 @@ class UndeclaredProvider(Provider[State]):
         # Members that leave by this very plan are still there.
         leaving = [address for address in olds["addresses"] if address not in news["addresses"]]
         return UpdateResult({**news, "nodes": _look(news, leaving) or []})
+
+
+def _removable(nodes: list[dict[str, str]]) -> list[dict[str, str]]:
+    return [node for node in nodes if "enrolled" not in node]
 
 
 def _look(props: State, more: Sequence[str] = ()) -> list[dict[str, str]] | None:

@@ -42,6 +42,8 @@ def next_step(status: Status, stack: str, *, undeclared: str = "report") -> str:
         return (
             f"{commands.ours('rebalance')}    RESTARTS the tasks of {', '.join(status.uneven)}, if that is worth it now"
         )
+    if status.enrolled:
+        return f"{commands.ours('enroll', 'adopt')}    writes {', '.join(status.enrolled)} into the settings"
     return "nothing needs doing"
 
 
@@ -63,6 +65,7 @@ class _Commands:
             "certificate": lambda p: self.on(p.subject, "sudo journalctl -u docker -g certificate"),
             "disk": self._disk,
             "service": self._service,
+            "enrolled": self._enrolled,
             "undeclared": self._undeclared,
         }
 
@@ -166,6 +169,12 @@ class _Commands:
         if any(not disk.mounted for disk in node.disks):
             return self.on(problem.subject, "systemctl --failed --type mount")
         return self.on(problem.subject, "docker system df")
+
+    def _enrolled(self, problem: Problem) -> str:
+        entries = (n.entry for n in self.status.nodes if n.name == problem.subject and n.verdict == "enrolled")
+        node_id = next(entry.node_id for entry in entries if entry and entry.reachability not in ("", "reachable"))
+        demote = self.on(self._manager(), f"docker node demote {node_id}")
+        return f"{demote}    if {problem.subject} is gone for good; else switch it on"
 
     def _undeclared(self, problem: Problem) -> str:
         node = next(n for n in self.status.nodes if n.name == problem.subject and n.declared is None)

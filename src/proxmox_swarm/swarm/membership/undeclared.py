@@ -10,6 +10,7 @@ from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.membership.drain import drain
+from proxmox_swarm.swarm.membership.enrolled import is_enrolled
 from proxmox_swarm.swarm.membership.removal import drop_node
 
 MANAGER_TIMEOUT = 20.0
@@ -18,8 +19,8 @@ MANAGER_TIMEOUT = 20.0
 def find(swarm: Swarm, addresses: Collection[str], members: Collection[str] = ()) -> list[dict[str, str]] | None:
     """The nodes at none of the declared ``addresses`` with none of the ids in ``members``; None when no manager answers.
 
-    Each has ``id``, ``hostname``, ``address`` and ``role``. What an earlier machine left at a declared address is no part
-    of it: that member's own verdict tells of it.
+    Each has ``id``, ``hostname``, ``address`` and ``role``; an enrolled host also has ``enrolled``. What an earlier
+    machine left at a declared address is no part of it: that member's own verdict tells of it.
     """
     limit = swarm.deadline(MANAGER_TIMEOUT)
     try:
@@ -33,6 +34,7 @@ def find(swarm: Swarm, addresses: Collection[str], members: Collection[str] = ()
             "hostname": nodes.hostname_of(node),
             "address": nodes.address_of(node),
             "role": nodes.role_of(node),
+            **({"enrolled": "true"} if is_enrolled(node) else {}),
         }
         for node in everyone
         if _is_foreign(node, addresses, members)
@@ -49,7 +51,7 @@ def remove(
     drain_timeout: float,
     role_timeout: float,
 ) -> list[str]:
-    """Drain, demote and remove these nodes, one after the other, as far as they exist and are still not declared.
+    """Drain, demote and remove these nodes, one after the other, if they exist and are neither declared nor enrolled.
 
     Their machines cannot be reached from here: an engine that runs there goes on believing that it is a member, and
     nothing is scheduled on it any more. Returns a line for each removed node. Raises QuorumAtRisk, DrainTimeout, NoManager,
@@ -60,7 +62,7 @@ def remove(
         limit = swarm.deadline(role_timeout)
         manager = swarm.manager(limit, avoid=node_id)
         node = nodes.get(manager.engine, node_id, limit)
-        if node is None or not _is_foreign(node, addresses, members):
+        if node is None or is_enrolled(node) or not _is_foreign(node, addresses, members):
             continue
         name = f"{nodes.hostname_of(node)} ({nodes.address_of(node)}, id {node_id})"
         if nodes.is_ready(node):

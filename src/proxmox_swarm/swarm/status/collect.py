@@ -258,8 +258,11 @@ def _verdict(
 def _undeclared(entry: NodeEntry, ghost: bool) -> NodeStatus:
     """A member that is not declared; at a declared node's address it is a stale node of an earlier machine."""
     verdict = ("ghost", "stale node of an earlier machine") if ghost else ("undeclared", "not managed by this stack")
+    if entry.enrolled and not ghost:
+        verdict = ("enrolled", "enrolled, and not in the settings yet")
     reason = entry.labels.get(manual_drain.LABEL)
-    return NodeStatus(entry.hostname, entry.address, entry.role, None, entry, *verdict, drain_reason=reason)
+    name = "".join(sign if sign.isprintable() else "?" for sign in entry.hostname)  # the host chooses it
+    return NodeStatus(name, entry.address, entry.role, None, entry, *verdict, drain_reason=reason)
 
 
 def _line(error: OperationError) -> str:

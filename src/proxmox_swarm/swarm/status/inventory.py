@@ -9,6 +9,7 @@ from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.membership.enrolled import is_enrolled
 from proxmox_swarm.swarm.quorum.majority import Quorum, quorum_of
 
 
@@ -26,6 +27,7 @@ class NodeEntry:
     leader: bool
     engine_version: str
     labels: dict[str, str]
+    enrolled: bool = False
 
 
 @dataclass(frozen=True)
@@ -68,6 +70,7 @@ def inventory_of(cluster_id: str, found: Sequence[Json]) -> Inventory:
             leader=bool((node.get("ManagerStatus") or {}).get("Leader")),
             engine_version=((node.get("Description") or {}).get("Engine") or {}).get("EngineVersion") or "",
             labels=nodes.labels_of(node),
+            enrolled=is_enrolled(node),
         )
         for node in found
     ]

@@ -26,7 +26,8 @@ OVERDUE = 0.15
 Verdict = Literal["whole", "degraded", "no-quorum", "unknown"]
 #: What is wrong, the most urgent first: no leader; a machine that does not answer; one whose engine does not; a locked
 #: engine; a node that is not in the swarm as it should be; a certificate not renewed; a disk nearly full or not mounted; a
-#: service that is not healthy; a member that this stack does not manage; a node that is not as declared.
+#: service that is not healthy; an enrolled manager that is unreachable; a member that this stack does not manage; a node
+#: that is not as declared.
 Kind = Literal[
     "quorum",
     "machine",
@@ -36,9 +37,13 @@ Kind = Literal[
     "certificate",
     "disk",
     "service",
+    "enrolled",
     "undeclared",
     "drifted",
 ]
+
+
+_UNDECLARED = {"ghost": "stale", "undeclared": "not declared", "enrolled": "enrolled"}
 
 
 @dataclass(frozen=True)
@@ -96,7 +101,7 @@ class DeclaredNode:
 class NodeStatus:
     """One node: ``declared`` is None for a member that is not declared, ``entry`` where no manager lists it.
 
-    ``verdict`` is that of a member, besides ``undeclared``, ``ghost`` (an earlier machine's, at a declared
+    ``verdict`` is that of a member, besides ``undeclared``, ``enrolled``, ``ghost`` (an earlier machine's, at a declared
     address), ``absent`` (never created), ``leaderless`` (its engine is in the swarm, no manager could say more) and
     ``twin`` (two engines have one node identity, and nothing tells whose it is).
     ``engine`` is the engine's own word for its place in a swarm, "" where it did not answer; ``answers`` says whether the
@@ -131,7 +136,7 @@ class NodeStatus:
         words.append("" if self.drain_reason is None else f"by hand: {self.drain_reason}")
         said = " ".join(filter(None, words))
         if self.declared is None:
-            return f"{said}, {'stale' if self.verdict == 'ghost' else 'not declared'}"
+            return f"{said}, {_UNDECLARED[self.verdict]}"
         # What it says itself, where that is more than what the swarm says.
         if self.verdict in ("ok", "not_ready") or (self.verdict == "unreachable" and self.entry.state != "ready"):
             return said
@@ -181,6 +186,11 @@ class Status:
     def silent(self) -> tuple[NodeStatus, ...]:
         """The declared nodes whose machine did not answer."""
         return tuple(node for node in self.nodes if node.declared is not None and _kind(node) == "machine")
+
+    @property
+    def enrolled(self) -> list[str]:
+        """The names of the enrolled hosts that the settings do not have."""
+        return [node.name for node in self.nodes if node.verdict == "enrolled"]
 
     def with_power(self, power: Mapping[str, str]) -> Status:
         """The same with what Proxmox VE says of machines, by node.
@@ -243,6 +253,8 @@ class Status:
         found = [f"{n.name} is drained by hand: {n.drain_reason}" for n in self.nodes if n.drain_reason is not None]
         found += [f"stack {name} is down until the next `up`" for name in self.down]
         found += [f"{service.name}: {service.note}" for service in self.services or () if service.note]
+        if self.enrolled:
+            found.append(f"enrolled, and left alone by `up` until `enroll adopt`: {', '.join(self.enrolled)}")
         if self.ca_rotation:
             found.append("a CA rotation is in progress until every node has its new certificate")
         if self.uneven:
@@ -277,6 +289,11 @@ def is_short(disk: Disk) -> bool:
 
 
 def _of_node(node: NodeStatus) -> Iterator[Problem]:
+    if node.verdict == "enrolled":
+        # A worker may be switched off. A manager counts in the quorum.
+        if node.entry is not None and node.entry.reachability not in ("", "reachable"):
+            yield Problem("enrolled", node.name, f"the manager at {node.address} is {node.entry.reachability}")
+        return
     if node.declared is None:
         state = f"{node.entry.state} {node.entry.reachability}".strip() if node.entry is not None else ""
         text = f"{node.detail}: {node.role} at {node.address}, {state}"

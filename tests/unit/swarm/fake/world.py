@@ -66,6 +66,7 @@ class Node:
     made: float = field(default=0.0, compare=False)
     changed: float = field(default=0.0, compare=False)
     tasks: list[dict[str, Any]] = field(default_factory=list)
+    engine_labels: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass
@@ -563,7 +564,7 @@ class FakeEngine(ServicesOfEngine):
             "Description": {
                 "Hostname": node.hostname,
                 "Platform": {"Architecture": "x86_64", "OS": "linux"},
-                "Engine": {"EngineVersion": self.world.engine_version},
+                "Engine": {"EngineVersion": self.world.engine_version, "Labels": dict(node.engine_labels)},
                 "TLSInfo": {"CertIssuerPublicKey": node.issuer},
             },
             "Status": {"State": self._state(swarm, node), "Addr": node.address},

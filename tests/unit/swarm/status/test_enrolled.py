@@ -1,0 +1,54 @@
+"""Enrolled hosts in the status, and under ``cluster.undeclared: remove``."""
+
+from __future__ import annotations
+
+import pytest
+
+from proxmox_swarm.cli.output.next_step import next_step
+from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.membership import enrolled, undeclared
+from proxmox_swarm.swarm.status import collect
+from tests.unit.swarm.status.test_status import declared, problems
+
+
+@pytest.fixture
+def swarm(world):
+    """Only a is declared; b and c are enrolled managers, d is an enrolled worker."""
+    made = world.build(["a", "b", "c"], ["d"])
+    for name in "bcd":
+        world.node_of(world[name]).engine_labels = {enrolled.LABEL_WAY: "https"}
+    return made
+
+
+def look(world, swarm):
+    return collect.look(declared(world, ("a",)), swarm.id, access=world)
+
+
+def test_enrolled_hosts_are_listed_and_counted_and_are_no_fault(world, swarm):
+    status = look(world, swarm)
+    assert [(node.name, node.verdict) for node in status.nodes[1:]] == [(name, "enrolled") for name in "bcd"]
+    assert (status.verdict, status.quorum.managers) == ("whole", 3)
+    assert "enroll adopt" in next_step(status, "prod")
+
+
+@pytest.mark.parametrize(("name", "expected"), [("d", []), ("c", [("enrolled", "c")])])
+def test_only_a_manager_is_missed_when_it_is_off(world, swarm, name, expected):
+    world[name].on = False
+    world.pass_time(60)
+    status = look(world, swarm)
+    assert problems(status) == expected
+    assert (world[name].certificate[1] in next_step(status, "prod")) == bool(expected)
+
+
+def test_a_host_name_cannot_control_the_terminal(world, swarm):
+    world.node_of(world["d"]).hostname = "d\x1b[2J\nHEALTHY"
+    status = look(world, swarm)
+    assert all(text.isprintable() for text in (*status.notes, *(node.name for node in status.nodes)))
+
+
+def test_enrolled_hosts_are_found_but_not_removed(world, swarm):
+    handle, addresses = Swarm(world.targets("a"), swarm.id, world), [world.target("a").address]
+    found = undeclared.find(handle, addresses)
+    assert [(node["hostname"], node["enrolled"]) for node in found] == [(name, "true") for name in "bcd"]
+    assert undeclared.remove(handle, [node["id"] for node in found], addresses, drain_timeout=60, role_timeout=60) == []
+    assert len(swarm.nodes) == 4
