@@ -1,0 +1,85 @@
+"""The ``enroll`` commands, for hosts that join a swarm by themselves."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from proxmox_swarm.cli.options import NamedStackOption, say
+from proxmox_swarm.operations.context import enter_stack
+from proxmox_swarm.operations.enroll import prepare
+from proxmox_swarm.operations.enroll.access import chosen_swarm
+from proxmox_swarm.swarm.engine.managers import Swarm
+
+app = typer.Typer()
+group = typer.Typer(no_args_is_help=True)
+app.add_typer(group, name="enroll")
+
+KeyOption = Annotated[
+    Path | None,
+    typer.Option("--key", metavar="FILE", help="The enrollment key. Default: ~/.config/proxmox-swarm/enrollment.key."),
+]
+ManagerOption = Annotated[
+    str, typer.Option("--manager", metavar="USER@HOST", help="A manager of a swarm that has no stack.")
+]
+
+
+@group.callback()
+def _group() -> None:
+    """Let hosts join a swarm by themselves, from a USB stick or over HTTPS."""
+
+
+@group.command("install")
+def install_command(
+    hosts: Annotated[list[str] | None, typer.Argument(metavar="[USER@HOST]...", help="Hosts to install on.")] = None,
+    root: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", help="A disk image's mounted root file system.")
+    ] = None,
+    address: Annotated[
+        str | None, typer.Option(metavar="ADDRESS", help="The address or interface that a host uses for the swarm.")
+    ] = None,
+    worker_only: Annotated[bool, typer.Option("--worker-only", help="Set CAN_BECOME_MANAGER=false.")] = False,
+    device: Annotated[
+        str | None, typer.Option(metavar="PATTERN", help="Where a host looks for the stick. Default: USB devices.")
+    ] = None,
+    key: KeyOption = None,
+) -> None:
+    """Install the enrollment script and its systemd unit, on hosts or into a disk image."""
+    if bool(hosts) == (root is not None):
+        raise typer.BadParameter("name either hosts or --root")
+    given = {"ADDRESS": address, "CAN_BECOME_MANAGER": "false" if worker_only else None, "STICK": device}
+    config = {name: value for name, value in given.items() if value is not None}
+    prepare.install_script(hosts or [], root, key, config, say)
+
+
+@group.command("stick")
+def stick_command(
+    folder: Annotated[Path, typer.Argument(help="The top folder of the mounted stick.")],
+    managers: Annotated[
+        int | None,
+        typer.Option(min=1, metavar="N", help="Managers in all. Default: 3 for a new swarm, else as many as it has."),
+    ] = None,
+    stack: NamedStackOption = "",
+    manager: ManagerOption = "",
+    key: KeyOption = None,
+) -> None:
+    """Prepare a USB stick that starts a new swarm, or with --stack or --manager joins a running one."""
+    if managers is not None and managers % 2 == 0:
+        raise typer.BadParameter(f"use an odd number: {managers} managers survive no more failures than {managers - 1}")
+    prepare.prepare_stick(folder, key, _swarm(stack, manager) if stack or manager else None, managers, say)
+
+
+@group.command("revoke")
+def revoke_command(stack: NamedStackOption = "", manager: ManagerOption = "") -> None:
+    """Make every stick of a swarm worthless, by rotating both join tokens. Its nodes stay."""
+    prepare.revoke(_swarm(stack, manager), say)
+
+
+def _swarm(stack: str, manager: str) -> Swarm:
+    if bool(stack) == bool(manager):
+        raise typer.BadParameter("name the swarm with either --stack or --manager")
+    if stack:
+        enter_stack(stack)
+    return chosen_swarm(stack, manager)

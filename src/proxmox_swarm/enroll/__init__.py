@@ -1,0 +1,1 @@
+"""Enrollment: hosts that join a swarm by themselves, from a USB stick or over HTTPS."""

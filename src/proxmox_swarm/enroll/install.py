@@ -1,0 +1,105 @@
+"""Install the enrollment script, its systemd unit and its udev rule, on a running host or into a disk image."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.enroll.on_host import enroll as script
+from proxmox_swarm.host.ssh.connection import connect
+from proxmox_swarm.host.target import Target
+
+SCRIPT = "/usr/local/sbin/proxmox-swarm-enroll"
+UNIT = "proxmox-swarm-enroll.service"
+UNIT_FILE = f"/etc/systemd/system/{UNIT}"
+CONFIG = f"{script.FOLDER}/config"
+TIMEOUT = 30.0
+
+# Type=exec lets the boot go on. With PrivateMounts the kernel unmounts the stick even if the script is killed.
+_UNIT = f"""\
+[Unit]
+Description=Join a Docker swarm from a USB stick or with a one-time code
+Wants=docker.service network-online.target
+After=docker.service network-online.target time-sync.target ssh.service
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+ExecStart={SCRIPT}
+RestartForceExitStatus={script.TryAgain.status}
+RestartSec=15
+PrivateMounts=yes
+LimitCORE=0
+
+[Install]
+WantedBy=multi-user.target
+"""
+_RULE = (
+    'ACTION=="add", SUBSYSTEM=="block", SUBSYSTEMS=="usb", ENV{ID_FS_USAGE}=="filesystem", '
+    f'TAG+="systemd", ENV{{SYSTEMD_WANTS}}+="{UNIT}"\n'
+)
+_NEEDS = 'for p in /usr/bin/python3 dockerd systemctl ip blkid; do command -v "$p" >/dev/null || echo "$p"; done'
+
+
+@dataclass(frozen=True)
+class Options:
+    """What a host gets. ``config`` has the keys to set in its configuration file; the others keep their values."""
+
+    key: bytes = field(repr=False)
+    config: dict[str, str] = field(default_factory=dict)
+
+
+def files(options: Options, present: str = "") -> dict[str, tuple[bytes, int]]:
+    """Content and mode by path, for a host whose configuration file has the text ``present``. Raises CommandError."""
+    for name, value in options.config.items():
+        if not re.fullmatch(r"[\w.:/*?@\[\]-]*", value):
+            raise CommandError(f"{value!r} is not a valid value for {name} in {CONFIG}")
+    try:
+        config = script.parse_config(present) | options.config
+    except script.Failed as error:
+        raise CommandError(str(error)) from None
+    lines = "".join(f"{name}={value}\n" for name, value in config.items())
+    return {
+        SCRIPT: (Path(script.__file__).read_bytes(), 0o755),
+        UNIT_FILE: (_UNIT.encode(), 0o644),
+        "/etc/udev/rules.d/90-proxmox-swarm-enroll.rules": (_RULE.encode(), 0o644),
+        CONFIG: (f"# See `proxmox-swarm docs enrollment`.\n{lines}".encode(), 0o600),
+        f"{script.FOLDER}/key": (f"{options.key.hex()}\n".encode(), 0o600),
+    }
+
+
+def on_host(target: Target, options: Options) -> None:
+    """Install over SSH. The unit first runs at the next boot or stick. Raises CommandError, HostError."""
+    with connect(target, TIMEOUT) as ssh:
+        if missing := ssh.check(["sh", "-c", _NEEDS], sudo=True, timeout=TIMEOUT).decode().split():
+            raise CommandError(f"enrollment needs {', '.join(missing)} on {target}. Install that, then run this again")
+        for path, (content, mode) in files(options, (ssh.read_file(CONFIG) or b"").decode()).items():
+            ssh.write_file(path, content, mode)
+        ssh.check(["systemctl", "enable", UNIT], sudo=True, timeout=TIMEOUT)
+
+
+def into_image(root: Path, options: Options) -> None:
+    """Install into the mounted root file system of a disk image. Raises CommandError, OSError."""
+    if not (root / "etc/systemd").is_dir():
+        raise CommandError(f"{root} has no etc/systemd. Mount the image's root file system there, then run this again")
+    config = _inside(root, CONFIG)
+    for path, (content, mode) in files(options, config.read_text() if config.exists() else "").items():
+        file = _inside(root, path)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        script.write(file, content.decode(), mode)
+    link = _inside(root, "/etc/systemd/system/multi-user.target.wants") / UNIT
+    link.parent.mkdir(exist_ok=True)
+    link.unlink(missing_ok=True)
+    link.symlink_to(UNIT_FILE)
+
+
+def _inside(root: Path, path: str) -> Path:
+    """An absolute link in an image would lead to this machine's own files."""
+    file = (root / path.lstrip("/")).resolve()
+    if not file.is_relative_to(root.resolve()):
+        raise CommandError(
+            f"{path} in {root} is a link that leads out of the image. Install on the running host instead"
+        )
+    return file

@@ -1,0 +1,51 @@
+"""Reach hosts and swarms that no stack declares, by the host keys that the user has pinned."""
+
+from __future__ import annotations
+
+import getpass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.host.ssh.pinned import pinned_key
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.runner.known_hosts import known_hosts_file
+from proxmox_swarm.swarm.engine.access import SSH
+from proxmox_swarm.swarm.engine.local import local_swarm
+from proxmox_swarm.swarm.engine.managers import Swarm
+
+
+def target_at(login: str) -> Target:
+    """The host ``[USER@]HOST[:PORT]``. Raises CommandError if its key is not pinned."""
+    try:
+        parts = urlsplit(f"//{login}")
+        address, port = parts.hostname, parts.port or 22
+    except ValueError:
+        address = None
+    if not address:
+        raise CommandError(f"{login!r} is not of the form USER@HOST or USER@HOST:PORT")
+    file = known_hosts_file()
+    key = pinned_key(file, address, port)
+    if key is None:
+        raise CommandError(
+            f"the host key of {address} is not in {file}. Log in once with ssh, compare the key that it shows with the "
+            "host's own, then run this again"
+        )
+    return Target(address, address, parts.username or getpass.getuser(), key, port)
+
+
+def swarm_at(login: str) -> Swarm:
+    """The swarm of the manager ``[USER@]HOST[:PORT]``. Raises CommandError, OperationError."""
+    target = target_at(login)
+    local = local_swarm(SSH.engine(target).info())
+    if not local.manages:
+        state = "a worker" if local.state == "active" and not local.control else f"{local.state} {local.error}".strip()
+        others = f" The managers are at {', '.join(local.managers)}." if local.managers else ""
+        raise CommandError(f"{target.address} is not a working manager ({state}). Name another with --manager.{others}")
+    return Swarm([target], local.cluster_id)
+
+
+def chosen_swarm(stack: str, manager: str) -> Swarm:
+    """The swarm of ``--manager`` if that is given, else of ``--stack``. Raises CommandError, OperationError."""
+    return swarm_at(manager) if manager else stack_nodes(stack, Path.cwd()).swarm
