@@ -17,6 +17,7 @@ from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Say
+from proxmox_swarm.settings.role_labels import CAN_BECOME_MANAGER, may_manage
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import backup, force_new_cluster
@@ -100,9 +101,12 @@ def _confirm_survivor(nodes: StackNodes, chosen: Choices, say: Say, ask: Ask) ->
 def _choose_survivor(nodes: StackNodes, found: _Inspection, chosen: Choices, say: Say) -> ManagerObservation:
     """Choose the manager to force the new cluster from. Raises RecoveryRefused, NoManager, CommandError."""
     found.survey.refuse_while_alive()
-    survivor = found.survey.begun or found.survey.survivor()
+    barred = {name for name, node in nodes.settings.nodes.items() if not may_manage(node.labels)}
+    survivor = found.survey.begun or found.survey.survivor(barred)
     force_new_cluster.require_off(found.survey.not_shown_off(survivor, found.power), given_up=chosen.others_offline)
     nodes.data_path(survivor.target)  # what would stop it later is told before anybody is asked
+    if passed := sorted(barred & {sight.target.node for sight in found.survey.mine} - {survivor.target.node}):
+        say(f'skipped   {", ".join(passed)}: {CAN_BECOME_MANAGER} is "false". Of the others:')
     say(f"survivor  {survivor.target.node} knows the most. It becomes the only manager; its containers restart.")
     say("          What only the others know is lost: the changes of the last moments, if any.")
     return survivor

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass
 
 from proxmox_swarm.host.target import Target
@@ -91,9 +91,19 @@ class Survey:
         """The addresses of all managers that any of them lists."""
         return frozenset(address for s in self.mine if s.place is not None for address in s.place.managers)
 
-    def survivor(self) -> ManagerObservation:
-        """The manager with the newest raft state; of several equal ones the first declared. Raises NoManager."""
-        candidates = [s for s in self.mine if s.disk is not None and s.disk.position is not None]
+    def survivor(self, barred: Container[str] = ()) -> ManagerObservation:
+        """The manager with the newest raft state; of several equal ones the first declared.
+
+        ``barred`` names the nodes that may not be managers. Raises NoManager, RecoveryRefused.
+        """
+        candidates = [s for s in self.mine if s.target.node not in barred]
+        if self.mine and not candidates:
+            raise RecoveryRefused(
+                "forcing a new cluster",
+                cause=f"only {', '.join(s.target.node for s in self.mine)} has the swarm's raft state, and its label "
+                'CAN_BECOME_MANAGER is "false"',
+                hint='Set the label to "true" in the settings and run this again, or restore a backup on a manager.',
+            )
         if not candidates:
             raise NoManager(
                 f"looking for the raft state of swarm {self.cluster_id}",
