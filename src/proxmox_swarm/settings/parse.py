@@ -41,6 +41,8 @@ SECTIONS: Mapping[str, str] = {
 
 #: The sections that a stack needs, unless all its nodes are existing hosts.
 _FOR_VMS = ("proxmox", "networks", "access")
+#: A node's mappings that add to its pools'. The path of an entry is found as "FIELD.ENTRY".
+_ADDED_UP = ("labels", "label_rules")
 _REQUIRED = ("proxmox", "networks", "nodes", "access")
 #: What a stack without a ``proxmox`` section has. Only VMs read the image.
 NO_PROXMOX = schema.Proxmox.model_construct(endpoints=[], hosts={}, image=None)  # type: ignore[arg-type]
@@ -241,8 +243,11 @@ def _with_pool(
     for path, layer in usable:
         for key in layer.model_fields_set & model.model_fields.keys():
             value = getattr(layer, key)
-            values[key] = {**values.get(key, {}), **value} if key == "labels" else value
             paths[key] = (*path, alias(model, key))
+            if key in _ADDED_UP:
+                paths |= {f"{key}.{entry}": (*paths[key], entry) for entry in value}
+                value = {**values.get(key, {}), **value}
+            values[key] = value
     spec = model.model_construct(_fields_set=set(values), **values)
     return cast(Spec, spec), paths, len(usable) == len(layers)
 

@@ -8,13 +8,14 @@ from proxmox_swarm.settings import daemon, schema
 from proxmox_swarm.settings.derive import IMAGE_FORMATS, image_ending
 from proxmox_swarm.settings.errors import Path, Problem, show
 from proxmox_swarm.settings.parse import Draft
-from proxmox_swarm.settings.rules import existing_hosts, glusterfs, ldap, mount, networks, nodes, workloads
+from proxmox_swarm.settings.rules import existing_hosts, glusterfs, labels, ldap, mount, networks, nodes, workloads
 
 
 def check(draft: Draft) -> Iterator[Problem]:
     """Every rule, on all pieces that could be read."""
     yield from nodes.check(draft)
     yield from existing_hosts.check(draft)
+    yield from labels.check(draft)
     yield from networks.check(draft)
     if draft.proxmox is not None:
         yield from _image(draft.proxmox.image)

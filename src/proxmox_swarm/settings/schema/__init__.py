@@ -10,6 +10,7 @@ from proxmox_swarm.settings.schema.existing_host import ExistingHost
 from proxmox_swarm.settings.schema.firewall import Allow, Firewall
 from proxmox_swarm.settings.schema.glusterfs import SharedVolume
 from proxmox_swarm.settings.schema.hook import Hooks
+from proxmox_swarm.settings.schema.label_rule import LabelRule
 from proxmox_swarm.settings.schema.ldap import Ldap
 from proxmox_swarm.settings.schema.machines import (
     Ha,
@@ -54,6 +55,7 @@ __all__ = [
     "Ha",
     "Hooks",
     "Image",
+    "LabelRule",
     "Ldap",
     "Network",
     "NetworkMount",

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Any, Literal
 
 from proxmox_swarm.settings.schema.hook import Hooks
+from proxmox_swarm.settings.schema.label_rule import LabelRules
 from proxmox_swarm.settings.schema.types import LABELS, Keys, Labels, LoginUser, Maybe, key
 
 
@@ -22,6 +23,12 @@ class Member(Keys):
         LABELS,
         default=dict,
         example='{storage: ssd, portainer.data: "true"}',
+    )
+    label_rules: LabelRules = key(
+        "Labels whose values are read from the node. They add up like `labels`, and a label in `labels` wins over its rule.",
+        "a mapping of label to rule; a label is named as in `labels`",
+        default=dict,
+        example="{CPU_COUNT: {fact: cpus}, HAS_DB_DATA: {fact: data, path: /srv/db}}",
     )
     hooks: Maybe[Hooks] = key(
         "Commands of your own.",
@@ -46,3 +53,9 @@ class Member(Keys):
         default=False,
         example="true",
     )
+
+    @property
+    def rules_in_force(self) -> dict[str, dict[str, Any]]:
+        """The label rules that no written label overrides, as plain values."""
+        rules = self.label_rules.items()
+        return {label: rule.model_dump(exclude_unset=True) for label, rule in rules if label not in self.labels}
