@@ -64,14 +64,20 @@ def source(mirror: Mirror) -> dict[str, Any]:
 
 
 def install(
-    conn: Connection, version: str | None, *, timeout: float, fetched: bool = False, mirror: Mirror = None
+    conn: Connection,
+    version: str | None,
+    *,
+    timeout: float,
+    fetched: bool = False,
+    mirror: Mirror = None,
+    shared: bool = False,
 ) -> str:
     """Install Docker's own packages, hold them, and wait until dockerd answers; returns the engine's version.
 
     ``version`` is the engine's, such as ``29.8.2`` (None: the newest). Waits for cloud-init and for other package managers,
     ``timeout`` seconds in all. Another engine that is there is replaced, and restarts: :func:`proxmox_swarm.host.state.apply`
     knows when to call this. Gone through again after a kill, it goes on where it was. ``fetched`` packages need no network.
-    Raises HostError.
+    On a ``shared`` host the installation is recorded, so that it can be undone. Raises HostError.
     """
     what, hint = "installing Docker", ""
     if fetched:
@@ -80,9 +86,8 @@ def install(
             "Nodes after this one keep their engines. See `journalctl -u docker` there; `up` goes on with this node. To go "
             "back, restore docker.version and raise this node's generation."
         )
-    found = _run(
-        conn, {"step": "install", "version": version, "fetched": fetched, **source(mirror)}, what, timeout, hint
-    )
+    args = {"step": "install", "version": version, "fetched": fetched, **source(mirror)}
+    found = _run(conn, {**args, "shared": True} if shared else args, what, timeout, hint)
     return str(found["version"])
 
 

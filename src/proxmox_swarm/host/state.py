@@ -33,6 +33,8 @@ RELOADABLE: Mapping[str, object] = {
     "shutdown-timeout": 15,
 }
 RESTART_TIMEOUT = 90.0
+#: In the result of :func:`apply` on a shared host: the keys of daemon.json that wait for the next restart of dockerd.
+DEFERRED = "deferred"
 _PATHS = (
     files.DAEMON,
     files.RESOLVED,
@@ -51,7 +53,8 @@ class HostSpec:
     ``prune`` says how often unused images are removed, as systemd does: ``weekly``. ``sysctl`` are kernel parameters.
 
     ``keep`` is for a machine that was there before: keys of daemon.json that are not declared stay as they are, and a
-    `docker` command of somebody else's stays in its place.
+    `docker` command of somebody else's stays in its place. A ``shared`` host also gets no such command, its dockerd is not
+    restarted while it has its own containers, and what is no longer declared gets its former value back.
     """
 
     daemon: Mapping[str, object]
@@ -62,6 +65,7 @@ class HostSpec:
     sysctl: Mapping[str, str] = field(default_factory=dict)
     modules: tuple[str, ...] = ()
     keep: bool = False
+    shared: bool = False
 
 
 def observe(conn: Connection, spec: HostSpec) -> dict[str, Any]:
@@ -109,7 +113,7 @@ def apply(
 
         around_restart(restart)
         found = after or _change(conn, spec, may_restart=True)
-    return _values(found, spec)
+    return {**_values(found, spec), **({DEFERRED: found[DEFERRED]} if found.get(DEFERRED) else {})}
 
 
 def adopt(conn: Connection, spec: HostSpec, *, install: Callable[[], object] | None = None) -> dict[str, Any]:
@@ -135,7 +139,7 @@ def _change(
         "files": {
             files.APT: (files.apt_text(spec.apt_cache), 0o644),
             files.MODULES: (files.modules_text(spec.modules), 0o644),
-            files.WRAPPER: (files.WRAPPER_TEXT, 0o755),
+            **({} if spec.shared else {files.WRAPPER: (files.WRAPPER_TEXT, 0o755)}),
             files.PRUNE_SERVICE: (files.PRUNE_TEXT if spec.prune else None, 0o644),
             files.PRUNE_TIMER: (files.timer_text(spec.prune), 0o644),
         },
@@ -147,6 +151,7 @@ def _change(
         "daemon": files.daemon_text(spec.daemon),
         "reloadable": RELOADABLE,
         "keep": spec.keep,
+        "shared": spec.shared,
         "spare": [files.WRAPPER] if spec.keep else [],
         "adopting": adopting,
         "renewing": renewing,
@@ -192,7 +197,8 @@ def _values(found: Mapping[str, Any], spec: HostSpec) -> dict[str, Any]:
     apt = files.read_apt(texts[files.APT])
     if texts[files.APT] != files.apt_text(apt):
         extra[files.APT] = texts[files.APT] or "(absent)"
-    if texts[files.WRAPPER] != files.WRAPPER_TEXT and not (spec.keep and files.is_foreign(texts[files.WRAPPER])):
+    spared = spec.shared or (spec.keep and files.is_foreign(texts[files.WRAPPER]))
+    if texts[files.WRAPPER] != files.WRAPPER_TEXT and not spared:
         extra[files.WRAPPER] = texts[files.WRAPPER] or "(absent)"
     prune = files.read_timer(texts[files.PRUNE_TIMER])
     for unit, text in ((files.PRUNE_TIMER, files.timer_text(prune)), (files.PRUNE_SERVICE, prune and files.PRUNE_TEXT)):

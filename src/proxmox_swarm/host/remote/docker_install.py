@@ -8,7 +8,7 @@ by package format, ``key`` (a mirror's own, trusted in place of those), ``timeou
 - ``repository``: rewrite the repository of an engine that is from Docker's packages. Result: empty.
 - ``fetch``: have the packages on the disk, with the engine at work. Result: empty.
 - ``install``, or none: install. ``fetched`` says that the packages are there. Result: ``version`` of dockerd. daemon.json is
-  in place already: dockerd starts with it once.
+  in place already: dockerd starts with it once. On a ``shared`` host, what is added is recorded for ``host_claim``.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared import packages, undo
 from proxmox_swarm.host.remote.shared.commands import run
 from proxmox_swarm.host.remote.shared.dnf import Dnf
 from proxmox_swarm.host.remote.shared.engine import answers, dockerd
@@ -199,8 +199,7 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
         if manager and (program := dockerd()) and manager.owner(program)[:1] == [PACKAGES[0]]:
             add_repository(manager, args)
         return {}
-    # Docker has no repository for what is derived from Debian or Ubuntu.
-    if manager is None or (manager.format == "deb" and manager.system["ID"] not in ("debian", "ubuntu")):
+    if manager is None or not manager.has_docker_packages:
         raise SystemExit(
             f"Docker is installed on {packages.SUPPORTED}, not on {packages.system_name()}: use an image that includes Docker"
         )
@@ -216,7 +215,12 @@ def install(manager: PackageManager, args: dict[str, Any]) -> dict[str, Any]:
     if CLOUD_INIT.exists():
         # First boot installs packages too; its own failure is not ours to judge.
         said("cloud-init", "status", "--wait", timeout=args["timeout"])
-    if not args.get("fetched"):
+    if args.get("shared"):
+        name = repository_name(manager)
+        undo.begin(undo.ENGINE, [])
+        with undo.changing(undo.ENGINE, [manager.repository_file(name), manager.key_file(name)]):
+            add_repository(manager, args)
+    elif not args.get("fetched"):
         add_repository(manager, args)
     if again:
         manager.repair()
@@ -224,7 +228,12 @@ def install(manager: PackageManager, args: dict[str, Any]) -> dict[str, Any]:
         manager.refresh()
         if isinstance(manager, Dnf):
             manager.need_modules(MODULES)
-    manager.install(chosen(manager, args["version"]), replace=True)
+    names = chosen(manager, args["version"])
+    if args.get("shared"):
+        added = PACKAGES if isinstance(manager, Dnf) else manager.would_add(names)
+        with undo.notes(undo.HOST) as notes:
+            notes["engine"] = list(dict.fromkeys([*notes.get("engine", ()), *added]))
+    manager.install(names, replace=True)
     # An unattended upgrade would restart every engine of the cluster on the same night.
     manager.hold(PACKAGES)
     if isinstance(manager, Dnf):

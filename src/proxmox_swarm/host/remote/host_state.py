@@ -7,7 +7,9 @@ that dockerd takes over on SIGHUP, with what to tell it where one is gone), ``ma
 now), ``first`` (the first time on this machine: daemon.json may have come with the first boot, before or after dockerd
 started), ``timeout`` of a restart. On a machine that was there before: ``keep`` (keys of daemon.json that are not in
 ``daemon`` stay), ``spare`` (files that stay where they are not ours), ``adopting`` (a running dockerd and its daemon.json
-are left as they are). ``renewing``: dockerd is about to be replaced, as if there were none.
+are left as they are). ``renewing``: dockerd is about to be replaced, as if there were none. On a ``shared`` host, a key of daemon.json
+or a kernel parameter that is no longer declared gets its former value back, and dockerd is not restarted while the host has
+its own containers: the result names the keys that wait for a restart as ``deferred``.
 
 Result: ``files`` {path: text or null}, ``parameters`` (the kernel's own values of those in our file), ``resolved``
 (systemd-resolved runs), ``pending`` (dockerd has yet to load its file), and of a change ``restart_needed`` (nothing done
@@ -27,10 +29,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.host.remote.shared import packages
+from proxmox_swarm.host.remote.shared import packages, undo
 from proxmox_swarm.host.remote.shared.commands import run
 from proxmox_swarm.host.remote.shared.dnf import Dnf
-from proxmox_swarm.host.remote.shared.engine import answers, dockerd
+from proxmox_swarm.host.remote.shared.engine import answers, dockerd, own_containers
 from proxmox_swarm.host.remote.shared.files import MARK, is_foreign, read, write
 
 DAEMON = Path("/etc/docker/daemon.json")
@@ -210,6 +212,69 @@ def started_after(file: Path) -> bool:
     return now - up + int(fields[19]) / os.sysconf("SC_CLK_TCK") >= file.stat().st_mtime - 0.05
 
 
+def with_former_values(kind: str, now: dict[str, Any], declared: dict[str, Any]) -> dict[str, Any]:
+    """``now`` with the declared values, and with the owner's own where a key is no longer declared.
+
+    Notes the owner's value of a key that is declared for the first time: a list of one value, or an empty list.
+    """
+    with undo.notes(undo.HOST) as notes:
+        former = notes.setdefault(kind, {})
+        for key in declared:
+            former.setdefault(key, [now[key]] if key in now else [])
+    kept = {key: value for key, value in now.items() if key not in former}
+    return {**kept, **{key: value[0] for key, value in former.items() if value}, **declared}
+
+
+def forget_former_values(kind: str, declared: dict[str, Any]) -> None:
+    """The keys that are no longer declared are the owner's again."""
+    with undo.notes(undo.HOST) as notes:
+        notes[kind] = {key: value for key, value in notes.get(kind, {}).items() if key in declared}
+
+
+def set_shared_parameters(text: str | None, declared: dict[str, str]) -> str | None:
+    """As :func:`set_parameters`, and restore the parameters that are no longer declared."""
+    now = {name: value for name in declared if (value := parameter(name)) is not None}
+    wanted = with_former_values("sysctl", now, declared)
+    if problem := set_parameters(text, declared):
+        return problem
+    for name in wanted.keys() - declared.keys():
+        set_parameter(name, wanted[name])
+    forget_former_values("sysctl", declared)
+    return None
+
+
+def set_shared_daemon(args: dict[str, Any]) -> dict[str, Any]:
+    """As :func:`set_daemon`, beside the owner's keys and containers."""
+    old, declared = read(DAEMON), parsed(args["daemon"])
+    before = parsed(old)
+    if not isinstance(before, dict) or "" in before:
+        return {"refused": f"{DAEMON} on the host is not a JSON object"} if declared else {}
+    wanted = with_former_values("daemon", before, declared)
+    text = as_text(wanted)
+    absent = dockerd() is None or UNFINISHED.exists()
+    outcome: dict[str, Any] = {"absent": True} if absent else {}
+    if before == wanted and not PENDING.exists():
+        pass
+    elif answers() and not own_containers():
+        outcome = set_daemon({**args, "daemon": text, "keep": False, "first": False})
+    elif not absent and (problem := invalid(text)):
+        outcome = {"refused": problem}
+    else:
+        changed = {key for key in {*before, *wanted} if before.get(key) != wanted.get(key)}
+        gone = {key: value for key in changed - set(wanted) if (value := args["reloadable"].get(key)) is not None}
+        if answers():
+            PENDING.touch()
+            if reload(as_text({**gone, **wanted})):
+                outcome = {"deferred": sorted(changed - set(args["reloadable"]))}
+            else:
+                outcome = {"refused": "dockerd did not reload it: see `journalctl -u docker`"}
+        write(DAEMON, old if outcome.get("refused") else text)
+        PENDING.unlink(missing_ok=True)
+    if not outcome.get("refused") and not outcome.get("restart_needed"):
+        forget_former_values("daemon", declared)
+    return outcome
+
+
 def set_daemon(args: dict[str, Any]) -> dict[str, Any]:
     """Bring daemon.json to its wanted content and dockerd to load it."""
     old = read(DAEMON)
@@ -261,17 +326,21 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
     running = resolved_runs()
     outcome: dict[str, Any] = {}
     if "files" in args:
+        shared = args.get("shared")
         if problem := load(args["modules"]):  # first: they bring parameters
             return {"modules_refused": problem}
-        if problem := set_parameters(*args["sysctl"]):
+        if problem := (set_shared_parameters if shared else set_parameters)(*args["sysctl"]):
             return {"sysctl_refused": problem}
         for path, (text, mode) in args["files"].items():
             if path == args["timer"]:
                 set_timer(Path(path), text)
             elif path not in args["spare"] or not is_foreign(Path(path)):
                 write(Path(path), text, mode)
+        if shared and args["resolv"] and not running:
+            with undo.notes(undo.HOST) as notes:
+                notes["resolv_replaced"] = True
         set_names(args["resolved"], args["resolv"], running)
-        outcome = set_daemon(args)
+        outcome = set_shared_daemon(args) if shared else set_daemon(args)
     files = {path: read(Path(path)) for path in args["paths"]}
     names = [line.partition("=")[0].strip() for line in (read(SYSCTL) or "").splitlines() if "=" in line]
     parameters = {name: parameter(name) for name in names}

@@ -76,6 +76,19 @@ def remove(
     _delete(swarm.access, manager.engine, node_id, target, gone=local is not None)
 
 
+def membership(swarm: Swarm, target: Target) -> str | None:
+    """The node id of an engine that is in this swarm, "" if it does not know its id; None if it is not, or does not answer."""
+    local = get_local_swarm_info(swarm.access, target)
+    if local is None or local.state == "inactive":
+        return None
+    return local.node_id if (local.cluster_id or swarm.access.cluster_on_disk(target, local.root)) == swarm.id else None
+
+
+def abandon(swarm: Swarm, target: Target, node_id: str) -> None:
+    """Leave a swarm that is being destroyed, without a drain or a quorum. Raises SwarmError, EngineError."""
+    _leave(swarm.access, target, node_id, force=True)
+
+
 def drop_node(swarm: Swarm, node: Json, timeout: float, *, surely_dead: bool) -> None:
     """Remove a node object whose machine is gone or is another one now. Raises as :func:`remove` does."""
     where = f"{nodes.hostname_of(node)} ({nodes.address_of(node)}, id {node['ID']})"

@@ -31,9 +31,13 @@ class Apt(PackageManager):
         """In the one-line format."""
         return ETC / f"sources.list.d/{name}.list"
 
+    def key_file(self, name: str) -> Path:
+        """Armored."""
+        return ETC / f"keyrings/{name}.asc"
+
     def add_repository(self, name: str, url: str, channel: str, key: str) -> None:
         """The key counts for this repository alone."""
-        keyring = ETC / f"keyrings/{name}.asc"
+        keyring = self.key_file(name)
         write(keyring, key)
         line = f"deb [signed-by={keyring}] {url} {self.system['VERSION_CODENAME']} {channel}\n"
         write(self.repository_file(name), line)
@@ -58,6 +62,10 @@ class Apt(PackageManager):
     def hold(self, names: Sequence[str]) -> None:
         """unattended-upgrades goes by this mark, too."""
         self._must("apt-mark", "hold", *names)
+
+    def unhold(self, names: Sequence[str]) -> None:
+        """It is no error if they are not held."""
+        self._attempt("apt-mark", "unhold", *names)
 
     def repair(self) -> None:
         """Configure what was left unpacked."""

@@ -34,9 +34,13 @@ class Dnf(PackageManager):
         """One file for each repository."""
         return REPOSITORIES / f"{name}.repo"
 
+    def key_file(self, name: str) -> Path:
+        """Beside the distribution's keys."""
+        return KEYS / f"RPM-GPG-KEY-{name}"
+
     def add_repository(self, name: str, url: str, channel: str, key: str) -> None:
         """By the major release: $releasever may be pinned to a minor one, which the repository need not have."""
-        keyring = KEYS / f"RPM-GPG-KEY-{name}"
+        keyring = self.key_file(name)
         write(keyring, key)
         major = self.system["VERSION_ID"].partition(".")[0]
         write(
@@ -74,6 +78,11 @@ class Dnf(PackageManager):
         text = CONFIG.read_text() if CONFIG.exists() else ""
         if (changed := excluding(text, names)) != text:
             write(CONFIG, changed)
+
+    def unhold(self, names: Sequence[str]) -> None:
+        """Other excluded packages stay excluded."""
+        if CONFIG.exists():
+            write(CONFIG, including(CONFIG.read_text(), names))
 
     def repair(self) -> None:
         """An upgrade that was cut short leaves both versions in rpm's database."""
@@ -146,3 +155,10 @@ def excluding(config: str, names: Sequence[str]) -> str:
         return config
     at = main.start() + (option.end() if option else len(main[0].rstrip()))
     return config[:at] + (" " if option else "\nexcludepkgs=") + missing + config[at:]
+
+
+def including(config: str, names: Sequence[str]) -> str:
+    """Undo :func:`excluding`."""
+    ours = "|".join(map(re.escape, names))
+    config = re.sub(rf"\nexcludepkgs=(?:{ours})(?: (?:{ours}))*$", "", config, flags=re.MULTILINE)
+    return re.sub(rf"(?: (?:{ours}))+$", "", config, flags=re.MULTILINE)

@@ -1,10 +1,14 @@
-"""Find dockerd on a node, and wait for it."""
+"""Find dockerd on a node, wait for it, and ask it."""
 
 from __future__ import annotations
 
+import json
 import shutil
 import socket
 import time
+from typing import Any
+
+SOCKET = "/var/run/docker.sock"
 
 
 def dockerd() -> str | None:
@@ -18,7 +22,7 @@ def answers(deadline: float = 0) -> bool:
         try:
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.settimeout(5)
-                connection.connect("/var/run/docker.sock")
+                connection.connect(SOCKET)
                 connection.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
                 if b" 200 " in connection.recv(100):
                     return True
@@ -27,3 +31,34 @@ def answers(deadline: float = 0) -> bool:
         if time.monotonic() > deadline:
             return False
         time.sleep(0.1)
+
+
+def ask(path: str, method: str = "GET") -> Any:
+    """The engine's answer to a request; None if it refuses or does not answer. The host's CLI may use another context."""
+    try:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(30)
+            connection.connect(SOCKET)
+            connection.sendall(f"{method} {path} HTTP/1.0\r\n\r\n".encode())
+            with connection.makefile("rb") as answer:
+                head, _, body = answer.read().partition(b"\r\n\r\n")
+    except OSError:
+        return None
+    return json.loads(body or "{}") if head[9:10] == b"2" else None
+
+
+def own_containers() -> list[str]:
+    """The containers that are not the swarm's, and that a restart of dockerd would stop or start."""
+    listed = ask("/containers/json?all=1")
+    if listed is None and answers():
+        raise SystemExit("dockerd does not list its containers: check `docker ps` on the host")
+    names = []
+    for container in listed or ():
+        if "com.docker.swarm.task.id" in (container.get("Labels") or {}):
+            continue
+        if container["State"] in ("exited", "created", "dead"):
+            details = ask(f"/containers/{container['Id']}/json")
+            if details is None or details["HostConfig"]["RestartPolicy"]["Name"] != "always":
+                continue
+        names.append((container["Names"] or [container["Id"][:12]])[0].lstrip("/"))
+    return sorted(names)

@@ -47,6 +47,15 @@ class PackageManager(ABC):
         #: The last name that did not resolve. `apt-get update` only warns of it, and a later command fails.
         self.unresolved = ""
 
+    @property
+    def has_docker_packages(self) -> bool:
+        """Docker has no repository for what is derived from Debian or Ubuntu."""
+        return self.format != "deb" or self.system["ID"] in ("debian", "ubuntu")
+
+    @abstractmethod
+    def key_file(self, name: str) -> Path:
+        """The file with the key that :meth:`add_repository` writes."""
+
     @abstractmethod
     def repository_file(self, name: str) -> Path:
         """The file that :meth:`add_repository` writes."""
@@ -78,6 +87,10 @@ class PackageManager(ABC):
     @abstractmethod
     def hold(self, names: Sequence[str]) -> None:
         """Keep packages out of everybody's upgrades."""
+
+    @abstractmethod
+    def unhold(self, names: Sequence[str]) -> None:
+        """Undo :meth:`hold`."""
 
     @abstractmethod
     def repair(self) -> None:

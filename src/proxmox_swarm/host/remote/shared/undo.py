@@ -20,6 +20,8 @@ from proxmox_swarm.host.remote.shared.commands import is_active, run
 from proxmox_swarm.host.remote.shared.files import read, write
 
 RECORD = Path("/var/lib/proxmox-swarm/features.json")
+#: The entries of an existing host: its own settings, and the repository of an engine that we installed.
+HOST, ENGINE = "host", "engine"
 FSTAB = Path("/etc/fstab")
 MOUNTS = Path("/proc/self/mountinfo")
 UNITS = Path("/etc/systemd/system")
@@ -55,6 +57,32 @@ def begin(feature: str, folders: Iterable[Path], units: Iterable[str] = ()) -> N
             unit: is_active(unit) for unit in units if run("systemctl", "is-enabled", unit).stdout == "enabled\n"
         }
         record["features"][feature] = {"paths": paths, "enabled": enabled, "files": {}, "needs": [], "packages": []}
+
+
+@contextmanager
+def notes(feature: str) -> Iterator[dict[str, Any]]:
+    """Read and change what a feature has noted for its own undo. Without an entry, the notes are empty and not saved."""
+    with _record() as record:
+        yield record["features"].get(feature, {}).setdefault("notes", {})
+
+
+@contextmanager
+def changing(feature: str, paths: Iterable[Path]) -> Iterator[None]:
+    """Record files that the block may write, like :func:`replace`."""
+    before = {path: read(path) for path in paths}
+    try:
+        yield
+    finally:
+        with _record() as record:
+            files = record["features"].get(feature, {}).get("files", {})
+            for path, text in before.items():
+                files[str(path)] = [files.get(str(path), [text])[0], read(path)]
+
+
+def forget(feature: str) -> None:
+    """Drop an entry without undoing it."""
+    with _record() as record:
+        record["features"].pop(feature, None)
 
 
 def replace(feature: str, path: Path, text: str) -> None:
