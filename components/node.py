@@ -86,6 +86,7 @@ class SwarmNode:
             user=machine.node.user,
             host_key=machine.host_key,
             may_be_offline=self.address.get("may_be_offline"),
+            ssh_port=self.address.get("ssh_port"),
             managers=self.managers,
             machine=machine.id,
             wanted={
@@ -137,6 +138,7 @@ class SwarmNode:
             user=machine.node.user,
             host_key=machine.host_key,
             may_be_offline=self.address.get("may_be_offline"),
+            ssh_port=self.address.get("ssh_port"),
             managers=self.managers,
             cluster_id=cluster_id,
             role=spec.role,

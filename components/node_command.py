@@ -94,7 +94,9 @@ def connection(node: NodeRef) -> remote.ConnectionArgs:
     It holds no key and no agent socket: the provider reads ``SSH_AUTH_SOCK`` when it connects. Raises HostError if the jump
     host is invalid or has no usable key in ``known_hosts``.
     """
-    return remote.ConnectionArgs(host=node.address, user=node.user, host_key=node.host_key, proxy=_proxy())
+    return remote.ConnectionArgs(
+        host=node.address, port=node.port, user=node.user, host_key=node.host_key, proxy=_proxy()
+    )
 
 
 def _proxy() -> remote.ProxyConnectionArgs | None:

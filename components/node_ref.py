@@ -8,6 +8,8 @@ from typing import Any
 
 import pulumi
 
+from proxmox_swarm.host.target import SSH_PORT
+
 
 class UnknownNode(pulumi.RunError):
     """The swarm has no node of this name."""
@@ -38,6 +40,8 @@ class NodeRef:
     engine_id: pulumi.Input[str]
     #: what must be done before the node is used; empty for another project's node, whose outputs exist only after that
     ready: Sequence[pulumi.Resource] = ()
+    #: the SSH port
+    port: pulumi.Input[int] = SSH_PORT
 
     @staticmethod
     def of(outputs: pulumi.StackReference, name: str) -> NodeRef:
@@ -49,6 +53,7 @@ class NodeRef:
             user=access["user"],
             host_key=access["host_key"],
             engine_id=outputs.require_output("nodes").apply(lambda nodes: _engine_id(nodes, name)),
+            port=access.apply(lambda entry: int(entry.get("ssh_port") or SSH_PORT)),
         )
 
 

@@ -8,6 +8,7 @@ import pulumi
 
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.components.workloads import Workloads
+from proxmox_swarm.host.target import SSH_PORT, known_as
 from proxmox_swarm.settings.model import AnyNode
 
 
@@ -15,6 +16,8 @@ def outputs(cluster: SwarmCluster, workloads: Workloads) -> dict[str, Any]:
     """The stack outputs; docs/reference.md describes each."""
     settings = cluster.settings
     ref = cluster.ref()
+    first = settings.managers[0]
+    port = "" if first.port == SSH_PORT else f":{first.port}"
     down = sorted(settings.stacks.keys() - workloads.stacks.keys())
     return {
         "clusterId": cluster.cluster.cluster_id,
@@ -26,7 +29,8 @@ def outputs(cluster: SwarmCluster, workloads: Workloads) -> dict[str, Any]:
         "sshUser": settings.access.user,
         "sshHostKeys": cluster.host_keys,
         "sshKnownHosts": [
-            pulumi.Output.concat(node.address, " ", cluster.host_keys[node.name]) for node in settings.nodes.values()
+            pulumi.Output.concat(known_as(node.address, node.port), " ", cluster.host_keys[node.name])
+            for node in settings.nodes.values()
         ],
         "access": {"managers": ref.managers, "nodes": ref.nodes},
         "stacks": {name: stack.services for name, stack in workloads.stacks.items()},
@@ -35,7 +39,7 @@ def outputs(cluster: SwarmCluster, workloads: Workloads) -> dict[str, Any]:
         "unlockKey": pulumi.Output.secret(cluster.autolock.key),
         "previousUnlockKey": pulumi.Output.secret(cluster.autolock.previous_key),
         "dockerContext": f"docker context create {settings.marker} "
-        f"--docker host=ssh://{settings.managers[0].user}@{settings.managers[0].address}",
+        f"--docker host=ssh://{first.user}@{first.address}{port}",
     }
 
 

@@ -126,7 +126,9 @@ class SwarmCluster(pulumi.ComponentResource):
         if (node := self.nodes.get(name)) is None:
             raise UnknownNode(name, self.nodes)
         user, ready = node.spec.user, [node.member, *node.installing]
-        return NodeRef(name, node.spec.address, user, node.machine.host_key, node.member.engine_id, ready)
+        return NodeRef(
+            name, node.spec.address, user, node.machine.host_key, node.member.engine_id, ready, node.spec.port
+        )
 
     def run_after_up(self, services: Sequence[Service]) -> None:
         """Declare the nodes' ``afterUp`` hooks, which wait for these services and for all members."""

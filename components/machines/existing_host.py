@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pulumi
+
 from proxmox_swarm.components.machines.base import Context, Machine, Resources
 from proxmox_swarm.settings.model import HostNode
 
@@ -10,6 +12,11 @@ class ExistingHost(Machine):
     """A computer that the stack neither creates nor deletes. Its host key is its identity."""
 
     node: HostNode
+
+    @property
+    def address(self) -> dict[str, pulumi.Input[str]]:
+        """The port is always given: it tells providers that the host's login may change while the host stays."""
+        return {**super().address, "ssh_port": str(self.node.port)}
 
     def attach(self, context: Context) -> None:
         """Take the host key from the settings."""

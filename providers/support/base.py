@@ -23,8 +23,10 @@ from pulumi.dynamic import (
     UpdateResult,
 )
 
+from proxmox_swarm.host.locate import Leads, locate, locate_all
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers import state_paths
+from proxmox_swarm.providers.support import logins
 from proxmox_swarm.providers.workarounds import changed_keys, slow_exit, thread_limit, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import Properties, is_unknown, plain
 
@@ -59,6 +61,7 @@ class OnNode(TypedDict, Generic[S]):
     user: S
     host_key: S
     may_be_offline: NotRequired[S | None]
+    ssh_port: NotRequired[S | None]
 
 
 class InSwarm(TypedDict, Generic[S]):
@@ -96,6 +99,9 @@ class Provider(_Base, Generic[P]):  # type: ignore[misc]
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         cls.__module__ = state_paths.in_state(cls.__module__)
+        cls.diff = logins.diffing(cls, cls.diff)  # type: ignore[method-assign]
+        if "update" in vars(cls):
+            cls.update = logins.updating(cls.update)  # type: ignore[method-assign]
         for name in ("check", "diff", "create", "read", "update", "delete"):
             if name in vars(cls):
                 setattr(cls, name, _loading(vars(cls)[name]))
@@ -168,19 +174,27 @@ def _with_kept_host_keys(old: Sequence[Props], new: Sequence[Props]) -> list[Pro
 
 
 def target(props: Props) -> Target:
-    """A node's SSH address out of resource properties."""
-    return Target(
-        node=props["node"],
-        address=props["address"],
-        user=props["user"],
-        host_key=props["host_key"],
-        may_be_offline=bool(props.get("may_be_offline")),
-    )
+    """A node's SSH address out of resource properties. A DNS name is located; ``Target.of`` leaves it as it is."""
+    declared = Target.of(props)
+    return locate(declared, _leads(props)) if declared.by_name else declared
 
 
 def targets(entries: Iterable[Props]) -> list[Target]:
     """The managers' SSH addresses out of resource properties."""
-    return [target(entry) for entry in entries]
+    declared = [Target.of(entry) for entry in entries]
+    return locate_all(declared, _leads({})) if any(one.by_name for one in declared) else declared
+
+
+#: The managers of the last resource that had any, for host features, which have none.
+_managers: list[Target] = []
+
+
+def _leads(props: Props) -> Leads | None:
+    from proxmox_swarm.swarm.engine.leads import leads_from
+
+    if (managers := props.get("managers")) and not is_unknown(managers):
+        _managers[:] = map(Target.of, managers)
+    return leads_from(_managers.copy()) if _managers else None
 
 
 def log_in(props: Props) -> Connection:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, ClassVar, Generic, NotRequired, Unpack
 
 import pulumi
@@ -69,6 +70,10 @@ class MemberProvider(Provider[State]):
         "hardware": {},
     }
 
+    def watching(self, _olds: State, news: State) -> Iterable[str]:
+        """An existing host at another address is the same machine, whose engine may still advertise the former one."""
+        return (*self.watched, "address") if news.get("ssh_port") else self.watched
+
     def check(self, olds: State, news: State) -> CheckResult:
         """Remember that the node is declared still, and whether it may join: as a new, rebuilt or unhealthy member."""
         declared_now.run.members.add(news["node"])
@@ -123,7 +128,7 @@ class MemberProvider(Provider[State]):
 
         if news["adopted"] and olds["imported_as"]:
             news = self.load({**news, "imported_as": olds["imported_as"]})
-        if [key for key in self.watched if self._differs(key, olds, news)] == ["managers"]:
+        if [key for key in self.watching(olds, news) if self._differs(key, olds, news)] == ["managers"]:
             return UpdateResult(_declared(news, _state(olds)))
         spec = _spec(news, formerly=olds["declared"].get("labels") or {})
         leaving = declared_now.run.leaving(olds["managers"])

@@ -9,11 +9,13 @@ from typing import Any
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.host.locate import locate, locate_all
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.settings.model import AnyNode
+from proxmox_swarm.swarm.engine.leads import leads_from
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.status.report import DeclaredNode
 
@@ -55,7 +57,9 @@ class StackNodes:
 
         One that no `up` has brought up has no host key.
         """
-        places = [self.targets.get(n.name, Target(n.name, n.address, n.user, "")) for n in self.settings.managers]
+        places = [
+            self.targets.get(n.name, Target(n.name, n.address, n.user, "", n.port)) for n in self.settings.managers
+        ]
         known = {(place.node, place.address) for place in places}
         return places + [r.target for r in self.recorded if (r.target.node, r.target.address) not in known]
 
@@ -86,7 +90,7 @@ class StackNodes:
         """
         network = self.settings.cluster.data_path
         node = self.settings.nodes.get(target.node)
-        if node is not None and node.address == target.address:
+        if node is not None and node.address == target.declared.address:
             return node.data_path_address(network)
         if any(other.data_path_address(network) for other in self.settings.nodes.values()):
             raise CommandError(
@@ -124,9 +128,15 @@ def of_outputs(settings: Settings, outputs: Mapping[str, Any]) -> StackNodes:
         raise CommandError(hints.not_up_yet(settings.stack))
     ids = {node["name"]: node["id"] for node in outputs.get("nodes") or [] if node.get("id")}
     keys = outputs["sshHostKeys"]
+    logins = (outputs.get("access") or {}).get("nodes") or ()
+    hosts = {entry["node"]: Target.of(entry) for entry in logins if entry.get("ssh_port")}
     recorded = tuple(
         RecordedManager(
-            Target(node["name"], node["address"], settings.access.user, keys.get(node["name"], "")), node.get("vmId")
+            locate(
+                hosts.get(node["name"])
+                or Target(node["name"], node["address"], settings.access.user, keys.get(node["name"], ""))
+            ),
+            node.get("vmId"),
         )
         for node in outputs.get("nodes") or []
         if node["role"] == "manager"
@@ -135,10 +145,12 @@ def of_outputs(settings: Settings, outputs: Mapping[str, Any]) -> StackNodes:
 
 
 def node_targets(settings: Settings, outputs: Mapping[str, Any]) -> dict[str, Target]:
-    """Each declared node's SSH address with the host key in the stack's outputs."""
+    """Each declared node's SSH address with the host key in the stack's outputs. DNS names are located."""
     keys = outputs["sshHostKeys"]
-    return {
-        node.name: Target(node.name, node.address, node.user, keys[node.name], node.port)
+    declared = {
+        node.name: Target(node.name, node.address, node.user, keys[node.name], node.port, node.may_be_offline)
         for node in settings.nodes.values()
         if node.name in keys
     }
+    managers = [declared[node.name] for node in settings.managers if node.name in declared]
+    return {target.node: target for target in locate_all(declared.values(), leads_from(managers))}

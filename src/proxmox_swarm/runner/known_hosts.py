@@ -9,6 +9,7 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.host.target import known_as
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.state import Json, known_hosts
 from proxmox_swarm.settings.model import Settings
@@ -47,7 +48,7 @@ def pin(wanted: Sequence[str]) -> Path:
 
 def undeclared_lines(settings: Settings, state: Json) -> list[str]:
     """The lines of the nodes that the settings no longer have at their recorded address."""
-    declared = {node.address for node in settings.nodes.values()}
+    declared = {known_as(node.address, node.port) for node in settings.nodes.values()}
     return [line for line in known_hosts(state) if line.split()[0] not in declared]
 
 

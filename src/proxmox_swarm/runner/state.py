@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from proxmox_swarm.components.machines.proxmox.rebuild import built_for
-from proxmox_swarm.host.target import Target
+from proxmox_swarm.host.target import Target, known_as
 
 VM = "proxmoxve:index/vmLegacy:VmLegacy"
 SNIPPET = "proxmoxve:index/fileLegacy:FileLegacy"
@@ -64,12 +64,12 @@ def claims(state: Json) -> set[str]:
 def booted_nodes(state: Json) -> list[Target]:
     """The SSH target of each node that has booted."""
     found = (r.get("inputs") or {} for r in resources_of(state) if r["type"] == HOST_STATE)
-    return [Target(at["node"], at["address"], at["user"], at["host_key"]) for at in found if at.get("host_key")]
+    return [Target.of(at) for at in found if at.get("host_key")]
 
 
 def known_hosts(state: Json) -> list[str]:
     """The booted nodes' host keys, as lines of a known-hosts file."""
-    return [f"{target.address} {target.host_key}" for target in booted_nodes(state)]
+    return [f"{known_as(target.address, target.port)} {target.host_key}" for target in booted_nodes(state)]
 
 
 def host_of(resource: Json) -> str | None:

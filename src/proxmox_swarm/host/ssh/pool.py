@@ -7,11 +7,14 @@ import contextlib
 import os
 import socket
 import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import asyncssh
 
-from proxmox_swarm.common.errors import AuthenticationFailed, CommandTimeout, HostKeyMismatch, Unreachable
+from proxmox_swarm.common.errors import AuthenticationFailed, CommandTimeout, HostError, HostKeyMismatch, Unreachable
 from proxmox_swarm.host.ssh.credentials import Jump, jump_host, known_hosts, login_options
 from proxmox_swarm.host.ssh.loop import call
 from proxmox_swarm.host.target import Target
@@ -105,11 +108,14 @@ class Slot:
 _slots: dict[Key, Slot] = {}
 _jumps: dict[Jump, asyncssh.SSHClientConnection] = {}
 _jumping = asyncio.Lock()
+#: For each host that is declared by name: how often it was logged in to, and where its key last answered.
+logins: Counter[Target] = Counter()
+places: dict[Target, str] = {}
 
 
 def slot(target: Target) -> Slot:
     """The slot of a host (by way of the jump host of the environment). Only to be called on the background loop."""
-    key = (target, jump_host())
+    key = (target.declared, jump_host())
     return _slots.setdefault(key, Slot(*key))
 
 
@@ -119,10 +125,17 @@ async def ensure(target: Target, timeout: float, tcp_timeout: float | None = Non
         await slot(target).get(timeout, tcp_timeout)
 
 
+async def follow(target: Target, addresses: Sequence[str], timeout: float, tcp_timeout: float) -> None:
+    """Connect to a named host at one of these addresses, where its name does not lead to it. Raises HostError."""
+    async with _limit(timeout, target, "connecting by SSH"):
+        (await _first_with_key(target, addresses, jump_host(), timeout, tcp_timeout)).close()
+        await slot(target).get(timeout, tcp_timeout)
+
+
 async def try_login(target: Target, timeout: float) -> None:
     """Open a connection that nobody shares, and close it."""
     async with _limit(timeout, target, "connecting by SSH"):
-        (await _open(target, jump_host(), timeout, timeout)).close()
+        (await _open(target.declared, jump_host(), timeout, timeout)).close()
 
 
 async def run(target: Target, command: str, data: bytes, timeout: float) -> tuple[int, bytes, bytes]:
@@ -230,6 +243,82 @@ async def _limit(timeout: float, target: Target, what: str) -> Any:
 
 
 async def _open(target: Target, jump: Jump | None, timeout: float, tcp_timeout: float) -> asyncssh.SSHClientConnection:
+    if target.located:
+        return await _open_at(target, jump, timeout, tcp_timeout)
+    begun, known = time.monotonic(), [places[target]] if target in places else []
+    try:
+        # A jump host resolves the name itself: it may be the only one that can.
+        addresses = [target.address] if jump is not None else await _resolve(target, tcp_timeout)
+    except Unreachable:
+        if not known:
+            raise
+        addresses = []
+    left = max(tcp_timeout - (time.monotonic() - begun), tcp_timeout / 2)
+    connection = await _first_with_key(target, [*addresses, *known], jump, timeout, left)
+    logins[target] += 1
+    return connection
+
+
+async def _resolve(target: Target, timeout: float) -> list[str]:
+    """The system's resolver also knows /etc/hosts and mDNS. It is asked for IPv4 only, which is what the swarm uses."""
+    lookup = asyncio.get_running_loop().getaddrinfo(target.address, None, family=socket.AF_INET)
+    try:
+        return [str(entry[4][0]) for entry in await asyncio.wait_for(lookup, timeout)]
+    except (OSError, UnicodeError) as error:
+        reason = getattr(error, "strerror", None) or f"no answer in {timeout:.0f} s"
+        raise Unreachable(
+            "connecting by SSH",
+            target=str(target),
+            cause=f"the name {target.address} does not resolve: {reason}",
+            hint=f"Check that the host is on, and that `getent ahostsv4 {target.address}` prints its address here.",
+        ) from error
+
+
+async def _first_with_key(
+    target: Target, addresses: Sequence[str], jump: Jump | None, timeout: float, tcp_timeout: float
+) -> asyncssh.SSHClientConnection:
+    """Try all addresses at once. A machine with another host key is not sent anything."""
+    attempts = {
+        asyncio.create_task(_open_at(replace(target, address=address), jump, timeout, tcp_timeout)): address
+        for address in dict.fromkeys(addresses)
+    }
+    waiting, winner = set(attempts), None
+    try:
+        while waiting and winner is None:
+            done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+            winner = next((attempt for attempt in done if attempt.exception() is None), None)
+    finally:
+        for attempt in attempts.keys() - {winner}:
+            if not attempt.cancel() and attempt.exception() is None:
+                attempt.result().close()
+    if winner is None:
+        raise _not_found(target, {address: attempt.exception() for attempt, address in attempts.items()})
+    places[target] = attempts[winner]
+    return winner.result()
+
+
+def _not_found(target: Target, errors: dict[str, BaseException | None]) -> BaseException:
+    causes, other_key = [], False
+    for address, error in errors.items():
+        # A refused login means that the host was found. Errors of the jump host are not about this host either.
+        about_host = isinstance(error, HostError) and error.target == str(replace(target, address=address))
+        if not about_host or not isinstance(error, Unreachable | HostKeyMismatch):
+            assert error is not None  # noqa: S101
+            return error
+        mismatch = isinstance(error, HostKeyMismatch)
+        causes.append(f"{address} shows another host key" if mismatch else f"{address}: {error.cause}")
+        other_key |= mismatch
+    # While a host is off, DHCP may give its address to another machine.
+    kind = HostKeyMismatch if other_key and not target.may_be_offline else Unreachable
+    hint = "Check that the host is on, and that its name leads to its current address."
+    if other_key:
+        hint += " If it was reinstalled, compare the key on its console before you change hostKey."
+    return kind("connecting by SSH", target=str(target), cause="; ".join(causes), hint=hint)
+
+
+async def _open_at(
+    target: Target, jump: Jump | None, timeout: float, tcp_timeout: float
+) -> asyncssh.SSHClientConnection:
     where = str(target)
     try:
         pinned = asyncssh.import_public_key(target.host_key)

@@ -6,27 +6,33 @@ import os
 import shlex
 import sys
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.host.locate import locate, login_address
 from proxmox_swarm.host.ssh.credentials import JUMP_VARIABLE, KEY_VARIABLE
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project.declaration import read_declaration
 from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.swarm.engine.leads import leads_from
 
 
 def connect(stack: str, project: Path, node: str, command: Sequence[str]) -> NoReturn:
     """Replace this process with ``ssh`` to a declared node. Raises CommandError."""
     # As `status` finds the node, so that its advice works while the settings or the state cannot be read.
-    known = {one.name: one.target for one in read_declaration(stack, project).deployed.nodes}
+    declaration = read_declaration(stack, project)
+    known = {one.name: one.target for one in declaration.deployed.nodes}
     target = known.get(node) or stack_nodes(stack, project).target(node)
+    target = locate(target, leads_from(declaration.managers))
     run_ssh(target, command, terminal=sys.stdin.isatty() and sys.stdout.isatty())
 
 
 def run_ssh(target: Target, command: Sequence[str], *, terminal: bool, options: Sequence[str] = ()) -> NoReturn:
     """Replace this process with ``ssh``, which gets further ``options``. Raises CommandError."""
-    words = ssh_command(target, command, os.environ, terminal=terminal)
+    # `ssh` stops at the first address of a name that answers, which may be another machine's.
+    words = ssh_command(replace(target, address=login_address(target)), command, os.environ, terminal=terminal)
     words[1:1] = options
     sys.stdout.flush()
     try:

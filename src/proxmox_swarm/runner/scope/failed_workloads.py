@@ -93,8 +93,4 @@ def _waiting(failed: Collection[str], state: Json) -> set[str]:
 
 def _managers(state: Json) -> list[Target]:
     members = (r.get("outputs", {}) for r in resources_of(state) if r["type"] == MEMBER)
-    return [
-        Target(node=m["node"], address=m["address"], user=m["user"], host_key=m["host_key"])
-        for m in members
-        if m.get("role") == "manager"
-    ]
+    return [Target.of(m) for m in members if m.get("role") == "manager"]

@@ -70,7 +70,7 @@ def members(state: Json) -> dict[str, RecordedMember]:
     """Every recorded membership, by node."""
     return {
         str(inputs["node"]): RecordedMember(
-            Target(inputs["node"], inputs["address"], inputs["user"], inputs["host_key"]),
+            Target.of(inputs),
             str((resource.get("outputs") or {}).get("node_id") or ""),
             str(inputs["cluster_id"]),
             str(inputs["role"]),

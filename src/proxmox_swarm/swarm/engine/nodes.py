@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import none_if_missing
@@ -16,6 +17,8 @@ from proxmox_swarm.swarm.engine.retry import persist
 
 #: What may pass between a node's last heartbeat and the moment that the swarm has missed it, and its last change.
 MARGIN = 27.0
+#: The node of an existing host has the fingerprint of its host key in this label.
+KEY_LABEL = "proxmox-swarm.host-key"
 
 
 def find(nodes: Iterable[Json], node_id: str) -> Json | None:
@@ -37,6 +40,21 @@ def address_of(node: Json) -> str:
     """A node's address: a manager's raft address where it has one, else what the last heartbeat came from."""
     raft = (node.get("ManagerStatus") or {}).get("Addr")
     return host_of(raft) if raft else str((node.get("Status") or {}).get("Addr") or "")
+
+
+def key_of(node: Json) -> str:
+    """The fingerprint of the host key that a node is labelled with, or ""."""
+    return labels_of(node).get(KEY_LABEL, "")
+
+
+def belongs_to(node: Json, target: Target) -> bool:
+    """Whether a node is, or was, that of this host: by its host key, or else by an address that does not change.
+
+    The swarm keeps the last address of a node that is down, and by then another host may have it.
+    """
+    if key := key_of(node):
+        return key == target.fingerprint
+    return not target.by_name and address_of(node) == target.address
 
 
 def ghosts(everyone: Sequence[Json], node_id: str, address: str) -> list[Json]:

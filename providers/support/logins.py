@@ -1,0 +1,85 @@
+"""Keep the recorded address, user and port of existing hosts current.
+
+Refresh and delete get only a resource's outputs, and Pulumi keeps those when a diff finds no change. So another login to
+the same host key is a change of every resource that records it. Where it is the only one, the update just records it.
+"""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from pulumi.dynamic import DiffResult, UpdateResult
+
+from proxmox_swarm.providers.workarounds import changed_keys
+from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+
+Props = Mapping[str, Any]
+#: Only existing hosts have this key.
+PORT = "ssh_port"
+_LOGIN = ("address", "user", PORT, "may_be_offline")
+_LISTS = ("managers", "nodes", "servers")
+
+#: The updates whose diff found nothing else. Pulumi sends both calls to the same process.
+_only_logins: set[bytes] = set()
+
+
+def changed(olds: Props, news: Props) -> list[str]:
+    """The properties in which the same existing host has another login."""
+    keys = _differing(olds, news)
+    for key in _LISTS:
+        recorded = {old.get("node"): old for old in _entries(olds, key)}
+        if any(_differing(recorded.get(new.get("node"), {}), new) for new in _entries(news, key)):
+            keys.append(key)
+    return keys
+
+
+def diffing(owner: type, diff: Callable[..., DiffResult]) -> Callable[..., DiffResult]:
+    """Wrap a provider's ``diff``, so that it reports another login."""
+
+    @functools.wraps(diff)
+    def call(self: Any, id_: str, olds: Props, news: Props) -> DiffResult:
+        found = diff(self, id_, olds, news)
+        # Only the provider's own class knows the whole result: it adds to what it gets from super().
+        if found.changes or type(self) is not owner or not (keys := changed(olds, news)):
+            return found
+        _only_logins.add(_digest(self, id_, news))
+        return DiffResult(changes=True, replaces=changed_keys.Replaces((), changed=keys))
+
+    return call
+
+
+def updating(update: Callable[..., UpdateResult]) -> Callable[..., UpdateResult]:
+    """Wrap a provider's ``update``, so that it is not called for another login alone."""
+
+    @functools.wraps(update)
+    def call(self: Any, id_: str, olds: Props, news: Props) -> UpdateResult:
+        if (keys := changed(olds, news)) and _digest(self, id_, news) in _only_logins:
+            return UpdateResult({**olds, **{key: news.get(key) for key in keys}})
+        return update(self, id_, olds, news)
+
+    return call
+
+
+def _differing(old: Props, new: Props) -> list[str]:
+    if not new.get(PORT) or old.get("host_key") != new.get("host_key"):
+        return []
+    return [key for key in _LOGIN if not is_unknown(new.get(key)) and old.get(key) != new.get(key)]
+
+
+def _entries(props: Props, key: str) -> list[Props]:
+    value = props.get(key)
+    return [entry for entry in value if isinstance(entry, Mapping)] if isinstance(value, list) else []
+
+
+def _digest(provider: object, id_: str, news: Props) -> bytes:
+    """Several resources may have one id, so the inputs count too."""
+    return hashlib.sha256(repr((type(provider), id_, _ordered(plain(news)))).encode()).digest()
+
+
+def _ordered(value: Any) -> Any:
+    if isinstance(value, dict):
+        return [(key, _ordered(value[key])) for key in sorted(value)]
+    return [_ordered(inner) for inner in value] if isinstance(value, list) else value

@@ -1,0 +1,114 @@
+"""Hosts that are declared by name, against a real SSH server on loopback."""
+
+from __future__ import annotations
+
+import socket
+
+import asyncssh
+import pytest
+
+from proxmox_swarm.common.errors import AuthenticationFailed, HostKeyMismatch, Unreachable
+from proxmox_swarm.host.locate import locate, locate_all, login_address
+from proxmox_swarm.host.ssh.connection import connect
+from proxmox_swarm.host.target import Target
+
+OWN = "192.168.4.110"
+
+
+@pytest.fixture
+def dns(monkeypatch, server):
+    """The names that resolve, and how often each was asked for. Nothing listens on 127.0.0.2."""
+    records, real = {}, socket.getaddrinfo
+
+    def lookup(host, port, *args, **options):
+        if not host.endswith(".lab"):
+            return real(host, port, *args, **options)
+        records["asked"] = records.get("asked", 0) + 1
+        if host not in records:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, port or 0)) for address in records[host]]
+
+    monkeypatch.setattr(socket, "getaddrinfo", lookup)
+    server.environment["SSH_CONNECTION"] = f"192.168.4.1 50000 {OWN} 22"
+    server.program("ip", "#!/bin/sh\necho '192.0.2.1 via 192.168.4.1 dev eth0 src 192.168.4.111 uid 0'\n")
+    return records
+
+
+def other_key():
+    return asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode().strip()
+
+
+def test_an_ip_address_costs_no_login(server):
+    assert locate(server.target()) == server.target()
+    assert server.logins == 0
+
+
+def test_a_name_with_several_addresses_is_located_once_and_its_connection_is_reused(server, dns):
+    dns["ida.lab"] = ["127.0.0.2", "127.0.0.1"]
+    declared = server.target(address="ida.lab")
+    first, second = locate_all([declared, declared])
+    assert (first.address, first.declared, first.by_name, second) == (OWN, declared, True, first)
+    assert connect(first, 5).check(["echo", "here"], timeout=5) == b"here\n"
+    assert (server.logins, dns["asked"], login_address(first)) == (1, 1, "127.0.0.1")
+
+
+def test_a_name_for_loopback_gives_the_address_of_the_default_route(server, dns):
+    dns["ida.lab"] = ["127.0.0.1"]
+    server.environment["SSH_CONNECTION"] = "127.0.0.1 50000 127.0.1.1 22"
+    assert locate(server.target(address="ida.lab")).address == "192.168.4.111"
+
+
+def test_a_name_that_does_not_resolve_stays_and_the_login_names_it(server, dns):
+    declared = server.target(address="ida.lab")
+    assert locate(declared) == locate(declared) == declared
+    assert dns["asked"] == 1
+    with pytest.raises(Unreachable) as caught:
+        connect(declared, 5)
+    assert isinstance(caught.value.__cause__, socket.gaierror)
+    assert "ida.lab" in caught.value.cause
+
+
+@pytest.mark.parametrize(("offline", "error"), [(False, HostKeyMismatch), (True, Unreachable)])
+def test_another_machine_at_the_name_is_not_taken_for_the_host(server, dns, offline, error):
+    dns["ida.lab"] = ["127.0.0.1"]
+    declared = server.target(address="ida.lab", host_key=other_key(), may_be_offline=offline)
+    assert not locate(declared).located
+    with pytest.raises(error):
+        connect(declared, 5)
+    assert server.logins == 0
+
+
+def test_a_refused_login_is_not_reported_as_a_host_that_is_off(server, dns):
+    dns["ida.lab"] = ["127.0.0.2", "127.0.0.1"]
+    server.stop()
+    server.authorized.write_text(other_key())
+    server.start()
+    with pytest.raises(AuthenticationFailed):
+        connect(server.target(address="ida.lab", may_be_offline=True), 5)
+
+
+@pytest.mark.parametrize("record", [["127.0.0.2"], None])
+def test_a_stale_or_missing_record_is_bypassed_with_a_lead(server, dns, record):
+    dns.update({"ida.lab": record} if record else {})
+    declared = server.target(address="ida.lab", may_be_offline=True)
+    assert not locate(declared).located
+    assert locate(declared, lambda _: ["127.0.0.1"]).address == OWN
+    assert connect(declared, 5).check(["true"], timeout=5) == b""
+
+
+def test_a_host_that_was_missed_or_restarted_is_located_again_after_a_login(server, dns):
+    declared = server.target(address="ida.lab")
+    assert not locate(declared).located
+    dns["ida.lab"] = ["127.0.0.1"]
+    connect(declared, 5)
+    located = locate(declared)
+    assert located.address == OWN
+    server.environment["SSH_CONNECTION"] = "192.168.4.1 50000 192.168.4.120 22"
+    server.break_connections()
+    connect(located, 5).check(["true"], timeout=5)
+    assert locate(located).address == "192.168.4.120"
+
+
+def test_the_fingerprint_is_that_of_openssh(server):
+    assert server.target().fingerprint == server.key.get_fingerprint()
+    assert Target("a", "a.lab", "pi", "").fingerprint == ""

@@ -1,0 +1,51 @@
+"""Another address, user or port of an existing host reaches the outputs, and changes nothing else."""
+
+from __future__ import annotations
+
+import pytest
+from pulumi.dynamic import DiffResult, UpdateResult
+
+from proxmox_swarm.providers.support.base import Provider, target
+
+VM = {"node": "ida", "address": "192.168.4.101", "user": "pi", "host_key": "ssh-ed25519 AAAA"}
+HOST = {**VM, "ssh_port": "22"}
+
+
+class Thing(Provider):
+    watched = ("value",)
+
+    def update(self, _id, _olds, news):
+        return UpdateResult({**news, "applied": True})
+
+
+class Checked(Thing):
+    """Finds a change of its own after its parent found none."""
+
+    def diff(self, id_, olds, news):
+        return DiffResult(changes=super().diff(id_, olds, news).changes or bool(olds.get("broken")))
+
+
+@pytest.mark.parametrize("change", [{"address": "192.168.4.102"}, {"user": "root"}, {"ssh_port": "2222"}])
+@pytest.mark.parametrize("listed", [False, True])
+def test_another_login_is_recorded_without_applying_anything(change, listed):
+    olds, news = ({"managers": [at]} if listed else at for at in (HOST, {**HOST, **change}))
+    found = Thing().diff("id", {**olds, "output": "kept"}, news)
+    assert (found.changes, found.replaces) == (True, [])
+    assert Thing().update("id", {**olds, "output": "kept"}, news).outs == {**news, "output": "kept"}
+
+
+@pytest.mark.parametrize(("provider", "more"), [(Thing(), {"value": 1}), (Checked(), {"broken": True})])
+def test_a_change_that_comes_with_it_is_applied(provider, more):
+    olds, news = {**HOST, **more}, {**HOST, "user": "other"}
+    assert provider.diff("other", olds, news).changes
+    assert provider.update("other", olds, news).outs["applied"]
+
+
+def test_the_login_of_a_vm_is_no_change():
+    assert (
+        not Thing().diff("id", {**VM, "managers": [VM]}, {**VM, "user": "x", "managers": [{**VM, "user": "x"}]}).changes
+    )
+
+
+def test_providers_log_in_at_the_declared_port():
+    assert (target(VM).port, target({**HOST, "ssh_port": "2222"}).port) == (22, 2222)
