@@ -3,14 +3,14 @@ groups:
   - name: nodes
     rules:
       - alert: NodeDown
-        expr: swarm_node_ready == 0
+        expr: swarm_node_ready{may_be_offline!="true"} == 0
         for: 2m
         labels: {severity: page}
         annotations:
           summary: 'The managers do not hear {{ $labels.instance }}'
           action: 'Look at the machine in Proxmox VE. Its tasks start elsewhere by themselves; `make up` repairs the node.'
       - alert: ExporterDown
-        expr: up{job="nodes"} == 0
+        expr: up{job="nodes",may_be_offline!="true"} == 0
         for: 5m
         labels: {severity: ticket}
         annotations:

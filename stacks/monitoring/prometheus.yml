@@ -16,6 +16,7 @@ scrape_configs:
     relabel_configs: &names
       - {source_labels: [__meta_dockerswarm_node_hostname], target_label: instance}
       - {source_labels: [__meta_dockerswarm_node_role], target_label: role}
+      - {source_labels: [__meta_dockerswarm_node_label_proxmox_swarm_may_be_offline], target_label: may_be_offline}
 {{- if env "ENGINE_PORT" }}
 
   - job_name: engines

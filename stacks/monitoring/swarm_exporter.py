@@ -23,6 +23,8 @@ from typing import Any
 PORT = 9101
 #: Those that are to run, so not what was replaced: {"desired-state": ["running"]}
 TASKS = "/tasks?filters=%7B%22desired-state%22%3A%5B%22running%22%5D%7D"
+#: The node label of a worker with `mayBeOffline`.
+MAY_BE_OFFLINE = "proxmox-swarm.may-be-offline"
 HELP = {
     "swarm_node_ready": "1 when the managers hear the node",
     "swarm_manager_reachable": "1 when the manager takes part in raft",
@@ -44,7 +46,8 @@ def of_nodes(nodes: Iterable[dict[str, Any]]) -> Iterator[Sample]:
     for node in nodes:
         labels = {"instance": node["Description"]["Hostname"], "role": node["Spec"]["Role"]}
         ready = node["Status"]["State"] == "ready"
-        yield "swarm_node_ready", {**labels, "availability": node["Spec"]["Availability"]}, ready
+        optional = {"may_be_offline": "true"} if MAY_BE_OFFLINE in (node["Spec"].get("Labels") or {}) else {}
+        yield "swarm_node_ready", {**labels, "availability": node["Spec"]["Availability"], **optional}, ready
         manager = node.get("ManagerStatus")
         if manager:
             yield "swarm_manager_reachable", labels, manager["Reachability"] == "reachable"

@@ -8,6 +8,7 @@ from pathlib import Path
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.host import presence
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.runner.backend import require_backend
 from proxmox_swarm.runner.environment import open_stack
@@ -38,6 +39,10 @@ def _nodes(stack: str, project: Path, settings: Settings) -> Iterator[Finding]:
         return
     places = {(target.node, target.address): target for target in known}
     targets = [places[place] for node in settings.nodes.values() if (place := (node.name, node.address)) in places]
+    offline = presence.offline(targets)
+    for name in offline:
+        yield Finding(f"SSH to {name}", "offline, so it is not checked", warning=True)
+    targets = [target for target in targets if target.node not in offline]
     yield from checkup.examine(settings, targets, f"`{hints.command(stack, 'status')}`")
 
 

@@ -78,7 +78,7 @@ def settled_status(declared: Declaration, say: Say, clock: Clock) -> Status:
             continue
         services = compare(found.services, deployed.services)
         coming = [s for s in services if not (s.whole or s.stopped or s.stuck or s.needs_up)]
-        nodes_ok = all(node.verdict == "ok" for node in found.nodes if node.declared is not None)
+        nodes_ok = all(node.verdict in ("ok", "offline") for node in found.nodes if node.declared is not None)
         timeout = STARTING if any(s.starting for s in coming) else PLACING if coming and nodes_ok else 0.0
         if clock.now() - begun >= timeout:
             return replace(found, services=services)

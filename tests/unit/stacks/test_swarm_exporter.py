@@ -16,6 +16,8 @@ from typing import Any
 
 import pytest
 
+from proxmox_swarm.swarm.engine import offline_label
+
 TASKS = "/tasks?filters=%7B%22desired-state%22%3A%5B%22running%22%5D%7D"
 FILE = Path(__file__).parents[3] / "stacks" / "monitoring" / "swarm_exporter.py"
 
@@ -90,6 +92,14 @@ def metrics(exporter: ModuleType, monkeypatch: pytest.MonkeyPatch) -> Callable[[
                 return {line for line in answer.read().decode().splitlines() if not line.startswith("#")}
 
     return lines
+
+
+def test_a_worker_that_may_be_offline_has_the_label_that_the_alert_leaves_out(metrics) -> None:
+    robot = node("ida", "worker", "down")
+    robot["Spec"]["Labels"] = {offline_label.LABEL: "true"}
+    assert metrics({"/nodes": [robot], TASKS: [], "/services?status=true": []}) == {
+        'swarm_node_ready{instance="ida",role="worker",availability="active",may_be_offline="true"} 0'
+    }
 
 
 def test_nodes_and_managers(metrics: Callable[[dict[str, Any]], set[str]]) -> None:

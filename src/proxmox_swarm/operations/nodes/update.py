@@ -8,7 +8,7 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.host import system_update
+from proxmox_swarm.host import presence, system_update
 from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
@@ -37,6 +37,9 @@ def update(
     nodes = stack_nodes(stack, project)
     window = None if now or dry_run else nodes.settings.os.update_window
     turns = _update_order(nodes, names)
+    if offline := presence.offline(turns):
+        say(f"offline, skipped: {', '.join(offline)}")
+        turns = [target for target in turns if target.node not in offline]
     for turn, target in enumerate(turns):
         if window and not window.is_open(datetime.now(UTC)):
             closed = f"the update window ({window.written}) is closed"

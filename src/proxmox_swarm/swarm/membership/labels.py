@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine import nodes, offline_label
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
@@ -21,9 +21,21 @@ def apply(engine: EngineApi, node_id: str, spec: MemberSpec, limit: Deadline) ->
     def change(node_spec: dict[str, Any]) -> None:
         found = node_spec.get("Labels") or {}
         kept = {key: value for key, value in found.items() if key not in spec.undeclared} if spec.adopted else {}
-        write(node_spec, {**kept, **spec.labels}, spec.availability)
+        kept.pop(offline_label.LABEL, None)
+        own = {offline_label.LABEL: "true"} if spec.target.may_be_offline else {}
+        write(node_spec, {**kept, **spec.labels, **own}, spec.availability)
 
     nodes.update(engine, node_id, change, limit)
+
+
+def mark_may_be_offline(engine: EngineApi, node_id: str, limit: Deadline) -> None:
+    """Add that one label to a node, if the swarm still has it. Raises EngineError, NoManager."""
+
+    def change(node_spec: dict[str, Any]) -> None:
+        node_spec["Labels"] = {**(node_spec.get("Labels") or {}), offline_label.LABEL: "true"}
+
+    if nodes.get(engine, node_id, limit) is not None:
+        nodes.update(engine, node_id, change, limit)
 
 
 def write(node_spec: dict[str, Any], labels: Mapping[str, str], availability: str) -> None:

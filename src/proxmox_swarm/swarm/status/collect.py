@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from proxmox_swarm.common.errors import HostKeyMismatch, Unreachable
 from proxmox_swarm.host.facts import HostFacts
+from proxmox_swarm.host.presence import is_other_machine
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
@@ -158,6 +160,8 @@ def _node_status(
         verdict, detail = taken.verdict, taken.detail
     else:
         verdict, detail = _verdict(node, cluster_id, own, certificate.cluster_id if certificate else "", raw, view)
+    if node.may_be_offline and (why := _offline(node, verdict, own, facts)):
+        verdict, detail = "offline", why
     if node.new_address and verdict in ("ok", "drifted"):
         moved = f"address {node.address}, declared {node.new_address}"
         verdict, detail = "drifted", "; ".join(filter(None, (moved, detail)))
@@ -177,6 +181,17 @@ def _node_status(
         unit=facts.dockerd if isinstance(facts, HostFacts) else "",
         dockerd_said=facts.dockerd_said if isinstance(facts, HostFacts) else "",
     )
+
+
+def _offline(node: DeclaredNode, verdict: str, own: object, facts: object) -> str:
+    """Why a worker that may be offline counts as that; "" for one whose host answers, if only to refuse the login."""
+    if node.target is None:
+        return "it has not joined the swarm yet"
+    if own is None:  # hosts were not asked
+        return "the managers do not hear it" if verdict in ("not_ready", "absent") else ""
+    if verdict == "unreachable" and isinstance(facts, Unreachable | HostKeyMismatch):
+        return f"another machine has its address, {node.address}" if is_other_machine(facts) else _line(facts)
+    return ""
 
 
 def read_certificate(pem: str, now: float) -> NodeCertificate | None:

@@ -95,6 +95,7 @@ class DeclaredNode:
     imported_as: str = ""
     #: the address in the settings, where `up` has not given it to the node yet
     new_address: str = ""
+    may_be_offline: bool = False
 
 
 @dataclass(frozen=True)
@@ -102,7 +103,8 @@ class NodeStatus:
     """One node: ``declared`` is None for a member that is not declared, ``entry`` where no manager lists it.
 
     ``verdict`` is that of a member, besides ``undeclared``, ``enrolled``, ``ghost`` (an earlier machine's, at a declared
-    address), ``absent`` (never created), ``leaderless`` (its engine is in the swarm, no manager could say more) and
+    address), ``absent`` (never created), ``offline`` (a worker that may be),
+    ``leaderless`` (its engine is in the swarm, no manager could say more) and
     ``twin`` (two engines have one node identity, and nothing tells whose it is).
     ``engine`` is the engine's own word for its place in a swarm, "" where it did not answer; ``answers`` says whether the
     host did. ``unit`` is systemd's word for dockerd there, "" if unknown, and ``dockerd_said`` the last line of one that
@@ -129,7 +131,7 @@ class NodeStatus:
     @property
     def state(self) -> str:
         """Its state in a few words."""
-        if self.entry is None:
+        if self.entry is None or self.verdict == "offline":
             return self.verdict
         words = [self.entry.state, self.entry.availability if self.entry.availability != "active" else ""]
         words.append("leader" if self.entry.leader else self.entry.reachability)
@@ -188,6 +190,11 @@ class Status:
         return tuple(node for node in self.nodes if node.declared is not None and _kind(node) == "machine")
 
     @property
+    def offline(self) -> list[str]:
+        """The names of the workers that may be offline, and are."""
+        return [node.name for node in self.nodes if node.verdict == "offline"]
+
+    @property
     def enrolled(self) -> list[str]:
         """The names of the enrolled hosts that the settings do not have."""
         return [node.name for node in self.nodes if node.verdict == "enrolled"]
@@ -231,6 +238,8 @@ class Status:
             return f"{self.managers}; no changes are possible, running tasks keep running"
         declared = [n for n in self.nodes if n.declared is not None]
         parts = [self.managers, f"nodes {sum(n.verdict == 'ok' for n in declared)} of {len(declared)} ok"]
+        if self.offline:
+            parts[-1] += f", {len(self.offline)} offline"
         if self.services is not None:
             parts.append(f"services {sum(s.whole for s in self.services)} of {len(self.services)} healthy")
         return "; ".join(parts)
@@ -251,6 +260,7 @@ class Status:
     def notes(self) -> tuple[str, ...]:
         """What is worth knowing and no fault."""
         found = [f"{n.name} is drained by hand: {n.drain_reason}" for n in self.nodes if n.drain_reason is not None]
+        found += [f"{n.name} is offline: {n.detail}" for n in self.nodes if n.verdict == "offline"]
         found += [f"stack {name} is down until the next `up`" for name in self.down]
         found += [f"{service.name}: {service.note}" for service in self.services or () if service.note]
         if self.enrolled:
@@ -299,7 +309,7 @@ def _of_node(node: NodeStatus) -> Iterator[Problem]:
         text = f"{node.detail}: {node.role} at {node.address}, {state}"
         yield Problem("member" if node.verdict == "ghost" else "undeclared", node.name, text)
         return
-    if node.verdict not in ("ok", "leaderless"):
+    if node.verdict not in ("ok", "leaderless", "offline"):
         more = f"; its machine is {node.power}" if node.power else ""
         if node.verdict == "unreachable" and (node.unit == "failed" or node.dockerd_said):
             more += "; its dockerd fails to start" + (f': "{node.dockerd_said}"' if node.dockerd_said else "")

@@ -7,6 +7,7 @@ tests:
     input_series:
       - {series: 'swarm_node_ready{instance="docker-infra-1",role="worker",availability="active"}', values: '1x5 0x30'}
       - {series: 'swarm_node_ready{instance="docker-infra-2",role="worker",availability="active"}', values: '1x35'}
+      - {series: 'swarm_node_ready{instance="ida",role="worker",availability="active",may_be_offline="true"}', values: '1x5 0x30'}
     alert_rule_test:
       - {eval_time: 6m, alertname: NodeDown, exp_alerts: []}
       - eval_time: 10m

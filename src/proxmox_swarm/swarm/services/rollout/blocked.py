@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine import nodes, offline_label
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, state_of
 from proxmox_swarm.swarm.services.placement import may_run, room, takes_tasks
@@ -43,7 +43,8 @@ def circumstances(snapshot: Snapshot, service: Json) -> object:
 
 def may_clear(snapshot: Snapshot, service: Json, all_tasks: Sequence[Json]) -> bool:
     """Whether something is under way that may free a place: a node's return, a task's end, another service's rollout."""
-    if any(not nodes.is_ready(node) and may_run(service["Spec"], node) for node in snapshot.nodes):
+    expected = [node for node in snapshot.nodes if not nodes.is_ready(node) and not offline_label.is_offline(node)]
+    if any(may_run(service["Spec"], node) for node in expected):
         return True
     ready = {node["ID"] for node in snapshot.nodes if nodes.is_ready(node)}
     for task in all_tasks:
