@@ -74,6 +74,8 @@ def write(
         if live is not None and (registry_error or by_digest):
             known = hosts or swarm.managers
             persist(lambda: image_check.require(engine, spec, live, auth=auth, hosts=known, access=swarm.access), limit)
+        if live is not None:
+            persist(lambda: image_check.require_architecture(engine, spec), limit)
     persist(lambda: _resolve_references(engine, spec), limit)
     tasks = persist(lambda: engine.tasks({"service": [live["ID"]]}), limit) if live is not None else []
     shared_data.wait_for_removed(engine, spec, limit)
@@ -127,6 +129,8 @@ def _keeps_image(engine: EngineApi, live: Json, spec: Json, *, renew: bool, repa
 
     So does one without a digest, unless something else is changed: nothing but the digest would start its tasks anew.
     """
+    if "@" in images.image_of(spec):
+        return images.image_of(spec) == images.image_of(live["Spec"])
     if not images.has_image(live["Spec"], spec):
         there = images.image_of(live["Spec"])
         return (

@@ -19,7 +19,7 @@ from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, Swarm
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import answers_within
 from proxmox_swarm.swarm.services import images
-from proxmox_swarm.swarm.services.placement import takes_tasks
+from proxmox_swarm.swarm.services.placement import takes_tasks, wrong_architecture
 from proxmox_swarm.swarm.services.service_spec import spec_of
 
 #: Seconds to find a manager. Short, because a preview may run where the swarm cannot be reached.
@@ -45,6 +45,17 @@ class ImageUnavailable(SwarmError):
             f"deploying service {service}",
             cause=f"image {image} cannot be pulled and is not on {', '.join(asked) or 'any node'}: {answer}",
             hint=f"The service was not changed. {_HINTS[kind]}",
+        )
+
+
+class WrongArchitecture(SwarmError):
+    """A service's new image is not built for any node that may run it."""
+
+    def __init__(self, service: str, image: str, why: str) -> None:
+        super().__init__(
+            f"deploying service {service}",
+            cause=f"no node can run {image}: {why}",
+            hint="The service was not changed. Use an image for the nodes' architecture, or change the constraints.",
         )
 
 
@@ -86,6 +97,12 @@ def require(
     asked = [by_address[address] for address in map(nodes.address_of, able) if address in by_address]
     if len(asked) == len(able) and all(answers_within(lacks, asked, NODE_TIMEOUT)):
         raise ImageUnavailable(spec["Name"], image, refusal.kind, refusal.answer, sorted(host.node for host in asked))
+
+
+def require_architecture(engine: EngineApi, spec: Json) -> None:
+    """Raise WrongArchitecture if the platforms of a pinned image exclude every node that the constraints allow."""
+    if why := wrong_architecture(spec, engine.nodes()):
+        raise WrongArchitecture(spec["Name"], images.image_of(spec).partition("@")[0], why)
 
 
 def _ask_registry(engine: EngineApi, image: str, auth: str) -> _Refusal | None:

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError
+
+#: What nodes that can run a 32-bit ARM image call their architecture.
+_ARM = ("armv6l", "armv7l", "aarch64")
 
 
 def image_of(spec: Json) -> str:
@@ -27,7 +32,8 @@ def resolve(engine: EngineApi, image: str, auth: str) -> tuple[str, list[Json]]:
     A manager asks the registry, as for ``docker service create``.
     """
     found = engine.distribution(image, auth=auth)
-    return f"{_tagged(image)}@{found['Descriptor']['digest']}", [_platform(one) for one in found.get("Platforms") or ()]
+    pinned = image if "@" in image else f"{_tagged(image)}@{found['Descriptor']['digest']}"
+    return pinned, _platforms(found.get("Platforms") or ())
 
 
 def pin(engine: EngineApi, spec: Json, auth: str) -> str:
@@ -36,11 +42,13 @@ def pin(engine: EngineApi, spec: Json, auth: str) -> str:
     Without an answer the tag stays: nodes may have the image, or reach the registry another way.
     """
     template, image = spec["TaskTemplate"], image_of(spec)
-    if not image or "@" in image:
+    if not image:
         return ""
     try:
         template["ContainerSpec"]["Image"], platforms = resolve(engine, image, auth)
     except OperationError as error:
+        if "@" in image:
+            return ""
         template["ContainerSpec"]["Image"] = _tagged(image)  # as the Docker CLI writes it on every update
         return error.cause.partition("\n")[0] or error.action
     if platforms:
@@ -60,7 +68,14 @@ def _tagged(image: str) -> str:
     return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
 
 
-def _platform(found: Json) -> Json:
-    """Images say arm where nodes say armv7l: the scheduler would find no node for it (swarmkit#2294)."""
-    architecture = found.get("architecture") or ""
-    return {"Architecture": "" if architecture == "arm" else architecture, "OS": found.get("os") or ""}
+def _platforms(found: Sequence[Json]) -> list[Json]:
+    """Images say arm where nodes say armv7l: the scheduler would find no node for it (swarmkit#2294).
+
+    The Docker CLI then allows any architecture, which is wrong for an image that x86-64 nodes cannot run.
+    """
+    arm = ("",) if any(one.get("architecture") == "amd64" for one in found) else _ARM
+    return [
+        {"Architecture": architecture, "OS": one.get("os") or ""}
+        for one in found
+        for architecture in (arm if one.get("architecture") == "arm" else (one.get("architecture") or "",))
+    ]

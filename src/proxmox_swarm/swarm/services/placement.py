@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 from typing import Any
 
@@ -16,6 +16,7 @@ from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import Json
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+BUILT_FOR = "its image is built for"
 #: More than any node will ever run.
 NO_LIMIT = 1 << 31
 
@@ -31,6 +32,19 @@ def may_run(spec: Json, node: Json) -> bool:
     return all(_matches(expression, node) for expression in placement.get("Constraints") or ()) and _platform(
         placement.get("Platforms") or (), node
     )
+
+
+def wrong_architecture(spec: Json, everyone: Iterable[Json]) -> str:
+    """Both sides' architectures, if the image suits none of the nodes that the constraints allow; else ""."""
+    placement = placement_of(spec)
+    platforms = placement.get("Platforms") or ()
+    allowed = [node for node in everyone if all(_matches(one, node) for one in placement.get("Constraints") or ())]
+    if not allowed or any(_platform(platforms, node) for node in allowed):
+        return ""
+    # A build's attestations are listed as images for the platform unknown/unknown.
+    built = {f"{one.get('OS')}/{one.get('Architecture') or 'arm'}" for one in platforms} - {"unknown/unknown"}
+    have = {f"{_value('node.platform.os', node)}/{_value('node.platform.arch', node)}" for node in allowed}
+    return f"{BUILT_FOR} {', '.join(sorted(built))}, and the nodes that may run it are {', '.join(sorted(have))}"
 
 
 def takes_tasks(spec: Json, node: Json) -> bool:

@@ -7,11 +7,12 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Literal
 
-from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.tasks import is_of, state_of, time_of
 from proxmox_swarm.swarm.services import images
+from proxmox_swarm.swarm.services.placement import BUILT_FOR, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import blocked, health
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
@@ -48,6 +49,7 @@ _ENDINGS: dict[Ending, tuple[str, str]] = {
 }
 #: What to check, by what a task's error contains.
 _HINTS = (
+    (BUILT_FOR, "Use an image for the nodes' architecture, or place the service on other nodes."),
     (NOT_PULLED, "Check the image's name and tag, and that every node can pull it: registry login, mirror, DNS."),
     ("unhealthy", "Its health check fails: check the service's output, and whether it needs a longer `start_period`."),
     ("no suitable node", "Label a node, relax the constraint, or free up resources."),
@@ -108,12 +110,14 @@ def find(
         failed = [task for task in new if health.error_of(task) or (exits and state_of(task) == "complete")]
         unfinished = [task for task in new if health.is_coming(task)]
         if last := max(failed or unfinished or new, key=time_of, default=None):
-            node = nodes.hostname_of(engine.node(last["NodeID"])) if last.get("NodeID") else ""
+            node = node_names.by_id(engine.nodes()).get(last["NodeID"], "") if last.get("NodeID") else ""
             where, output = f"{state_of(last)}{f' on {node}' if node else ''}", _output(engine, last)
             if failed:
                 reason = f"{where}: {health.error_of(last) or 'its command exits by itself, with status 0'}"
             elif node:
                 reason = f"still {where}"
+            if failed and not node and (why := wrong_architecture(service["Spec"], engine.nodes())):
+                reason += f"; {why}"
         unallocated = any(state_of(task) == "new" and task.get("DesiredState") != "shutdown" for task in tasks)
         if (blocked.EXHAUSTED in reason or (unallocated and not failed)) and (
             network := blocked.networks_at_fault(engine, service)

@@ -15,10 +15,10 @@ from typing import Any
 
 from proxmox_swarm.common.redact import redact
 from proxmox_swarm.common.steps import printable
-from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, is_of, state_of
-from proxmox_swarm.swarm.services.placement import takes_tasks
+from proxmox_swarm.swarm.services.placement import takes_tasks, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.service_spec import MODES, Mode
 
@@ -155,6 +155,8 @@ def _judge(service: Json, tasks: list[Json], by_id: Mapping[str, Json], now: flo
     last = [found[0] for found in missing if lacks and lifetime.is_last(service["Spec"], found[0])]
     ended = _ended(service, last[0], by_id) if last and state_of(last[0]) == "complete" else ""
     why = ended or (_reason([task for found in missing for task in found], down, by_id) if lacks else "")
+    unplaced = any(_NO_NODE in error_of(found[0]) for found in slots.values())
+    platform = wrong_architecture(service["Spec"], by_id.values()) if unplaced and not whole else ""
     scheduled = whole and bool(resting) and lifetime.is_scheduled(service["Spec"])
     return ServiceStatus(
         service["ID"],
@@ -164,7 +166,7 @@ def _judge(service: Json, tasks: list[Json], by_id: Mapping[str, Json], now: flo
         wanted,
         0,
         whole,
-        "; ".join(filter(None, (paused, stuck, why))),
+        "; ".join(filter(None, (paused, stuck, why, platform))),
         no_place,
         starting=frozenset(str(found[0]["NodeID"]) for found in missing if not whole and _is_starting(found)),
         stopped=bool(last),
@@ -307,8 +309,7 @@ def _quoted(text: str) -> str:
 
 
 def _hostname(task: Json, by_id: Mapping[str, Json]) -> str:
-    node = by_id.get(task.get("NodeID") or "")
-    return nodes.hostname_of(node) if node is not None else "a removed node"
+    return node_names.by_id(by_id.values()).get(task.get("NodeID") or "", "a removed node")
 
 
 def _is_down(node: Json | None) -> bool:
