@@ -58,6 +58,11 @@ class Recorded:
         )
         return {node["name"]: node["host"] for node in root.get("nodes") or [] if "host" in node}
 
+    @property
+    def hostnames(self) -> dict[str, str]:
+        """The host name of each node that keeps its own."""
+        return {name: member["imported_as"] for name, member in self.of("Member").items() if member.get("imported_as")}
+
     def _named(self, suffix: str, within: str = _CLUSTER) -> dict[str, Outputs]:
         split = ((*urn.rpartition("::"), entry) for urn, entry in self.resources.items())
         return {name: entry["outputs"] for kind, _, name, entry in split if within in kind and kind.endswith(suffix)}

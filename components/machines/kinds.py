@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from proxmox_swarm.components.machines.base import Machine
 from proxmox_swarm.components.machines.existing_host import ExistingHost
 from proxmox_swarm.compose.capacity import DeclaredNode
@@ -18,10 +20,13 @@ def machine_for(settings: Settings, node: AnyNode) -> Machine:
     return (ImportedVm if node.adopted else CreatedVm)(settings, node)
 
 
-def declared_nodes(settings: Settings) -> list[DeclaredNode]:
-    """The nodes as the capacity checks need them."""
+def declared_nodes(settings: Settings, hostnames: Mapping[str, str] | None = None) -> list[DeclaredNode]:
+    """The nodes as the capacity checks need them. ``hostnames`` are those of nodes that keep their own."""
+    own = {**dict.fromkeys(settings.hosts, ""), **(hostnames or {})}
     return [
-        DeclaredNode(m.node.name, m.node.role, m.node.availability, m.node.labels, *m.capacity, m.adopted)
+        DeclaredNode(
+            m.node.name, m.node.role, m.node.availability, m.node.labels, *m.capacity, m.adopted, own.get(m.node.name)
+        )
         for m in (machine_for(settings, node) for node in settings.nodes.values())
     ]
 

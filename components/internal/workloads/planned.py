@@ -41,12 +41,12 @@ class Planned:
         return [body for spec in self.specs.values() for body in spec.services.values()]
 
 
-def plan(settings: Settings) -> Planned:
+def plan(settings: Settings, hostnames: Mapping[str, str] | None = None) -> Planned:
     """Read the stacks. Raises pulumi.RunError with whatever can be known to fail, or is against a rule.
 
     See :mod:`proxmox_swarm.compose.capacity` and :mod:`proxmox_swarm.compose.policy`.
     """
-    nodes = declared_nodes(settings)
+    nodes = declared_nodes(settings, hostnames)
     specs = _read(settings, nodes)
     services = {name: body for spec in specs.values() for name, body in spec.services.items()}
     refused, advised = policy.judge(settings, specs)

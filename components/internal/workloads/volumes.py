@@ -151,7 +151,16 @@ def as_recorded(recorded: Recorded, adopted: Collection[str] = ()) -> Declaratio
             )
     members = {name: {**member, **(member.get("declared") or {})} for name, member in recorded.of("Member").items()}
     nodes = [
-        DeclaredNode(name, m["role"], m["availability"], m.get("labels") or {}, 0, 0, name in adopted)
+        DeclaredNode(
+            name,
+            m["role"],
+            m["availability"],
+            m.get("labels") or {},
+            0,
+            0,
+            name in adopted,
+            m.get("imported_as") or None,
+        )
         for name, m in members.items()
     ]
     return Declaration(stacks, nodes)

@@ -80,6 +80,10 @@ class Declaration:
         choose = schedulable_nodes if active else matching_nodes
         return {node.name for spec in self.users.get(volume, ()) for node in choose(spec, self.nodes)}
 
+    def hostname(self, node: str) -> str:
+        """What ``{{.Node.Hostname}}`` stands for on a node."""
+        return next((one.hostname for one in self.nodes if one.name == node), node)
+
     def is_local(self, volume: str) -> bool:
         """Whether a service declares the volume on the node's own disk."""
         specs = self.users.get(volume, ())
@@ -203,7 +207,8 @@ class _Change:
 
     def _listed(self, volume: str) -> Iterator[tuple[str, Json]]:
         for node, listed in self.listings.items():
-            yield from ((node, v) for v in listed if volume_names.is_from(volume, self.owners.get(volume, ""), v, node))
+            owner, hostname = self.owners.get(volume, ""), self.before.hostname(node)
+            yield from ((node, v) for v in listed if volume_names.is_from(volume, owner, v, hostname))
 
     def _copies(self, volume: str) -> set[str]:
         assumed = self.before.places(volume, active=False) - self.listings.keys()

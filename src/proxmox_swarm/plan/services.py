@@ -8,7 +8,7 @@ from typing import Any
 from proxmox_swarm.plan.fields import LATER, changed
 from proxmox_swarm.plan.model import Change, Field, Impact
 from proxmox_swarm.plan.nodes import Step
-from proxmox_swarm.runner.state import OURS, Json, name_of, resources_of
+from proxmox_swarm.runner.state import MEMBER, OURS, Json, name_of, resources_of
 from proxmox_swarm.swarm.services.labels import has_external_replicas
 
 SERVICE, NETWORK = f"{OURS}Service", f"{OURS}Network"
@@ -51,8 +51,9 @@ def pinned(state: Json) -> Callable[[str], list[str]]:
             for constraint in _texts(resource["inputs"].get("constraints")):
                 wanted = constraint.replace(" ", "")
                 if wanted.startswith(HOSTNAME):
-                    found.setdefault(wanted.removeprefix(HOSTNAME), []).append(name_of(resource))
-    return lambda node: sorted(found.get(node, []))
+                    found.setdefault(wanted.removeprefix(HOSTNAME).lower(), []).append(name_of(resource))
+    own = {name_of(r): (r.get("outputs") or {}).get("imported_as") for r in resources_of(state) if r["type"] == MEMBER}
+    return lambda node: sorted(found.get((own.get(node) or node).lower(), []))
 
 
 def unfinished(state: Json) -> Iterator[str]:

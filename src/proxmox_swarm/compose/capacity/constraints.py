@@ -35,7 +35,10 @@ _FORM = (
 
 @dataclass(frozen=True)
 class DeclaredNode:
-    """A node as the settings declare it; ``memory`` in GiB. An ``adopted`` one may have labels that are not declared."""
+    """A node as the settings declare it; ``memory`` in GiB. An ``adopted`` one may have labels that are not declared.
+
+    ``own_hostname`` is the host name that it keeps: None if that is its ``name``, "" while it is not known.
+    """
 
     name: str
     role: Literal["manager", "worker"]
@@ -44,6 +47,12 @@ class DeclaredNode:
     cpu: int
     memory: float
     adopted: bool
+    own_hostname: str | None = None
+
+    @property
+    def hostname(self) -> str:
+        """Its host name; while that is not known, the most likely one."""
+        return self.own_hostname or self.name
 
     def as_listed(self) -> Json:
         """The node as ``GET /nodes`` will list it, as far as that is known."""
@@ -51,7 +60,7 @@ class DeclaredNode:
             "ID": self.name,
             "Spec": {"Role": self.role, "Availability": self.availability, "Labels": dict(self.labels)},
             "Description": {
-                "Hostname": self.name,
+                "Hostname": self.hostname,
                 "Resources": {"NanoCPUs": self.cpu * NANO, "MemoryBytes": _usable_memory(self.memory)},
             },
             "Status": {"State": "ready"},
@@ -59,8 +68,13 @@ class DeclaredNode:
 
 
 def matching_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
-    """The nodes that satisfy, or may satisfy, all of a service's constraints."""
-    return [node for node in nodes if all(fulfils(constraint, node) for constraint in constraints_of(spec))]
+    """The nodes that satisfy, or may satisfy, all of a service's constraints.
+
+    A node whose host name is not known is assumed to have another one than a node that matches by name.
+    """
+    by_name = [constraint for constraint in constraints_of(spec) if _key(constraint) == "node.hostname"]
+    named = [node for node in nodes if all(_matches(constraint, node) for constraint in by_name)]
+    return [node for node in named or nodes if all(fulfils(constraint, node) for constraint in constraints_of(spec))]
 
 
 def schedulable_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
@@ -101,13 +115,20 @@ def is_known(constraint: str, node: DeclaredNode) -> bool:
     key = found["key"].casefold()
     if key.startswith("node.labels."):
         return found["label"] in node.labels or not node.adopted
-    return key in ("node.role", "node.hostname")
+    return key == "node.role" or (key == "node.hostname" and node.own_hostname != "")
 
 
 def fulfils(constraint: str, node: DeclaredNode) -> bool:
     """Whether the node fulfils the constraint, or may do so."""
-    if not is_known(constraint, node):
-        return True
+    return not is_known(constraint, node) or _matches(constraint, node)
+
+
+def _key(constraint: str) -> str:
+    found = _CONSTRAINT.fullmatch(constraint)
+    return found["key"].casefold() if found else ""
+
+
+def _matches(constraint: str, node: DeclaredNode) -> bool:
     alone = {"TaskTemplate": {"Placement": {"Constraints": [constraint]}}}
     return _CONSTRAINT.fullmatch(constraint) is not None and placement.may_run(alone, node.as_listed())
 
@@ -139,7 +160,10 @@ def _explain(
     if found is None:
         return why_invalid(constraint)
     if found["key"].casefold() == "node.hostname":
-        actual, word, known = names(left), found["value"], {node.name for node in nodes}
+        word, known = found["value"], {node.hostname for node in nodes}
+        actual = names(n.name if n.hostname == n.name else f"{n.name} has the host name {n.hostname}" for n in left)
+        if any(node.name == word != node.hostname for node in left):
+            actual += f". Give {word} a label, and use node.labels.<name>"
     else:
         actual, word, known = _actual(left, found["label"]), found["label"], {key for n in nodes for key in n.labels}
     among = f" with {' and '.join(earlier)}" if earlier else ""

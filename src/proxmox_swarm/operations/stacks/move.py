@@ -38,7 +38,10 @@ def move(
         say(f"removed on {origin.node}")
     else:
         say(f"The original is still on {origin.node}: `docker volume rm {volume}` there removes it, or --remove-source")
-    say(f"Before the service starts, have it run there: deploy.placement.constraints: [node.hostname == {to}]")
+    pin = f"deploy.placement.constraints: [node.hostname == {to}]"
+    if to in nodes.settings.hosts:  # its host name may be another one, and not unique
+        pin = f"nodes.{to}.labels: {{node: {to}}}, and deploy.placement.constraints: [node.labels.node == {to}]"
+    say(f"Before the service starts, have it run there: {pin}")
 
 
 def _progress(say: Say) -> Callable[[int], None]:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
@@ -146,12 +146,14 @@ def _tasks_on(engine: EngineApi, network_id: str) -> list[str]:
 
 
 def _require_encryption(engine: EngineApi, name: str) -> None:
-    versions = {nodes.hostname_of(node): node["Description"]["Engine"]["EngineVersion"] for node in engine.nodes()}
+    everyone = engine.nodes()
+    names = node_names.by_id(everyone)
+    versions = {names[node["ID"]]: node["Description"]["Engine"]["EngineVersion"] for node in everyone}
     old = network_spec.too_old_to_encrypt(versions.values())
     if old:
         where = ", ".join(f"{host} ({version})" for host, version in sorted(versions.items()) if version in old)
         raise SwarmError(
             f"creating encrypted network {name}",
             cause=f"engines older than {network_spec.FLOOR} are vulnerable through it (CVE-2026-92542): {where}",
-            hint="Rebuild these nodes with a newer engine, or declare the network without `encrypted`.",
+            hint="Give these nodes a newer engine, or declare the network without `encrypted`.",
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import persist
@@ -41,13 +41,18 @@ class ServiceOverview:
     failure: Failure | None
 
 
-def look(swarm: Swarm, expected: Sequence[ExpectedService] = ()) -> list[ServiceOverview]:
-    """The swarm's services and missing ``expected`` ones, by stack and name. Raises NoManager, EngineError."""
+def look(
+    swarm: Swarm, expected: Sequence[ExpectedService] = (), names: Mapping[str, str] | None = None
+) -> list[ServiceOverview]:
+    """The swarm's services and missing ``expected`` ones, by stack and name. Raises NoManager, EngineError.
+
+    ``names`` are the nodes' names in the settings, by id.
+    """
     limit = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(limit).engine
     services, machines, tasks = persist(lambda: (engine.services(), engine.nodes(), engine.tasks({})), limit)
     by_id = {service["ID"]: service for service in services}
-    names = {node["ID"]: nodes.hostname_of(node) for node in machines}
+    names = {**node_names.by_id(machines), **(names or {})}
     down = {node["ID"] for node in machines if nodes.state_of(node) == "down"}
     stacks = {service.name: service.stack for service in expected}
     found = [

@@ -27,13 +27,15 @@ def remove(swarm: Swarm, owned: Mapping[str, str], kept: Iterable[str], hosts: S
 
     def clear(host: Target) -> bool:
         try:
-            there = swarm.access.engine(host).listing("volumes")
+            engine = swarm.access.engine(host)
+            there = engine.listing("volumes")
+            hostname = engine.info()["Name"] if any(map(volume_names.is_template, owned)) else host.node
         except HostError:
             return False
         names = [
             volume["Name"]
             for volume in there
-            if any(volume_names.is_from(name, owner, volume, host.node) for name, owner in owned.items())
+            if any(volume_names.is_from(name, owner, volume, hostname) for name, owner in owned.items())
             and not any(volume_names.may_be(name, volume["Name"]) for name in kept)
         ]
         return not volumes.remove(sorted(names), [host], access=swarm.access)

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
@@ -156,8 +156,9 @@ def _plan(snapshot: Snapshot, service: Json, *, named: bool) -> Plan:
     able = [node for node in snapshot.nodes if placement.takes_tasks(spec, node)]
     counts = Counter(task["NodeID"] for task in _running(snapshot, service))
     rooms = {node["ID"]: placement.room(spec, node, _others(snapshot, service, node)) for node in able}
+    names = node_names.by_id(snapshot.nodes)
     spread = {
-        nodes.hostname_of(node): counts[node["ID"]] for node in snapshot.nodes if node in able or counts.get(node["ID"])
+        names[node["ID"]]: counts[node["ID"]] for node in snapshot.nodes if node in able or counts.get(node["ID"])
     }
     why = _untouched(snapshot, service, able, placement.is_even(spec, counts, rooms, able), named)
     return Plan(service["ID"], spec["Name"], dict(sorted(spread.items())), _policy(spec), why)

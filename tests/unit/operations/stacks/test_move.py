@@ -23,9 +23,10 @@ class Swarm:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.before = False
+        self.hosts: set[str] = set()
         self.removed: list[tuple[str, str]] = []
         self.said: list[str] = []
-        nodes = SimpleNamespace(targets=NODES, target=self._target)
+        nodes = SimpleNamespace(targets=NODES, target=self._target, settings=SimpleNamespace(hosts=self.hosts))
         monkeypatch.setattr(command, "stack_nodes", lambda *_: nodes)
         monkeypatch.setattr(command.domain, "find", lambda name, nodes, to: NODES["a"])
         monkeypatch.setattr(command.domain, "move", self._move)
@@ -76,3 +77,9 @@ def test_a_long_copy_tells_how_far_it_is(swarm: Swarm, monkeypatch: pytest.Monke
 def test_an_unknown_node_is_refused(swarm: Swarm) -> None:
     with golden.raises(CommandError, "c"):
         swarm.move(source="c")
+
+
+def test_an_existing_host_is_chosen_by_a_label(swarm: Swarm) -> None:
+    swarm.hosts.add("b")
+    said = swarm.move()
+    assert "node.labels.node" in said and "node.hostname" not in said
