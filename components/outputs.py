@@ -24,7 +24,7 @@ def outputs(cluster: SwarmCluster, workloads: Workloads) -> dict[str, Any]:
         "caDigest": cluster.ca.ca_digest,
         "managerAddresses": [node.address for node in settings.managers],
         "ingressAddresses": [node.address for node in settings.nodes.values()],
-        "nodes": [_node(cluster, node) for node in settings.nodes.values()],
+        "nodes": [_node(cluster, node) for node in settings.nodes.values() if node.name in cluster.members],
         "undeclared": cluster.undeclared.nodes,
         "sshUser": settings.access.user,
         "sshHostKeys": cluster.host_keys,

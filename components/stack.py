@@ -217,6 +217,7 @@ class Stack(pulumi.ComponentResource):
         able = [
             self._swarm.members[node.name]
             for node in capacity.schedulable_nodes(self._placing[name], self._swarm.declared)
+            if node.name in self._swarm.members  # not a new worker that is offline
         ]
         accept = fields.get("labels", {}).get(ACCEPT)
         handover = self._shared.handover

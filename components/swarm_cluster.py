@@ -9,6 +9,7 @@ import pulumi
 
 from proxmox_swarm.components.features import glusterfs, hook
 from proxmox_swarm.components.internal import order
+from proxmox_swarm.components.internal.offline import OfflineNode, Records
 from proxmox_swarm.components.internal.sequence import NodeSequence
 from proxmox_swarm.components.machines.base import Context
 from proxmox_swarm.components.machines.kinds import machine_for
@@ -43,6 +44,7 @@ class SwarmCluster(pulumi.ComponentResource):
         file_stems: Mapping[str, str] | None = None,
         rekeyed: Container[str] = (),  # nodes whose first-boot file gets the declared SSH keys
         folders: Mapping[str, list[str]] | None = None,  # the folders that stacks use on each GlusterFS volume
+        offline: Mapping[str, Records] | None = None,  # the workers that are offline, with their recorded resources
         there: Container[str] | None = None,  # the former names of existing_nodes, update_first and excluded_nodes
         first: Sequence[str] = (),
         left: Container[str] = (),
@@ -68,12 +70,14 @@ class SwarmCluster(pulumi.ComponentResource):
             machine.attach(context)
         self._managers = [machines[node.name].address for node in settings.managers]
         replaced = engines.replaced if engines else {}
-        self.nodes = {
+        kept = {name: OfflineNode(machines.pop(name), self, self._managers, at) for name, at in (offline or {}).items()}
+        self._online = {
             name: SwarmNode(machine, self, self._managers, established=established, replaced_engine=replaced.get(name))
             for name, machine in machines.items()
         }
+        self.nodes = {name: kept.get(name) or self._online[name] for name in settings.nodes}
 
-        sequence = NodeSequence(settings, self.nodes, self)
+        sequence = NodeSequence(settings, self._online, self)
         if established:
             turns = order.rolling(
                 machines.values(),
@@ -86,6 +90,8 @@ class SwarmCluster(pulumi.ComponentResource):
             sequence.roll(turns)
         else:
             sequence.bring_up(order.lanes(machines.values()))
+        for node in kept.values():
+            sequence.keep(node)
         self.quorum, self.pools, self.members = sequence.quorum, sequence.pools, sequence.members
         self.cluster, self.autolock = self.quorum.cluster, self.quorum.autolock
         for platform in context.platforms.values():
@@ -125,6 +131,8 @@ class SwarmCluster(pulumi.ComponentResource):
         """One node, for ``NodeCommand`` and other resources of your own. Raises UnknownNode."""
         if (node := self.nodes.get(name)) is None:
             raise UnknownNode(name, self.nodes)
+        if name not in self.members:  # it is offline, and has never joined
+            return NodeRef(name, node.spec.address, node.spec.user, node.machine.host_key, "", port=node.spec.port)
         user, ready = node.spec.user, [node.member, *node.installing]
         return NodeRef(
             name, node.spec.address, user, node.machine.host_key, node.member.engine_id, ready, node.spec.port
@@ -132,4 +140,4 @@ class SwarmCluster(pulumi.ComponentResource):
 
     def run_after_up(self, services: Sequence[Service]) -> None:
         """Declare the nodes' ``afterUp`` hooks, which wait for these services and for all members."""
-        hook.after_up(self.nodes, self.members, services)
+        hook.after_up(self._online, self.members, services)

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import pulumi
 
+from proxmox_swarm.components.internal.offline import OfflineNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.components.manager_quorum import ManagerQuorum
 from proxmox_swarm.components.node import SwarmNode
@@ -37,8 +38,9 @@ class NodeSequence:
             self._declare_quorum([node.host for node in managers])
             for name, waits_for in ManagerQuorum.rolling_order([node.name for node in managers]).items():
                 self._join(self.nodes[name], self.nodes[name].prepare([self.members[other] for other in waits_for]))
-        for spec in self.settings.workers:
-            self._join(self.nodes[spec.name], self.nodes[spec.name].prepare([managers[-1].member]))
+        for node in self.nodes.values():
+            if node.spec.role == "worker":
+                self._join(node, node.prepare([managers[-1].member]))
 
     def roll(self, turns: Mapping[str, Sequence[str]]) -> None:
         """Change a running swarm: each node waits until those before it are members again."""
@@ -55,6 +57,12 @@ class NodeSequence:
                 node.declare_machine(before)
                 node.configure_host([*self.quorum.checks, *before])
                 self._join(node, node.prepare(before))
+
+    def keep(self, node: OfflineNode) -> None:
+        """Declare a worker that is offline, after the others. It takes no turn, and no node waits for it."""
+        prepared = node.prepare([*self.quorum.checks, *self.quorum.members.values()])
+        if node.is_member:
+            self._join(node, prepared)
 
     def _start_with(self, only_manager: SwarmNode) -> None:
         """Put the only manager before the swarm's resources, so that a run can start or rebuild it without a quorum."""

@@ -31,8 +31,9 @@ async def check(settings: Settings, recorded: Recorded, excluded: Collection[str
         await asyncio.to_thread(_refuse_lockout, declared, revoked)
     for node, change in changes.items():
         if change and node in excluded:
+            why = "skipped" if settings.nodes[node].may_be_offline else "excluded"
             pulumi.log.warn(
-                f"{node} is excluded and keeps its SSH keys until an `up` includes it. {'; '.join(change.lines())}"
+                f"{node} is {why} and keeps its SSH keys until an `up` includes it. {'; '.join(change.lines())}"
             )
     # A file that was overwritten once stays on the list, or a return to the first keys would not reach it.
     return frozenset(

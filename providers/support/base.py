@@ -95,6 +95,8 @@ class Provider(_Base, Generic[P]):  # type: ignore[misc]
     delete_before_replace: ClassVar[bool] = True
     #: What a property reads as when it is missing: it is optional, or the state was written by an earlier release.
     defaults: ClassVar[Props] = {}
+    #: Inputs that are recorded even while the resource's worker is offline. See ``offline.py``.
+    recorded_offline: ClassVar[tuple[str, ...]] = ()
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
@@ -121,6 +123,9 @@ class Provider(_Base, Generic[P]):  # type: ignore[misc]
 
     def configure(self, req: ConfigureRequest) -> None:
         """One readable line an error (with PROXMOX_SWARM_DEBUG a traceback), threads for those that wait, a quick end."""
+        from proxmox_swarm.providers.support import offline  # it imports this module
+
+        offline.tolerate(self)
         thread_limit.widen()
         slow_exit.hasten()
         changed_keys.report()
@@ -137,6 +142,10 @@ class Provider(_Base, Generic[P]):  # type: ignore[misc]
         changed = [key for key in self.watching(olds, news) if self._differs(key, olds, news)]
         replaces = changed_keys.Replaces((key for key in changed if key in self.replacing), changed=changed)
         return DiffResult(changes=bool(changed), replaces=replaces, delete_before_replace=self.delete_before_replace)
+
+    def record_offline(self, outputs: Props, changes: Props, /) -> dict[str, Any]:
+        """The outputs while the resource's worker is offline, with the ``changes`` that need no worker."""
+        return {**outputs, **changes}
 
     def watching(self, olds: P, news: P, /) -> Iterable[str]:
         """The watched inputs. Override it where they depend on the properties."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, ClassVar, TypeVar
 
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, UpdateResult
 
-from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.errors import HostKeyMismatch, OperationError, Unreachable
 from proxmox_swarm.providers.support.base import OnNode, Props, Provider, log_in, say
 from proxmox_swarm.providers.workarounds import declared_now
 
@@ -95,7 +95,9 @@ class HostFeatureProvider(Provider[F]):
             replaced = (self.feature, node, self.instance(props)) in declared_now.run.features
             # `destroy` declares no node, nor does a rebuild at this point. A damaged node must not block either.
             leaving = node not in declared_now.run.members
-            if not replaced and (self.strict or not leaving):
+            offline = bool(props.get("may_be_offline")) and isinstance(error, Unreachable | HostKeyMismatch)
+            if not replaced and ((self.strict and not offline) or not leaving):
                 raise
             cause = str(error).splitlines()[0].rstrip(".")
-            say(node, f"{self.title.format_map(props)} not removed: {cause}. {self.cleanup}".rstrip())
+            warning = "warning: " * (self.strict and offline)
+            say(node, f"{warning}{self.title.format_map(props)} not removed: {cause}. {self.cleanup}".rstrip())

@@ -63,6 +63,7 @@ class MemberProvider(Provider[State]):
 
     watched = ("role", "availability", "labels", "verdict", "machine", "hardware", "managers")
     replacing = ("machine",)
+    recorded_offline = ("managers",)  # a removal goes through them
     defaults: ClassVar[Props] = {
         **dict.fromkeys(("data_path", "detail", "engine_id", "imported_as"), ""),
         "adopted": False,
@@ -72,7 +73,18 @@ class MemberProvider(Provider[State]):
 
     def watching(self, _olds: State, news: State) -> Iterable[str]:
         """An existing host at another address is the same machine, whose engine may still advertise the former one."""
-        return (*self.watched, "address") if news.get("ssh_port") else self.watched
+        return (*self.watched, "address", "may_be_offline") if news.get("ssh_port") else self.watched
+
+    def record_offline(self, outputs: Props, changes: Props) -> dict[str, Any]:
+        """Label a worker that is declared ``mayBeOffline`` while it is off. That it does not answer is no fault now."""
+        from proxmox_swarm.swarm.membership import labels
+
+        found = {**outputs, **changes}
+        if found.get("may_be_offline") and not outputs.get("may_be_offline"):
+            swarm = swarm_of(found)
+            limit = swarm.deadline(found["deadlines"]["role"])
+            labels.mark_may_be_offline(swarm.manager(limit).engine, found["node_id"], limit)
+        return {**found, "verdict": "ok", "detail": ""} if found.get("verdict") == "unreachable" else found
 
     def check(self, olds: State, news: State) -> CheckResult:
         """Remember that the node is declared still, and whether it may join: as a new, rebuilt or unhealthy member."""

@@ -11,6 +11,8 @@ from proxmox_swarm.host.target import Target
 
 #: For the login to a host that has answered. The SSH pool gives up much sooner on one that does not.
 TIMEOUT = 15.0
+#: Starts the line that names the workers which a run leaves alone.
+SKIPPED = "offline, skipped: "
 
 
 def absence(target: Target, *, confirm: bool = False) -> HostError | None:

@@ -130,7 +130,7 @@ def _as_deployed(node: DeclaredNode, known: DeclaredNode | None) -> DeclaredNode
     return replace(
         node,
         address=known.address,
-        target=known.target,
+        target=known.target and replace(known.target, may_be_offline=node.may_be_offline),
         node_id=known.node_id,
         imported_as=known.imported_as,
         new_address=node.address if node.address != known.address else "",

@@ -136,6 +136,7 @@ def _nodes(state: Json, outputs: Json) -> tuple[DeclaredNode, ...]:
                 adopted=bool(member.get("adopted")),
                 node_id=member.get("node_id") or node.get("id") or "",
                 imported_as=member.get("imported_as") or "",
+                may_be_offline=target.may_be_offline,
             )
         )
     return tuple(found)

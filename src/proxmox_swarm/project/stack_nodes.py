@@ -113,6 +113,7 @@ class StackNodes:
             mounts=(node.data.mount,) if node.data is not None else (),
             adopted=node.adopted,
             node_id=self.ids.get(node.name, ""),
+            may_be_offline=node.may_be_offline,
         )
 
 
@@ -147,6 +148,8 @@ def of_outputs(settings: Settings, outputs: Mapping[str, Any]) -> StackNodes:
 def node_targets(settings: Settings, outputs: Mapping[str, Any]) -> dict[str, Target]:
     """Each declared node's SSH address with the host key in the stack's outputs. DNS names are located."""
     keys = outputs["sshHostKeys"]
+    # A reinstalled host has its new key only in the settings: without a manager, `up` cannot record it.
+    keys = {name: settings.hosts[name].host_key if name in settings.hosts else key for name, key in keys.items()}
     declared = {
         node.name: Target(node.name, node.address, node.user, keys[node.name], node.port, node.may_be_offline)
         for node in settings.nodes.values()

@@ -162,7 +162,7 @@ def _refresh_and_repair(run: Run, settings: Settings, excluded: Exclusions, *, r
     state = stack.deployment()
     renamed_nodes.require_no_conflict(settings, state)
     _roll_back_rebuilds(stack, settings, state, excluded, run.say)
-    _report_unreachable(state, stack, excluded, run.say)
+    _report_unreachable(settings, state, stack, excluded, run.say)
     return state
 
 
@@ -227,11 +227,14 @@ def _report_missing_prerequisites(settings: Settings, say: Say) -> None:
         say(progress_line("check", problem, 0))
 
 
-def _report_unreachable(state: dict[str, Any], stack: Stack, excluded: Exclusions, say: Say) -> None:
+def _report_unreachable(
+    settings: Settings, state: dict[str, Any], stack: Stack, excluded: Exclusions, say: Say
+) -> None:
     """Name unreachable nodes at once, with the command to skip them: they take minutes to fail."""
     members = [r.get("outputs", {}) for r in resources_of(state) if r["type"] == MEMBER]
     unreachable = [m for m in members if m.get("verdict") == "unreachable" and m["node"] not in excluded.all_nodes]
-    silent = [m["node"] for m in unreachable if not m.get("leaderless")]
+    skipped = {host.name for host in settings.hosts.values() if host.may_be_offline}
+    silent = [m["node"] for m in unreachable if not m.get("leaderless") and m["node"] not in skipped]
     managers = {m["node"] for m in members if m.get("role") == "manager"}
     if silent and 2 * len(managers - {*silent}) <= len(managers) and managers & {*silent}:
         say(f"no answer {', '.join(silent)}: waited for now; the swarm has no quorum meanwhile")
