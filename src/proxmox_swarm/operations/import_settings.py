@@ -100,7 +100,7 @@ def lines(
     written = ["  swarm:nodes:"]
     for entry in sorted(found, key=lambda entry: natural(entry.name)):
         written.append(f"    {entry.name}: {_flow(entry.settings)}")
-    if cluster := _cluster(swarm):
+    if cluster := cluster_settings(swarm):
         written.append(f"  swarm:cluster: {_flow(cluster)}")
     pools = [ip_network(pool) for pool in swarm.address_pool]
     if any(pool.overlaps(network.subnet) for pool in pools for network in networks.values()):
@@ -119,7 +119,8 @@ def common_daemon(daemons: Sequence[Mapping[str, object]]) -> dict[str, object]:
     return {key: value for key, value in sorted(alike.items()) if not list(daemon.check({key: value}))}
 
 
-def _cluster(swarm: FoundSwarm) -> dict[str, Any]:
+def cluster_settings(swarm: FoundSwarm) -> dict[str, Any]:
+    """The keys of the section ``cluster`` in which a swarm differs from the defaults."""
     found: dict[str, Any] = {}
     if swarm.address_pool and swarm.address_pool != (str(DEFAULT_ADDRESS_POOL),):
         found["addressPool"] = list(swarm.address_pool)

@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from proxmox_swarm.cli import enroll_serve
 from proxmox_swarm.cli.options import NamedStackOption, say
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.enroll import prepare
@@ -75,6 +76,9 @@ def stick_command(
 def revoke_command(stack: NamedStackOption = "", manager: ManagerOption = "") -> None:
     """Make every stick of a swarm worthless, by rotating both join tokens. Its nodes stay."""
     prepare.revoke(_swarm(stack, manager), say)
+
+
+group.command("serve")(enroll_serve.serve)
 
 
 def _swarm(stack: str, manager: str) -> Swarm:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
@@ -13,6 +13,7 @@ from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.local import local_swarm
 from proxmox_swarm.swarm.engine.retry import persist
 from proxmox_swarm.swarm.membership import manual_drain
+from proxmox_swarm.swarm.membership.enrolled import engine_labels
 
 PATIENCE = 30.0
 
@@ -27,6 +28,8 @@ class FoundNode:
     availability: str
     labels: Mapping[str, str]
     state: str
+    engine_labels: Mapping[str, str] = field(default_factory=dict)
+    drained_by_hand: bool = False
 
 
 @dataclass(frozen=True)
@@ -62,6 +65,8 @@ def read_swarm(manager: Target, *, access: Access = SSH) -> FoundSwarm:
             availability=nodes.availability_of(node),
             labels={key: value for key, value in sorted(nodes.labels_of(node).items()) if key != manual_drain.LABEL},
             state=nodes.state_of(node),
+            engine_labels=engine_labels(node),
+            drained_by_hand=manual_drain.reason_of(node) is not None,
         )
         for node in persist(engine.nodes, limit)
     ]

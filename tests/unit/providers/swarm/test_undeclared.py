@@ -106,3 +106,11 @@ def test_managers_that_do_not_answer_change_nothing(domain: Domain) -> None:
     created = PROVIDER.create(inputs()).outs or {}
     domain.there = None
     assert after_refresh(created)["nodes"] == [STRANGER]
+
+
+def test_the_policy_plans_nothing_for_an_enrolled_host(domain: Domain) -> None:
+    domain.there = [{**STRANGER, "enrolled": "true"}]
+    wanted = inputs(policy="remove")
+    found = after_refresh(PROVIDER.create(wanted).outs or {})
+    assert found["nodes"] == domain.there
+    assert not PROVIDER.diff("undeclared", found, wanted).changes

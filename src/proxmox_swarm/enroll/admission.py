@@ -1,0 +1,184 @@
+"""Exchange one-time codes for join tokens, and rotate each token once its hosts have joined."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.errors import CommandError, OperationError
+from proxmox_swarm.enroll.codes import Codes
+from proxmox_swarm.swarm.cluster.rotation import rotate_token
+from proxmox_swarm.swarm.cluster.tokens import join_token
+from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.membership.member import Role
+from proxmox_swarm.swarm.quorum.majority import quorum_of
+
+#: Seconds that a host has to join with its token.
+JOIN_TIMEOUT = 120.0
+#: Seconds to find a token. A host that has stopped waiting for its answer must keep its code.
+ANSWER_TIMEOUT = 15.0
+#: Seconds that the server stays after the codes have expired, to tell late hosts why they are refused.
+AFTER_EXPIRY = 60.0
+
+
+class Busy(Exception):
+    """No token can be given now. The code stays valid."""
+
+
+@dataclass(frozen=True)
+class Host:
+    """What a host says about itself."""
+
+    hostname: str
+    address: str
+    can_become_manager: bool
+
+    def __str__(self) -> str:
+        return f"{self.hostname} ({self.address})"
+
+
+@dataclass(frozen=True)
+class Grant:
+    """What a host needs to join."""
+
+    role: Role
+    token: str = field(repr=False)
+    ca_digest: str
+    managers: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class _Join:
+    """A host that has a token. ``earlier`` are the ids of the nodes that existed before."""
+
+    host: Host
+    role: Role
+    earlier: frozenset[str]
+    limit: Deadline
+
+
+class Admission:
+    """Admits hosts as managers until the swarm has ``managers``, else as workers. Safe for several threads."""
+
+    def __init__(self, swarm: Swarm, codes: Codes, managers: int, report: Callable[[str, str], None]) -> None:
+        self.codes, self.report = codes, report
+        #: The ids of the nodes that joined.
+        self.joined: list[str] = []
+        self._swarm, self._managers = swarm, managers
+        self._lock = threading.Lock()
+        self._joining: list[_Join] = []
+        #: The roles whose current token a host has seen.
+        self._exposed: set[Role] = set()
+        self._closed = False
+        self._last_error = ""
+
+    @property
+    def finished(self) -> bool:
+        """Whether no host is joining and no further one can."""
+        late = self._swarm.clock.now() >= self.codes.expiry.at + AFTER_EXPIRY
+        return (late or not self.codes.unused) and not self._joining
+
+    def admit(self, text: str, host: Host) -> Grant:
+        """Use a code and return its token. Raises CodeRefused, Busy, OperationError."""
+        limit = self._swarm.deadline(ANSWER_TIMEOUT)
+        if not self._lock.acquire(timeout=ANSWER_TIMEOUT):
+            raise Busy("the server is waiting for the swarm")
+        try:
+            code = self.codes.valid(text)
+            if self._closed:
+                raise Busy("the server is stopping")
+            engine = self._swarm.manager(limit).engine
+            everyone = nodes.list_nodes(engine, limit)
+            role = self._role(everyone) if code.role == "manager" and host.can_become_manager else "worker"
+            token = join_token(engine, role, limit)
+            if limit.over:
+                raise Busy("the swarm answers slowly")
+            earlier = frozenset(node["ID"] for node in everyone)
+            self._joining.append(_Join(host, role, earlier, self._swarm.deadline(JOIN_TIMEOUT)))
+            self._exposed.add(role)
+            code.used = True
+        finally:
+            self._lock.release()
+        why = "" if role == code.role else ", as " + self._why_worker(host)
+        self.report("admitted", f"{host} with code {code.number}: {role}{why}")
+        # The engine asks only the first address.
+        reachable = sorted(filter(nodes.reachable, everyone), key=lambda n: not n["ManagerStatus"].get("Leader"))
+        return Grant(role, token, token.split("-")[-2], tuple(node["ManagerStatus"]["Addr"] for node in reachable))
+
+    def settle(self) -> None:
+        """Note who has joined, and rotate the tokens that no host needs any more. A failure is left to the next call."""
+        with self._lock:
+            try:
+                self._note_joins()
+                self._rotate(self._exposed - {join.role for join in self._joining})
+                self._last_error = ""
+            except OperationError as error:
+                if str(error) != self._last_error:
+                    self.report("retrying", str(error))
+                self._last_error = str(error)
+
+    def close(self) -> None:
+        """Stop admitting, and rotate every token that a host has seen. Raises CommandError."""
+        with self._lock:
+            self._closed = True
+            try:
+                self._rotate(self._exposed)
+            except OperationError as error:
+                commands = " and ".join(
+                    f"`docker swarm join-token -q --rotate {role}`" for role in sorted(self._exposed)
+                )
+                raise CommandError(
+                    f"a join token that hosts have seen is still valid. Run {commands} on a manager", str(error)
+                ) from error
+
+    def _role(self, everyone: list[Json]) -> Role:
+        if quorum_of(everyone).managers >= self._managers:
+            return "worker"
+        # Raft takes one new member at a time, and whether the other host joins decides this one's role.
+        if other := next((join for join in self._joining if join.role == "manager"), None):
+            raise Busy(f"{other.host.hostname} is joining as a manager")
+        return "manager"
+
+    def _why_worker(self, host: Host) -> str:
+        return f"the swarm has {self._managers} managers" if host.can_become_manager else "CAN_BECOME_MANAGER is false"
+
+    def _note_joins(self) -> None:
+        if not self._joining:
+            return
+        try:
+            limit = self._swarm.deadline(ANSWER_TIMEOUT)
+            everyone = nodes.list_nodes(self._swarm.manager(limit).engine, limit)
+            for join in list(self._joining):
+                if node := self._node_of(join, everyone):
+                    self.joined.append(node["ID"])
+                    self._joining.remove(join)
+                    self.report("joined", f"{join.host} as {join.role}, node {node['ID']}")
+        finally:
+            for join in [join for join in self._joining if join.limit.over]:
+                self._joining.remove(join)
+                self.report("missing", f"{join.host} did not join in {JOIN_TIMEOUT:.0f} s, and needs a new code")
+
+    def _node_of(self, join: _Join, everyone: list[Json]) -> Json | None:
+        """By address, else by host name: behind address translation the swarm sees a worker at another address."""
+        new = [
+            node
+            for node in everyone
+            if node["ID"] not in {*join.earlier, *self.joined}
+            and nodes.role_of(node) == join.role
+            and nodes.is_ready(node)
+            and (join.role == "worker" or nodes.reachable(node))
+        ]
+        # Hosts from one image often share a host name.
+        others = {other.host.address for other in self._joining}
+        named = [n for n in new if nodes.hostname_of(n) == join.host.hostname and nodes.address_of(n) not in others]
+        return next((node for node in new if nodes.address_of(node) == join.host.address), named[0] if named else None)
+
+    def _rotate(self, roles: set[Role]) -> None:
+        for role in sorted(roles):
+            rotate_token(self._swarm, role)
+            self._exposed.discard(role)
+            self.report("rotated", f"the join token of {role}s")

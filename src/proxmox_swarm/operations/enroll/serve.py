@@ -1,0 +1,127 @@
+"""``enroll serve``: hand out join tokens over HTTPS until the codes are used or have expired."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.enroll.admission import ANSWER_TIMEOUT, Admission
+from proxmox_swarm.enroll.certificate import server_context
+from proxmox_swarm.enroll.codes import Codes
+from proxmox_swarm.enroll.server import listening
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.swarm.cluster.bootstrap import InitOptions, find_or_init
+from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine.local import local_swarm, with_port
+from proxmox_swarm.swarm.engine.local_socket import LocalAccess, LocalEngine
+from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.ports import MANAGEMENT
+from proxmox_swarm.swarm.quorum.majority import quorum_of
+
+INIT_TIMEOUT = 60.0
+POLL_INTERVAL = 0.5
+
+Report = Callable[[str, str], None]
+
+
+@dataclass(frozen=True)
+class Options:
+    """``hosts`` codes, valid for ``seconds``. ``managers`` is the number wanted in all; 0 keeps the present number."""
+
+    hosts: int
+    managers: int
+    seconds: float
+    address: str
+    port: int
+
+
+def stack_swarm(stack: str, project: Path) -> Swarm:
+    """The swarm of a stack. Raises CommandError."""
+    found = stack_nodes(stack, project)
+    if found.settings.os.firewall is not None:
+        raise CommandError(
+            f"stack {stack} sets os.firewall, which opens the swarm's ports only to declared nodes, so no host can "
+            "enroll. Declare the hosts with `proxmox-swarm hosts add`"
+        )
+    return found.swarm
+
+
+def own_swarm(report: Report, *, start_at: str = "") -> Swarm:
+    """The swarm that this machine manages. An engine in no swarm starts one at ``start_at``, if that is given.
+
+    Raises CommandError, OperationError.
+    """
+    engine = LocalEngine()
+    access, local = LocalAccess(local=engine), local_swarm(engine.info())
+    if local.state == "inactive" and start_at:
+        target = Target(local.hostname, start_at, "", "")
+        cluster_id = find_or_init([target], InitOptions(), deadline=INIT_TIMEOUT, access=access).cluster_id
+        report("started", f"swarm {cluster_id} on {target}")
+        return Swarm([target], cluster_id, access)
+    if local.state == "inactive":
+        raise CommandError("this machine is in no swarm. To start one here, add --init --listen ADDRESS")
+    if not local.manages:
+        state = f"{local.state} {local.error}".strip() if local.control or local.state != "active" else "worker"
+        raise CommandError(
+            f"this machine is not a working manager of its swarm ({state}). "
+            f"Run this on a manager: {', '.join(local.managers) or '`docker info` on another node lists them'}"
+        )
+    return Swarm([Target(local.hostname, local.node_address, "", "")], local.cluster_id, access)
+
+
+def serve(swarm: Swarm, options: Options, show: Callable[[list[str]], None], report: Report) -> None:
+    """Pass one line for each host to ``show``, then serve. Raises CommandError unless every host joins."""
+    limit = swarm.deadline(ANSWER_TIMEOUT)
+    manager = swarm.manager(limit)
+    present = quorum_of(nodes.list_nodes(manager.engine, limit)).managers
+    for_managers = min(max(options.managers - present, 0), options.hosts)
+    address = options.address or _address_towards(manager.address)
+    codes = Codes(swarm.deadline(options.seconds))
+    admission = Admission(swarm, codes, options.managers, report)
+    tls, pin = server_context()
+
+    async def run() -> None:
+        async with listening(admission, address, options.port, tls) as port:
+            url = f"https://{with_port(address, port)}"
+            kinds = f"{for_managers} for managers, {options.hosts - for_managers} for workers"
+            report("serving", f"swarm {swarm.id} at {url}; codes: {kinds}")
+            show(
+                [
+                    f"{url} {pin} {codes.create('manager' if n < for_managers else 'worker')}"
+                    for n in range(options.hosts)
+                ]
+            )
+            while not admission.finished:
+                await asyncio.sleep(POLL_INTERVAL)
+                await asyncio.to_thread(admission.settle)
+
+    try:
+        asyncio.run(run())
+    finally:
+        admission.close()
+    if len(admission.joined) < options.hosts:
+        raise CommandError(
+            f"{len(admission.joined)} of {options.hosts} hosts joined, and {codes.unused} codes expired unused. "
+            "Run this again for the other hosts"
+        )
+    limit = swarm.deadline(ANSWER_TIMEOUT)
+    quorum = quorum_of(nodes.list_nodes(swarm.manager(limit).engine, limit))
+    short = f"; {options.managers} managers are wanted" if quorum.managers < options.managers else ""
+    report("done", f"{options.hosts} of {options.hosts} hosts joined; {quorum}{short}")
+
+
+def _address_towards(manager: str) -> str:
+    """This machine's address on the way to a manager: hosts must reach that network anyway. No packet is sent."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in manager else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.connect((manager, MANAGEMENT))
+            return str(probe.getsockname()[0])
+    except OSError as error:
+        raise CommandError(
+            f"this machine has no route to {manager} ({error}). Name its address with --listen"
+        ) from error
