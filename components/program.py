@@ -14,7 +14,7 @@ early_start.provider_process()  # before the imports below, which take as long a
 # ruff: noqa: E402
 from proxmox_swarm.components import preflight
 from proxmox_swarm.components.features import glusterfs
-from proxmox_swarm.components.internal import engine_upgrade, refresh_verdict, ssh_keys
+from proxmox_swarm.components.internal import engine_upgrade, fact_labels, refresh_verdict, ssh_keys
 from proxmox_swarm.components.internal.recorded import read
 from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.components.internal.workloads.planned import plan
@@ -43,7 +43,9 @@ async def declare() -> SwarmCluster:
     await refresh_verdict.wait(run)
     settings = read_settings()
     recorded = await read()
-    planned = plan(settings, recorded.hostnames)
+    fact_labels.warn_of_leaders(settings)
+    facts = await fact_labels.find(settings, recorded, run.excluded)
+    planned = plan(settings, recorded, facts)
     answering = find_endpoint(settings)
     taken_over = handover.find(settings, planned, recorded, run.stacks)
     await preflight.check(settings, recorded, run, answering, planned, taken_over)

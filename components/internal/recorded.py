@@ -63,6 +63,11 @@ class Recorded:
         """The host name of each node that keeps its own."""
         return {name: member["imported_as"] for name, member in self.of("Member").items() if member.get("imported_as")}
 
+    @property
+    def descriptions(self) -> dict[str, Outputs]:
+        """The host name and size that its engine has reported, of each node whose settings have none."""
+        return {name: member["description"] for name, member in self.of("Member").items() if member.get("description")}
+
     def _named(self, suffix: str, within: str = _CLUSTER) -> dict[str, Outputs]:
         split = ((*urn.rpartition("::"), entry) for urn, entry in self.resources.items())
         return {name: entry["outputs"] for kind, _, name, entry in split if within in kind and kind.endswith(suffix)}

@@ -28,10 +28,6 @@ class Capacity(NamedTuple):
     memory: float
 
 
-#: The largest size that the settings accept, so that no reservation is refused for a machine of unknown size.
-UNKNOWN_CAPACITY = Capacity(512, 4096)
-
-
 class Platform(Protocol):
     """The resources that the machines of one kind share, such as a provider and images."""
 
@@ -96,9 +92,9 @@ class Machine(ABC):
         }
 
     @property
-    def capacity(self) -> Capacity:
-        """The size that reservations are checked against."""
-        return UNKNOWN_CAPACITY
+    def capacity(self) -> Capacity | None:
+        """The size that reservations are checked against. Without one, the member records what its engine reports."""
+        return None
 
     @property
     def lane(self) -> Lane:

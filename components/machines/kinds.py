@@ -25,7 +25,15 @@ def declared_nodes(settings: Settings, hostnames: Mapping[str, str] | None = Non
     own = {**dict.fromkeys(settings.hosts, ""), **(hostnames or {})}
     return [
         DeclaredNode(
-            m.node.name, m.node.role, m.node.availability, m.node.labels, *m.capacity, m.adopted, own.get(m.node.name)
+            m.node.name,
+            m.node.role,
+            m.node.availability,
+            m.node.labels,
+            m.capacity.cpu if m.capacity else None,
+            m.capacity.memory if m.capacity else None,
+            m.adopted,
+            own.get(m.node.name),
+            ruled=dict.fromkeys(m.node.rules_in_force),
         )
         for m in (machine_for(settings, node) for node in settings.nodes.values())
     ]

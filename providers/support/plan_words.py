@@ -61,6 +61,7 @@ def of_member(olds: Mapping[str, Any], news: Mapping[str, Any], offline: Collect
     if before.get("availability") != news.get("availability"):
         steps.append(AVAILABILITY.get(str(news.get("availability")), "set availability"))
     steps += _labels(before.get("labels"), news.get("labels"))
+    steps += _rules(olds.get("label_rules"), news.get("label_rules"))
     return "; ".join(steps)
 
 
@@ -99,3 +100,9 @@ def _labels(before: object, after: object) -> list[str]:
     added = [f"{key}={value}" for key, value in sorted(new.items()) if old.get(key) != value]
     gone = [f"without {key}" for key in sorted(old) if key not in new]
     return [f"labels: {', '.join(added + gone)}"] if added or gone else []
+
+
+def _rules(before: object, after: object) -> list[str]:
+    old, new = plain(before) or {}, plain(after) or {}
+    changed = [label for label in sorted(new) if old.get(label) != new[label]]
+    return [f"new or changed label rules: {', '.join(changed)}"] if changed else []

@@ -156,6 +156,15 @@ AREAS = {
     "host/system_update": PACKAGES,
     "lab/": [*LAB, *JOURNEYS],
     **dict.fromkeys(["lab/bare_hosts", "lab/host_cli", "components/machines/existing_host"], HOSTS),
+    **dict.fromkeys(
+        [
+            "host/label_facts",
+            "host/remote/label_facts",
+            "components/internal/fact_labels",
+            "providers/support/member_facts",
+        ],
+        HOSTS,
+    ),
     "lab/image/": [*LAB, *JOURNEYS],
     "lab/machines/": [*LAB, *JOURNEYS],
     "lab/pve/": [*LAB, *SETUP, "lab/nodes/test_done_in_proxmox"],

@@ -14,6 +14,7 @@ from typing import Any
 import pulumi
 
 from proxmox_swarm.components.features import firewall
+from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.kinds import declared_nodes
 from proxmox_swarm.components.stack_config import encrypted_env
 from proxmox_swarm.compose import capacity, policy
@@ -36,17 +37,29 @@ class Planned:
     resources: dict[str, Any]
 
     @property
+    def nodes_as_read(self) -> list[capacity.DeclaredNode]:
+        """The nodes with the latest values of their rules' labels, for warnings."""
+        return [node.as_read() for node in self.nodes]
+
+    @property
     def services(self) -> list[Json]:
         """The specs of all services."""
         return [body for spec in self.specs.values() for body in spec.services.values()]
 
 
-def plan(settings: Settings, hostnames: Mapping[str, str] | None = None) -> Planned:
+def plan(
+    settings: Settings, recorded: Recorded | None = None, fact_labels: Mapping[str, Mapping[str, str]] | None = None
+) -> Planned:
     """Read the stacks. Raises pulumi.RunError with whatever can be known to fail, or is against a rule.
 
     See :mod:`proxmox_swarm.compose.capacity` and :mod:`proxmox_swarm.compose.policy`.
     """
-    nodes = declared_nodes(settings, hostnames)
+    recorded, labels = recorded or Recorded(), fact_labels or {}
+    descriptions = recorded.descriptions
+    nodes = [
+        node.with_findings(labels.get(node.name, {}), descriptions.get(node.name))
+        for node in declared_nodes(settings, recorded.hostnames)
+    ]
     specs = _read(settings, nodes)
     services = {name: body for spec in specs.values() for name, body in spec.services.items()}
     refused, advised = policy.judge(settings, specs)

@@ -56,7 +56,7 @@ class StackChange:
             owned |= volume_names.owned_by(services)
             down = only is not None and name not in only
             stacks[name] = StackVolumes(prefix, declared.remove_volumes, owned, services, down)
-        return StackChange(before, Declaration(stacks, planned.nodes), _named(recorded, "Volumes"), planned)
+        return StackChange(before, Declaration(stacks, planned.nodes_as_read), _named(recorded, "Volumes"), planned)
 
     async def check(self, settings: Settings, recorded: Recorded, run: RunOptions) -> None:
         """Log what happens to volumes. Raises RunError for a rename that would separate a stack from its data."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Literal
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal
 
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.services import placement
@@ -19,6 +19,8 @@ NANO = 1_000_000_000
 GIB = 1 << 30
 #: Bytes that Debian's kernel has for itself in a small machine, at the least.
 _KERNEL = 48 << 20
+#: What a node of unknown size is listed with, so that no reservation is refused for it.
+_UNLIMITED = 1 << 62
 _CONSTRAINT = re.compile(
     r"\s*(?P<key>node\.(?:id|ip|hostname|role|platform\.(?:os|arch))|(?:node|engine)\.labels\.(?P<label>[\w.-]+))"
     r"\s*(?P<operator>==|!=)\s*(?P<value>\S(?:.*\S)?)\s*",
@@ -37,31 +39,51 @@ _FORM = (
 class DeclaredNode:
     """A node as the settings declare it; ``memory`` in GiB. An ``adopted`` one may have labels that are not declared.
 
-    ``own_hostname`` is the host name that it keeps: None if that is its ``name``, "" while it is not known.
+    ``own_hostname`` is the host name that it keeps: None if that is its ``name``, "" while it is not known. ``cpu`` and
+    ``memory`` are None while they are not known; if they are ``measured``, the node's engine has reported them. ``ruled`` has
+    the labels of its rules, each with its latest value if it was read. The run may change those, so they count as unknown.
     """
 
     name: str
     role: Literal["manager", "worker"]
     availability: Literal["active", "pause", "drain"]
     labels: Mapping[str, str]
-    cpu: int
-    memory: float
+    cpu: int | None
+    memory: float | None
     adopted: bool
     own_hostname: str | None = None
+    measured: bool = False
+    ruled: Mapping[str, str | None] = field(default_factory=dict)
 
     @property
     def hostname(self) -> str:
         """Its host name; while that is not known, the most likely one."""
         return self.own_hostname or self.name
 
+    def with_findings(self, labels: Mapping[str, str], description: Mapping[str, Any] | None) -> DeclaredNode:
+        """The node with the values of its rules' labels, and its member's output ``description`` if it has one."""
+        node = replace(self, ruled={label: labels.get(label) for label in self.ruled})
+        if not description:
+            return node
+        cpu, memory = int(description["cpu"]), description["memory"] / GIB
+        return replace(node, cpu=cpu, memory=memory, measured=True, own_hostname=description["hostname"])
+
+    def as_read(self) -> DeclaredNode:
+        """The node if the labels of its rules keep their latest values. For warnings and totals, never for a refusal."""
+        read = {label: value for label, value in self.ruled.items() if value is not None}
+        return replace(self, labels={**self.labels, **read}, ruled=dict.fromkeys(self.ruled.keys() - read.keys()))
+
     def as_listed(self) -> Json:
         """The node as ``GET /nodes`` will list it, as far as that is known."""
+        cpu = memory = _UNLIMITED
+        if self.cpu is not None and self.memory is not None:
+            cpu, memory = self.cpu * NANO, int(self.memory * GIB) if self.measured else _usable_memory(self.memory)
         return {
             "ID": self.name,
             "Spec": {"Role": self.role, "Availability": self.availability, "Labels": dict(self.labels)},
             "Description": {
                 "Hostname": self.hostname,
-                "Resources": {"NanoCPUs": self.cpu * NANO, "MemoryBytes": _usable_memory(self.memory)},
+                "Resources": {"NanoCPUs": cpu, "MemoryBytes": memory},
             },
             "Status": {"State": "ready"},
         }
@@ -114,7 +136,7 @@ def is_known(constraint: str, node: DeclaredNode) -> bool:
         return True  # the engine rejects it on any node
     key = found["key"].casefold()
     if key.startswith("node.labels."):
-        return found["label"] in node.labels or not node.adopted
+        return found["label"] not in node.ruled and (found["label"] in node.labels or not node.adopted)
     return key == "node.role" or (key == "node.hostname" and node.own_hostname != "")
 
 
@@ -165,7 +187,11 @@ def _explain(
         if any(node.name == word != node.hostname for node in left):
             actual += f". Give {word} a label, and use node.labels.<name>"
     else:
-        actual, word, known = _actual(left, found["label"]), found["label"], {key for n in nodes for key in n.labels}
+        actual, word, known = (
+            _actual(left, found["label"]),
+            found["label"],
+            {key for n in nodes for key in (*n.labels, *n.ruled)},
+        )
     among = f" with {' and '.join(earlier)}" if earlier else ""
     close = difflib.get_close_matches(word, sorted(known), n=1) if word and word not in known else []
     return f"no node{among} matches {constraint}: {actual}{f'. Did you mean {close[0]}?' if close else ''}"

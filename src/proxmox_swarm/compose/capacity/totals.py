@@ -14,7 +14,7 @@ def totals(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> dict[
     """What the active nodes have, and what all tasks together reserve and are limited to.
 
     ``{"cpu": {"total", "reserved", "limited"}, "memory": {...}}`` in cores and GiB. A job counts with the tasks that run at
-    once; a service without a limit adds nothing to ``limited``.
+    once; a service without a limit adds nothing to ``limited``, and a node of unknown size nothing to ``total``.
     """
     active = [node for node in nodes if node.availability == "active"]
     tasks = {name: tasks_at_once(spec, len(schedulable_nodes(spec, nodes))) for name, spec in services.items()}
@@ -29,7 +29,12 @@ def totals(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> dict[
             "limited": round(total("Limits", key) / unit, 3),
         }
         for resource, key, unit, has in (
-            ("cpu", "NanoCPUs", NANO, sum(node.cpu for node in active)),
-            ("memory", "MemoryBytes", GIB, sum(node.memory for node in active)),
+            ("cpu", "NanoCPUs", NANO, sum(node.cpu or 0 for node in active)),
+            ("memory", "MemoryBytes", GIB, sum(map(_memory, active))),
         )
     }
+
+
+def _memory(node: DeclaredNode) -> float:
+    """A measured size differs by some KiB between boots, which must not change the output. Sixteenths add up exactly."""
+    return round(node.memory * 16) / 16 if node.memory and node.measured else node.memory or 0
