@@ -144,14 +144,14 @@ def set_labels(labels: dict[str, str]) -> None:
     daemon["labels"] = [label for label in daemon.get("labels") or [] if label.partition("=")[0] not in names] + ours
     DAEMON.parent.mkdir(exist_ok=True)
     mode = DAEMON.stat().st_mode & 0o777 if DAEMON.exists() else 0o644
-    write(DAEMON, json.dumps(daemon, indent=2) + "\n", mode)
+    write(DAEMON.resolve(), json.dumps(daemon, indent=2) + "\n", mode)
     loaded = False
     try:
         run("systemctl", "reload", "docker")
         loaded = wait(lambda: set(engine("/info")["Labels"] or []) == set(daemon["labels"]), 20)
     finally:
         if not loaded:
-            write(DAEMON, before, mode)  # dockerd would not start with a file that it cannot reload
+            write(DAEMON.resolve(), before, mode)  # dockerd would not start with a file that it cannot reload
     if not loaded:
         raise Failed(f"Docker did not load the labels in {DAEMON}. If dockerd has --label options, move them there")
 
@@ -266,7 +266,7 @@ def redeem(line: str, config: dict[str, str]) -> tuple[int, Json]:
     with closing(http.client.HTTPSConnection(urlsplit(url).netloc, timeout=60, context=context)) as server:
         try:
             server.connect()
-            if hashlib.sha256(server.sock.getpeercert(binary_form=True)).hexdigest() != pin:
+            if hashlib.sha256(server.sock.getpeercert(binary_form=True) or b"").hexdigest() != pin:
                 raise Failed(f"{url} does not have the certificate that the code names. Not sent; get a new code")
             request = {
                 "code": code,
@@ -343,7 +343,10 @@ def record(stick: Path, key: bytes, plan: Json, swarm: Json) -> None:
     """Write the swarm to the stick, without the manager token once there are enough managers."""
     enough = len(swarm["managers"]) >= plan["managers"]
     tokens = {role: token for role, token in swarm["tokens"].items() if role == "worker" or not enough}
-    store(stick, SWARM, key, {**swarm, "tokens": tokens})
+    try:
+        store(stick, SWARM, key, {**swarm, "tokens": tokens})
+    except OSError as error:
+        raise Failed(f"writing to the stick failed: {error}. Is it write-protected, or was it pulled out?") from None
 
 
 def managers() -> list[str]:
