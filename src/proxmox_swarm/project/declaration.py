@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -41,7 +42,10 @@ class Declaration:
         if self.settings is None:
             return list(self.deployed.nodes)
         known = {node.name: node for node in self.deployed.nodes}
-        return [_as_deployed(node, known.get(node.name)) for node in StackNodes(self.settings, "", {}).declared]
+        return [
+            _as_deployed(node, known.get(node.name), self.settings.nodes[node.name].label_rules)
+            for node in StackNodes(self.settings, "", {}).declared
+        ]
 
     @property
     def managers(self) -> list[Target]:
@@ -124,13 +128,15 @@ def _read_state(stack: str, project: Path, timeout: float | None) -> Deployed | 
     return found[0]
 
 
-def _as_deployed(node: DeclaredNode, known: DeclaredNode | None) -> DeclaredNode:
+def _as_deployed(node: DeclaredNode, known: DeclaredNode | None, ruled: Container[str]) -> DeclaredNode:
+    """The ``ruled`` labels are expected as the last `up` set them."""
     if known is None:
         return node
     return replace(
         node,
         address=known.address,
         target=known.target and replace(known.target, may_be_offline=node.may_be_offline),
+        labels={label: value for label, value in known.labels.items() if label in ruled} | node.labels,
         node_id=known.node_id,
         imported_as=known.imported_as,
         new_address=node.address if node.address != known.address else "",

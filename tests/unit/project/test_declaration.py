@@ -329,3 +329,12 @@ def test_an_empty_lab_does_not_send_the_owner_of_a_real_cluster_to_up(site, monk
     with pytest.raises(CommandError) as refused:
         declaration.read_declaration("lab", tmp_path)
     assert "--stack prod" in str(refused.value) and " up" not in str(refused.value)
+
+
+def test_labels_of_rules_are_compared_with_the_last_up(site):
+    site.settings.nodes["b"].label_rules = {"CPU_COUNT": {"fact": "cpus"}}
+    site.outputs["nodes"][1]["labels"] = {"CPU_COUNT": "4"}
+    node = site.world.node_of(site.world["b"])
+    for value, verdict in (("4", "ok"), ("8", "drifted")):
+        node.spec["Labels"] = {"CPU_COUNT": value}
+        assert [found["verdict"] for found in site.ask()["nodes"]] == ["ok", verdict]
