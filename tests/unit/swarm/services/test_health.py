@@ -277,3 +277,25 @@ def test_a_task_that_stays_new_is_explained():
 def test_a_task_s_error_cannot_control_the_terminal() -> None:
     reason = error_of({"Status": {"Err": "unable to find user \x1b]0;title\x07\x9b2Jweb"}})
     assert reason.isprintable() and "web" in reason
+
+
+NO_NODE = {"State": "pending", "Err": "no suitable node (1 node not available for new tasks)"}
+OPTIONAL = {"proxmox-swarm.may-be-offline": "true"}
+
+
+@pytest.mark.parametrize(
+    ("constraints", "labels", "tasks", "awaits"),
+    [
+        (["node.hostname==ida"], OPTIONAL, [NO_NODE, NO_NODE], ("ida",)),
+        ([], OPTIONAL, ["running", NO_NODE], ("ida",)),
+        ([], OPTIONAL, [NO_NODE, NO_NODE], ()),
+        (["node.hostname==ida"], {}, [NO_NODE, NO_NODE], ()),
+        (["node.hostname==gone"], OPTIONAL, [NO_NODE, NO_NODE], ()),
+    ],
+    ids=["pinned", "one each", "down although another node may run it", "must be online", "fits nowhere"],
+)
+def test_only_tasks_that_an_offline_worker_would_take_may_wait(constraints, labels, tasks, awaits) -> None:
+    web = service({"Replicated": {"Replicas": 2}}, Placement={"Constraints": constraints})
+    listed = [task(state, "a" * (state == "running"), slot) for slot, state in enumerate(tasks, 1)]
+    status = judged(web, *listed, nodes=[node("a"), node("ida", "down", **labels)])
+    assert (status.awaits, status.whole) == (awaits, bool(awaits))

@@ -153,6 +153,10 @@ class Convergence:
         if not self._failed and (warning := missed_run(snapshot, service, status)):
             self.report(f"warning: {warning}")
             return service, status
+        # The updater waits for a task that has no node, and continues when the worker is back.
+        if status.awaits and (update in _UPDATING or not status.running):
+            self.report(f"warning: {status.progress}; {status.note}")
+            return service, status
         if status.is_job and status.completed >= status.wanted:
             return service, status
         if status.is_job or update in _UPDATING or not has_converged(status, self.accept):

@@ -15,10 +15,10 @@ from typing import Any
 
 from proxmox_swarm.common.redact import redact
 from proxmox_swarm.common.steps import printable
-from proxmox_swarm.swarm.engine import node_names, nodes
+from proxmox_swarm.swarm.engine import node_names, nodes, offline_label
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, is_of, state_of
-from proxmox_swarm.swarm.services.placement import takes_tasks, wrong_architecture
+from proxmox_swarm.swarm.services.placement import may_run, room, takes_tasks, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.service_spec import MODES, Mode
 
@@ -43,6 +43,7 @@ class ServiceStatus:
     failing does not count. ``stopped``: a task is missing and the restart policy starts no other. ``stuck``: an update waits
     for a task that cannot start. ``scheduled``: it is whole between two runs, and ``note`` says when the next one is.
     ``exited``: it stopped with exit status 0. ``needs_up``: it differs from its declaration in a way that `up` repairs.
+    ``awaits``: it is whole but for tasks that wait for these offline workers.
     """
 
     service_id: str
@@ -62,6 +63,7 @@ class ServiceStatus:
     exited: bool = False
     needs_up: bool = False
     rolled_back: bool = False
+    awaits: tuple[str, ...] = ()
 
     @property
     def is_job(self) -> bool:
@@ -150,13 +152,15 @@ def _judge(service: Json, tasks: list[Json], by_id: Mapping[str, Json], now: flo
     ran_well = resting and not missing and all(is_of(found[0], service["Spec"]) for found in slots.values())
     paused = "" if ran_well else _paused(service)
     stuck = _stuck(service, slots, down, by_id, now)
-    lacks = running + len(resting) < wanted
+    awaits = _awaited(service, by_id.values(), running, wanted - len(absent)) if no_place else ()
+    lacks = running + len(resting) < wanted and not awaits
     whole = not (lacks or paused or stuck)
     last = [found[0] for found in missing if lacks and lifetime.is_last(service["Spec"], found[0])]
     ended = _ended(service, last[0], by_id) if last and state_of(last[0]) == "complete" else ""
     why = ended or (_reason([task for found in missing for task in found], down, by_id) if lacks else "")
     unplaced = any(_NO_NODE in error_of(found[0]) for found in slots.values())
     platform = wrong_architecture(service["Spec"], by_id.values()) if unplaced and not whole else ""
+    waiting = f"waits for offline workers: {', '.join(awaits)}" if awaits else ""
     scheduled = whole and bool(resting) and lifetime.is_scheduled(service["Spec"])
     return ServiceStatus(
         service["ID"],
@@ -173,9 +177,26 @@ def _judge(service: Json, tasks: list[Json], by_id: Mapping[str, Json], now: flo
         exited=bool(ended),
         stuck=bool(stuck),
         scheduled=scheduled,
-        note="; ".join(filter(None, (_rollback(service), _next_run(service, resting, now) if scheduled else ""))),
+        note="; ".join(
+            filter(None, (waiting, _rollback(service), _next_run(service, resting, now) if scheduled else ""))
+        ),
         rolled_back=is_rolled_back(service),
+        awaits=awaits if whole else (),
     )
+
+
+def _awaited(service: Json, all_nodes: Collection[Json], running: int, placed: int) -> tuple[str, ...]:
+    """The offline workers that would take the tasks which have no node. ``placed`` tasks need none of them.
+
+    A service that may run on other nodes must run there: else the workers would hide that it is down.
+    """
+    spec = service["Spec"]
+    able = [node for node in all_nodes if nodes.availability_of(node) == "active" and may_run(spec, node)]
+    offline = [node for node in able if offline_label.is_offline(node)]
+    others = [node for node in able if node not in offline]
+    if others and not (0 < running == placed and all(map(nodes.is_ready, others))):
+        return ()
+    return tuple(sorted(nodes.hostname_of(node) for node in offline if room(spec, node, ())))
 
 
 def _judge_job(
