@@ -42,10 +42,9 @@ class Declaration:
         if self.settings is None:
             return list(self.deployed.nodes)
         known = {node.name: node for node in self.deployed.nodes}
-        return [
-            _as_deployed(node, known.get(node.name), self.settings.nodes[node.name].label_rules)
-            for node in StackNodes(self.settings, "", {}).declared
-        ]
+        rules = {node.name: node.label_rules for node in self.settings.nodes.values()}
+        declared = StackNodes(self.settings, "", {}).declared
+        return [_as_deployed(node, known.get(node.name), rules[node.name]) for node in declared]
 
     @property
     def managers(self) -> list[Target]:
