@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import os
 import signal
 import stat
@@ -70,8 +69,6 @@ def serve(
         raise typer.BadParameter("needs --listen, the address that this manager keeps", param_hint="--init")
     if managers is not None and managers % 2 == 0:
         raise typer.BadParameter("an even number tolerates no more failures than one less", param_hint="--managers")
-    if math.isnan(minutes):  # passes every range check, and would never expire
-        raise typer.BadParameter("is not a number", param_hint="--minutes")
     if local or init:
         swarm = operation.own_swarm(_report, start_at=listen if init else "")
     else:
