@@ -19,7 +19,16 @@ from proxmox_swarm.providers.swarm.token_rotation import TokenRotation
 from proxmox_swarm.providers.swarm.undeclared import Undeclared
 from proxmox_swarm.settings.model import Settings
 
-NOT_ENGINE_SETTINGS = ("undeclared", "autolock", "rotate", "keep_old_versions", "virtual_ip", "hooks", "backup")
+NOT_ENGINE_SETTINGS = (
+    "adopt",
+    "undeclared",
+    "autolock",
+    "rotate",
+    "keep_old_versions",
+    "virtual_ip",
+    "hooks",
+    "backup",
+)
 
 
 class ManagerQuorum(MemberGroup):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from importlib import import_module
-from typing import Literal
+from typing import Literal, cast
 
 import pulumi
 
@@ -63,7 +63,7 @@ class SwarmNode:
 
     def declare_machine(self, after: Resources) -> None:
         """Declare the machine."""
-        if self.is_only_manager:
+        if self.is_only_manager and not self.machine.shared:
             self._saved = SavedState(
                 self.name,
                 at=self.address,
@@ -104,6 +104,7 @@ class SwarmNode:
             deadlines=settings.deadlines.plain(),
             proxmox=machine.control,
             adopted=machine.adopted,
+            shared=machine.shared or None,
             replaced_engine=self._replaced_engine,
             keys=settings.access.keys,
             first_keys=machine.first_keys,
@@ -131,6 +132,8 @@ class SwarmNode:
     def join(self, cluster_id: pulumi.Input[str], opts: pulumi.ResourceOptions) -> Member:
         """Declare the membership, and the features that follow it. Called by the node's ``MemberGroup``."""
         settings, spec, machine = self.settings, self.spec, self.machine
+        leaving = machine.departure(self.managers, cluster_id, cast(Resources, opts.depends_on or []))
+        opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=list(leaving)))
         self.member = Member(
             self.name,
             node=self.name,
@@ -151,6 +154,7 @@ class SwarmNode:
             deadlines=settings.deadlines.plain(),
             proxmox=machine.control,
             adopted=machine.adopted,
+            shared=machine.shared or None,
             opts=opts,
         )
         self.installing = self._declare_features("after_join", [self.member])

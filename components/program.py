@@ -62,6 +62,7 @@ async def declare() -> SwarmCluster:
         settings,
         endpoint=answering,
         established=last.established,
+        swarm_id=recorded.swarm_id,
         existing_nodes=last.nodes,
         update_first=run.first,
         datastores=last.datastores,

@@ -45,6 +45,7 @@ class SwarmCluster(pulumi.ComponentResource):
         rekeyed: Container[str] = (),  # nodes whose first-boot file gets the declared SSH keys
         folders: Mapping[str, list[str]] | None = None,  # the folders that stacks use on each GlusterFS volume
         offline: Mapping[str, Records] | None = None,  # the workers that are offline, with their recorded resources
+        swarm_id: str = "",  # of the swarm that the stack has already
         there: Container[str] | None = None,  # the former names of existing_nodes, update_first and excluded_nodes
         first: Sequence[str] = (),
         left: Container[str] = (),
@@ -65,6 +66,7 @@ class SwarmCluster(pulumi.ComponentResource):
             file_stems or {},
             rekeyed,
             devices or {},
+            swarm_id=swarm_id,
         )
         for machine in machines.values():
             machine.attach(context)

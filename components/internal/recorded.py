@@ -41,6 +41,11 @@ class Recorded:
         return next((entry.get("outputs") or {} for entry in own), {})
 
     @property
+    def swarm_id(self) -> str:
+        """The id of the stack's swarm; "" before it exists."""
+        return next((str(entry.get("cluster_id") or "") for entry in self.of("Cluster").values()), "")
+
+    @property
     def vms(self) -> dict[str, Outputs]:
         """The VMs of nodes and of data disks, by name."""
         return self._named(f"{_MACHINE}proxmoxve:index/vmLegacy:VmLegacy")

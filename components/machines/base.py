@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 import pulumi
 
+from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.settings.model import AnyNode, Settings
 
 Resources = Sequence[pulumi.Resource]
@@ -47,6 +48,8 @@ class Context:
     file_stems: Mapping[str, str]
     rekeyed: Container[str]
     devices: Mapping[str, dict[str, list[str]]] = field(default_factory=dict)
+    #: The id of the stack's swarm; "" before it exists.
+    swarm_id: str = ""
     #: Each is added by the first machine that needs it, so a platform without machines has no resources.
     platforms: dict[str, Platform] = field(default_factory=dict)
 
@@ -60,6 +63,8 @@ class Machine(ABC):
 
     #: Whether the machine existed before the stack. It then keeps its own Docker engine and ``daemon.json`` keys.
     adopted = True
+    #: Whether the machine has another owner and outlives its node. It gets only what is declared, and is never rebuilt.
+    shared = False
 
     #: The SSH host public key. Set by ``attach``.
     host_key: pulumi.Input[str]
@@ -139,4 +144,8 @@ class Machine(ABC):
 
     def firewall(self, after: Resources) -> Resources:
         """Declare the firewall in front of the machine, if it has one."""
+        return []
+
+    def departure(self, managers: Sequence[Address], cluster_id: pulumi.Input[str], after: Resources) -> Resources:
+        """Declare what takes the machine out of a swarm that is destroyed. A machine that is deleted needs nothing."""
         return []

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import pulumi
 
+from proxmox_swarm.components.internal.host_admission import own_swarms
 from proxmox_swarm.components.machines.base import Context, Machine, Resources
+from proxmox_swarm.providers.nodes.host_claim import HostClaim
+from proxmox_swarm.providers.support.base import Address
+from proxmox_swarm.providers.swarm.departure import Departure
 from proxmox_swarm.settings.model import HostNode
 
 
@@ -12,6 +18,12 @@ class ExistingHost(Machine):
     """A computer that the stack neither creates nor deletes. Its host key is its identity."""
 
     node: HostNode
+    shared = True
+
+    @property
+    def protected(self) -> bool:
+        """The host is never deleted, but the swarm's state on a manager is."""
+        return self.settings.proxmox.protect
 
     @property
     def address(self) -> dict[str, pulumi.Input[str]]:
@@ -21,7 +33,23 @@ class ExistingHost(Machine):
     def attach(self, context: Context) -> None:
         """Take the host key from the settings."""
         self.host_key, self.parent = self.node.host_key, context.parent
+        self._swarms = own_swarms(self.settings, context.swarm_id)
 
     def declare(self, after: Resources, first: Resources = ()) -> None:
-        """There is no resource for the computer itself."""
-        self.id = self.node.host_key
+        """Declare the claim. Its id stays, so a reinstalled host is set up again in place."""
+        settings = self.settings
+        self.id = HostClaim(
+            self.node.name,
+            self.address,
+            swarms=self._swarms,
+            daemon=settings.docker.daemon,
+            timeout=settings.deadlines.boot,
+            opts=pulumi.ResourceOptions(parent=self.parent, depends_on=list(first)),
+        ).id
+
+    def departure(self, managers: Sequence[Address], cluster_id: pulumi.Input[str], after: Resources) -> Resources:
+        """The host outlives the swarm, so it has to leave."""
+        opts = pulumi.ResourceOptions(parent=self.parent, depends_on=list(after))
+        deadlines = self.settings.deadlines.plain()
+        name, at = self.node.name, self.address
+        return [Departure(name, at, managers=managers, cluster_id=cluster_id, deadlines=deadlines, opts=opts)]

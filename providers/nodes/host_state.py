@@ -41,6 +41,7 @@ class Inputs(OnNode[S], Generic[S]):
     proxmox: dict[str, Any] | None
     repository: NotRequired[dict[str, Any] | None]
     adopted: NotRequired[bool]
+    shared: NotRequired[bool | None]
     keys: NotRequired[Sequence[str]]
 
 
@@ -66,7 +67,8 @@ class HostStateProvider(Provider[State]):
 
     def watching(self, _olds: State, news: State) -> Iterable[str]:
         """An engine that is to be replaced is declared for as long as it is there."""
-        return (*self.watched, "replaced_engine") if news.get("replaced_engine") else self.watched
+        watched = (*self.watched, "host_key") if news.get("shared") else self.watched
+        return (*watched, "replaced_engine") if news.get("replaced_engine") else watched
 
     def check(self, olds: State, news: State) -> CheckResult:
         """Name the SSH keys that an imported machine gets: a preview calls no ``diff`` for a new resource."""
@@ -81,7 +83,7 @@ class HostStateProvider(Provider[State]):
         would be taken from a machine that writes to it.
         """
         found = super().diff(_id, olds, news)
-        if olds.get("deleted"):
+        if _is_new_system(olds, news):
             unknown_outputs.expect_change("recreated", news["node"])
         disk = plain(olds["disk"])
         if disk and is_unknown(news.get("disk")):
@@ -153,7 +155,7 @@ class HostStateProvider(Provider[State]):
 
     def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Apply what changed. Where dockerd must restart, the node is drained for it and activated again."""
-        if olds.get("deleted"):
+        if _is_new_system(olds, news):
             return UpdateResult({**_set_up(news), "recreated": datetime.now(UTC).isoformat()})
         former = plain(olds["disk"]).get("mount")
         leaving = declared_now.run.leaving(olds["managers"])
@@ -163,6 +165,11 @@ class HostStateProvider(Provider[State]):
             outputs["recreated"] = recreated
         # What is recorded is the version that was last seen to, so that one that was not is not forgotten.
         return UpdateResult(outputs if news.get("replaced_engine") else {**outputs, "docker": olds.get("docker")})
+
+
+def _is_new_system(olds: State, news: State) -> bool:
+    """Whether the machine was deleted and made again, or is an existing host that may have been reinstalled."""
+    return bool(olds.get("deleted") or (news.get("shared") and olds["host_key"] != news["host_key"]))
 
 
 def _set_up(props: State) -> dict[str, Any]:
@@ -192,10 +199,11 @@ def _apply(
     disk, mirror = plain(props.get("disk")), plain(props.get("repository"))
     timeout = props["deadlines"]["boot"]
     renewing = props.get("replaced_engine") and not first
+    shared = bool(props.get("shared"))
 
     def install() -> None:
         say(props["node"], "installing Docker")
-        docker_install.install(ssh, plain(props.get("docker")), timeout=timeout, mirror=mirror)
+        docker_install.install(ssh, plain(props.get("docker")), timeout=timeout, mirror=mirror, shared=shared)
 
     with _connect(props) as ssh:
         keys = node_keys.apply(ssh, props)  # first: no other setting that fails may delay a revocation
@@ -206,7 +214,7 @@ def _apply(
             if new_repository:
                 docker_install.set_repository(ssh, mirror, timeout=timeout)
             actual = drained.renew_engine(ssh, props, _spec(props), leaving)
-        elif first and props["adopted"]:
+        elif first and props["adopted"] and not shared:
             actual = host_state.adopt(ssh, _spec(props), install=install)
         else:
             actual = host_state.apply(
@@ -216,7 +224,10 @@ def _apply(
                 first=first,
                 around_restart=lambda restart: drained.with_node_drained(props, restart, leaving),
             )
-        if new_repository and not renewing:  # last: it may need the name servers that were just set
+        if deferred := actual.pop(host_state.DEFERRED, None):
+            waiting = ", ".join(deferred)
+            say(props["node"], f"warning: dockerd has the host's own containers; its next restart applies {waiting}")
+        if new_repository and not renewing and not shared:  # last: it may need the name servers that were just set
             docker_install.set_repository(ssh, mirror, timeout=timeout)
         if not props["adopted"]:
             _ensure_agent(ssh, props["node"], timeout)
@@ -275,6 +286,7 @@ def _spec(props: State) -> host_state.HostSpec:
         sysctl=values.get("sysctl") or {},
         modules=tuple(values.get("modules") or ()),
         keep=props["adopted"],
+        shared=bool(props.get("shared")),
     )
 
 

@@ -44,7 +44,9 @@ declared: Declared | None = None
 
 
 def is_only(member: Props) -> bool:
-    """Whether a recorded member is the swarm's only manager, or is declared to be."""
+    """Whether a recorded member is the swarm's only manager, or is declared to be. An existing host is never rebuilt."""
+    if member.get("shared"):
+        return False
     node = member["node"]
     alone = [manager["node"] for manager in member["managers"]] == [node]
     return member["role"] == "manager" and (alone or (declared is not None and declared.node == node))

@@ -41,6 +41,7 @@ class Inputs(OnNode[S], InSwarm[S], Generic[S]):
     deadlines: dict[str, int]
     proxmox: dict[str, Any] | None
     adopted: NotRequired[bool]
+    shared: NotRequired[bool | None]
 
 
 class State(Inputs[str]):
@@ -72,8 +73,11 @@ class MemberProvider(Provider[State]):
     }
 
     def watching(self, _olds: State, news: State) -> Iterable[str]:
-        """An existing host at another address is the same machine, whose engine may still advertise the former one."""
-        return (*self.watched, "address", "may_be_offline") if news.get("ssh_port") else self.watched
+        """An existing host at another address is the same machine, whose engine may still advertise the former one.
+
+        One with another key may have been reinstalled.
+        """
+        return (*self.watched, "address", "host_key", "may_be_offline") if news.get("ssh_port") else self.watched
 
     def record_offline(self, outputs: Props, changes: Props) -> dict[str, Any]:
         """Label a worker that is declared ``mayBeOffline`` while it is off. That it does not answer is no fault now."""
@@ -89,7 +93,8 @@ class MemberProvider(Provider[State]):
     def check(self, olds: State, news: State) -> CheckResult:
         """Remember that the node is declared still, and whether it may join: as a new, rebuilt or unhealthy member."""
         declared_now.run.members.add(news["node"])
-        if olds.get("verdict") not in ("ok", "drifted"):
+        rekeyed = news.get("shared") and olds.get("host_key") != news["host_key"]
+        if rekeyed or olds.get("verdict") not in ("ok", "drifted"):
             unknown_outputs.expect_change("node_id", news["node"])
         return CheckResult({**news}, [])
 
@@ -209,7 +214,7 @@ def _spec(props: State, *, formerly: Props | None = None) -> MemberSpec:
         data_path=props["data_path"],
         adopted=props["adopted"],
         undeclared=tuple(sorted(set(formerly or {}) - set(props["labels"]))),
-        imported_as=props["imported_as"],
+        imported_as="" if props.get("shared") else props["imported_as"],  # its owner may rename it
     )
 
 

@@ -38,6 +38,8 @@ PINNED = {
     "Generated": "proxmox_swarm.providers.generated.GeneratedProvider",
     "GlusterServer": "proxmox_swarm.providers.gluster_server.GlusterServerProvider",
     "GlusterVolume": "proxmox_swarm.providers.gluster_volume.GlusterVolumeProvider",
+    "Departure": "proxmox_swarm.providers.departure.DepartureProvider",
+    "HostClaim": "proxmox_swarm.providers.host_claim.HostClaimProvider",
     "HostState": "proxmox_swarm.providers.host_state.HostStateProvider",
     "Ldap": "proxmox_swarm.providers.ldap.LdapProvider",
     "Member": "proxmox_swarm.providers.member.MemberProvider",

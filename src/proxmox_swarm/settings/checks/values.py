@@ -29,6 +29,7 @@ _WORDS = {
     "CPU type of Proxmox VE": r"[A-Za-z0-9][A-Za-z0-9._-]*",
     "name of a disk in Proxmox VE": r"(scsi|virtio|sata|ide)[0-9]{1,2}|unused[0-9]{1,3}",
     "name of a stack": r"[a-z0-9][a-z0-9_-]{0,39}",
+    "swarm id": r"[a-z0-9]{25}",
     "environment variable": r"[A-Za-z_][A-Za-z0-9_]*",
     "user name": r"[a-z_][a-z0-9_-]{0,31}",
     "name of a Ceph user": r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}",

@@ -28,6 +28,7 @@ from proxmox_swarm.settings.schema.types import (
     Schedule,
     SigningKey,
     Subnets,
+    SwarmId,
     Undeclared,
     UpdateWindow,
     Url,
@@ -333,6 +334,14 @@ class Cluster(Keys):
         "report or remove",
         default="report",
         example="report",
+    )
+    adopt: Maybe[SwarmId] = key(
+        "The id of a swarm that the stack's existing hosts are in already. The first `up` takes that swarm over; without "
+        "this key it refuses such hosts.",
+        "a swarm's id, as `docker info` shows it for ClusterID on a manager",
+        default=None,
+        example="p2kq7hd0x3v5m1c8r4n6t9wyz",
+        otherwise="a new swarm",
     )
 
 

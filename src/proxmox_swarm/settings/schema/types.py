@@ -66,6 +66,7 @@ def _word(kind: str) -> AfterValidator:
 
 HostName = Annotated[str, AfterValidator(values.host_name)]
 Name = Annotated[str, _word("usable name")]
+SwarmId = Annotated[str, _word("swarm id")]
 StackName = Annotated[str, _word("name of a stack")]
 Datastore = Annotated[str, _word("name of a Proxmox VE storage")]
 Interface = Annotated[str, _word("name of a network interface")]

@@ -1,0 +1,68 @@
+"""``Departure``: makes an existing host leave a swarm that is destroyed.
+
+Pulumi skips the delete of a ``Member`` when its cluster goes too, which is right for a VM that is deleted next. The member
+depends on this resource, so this delete follows it, and precedes the removal of what the node's tasks use, such as mounts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pulumi
+from pulumi.dynamic import CreateResult, Resource, UpdateResult
+
+from proxmox_swarm.providers.support.base import Address, InSwarm, OnNode, Provider, say, swarm_of, target
+from proxmox_swarm.providers.workarounds import declared_now
+
+
+class State(OnNode[str], InSwarm[str]):
+    """The inputs."""
+
+    deadlines: dict[str, int]
+
+
+class DepartureProvider(Provider[State]):
+    """Only the delete contacts the host."""
+
+    watched = ("host_key", "may_be_offline", "managers", "cluster_id")
+
+    def create(self, props: State) -> CreateResult:
+        """Record the host and its swarm."""
+        return CreateResult(props["node"], {**props})
+
+    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+        """Record the host and its swarm."""
+        return UpdateResult({**news})
+
+    def delete(self, _id: str, props: State) -> None:
+        """Leave, if the host still is in this swarm. A host that does not answer is reported by its ``HostClaim``."""
+        from proxmox_swarm.swarm.membership import removal
+        from proxmox_swarm.swarm.membership.member import MemberSpec
+
+        swarm, host = swarm_of(props), target(props)
+        if (node_id := removal.membership(swarm, host)) is None:
+            return
+        if node_id and declared_now.run.is_whole_run():  # a join that failed half-way; the swarm needs its quorum
+            limits = props["deadlines"]
+            spec = MemberSpec(host, "worker")
+            removal.remove(swarm, spec, node_id, drain_timeout=limits["drain"], role_timeout=limits["role"])
+        else:
+            removal.abandon(swarm, host, node_id)
+        say(props["node"], "left the swarm")
+
+
+class Departure(Resource, module="swarm", name="Departure"):
+    """Deleting it makes a host leave the swarm."""
+
+    def __init__(
+        self,
+        name: str,
+        at: Address,
+        *,
+        managers: Sequence[Address],
+        cluster_id: pulumi.Input[str],
+        deadlines: dict[str, int],
+        opts: pulumi.ResourceOptions,
+    ) -> None:
+        props = {**at, "managers": managers, "cluster_id": cluster_id, "deadlines": deadlines}
+        super().__init__(DepartureProvider(), name, props, opts)

@@ -1,0 +1,160 @@
+"""An existing host that is shared with its owner: whether it can join, and undoing our changes when it has left."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+from typing import Any
+
+from proxmox_swarm.common.errors import HostError
+from proxmox_swarm.host import authorized_keys, files, state
+from proxmox_swarm.host.remote.shared.packages import SUPPORTED
+from proxmox_swarm.host.script import run_script
+from proxmox_swarm.host.ssh.connection import Connection
+
+OLDEST_PYTHON = (3, 9)
+#: Swarm jobs and the capabilities of services need API 1.41.
+OLDEST_ENGINE = (20, 10)
+TIMEOUT = 60.0
+_FILES = (files.DAEMON, files.RESOLVED, files.APT, files.SYSCTL, files.MODULES)
+_FOLDERS = (
+    *(str(PurePosixPath(file).parent) for file in _FILES),
+    "/etc/apt/keyrings",
+    "/etc/systemd/system/timers.target.wants",
+)
+_CHECK_PYTHON = f"import sys; sys.exit(3 * (sys.version_info < {OLDEST_PYTHON}))"
+
+
+class HostRefused(HostError):
+    """An existing host cannot join as it is. Nothing on it was changed."""
+
+
+@dataclass(frozen=True)
+class Found:
+    """What a host has. ``info`` is a part of the engine's ``GET /info``; ``containers`` are the host's own."""
+
+    systemd: bool
+    system: str
+    installable: bool
+    engine: str
+    daemon: object
+    info: dict[str, Any]
+    containers: list[str]
+
+    def restart_keys(self, declared: Mapping[str, object]) -> list[str]:
+        """The declared keys of daemon.json that the running engine takes over only when it restarts."""
+        own = self.daemon if isinstance(self.daemon, dict) else {}
+        return sorted(key for key, value in declared.items() if own.get(key) != value and key not in state.RELOADABLE)
+
+
+def inspect(conn: Connection) -> Found:
+    """Look at a host without changing it. Raises HostRefused if it lacks sudo or Python, and HostError."""
+    try:
+        found = run_script(conn, "host_claim", {"step": "inspect"}, what="inspecting the host", timeout=TIMEOUT)
+    except HostError:
+        _require_tools(conn)
+        raise
+    if tuple(found["python"]) < OLDEST_PYTHON:
+        _require_tools(conn)
+    plain = (found[key] for key in ("systemd", "system", "installable", "engine"))
+    systemd, system, installable, engine = plain
+    daemon = files.read_daemon(found["daemon"])
+    return Found(systemd, system, installable, engine, daemon, found.get("info", {}), found.get("containers", []))
+
+
+def require_usable(conn: Connection, found: Found, daemon: Mapping[str, object]) -> None:
+    """Raise HostRefused if the host cannot be a node with these keys of daemon.json."""
+    for cause, fix in _obstacles(found, daemon):
+        raise refused(conn, cause, fix)
+
+
+def refused(conn: Connection, cause: str, fix: str) -> HostRefused:
+    """The error for a host that cannot join."""
+    return HostRefused("checking the host", target=str(conn.target), cause=cause, hint=f"{fix}.")
+
+
+def record(conn: Connection) -> None:
+    """Note on the host how it is, before the first change. Raises HostError."""
+    args = {"step": "record", "folders": _FOLDERS}
+    run_script(conn, "host_claim", args, what="recording the host's settings", timeout=TIMEOUT)
+
+
+def release(conn: Connection, *, timeout: float) -> list[str]:
+    """Undo our changes on a host that has left the swarm, and return what stays. Raises HostError."""
+    stays = []
+    if keys := state.apply(conn, state.HostSpec({}, (), (), None, shared=True)).get(state.DEFERRED):
+        stays.append(f"{', '.join(keys)} in the running dockerd, until its next restart")
+    try:
+        authorized_keys.apply(conn, [], ours=(), cloud_init=False)
+    except HostError as error:
+        stays.append(f"the SSH keys of access.keys ({error.cause.splitlines()[0]})")
+    args = {"step": "release", "timeout": timeout}
+    return stays + list(run_script(conn, "host_claim", args, what="restoring the host", timeout=timeout + 30)["stays"])
+
+
+def _require_tools(conn: Connection) -> None:
+    user = conn.target.user
+    if conn.run(["true"], sudo=True, timeout=TIMEOUT).code != 0:
+        raise refused(
+            conn,
+            f"{user} cannot run sudo without a password",
+            f"Install sudo and write `{user} ALL=(ALL) NOPASSWD:ALL` to /etc/sudoers.d/{user}, or set `user: root`",
+        )
+    if conn.run(["python3", "-c", _CHECK_PYTHON], sudo=True, timeout=TIMEOUT).code != 0:
+        version = ".".join(map(str, OLDEST_PYTHON))
+        raise refused(conn, f"it has no python3 of version {version} or newer", "Install the package python3")
+
+
+def _obstacles(found: Found, daemon: Mapping[str, object]) -> Iterator[tuple[str, str]]:
+    """Each reason that the host cannot be a node, with its fix."""
+    replace = "Move its containers to Docker's own packages, or remove it: `up` then installs Docker"
+    if not found.systemd:
+        yield "it does not run systemd", "Use a system with systemd"
+    if not isinstance(found.daemon, dict):
+        yield f"{files.DAEMON} is not a JSON object", "Correct the file"
+    if found.engine == "snap":
+        yield "its Docker is a snap, which has another daemon.json and cannot mount most host paths", replace
+    if found.engine == "other":
+        yield "/var/run/docker.sock is served by another program than dockerd, such as Podman", replace
+    if found.engine == "stopped":
+        yield (
+            "the system's dockerd does not run (rootless Docker cannot be used: it has no overlay networks)",
+            "Run `systemctl enable --now docker` there",
+        )
+    if found.engine == "none" and not found.installable:
+        yield f"it has no Docker, which `up` installs on {SUPPORTED}, not on {found.system}", "Install Docker Engine"
+    if found.engine != "running":
+        return
+    version = str(found.info["ServerVersion"])
+    if (numbers := tuple(map(int, re.findall(r"\d+", version)[:2]))) and numbers < OLDEST_ENGINE:
+        yield f"its engine {version} is older than {'.'.join(map(str, OLDEST_ENGINE))}", "Upgrade Docker there"
+    if found.info["LiveRestoreEnabled"]:
+        yield (
+            "its engine has live-restore, which Swarm does not support",
+            f'Set "live-restore": false in {files.DAEMON} and run `systemctl reload docker`, which stops no container',
+        )
+    if keys := _storage_changes(found, daemon):
+        yield (
+            f"docker.daemon would change {', '.join(keys)}, and the engine would no longer find its containers and images",
+            f"Remove that from swarm:docker.daemon, or move the data and set the same in {files.DAEMON} yourself",
+        )
+
+
+def _storage_changes(found: Found, daemon: Mapping[str, object]) -> list[str]:
+    """The declared keys that change where, or how, the engine stores its data."""
+    own = found.daemon if isinstance(found.daemon, dict) else {}
+    now = {
+        "data-root": own.get("data-root", found.info["DockerRootDir"]),
+        "storage-driver": own.get("storage-driver", found.info["Driver"]),
+        "userns-remap": own.get("userns-remap", ""),
+    }
+    keys = [key for key, value in now.items() if daemon.get(key, value) != value]
+    snapshotter = "containerd-snapshotter"
+    if isinstance(features := daemon.get("features"), Mapping):
+        before = (own.get("features") or {}).get(snapshotter)
+        # With containerd's image store the engine reports the snapshotter, overlayfs, as its driver.
+        if features.get(snapshotter) not in (before, found.info["Driver"] == "overlayfs" if before is None else before):
+            keys.append(f"features.{snapshotter}")
+    return keys

@@ -1,0 +1,133 @@
+"""Which existing hosts may join, and the resources that undo a join."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from proxmox_swarm.common.errors import CommandFailed, Unreachable
+from proxmox_swarm.components.internal import host_admission
+from proxmox_swarm.components.internal.recorded import OURS, Recorded
+from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.host import claim
+from proxmox_swarm.host.ssh import connection
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.membership.admission import admit
+from tests.unit.components.graph import run
+from tests.unit.settings.test_existing_hosts import host, only_hosts
+
+SWARM = "a" * 25
+SSH = SimpleNamespace(target=Target("ida", "192.168.1.11", "pi", "key"))
+INFO = {"ServerVersion": "26.1.5+dfsg1", "LiveRestoreEnabled": False, "DockerRootDir": "/d", "Driver": "overlay2"}
+PLAIN = claim.Found(True, "debian trixie", True, "running", {}, INFO, ["own"])
+MEMBER = replace(PLAIN, info={**INFO, "Swarm": {"LocalNodeState": "active", "Cluster": {"ID": SWARM}}})
+
+
+def has(monkeypatch, found):
+    monkeypatch.setattr(claim, "inspect", lambda _: found)
+    monkeypatch.setattr(connection, "connect", lambda *_: SSH)
+
+
+def problems(settings, **resources):
+    urns = {
+        f"urn::swarm:index:SwarmCluster${OURS}{kind}::{name}": {"outputs": outputs}
+        for kind, named in resources.items()
+        for name, outputs in named.items()
+    }
+    return asyncio.run(host_admission.problems(settings, Recorded(urns)))
+
+
+def claim_of(node, **changes):
+    return {"node": node.name, "address": node.address, "user": node.user, "host_key": node.host_key, **changes}
+
+
+@pytest.mark.parametrize(
+    ("changes", "daemon", "named"),
+    [
+        ({"info": {**INFO, "LiveRestoreEnabled": True}}, {}, "live-restore"),
+        ({"info": {**INFO, "ServerVersion": "19.03.15"}}, {}, "19.03.15"),
+        ({"engine": "snap"}, {}, "snap"),
+        ({"engine": "stopped"}, {}, "rootless"),
+        ({"engine": "other"}, {}, "Podman"),
+        ({"engine": "none", "installable": False}, {}, "trixie"),
+        ({"systemd": False}, {}, "systemd"),
+        ({"daemon": "{"}, {}, "daemon.json"),
+        ({}, {"data-root": "/srv"}, "data-root"),
+        ({}, {"features": {"containerd-snapshotter": True}}, "containerd-snapshotter"),
+    ],
+)
+def test_what_cannot_work_is_refused(monkeypatch, changes, daemon, named):
+    has(monkeypatch, replace(PLAIN, **changes))
+    with pytest.raises(claim.HostRefused, match=named):
+        admit(SSH, daemon, [])
+
+
+@pytest.mark.parametrize(("missing", "named"), [("true", "NOPASSWD"), ("python3", "python3")])
+def test_a_missing_tool_is_named(monkeypatch, missing, named):
+    def fail(*_, **__):
+        raise CommandFailed("inspecting")
+
+    monkeypatch.setattr(claim, "run_script", fail)
+    ssh = SimpleNamespace(target=SSH.target, run=lambda argv, **_: SimpleNamespace(code=int(argv[0] == missing)))
+    with pytest.raises(claim.HostRefused, match=named):
+        claim.inspect(ssh)
+
+
+def test_only_keys_that_wait_for_a_restart_are_announced(monkeypatch):
+    has(monkeypatch, PLAIN)
+    assert admit(SSH, {"debug": True, "storage-driver": "overlay2"}, []) != []
+    assert admit(SSH, {"debug": True}, []) == []
+    has(monkeypatch, replace(PLAIN, containers=[]))
+    assert admit(SSH, {"log-driver": "local"}, []) == []
+
+
+def test_a_host_may_be_only_in_the_stack_s_own_or_adopted_swarm(monkeypatch):
+    has(monkeypatch, MEMBER)
+    assert SWARM in problems(only_hosts())[0]
+    assert problems(only_hosts(cluster={"adopt": SWARM})) == []
+    assert problems(only_hosts(), Cluster={"managers": {"cluster_id": SWARM}}) == []
+    assert problems(only_hosts(cluster={"adopt": SWARM}), Cluster={"managers": {"cluster_id": "other"}}) != []
+
+
+def test_an_unchanged_host_is_not_contacted(monkeypatch):
+    monkeypatch.setattr(connection, "connect", lambda *_: pytest.fail("connected"))
+    settings = only_hosts(docker={"daemon": {"debug": True}})
+    states = {"anton": {"declared": {"daemon": {"debug": True}}}}
+    assert problems(settings, HostClaim={"anton": claim_of(settings.hosts["anton"])}, HostState=states) == []
+
+
+def test_a_new_name_for_a_host_is_refused():
+    settings = only_hosts()
+    [problem] = problems(settings, HostClaim={"berta": claim_of(settings.hosts["anton"])})
+    assert "anton" in problem and "berta" in problem
+
+
+def test_a_new_key_is_refused_while_the_old_one_answers(monkeypatch):
+    settings = only_hosts()
+    claims = {"anton": claim_of(settings.hosts["anton"], host_key="old", address="192.168.1.99")}
+    has(monkeypatch, PLAIN)
+    assert "192.168.1.99" in problems(settings, HostClaim=claims)[0]
+
+    def connect(target, _):
+        if target.host_key == "old":
+            raise Unreachable("connecting")
+        return SSH
+
+    monkeypatch.setattr(connection, "connect", connect)
+    assert problems(settings, HostClaim=claims) == []
+
+
+@pytest.mark.parametrize("established", [False, True])
+def test_a_destroy_makes_hosts_leave_before_it_undoes_their_settings(established):
+    settings = only_hosts(nodes={"ida": host("192.168.1.11")}, os={"mounts": [{"source": "nas:/a", "path": "/mnt/a"}]})
+    graph = run(lambda: SwarmCluster("robots", settings, established=established))
+    assert graph["Cluster managers"].request.protect
+    assert not {"SavedState", "RestoredState"} & {resource.kind for resource in graph.resources.values()}
+    for name in settings.nodes:
+        assert f"Departure {name}" in graph.direct(f"Member {name}")
+        assert any(other.startswith(f"Mount {name}") for other in graph.direct(f"Departure {name}"))
+        assert f"HostClaim {name}" in graph.direct(f"HostState {name}")
+        assert not any(graph[f"{kind} {name}"].request.deletedWith for kind in ("Departure", "HostClaim"))

@@ -1,0 +1,111 @@
+"""daemon.json on a host that has an owner."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from proxmox_swarm.host import state
+from proxmox_swarm.host.remote import host_claim, host_state
+from proxmox_swarm.host.remote.shared import dnf, engine, undo
+
+OWN = '{ "debug": true,\n\t"log-driver": "journald" }'
+
+
+@pytest.fixture
+def host(tmp_path, monkeypatch):
+    monkeypatch.setattr(undo, "RECORD", Path("/var/lib/proxmox-swarm/features.json"))
+    for module in (undo, host_state, host_claim):
+        for name, value in vars(module).items():
+            if isinstance(value, Path):
+                monkeypatch.setattr(module, name, tmp_path / value.relative_to("/"))
+    for folder in ("var/lib", "run", "etc/docker"):
+        (tmp_path / folder).mkdir(parents=True)
+    there = SimpleNamespace(containers=["own"], restarts=0, file=host_state.DAEMON, invalid=None)
+    there.file.write_text(OWN)
+    there.file.chmod(0o640)
+
+    def restart(_):
+        there.restarts += 1
+
+    fakes = {
+        "dockerd": lambda: "dockerd",
+        "answers": lambda: True,
+        "own_containers": lambda: there.containers,
+        "invalid": lambda _: there.invalid,
+        "reload": lambda text: bool(there.file.write_text(text)),
+        "restart": restart,
+        "run": lambda *_: SimpleNamespace(stdout="active"),
+    }
+    for name, fake in fakes.items():
+        monkeypatch.setattr(host_state, name, fake)
+    monkeypatch.setattr(engine, "ask", lambda *_: {})
+    host_claim.record([])
+    return there
+
+
+def declare(daemon):
+    args = {"daemon": json.dumps(daemon), "reloadable": state.RELOADABLE, "adopting": False, "timeout": 1}
+    return host_state.set_shared_daemon({**args, "may_restart": True})
+
+
+def test_without_declared_keys_the_file_is_not_written(host):
+    assert (declare({}), host.file.read_text()) == ({}, OWN)
+
+
+def test_a_key_that_needs_a_restart_waits_while_the_host_has_containers(host):
+    assert declare({"log-driver": "local", "labels": ["a=b"]}) == {"deferred": ["log-driver"]}
+    assert json.loads(host.file.read_text()) == {"debug": True, "log-driver": "local", "labels": ["a=b"]}
+    assert (declare({"log-driver": "local", "labels": ["a=b"]}), host.restarts) == ({}, 0)
+
+
+def test_a_host_without_containers_restarts(host):
+    host.containers = []
+    assert (declare({"log-driver": "local"}), host.restarts) == ({}, 1)
+
+
+def test_an_invalid_key_leaves_the_file(host):
+    host.invalid = "unknown key"
+    assert (declare({"nonsense": 1}), host.file.read_text()) == ({"refused": "unknown key"}, OWN)
+
+
+def test_the_release_restores_bytes_and_mode(host):
+    declare({"log-driver": "local", "labels": ["a=b"]})
+    declare({})
+    assert host_claim.release(1) == []
+    assert (host.file.read_text(), host.file.stat().st_mode & 0o777) == (OWN, 0o640)
+    assert not host_claim.STATE.exists()
+
+
+def test_a_key_that_the_owner_added_meanwhile_stays(host):
+    declare({"log-driver": "local"})
+    host.file.write_text(json.dumps({**json.loads(host.file.read_text()), "mtu": 1400}))
+    declare({})
+    host_claim.release(1)
+    assert json.loads(host.file.read_text()) == {**json.loads(OWN), "mtu": 1400}
+
+
+@pytest.mark.parametrize(("volumes", "purged"), [([], ["docker-ce"]), ([{"Name": "data"}], [])])
+def test_an_engine_that_we_installed_stays_for_its_volumes(host, tmp_path, monkeypatch, volumes, purged):
+    removed, source = [], tmp_path / "docker.list"
+    manager = SimpleNamespace(unhold=lambda _: None, purge=removed.extend)
+    undo.begin(undo.ENGINE, [])
+    with undo.changing(undo.ENGINE, [source]):
+        source.write_text("deb")
+    with undo.notes(undo.HOST) as notes:
+        notes["engine"] = ["docker-ce"]
+    answers = {"/containers/json?all=1": [], "/volumes": {"Volumes": volumes}}
+    monkeypatch.setattr(engine, "ask", answers.get)
+    monkeypatch.setattr(engine, "dockerd", lambda: "dockerd")
+    monkeypatch.setattr(host_claim, "run", lambda *_: None)
+    monkeypatch.setattr(host_claim.packages, "find", lambda _: manager)
+    assert len(host_claim.release(1)) == len(volumes)
+    assert (removed, source.exists(), host_claim.STATE.exists()) == (purged, bool(volumes), False)
+
+
+@pytest.mark.parametrize("config", ["[main]\ngpgcheck=1\n", "[main]\nexclude=kernel*\nbest=1\n"])
+def test_dnf_s_hold_is_undone(config):
+    assert dnf.including(dnf.excluding(config, host_claim.PACKAGES), host_claim.PACKAGES) == config
