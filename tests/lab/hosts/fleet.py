@@ -22,6 +22,8 @@ class Fleet:
     def __init__(self, site: Site, project: Path) -> None:
         self.site, self.project, self.lab = site, project, Lab(site.folder)
         self.hosts = self.lab.bare_hosts
+        #: The ``address`` or ``port`` that a test has changed on a host itself, by name.
+        self.changed: dict[str, dict] = {}
         site.run("proxmox-swarm", "prepare", timeout=IMAGES)
         site.run("lab", "up", timeout=IMAGES)
         self.environment = {k: v for k, v in site.environment_inside().items() if not k.startswith("PROXMOX_VE_")}
@@ -43,10 +45,15 @@ class Fleet:
 
     def ssh(self, name: str, script: str, check: bool = True) -> str:
         """A root shell script on a host, by OpenSSH."""
-        host, known = self.hosts[name], self.site.folder / f"known_hosts.{name}"
+        host, known = (
+            {"port": 22, **self.hosts[name], **self.changed.get(name, {})},
+            self.site.folder / f"known_hosts.{name}",
+        )
         known.write_text(f"{name} {host['hostKey']}\n")
         login = (f"-oUserKnownHostsFile={known}", f"-oHostKeyAlias={name}", f"{host['user']}@{host['address']}")
-        return self.site.exec("ssh", *login, f"sudo -n sh -c {shlex.quote(script)}", check=check).stdout
+        return self.site.exec(
+            "ssh", f"-p{host['port']}", *login, f"sudo -n sh -c {shlex.quote(script)}", check=check
+        ).stdout
 
     def nodes(self, manager: str) -> dict[str, dict]:
         """``docker node inspect`` of every node by host name, from a manager's engine."""

@@ -55,10 +55,10 @@ def snapshot(swarm: Swarm) -> Snapshot:
 def members(declared: Declaration, found: Snapshot) -> dict[str, Member]:
     """The swarm's nodes by id."""
     by_id = {node.node_id: node for node in declared.deployed.nodes}
-    by_address = {node.address: node for node in declared.deployed.nodes}
+    by_target = {node.target: node for node in declared.deployed.nodes}
 
     def member(node: Json) -> Member:
-        known = by_id.get(node["ID"]) or by_address.get(nodes.address_of(node))
+        known = by_id.get(node["ID"]) or by_target.get(nodes.target_of(node, filter(None, by_target)))
         name, target = (known.name, known.target) if known else (nodes.hostname_of(node), None)
         return Member(name, target, nodes.state_of(node) == "down")
 

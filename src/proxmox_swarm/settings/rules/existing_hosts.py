@@ -16,6 +16,7 @@ def check(draft: Draft) -> Iterator[Problem]:
     yield from _keys_at_vms(draft)
     yield from _offline_managers(draft)
     yield from _duplicates(draft)
+    yield from _names_in_address_lists(draft)
 
 
 def _keys_at_vms(draft: Draft) -> Iterator[Problem]:
@@ -43,6 +44,26 @@ def _offline_managers(draft: Draft) -> Iterator[Problem]:
                 "of managers the swarm cannot be changed",
                 "false for a manager",
                 f"Make {host.name} a worker, or set mayBeOffline: false at it",
+            )
+
+
+def _names_in_address_lists(draft: Draft) -> Iterator[Problem]:
+    """These features write the nodes' addresses into files on other nodes, which a new address would be missing from."""
+    for name, host in draft.hosts.items():
+        if host.spec.address.replace(".", "").isdigit():
+            continue
+        features = {
+            "os.firewall": draft.os is not None and draft.os.firewall is not None,
+            "glusterfs": bool(draft.glusterfs),
+            "cluster.virtualIp": host.spec.role == "manager" and bool(draft.cluster and draft.cluster.virtual_ip),
+        }
+        if used := " and ".join(key for key, is_set in features.items() if is_set):
+            yield Problem(
+                host.path("address"),
+                show(host.spec.address),
+                f"with {used}, nodes accept each other by IP address, and {name} would be shut out at a new one",
+                "an IPv4 address",
+                f"Reserve an address for {name} in the DHCP server and write it here, or remove {used}",
             )
 
 

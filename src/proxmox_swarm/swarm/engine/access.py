@@ -47,6 +47,15 @@ class Access(Protocol):
     def runs_network_agent(self, target: Target) -> bool:
         """Whether dockerd's agent for overlay networks listens on its port. Raises HostError."""
 
+    def addresses(self, target: Target) -> list[str]:
+        """The IP addresses of the host's interfaces. Raises HostError."""
+
+    def leave_as_same_node(self, target: Target, root: str) -> None:
+        """Make a worker leave and keep its certificate: its next join is as the same node. Raises HostError."""
+
+    def forget_node(self, target: Target, root: str) -> None:
+        """Delete the certificate that :meth:`leave_as_same_node` kept. Raises HostError."""
+
     def set_hostname(self, target: Target, name: str) -> None:
         """Set the host name, now and for later boots. Raises HostError."""
 

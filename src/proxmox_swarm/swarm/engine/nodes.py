@@ -57,8 +57,13 @@ def belongs_to(node: Json, target: Target) -> bool:
     return not target.by_name and address_of(node) == target.address
 
 
-def ghosts(everyone: Sequence[Json], node_id: str, address: str) -> list[Json]:
-    """What earlier machines left behind at the address of node ``node_id``, whose engine is the one that answers there.
+def target_of(node: Json, hosts: Iterable[Target]) -> Target | None:
+    """The host that a node belongs to."""
+    return next((host for host in hosts if belongs_to(node, host)), None)
+
+
+def ghosts(everyone: Sequence[Json], node_id: str, target: Target) -> list[Json]:
+    """What earlier machines or joins of this host left behind. Its engine is node ``node_id`` now.
 
     A manager's ghost passes for reachable, because the new machine answers for it (moby#34722). A worker's goes down after a
     while; as long as it counts as ready, one of another host name may be somebody else behind address translation.
@@ -68,7 +73,7 @@ def ghosts(everyone: Sequence[Json], node_id: str, address: str) -> list[Json]:
         node
         for node in everyone
         if node["ID"] != node_id
-        and address_of(node) == address
+        and belongs_to(node, target)
         and (in_raft(node) or not is_ready(node) or (own is not None and hostname_of(own) == hostname_of(node)))
     ]
 
@@ -78,6 +83,7 @@ def identity_owner(
     own: LocalSwarm,
     recorded: str,
     missed_after: Callable[[], float] = lambda: heartbeat.DEFAULT_MISSED_AFTER,
+    target: Target | None = None,
 ) -> Json | None:
     """The other member's node whose identity this engine has; None where it has its own, or that is unknown.
 
@@ -85,9 +91,10 @@ def identity_owner(
     first for the one who asked (swarmkit's raft proxy forgets its mark against a second hop since gRPC copies metadata): a
     node that asks for a new certificate gets one in a manager's name, and may even take its place in raft. ``recorded`` is
     the id of the engine's node as it was last seen, ``missed_after`` the swarm's :func:`heartbeat.missed_after`.
+    A node with the host key of ``target`` is the engine's own, at any address.
     """
     node = find(everyone, own.node_id) if own.state != "inactive" else None
-    if node is None:
+    if node is None or (target is not None and key_of(node) and belongs_to(node, target)):
         return None
     if in_raft(node):
         return node if own.node_address and address_of(node) != own.node_address else None
@@ -97,7 +104,8 @@ def identity_owner(
     # Whoever left and joined by hand has a node that is younger than the last change of the former one. Of a machine that did
     # not take its leave that change is when the swarm missed it, and it may have joined again before.
     made, changed = _moment(node, "CreatedAt"), _moment(former, "UpdatedAt")
-    if made < changed and address_of(node) == address_of(former):
+    same_host = address_of(node) == address_of(former) or (key_of(former) and not key_of(node))
+    if made < changed and same_host:
         made += timedelta(seconds=missed_after() + MARGIN)
     return node if made < changed else None
 

@@ -6,6 +6,7 @@ domain and calls nothing of it in a preview, of which these libraries would be a
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -63,6 +64,19 @@ class SshAccess:
             words = ["grep", "-qsE", listening, "/proc/net/tcp", "/proc/net/tcp6"]
             return connection.run(words, timeout=CONNECT_TIMEOUT).code == 0
 
+    def addresses(self, target: Target) -> list[str]:  # noqa: D102
+        from proxmox_swarm.host.ssh.connection import connect
+
+        with connect(target, CONNECT_TIMEOUT) as connection:
+            listed = connection.check(["ip", "-o", "address"], sudo=True, timeout=CONNECT_TIMEOUT)
+        return re.findall(r" inet6? ([0-9a-f.:]+)", listed.decode(errors="replace"))
+
+    def leave_as_same_node(self, target: Target, root: str) -> None:  # noqa: D102
+        _leave_swarm(target, {"root": root})
+
+    def forget_node(self, target: Target, root: str) -> None:  # noqa: D102
+        _leave_swarm(target, {"root": root, "forget": True})
+
     def set_hostname(self, target: Target, name: str) -> None:  # noqa: D102
         from proxmox_swarm.host.ssh.connection import connect
 
@@ -74,6 +88,14 @@ class SshAccess:
 
     def start_engine(self, target: Target) -> None:  # noqa: D102
         _switch_dockerd(target, "start", "starting dockerd")
+
+
+def _leave_swarm(target: Target, args: dict[str, object]) -> None:
+    from proxmox_swarm.host.script import run_script
+    from proxmox_swarm.host.ssh.connection import connect
+
+    with connect(target, CONNECT_TIMEOUT) as connection:
+        run_script(connection, "leave_swarm", args, what="leaving the swarm to rejoin it", timeout=3 * DOCKERD_TIMEOUT)
 
 
 def _switch_dockerd(target: Target, verb: str, what: str) -> None:

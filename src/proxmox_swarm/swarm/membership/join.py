@@ -71,11 +71,11 @@ def _await_listed(spec: MemberSpec, manager: Manager, local: LocalSwarm, limit: 
 
 
 def _remove_former_nodes(swarm: Swarm, spec: MemberSpec, manager: Manager, former_id: str, timeout: float) -> None:
-    """Remove what earlier machines left at this address: our engine is in no swarm, so none of it is alive.
+    """Remove what earlier machines or joins of this host left: our engine is in no swarm, so none of it is alive.
 
     A manager's ghost would stay in raft and pass for reachable once this machine answers at its address. A former node whose
     place in raft another engine has taken is that engine's now.
     """
     for node in nodes.list_nodes(manager.engine, swarm.deadline(timeout)):
-        if nodes.address_of(node) == spec.target.address or (node["ID"] == former_id and not nodes.reachable(node)):
+        if nodes.belongs_to(node, spec.target) or (node["ID"] == former_id and not nodes.reachable(node)):
             drop_node(swarm, node, timeout, surely_dead=True)

@@ -36,6 +36,7 @@ from proxmox_swarm.swarm.objects import network_spec
 LEAVE_TIMEOUT = 30.0
 #: A busy dockerd that has just left a swarm has its ports for so long.
 LETTING_GO = 10.0
+ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - the default of `docker swarm join`
 HELD = os.strerror(errno.EADDRINUSE)
 
 
@@ -132,11 +133,11 @@ def _why(local: LocalSwarm | None, manager: Manager, limit: Deadline) -> str:
 
 def _request(engine: EngineApi, spec: MemberSpec, manager: Manager, limit: Deadline) -> OperationError | None:
     """Ask the engine to join. An error that leaves open whether it will is returned, to be judged by state."""
-    address = with_port(spec.target.address, MANAGEMENT)
+    address = with_port(ANY_ADDRESS if spec.roams else spec.target.address, MANAGEMENT)
     for last_try in (False, True):
         body = {
             "ListenAddr": address,
-            "AdvertiseAddr": address,
+            "AdvertiseAddr": "" if spec.roams else address,
             "RemoteAddrs": [with_port(manager.address, MANAGEMENT)],
             "JoinToken": join_token(manager.engine, spec.role, limit),
             "DataPathAddr": spec.data_path,
@@ -181,8 +182,8 @@ def leave(engine: EngineApi, target: Target, clock: Clock) -> None:
 
 
 def has_declared_address(spec: MemberSpec, local: LocalSwarm) -> bool:
-    """Whether the engine advertises the declared address."""
-    return local.node_address == spec.target.address
+    """Whether the engine advertises the declared address. For a host that is declared by name, any of its own will do."""
+    return spec.target.by_name or local.node_address == spec.target.address
 
 
 def require_declared_address(spec: MemberSpec, local: LocalSwarm) -> None:

@@ -17,7 +17,7 @@ from proxmox_swarm.swarm.engine.errors import ForeignSwarm, HostError, Operation
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.retry import persist
-from proxmox_swarm.swarm.membership import hostname, join_request, labels
+from proxmox_swarm.swarm.membership import addresses, hostname, join_request, labels
 from proxmox_swarm.swarm.membership.join import await_ready, join
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.membership.removal import drop_node, remove
@@ -52,7 +52,7 @@ def reconcile(
     former_id = last.node_id if last is not None else ""
     limit = swarm.deadline(join_timeout)
     engine = swarm.access.engine(spec.target)
-    others = [target for target in swarm.managers if target.address != spec.target.address]
+    others = [target for target in swarm.managers if target.declared.address != spec.target.declared.address]
     try:
         local = _await_engine(engine, limit, swarm.deadline(min(SETTLE_TIMEOUT, join_timeout)))
     except HostError:
@@ -71,6 +71,7 @@ def reconcile(
                 local = _await_engine(engine, limit, limit)
             manager, node = known
             if local.state == "active" and not half_demoted(manager, node, swarm.clock):
+                local = addresses.repair(swarm, spec, manager, node, local, swarm.deadline(join_timeout))
                 join_request.require_declared_address(spec, local)
                 hostname.put_back(swarm.access, spec, local)
                 manager = _reconcile_role(swarm, spec, manager, node, local, role_timeout, former_id, retiring)
@@ -130,7 +131,7 @@ def _unlock(swarm: Swarm, spec: MemberSpec, former_id: str, local: LocalSwarm, l
     own = [
         node
         for node in nodes.list_nodes(manager.engine, limit)
-        if node["ID"] == former_id or nodes.address_of(node) == spec.target.address
+        if node["ID"] == former_id or nodes.belongs_to(node, spec.target)
     ]
     if not any(nodes.role_of(node) == "manager" for node in own):
         return False
@@ -161,7 +162,7 @@ def _find_own_node(
     everyone = nodes.list_nodes(manager.engine, limit)
     node = nodes.find(everyone, node_id)
     missed_after = partial(heartbeat.missed_after, manager.engine)
-    own = node is not None and nodes.identity_owner(everyone, local, former_id, missed_after) is None
+    own = node is not None and nodes.identity_owner(everyone, local, former_id, missed_after, spec.target) is None
     return (manager, node) if node is not None and own else None
 
 
@@ -192,7 +193,7 @@ def _reconcile_role(
     """Promote or demote a member as declared, after what earlier machines left behind is gone; a manager to go on with."""
     known = [*swarm.managers, spec.target]
     everyone = nodes.list_nodes(manager.engine, swarm.deadline(timeout))
-    stale = nodes.ghosts(everyone, local.node_id, spec.target.address)
+    stale = nodes.ghosts(everyone, local.node_id, spec.target)
     former = nodes.find(everyone, former_id) if former_id != local.node_id else None
     if former is not None and former not in stale:
         stale.append(former)

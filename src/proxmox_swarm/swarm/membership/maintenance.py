@@ -232,8 +232,8 @@ def _manager(swarm: Swarm, target: Target, limit: Deadline) -> Manager:
 def _find_node(access: Access, target: Target, everyone: Sequence[Json]) -> Json | None:
     local = get_local_swarm_info(access, target)
     if local is not None and local.state != "locked":  # a locked one knows no id of its own
-        return None if nodes.identity_owner(everyone, local, "") else nodes.find(everyone, local.node_id)
-    return next((node for node in everyone if nodes.address_of(node) == target.address), None)
+        return None if nodes.identity_owner(everyone, local, "", target=target) else nodes.find(everyone, local.node_id)
+    return next((node for node in everyone if nodes.belongs_to(node, target)), None)
 
 
 def _await_back(swarm: Swarm, target: Target, node_id: str, key: str, limit: Deadline) -> None:

@@ -82,12 +82,12 @@ def _node(swarm: Swarm, target: Target) -> tuple[Manager, Json]:
     limit = swarm.deadline(TIMEOUT)
     manager = swarm.manager(limit)
     everyone = nodes.list_nodes(manager.engine, limit)
-    here = [node for node in everyone if nodes.address_of(node) == target.address]
+    here = [node for node in everyone if nodes.belongs_to(node, target)]
     local = get_local_swarm_info(swarm.access, target)
     if local is not None and local.state in ("active", "inactive"):
         # What else is at its address an earlier machine has left behind: drained, it would change nothing.
         node = nodes.find(everyone, local.node_id)
-        if node is not None and nodes.identity_owner(everyone, local, "") is None:
+        if node is not None and nodes.identity_owner(everyone, local, "", target=target) is None:
             return manager, node
         of = f"has the identity of another node, {local.node_id}" if local.node_id else "is in no swarm"
         cause = f"its engine {of}; nodes that {manager.target} lists at that address: {_named(here)}"

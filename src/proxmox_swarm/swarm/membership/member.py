@@ -20,7 +20,7 @@ Availability = Literal["active", "pause", "drain"]
 
 @dataclass(frozen=True)
 class MemberSpec:
-    """One declared member. It listens on and advertises ``target.address``.
+    """One declared member. It listens on and advertises ``target.address``, unless it ``roams``.
 
     ``data_path`` is its address for overlay traffic where that is another one; a node gets it when it joins.
     ``adopted``: it was a member before it was declared. Labels found on it are kept where none of that name is declared, and
@@ -37,6 +37,11 @@ class MemberSpec:
     adopted: bool = False
     undeclared: tuple[str, ...] = ()
     imported_as: str = ""
+
+    @property
+    def roams(self) -> bool:
+        """Whether its engine finds its own address at each start: see :mod:`proxmox_swarm.swarm.membership.addresses`."""
+        return self.role == "worker" and self.target.by_name
 
     @property
     def hostname(self) -> str:

@@ -74,5 +74,6 @@ def remove(
 
 def _is_foreign(node: Json, addresses: Collection[str], members: Collection[str]) -> bool:
     # A node whose address the swarm does not know could be anybody's.
+    # One with a host key was joined by this stack: its recorded id and address may both be out of date.
     address = nodes.address_of(node)
-    return bool(address) and address not in addresses and node["ID"] not in members
+    return bool(address) and not nodes.key_of(node) and address not in addresses and node["ID"] not in members

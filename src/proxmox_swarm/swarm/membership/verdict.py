@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Literal, cast
+from typing import Literal, TypeVar, cast
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine import heartbeat, nodes
@@ -16,7 +16,7 @@ from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.parallel import all_answers
-from proxmox_swarm.swarm.membership import hostname, labels, manual_drain
+from proxmox_swarm.swarm.membership import addresses, hostname, labels, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState, Verdict
 
 #: A refresh waits for a member that runs but has sent the managers no heartbeat: after a change of leader it is unknown to
@@ -24,6 +24,7 @@ from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState, Verdi
 SETTLE_MARGIN = 2.0
 #: How long a refresh waits for an election to end before it calls the managers unreachable.
 ELECTION_TIMEOUT = 5.0
+V = TypeVar("V", bound=str)
 
 
 def observe(swarm: Swarm, spec: MemberSpec, node_id: str, *, last: MemberState | None = None) -> MemberState:
@@ -65,7 +66,7 @@ def _observe_once(swarm: Swarm, spec: MemberSpec, node_id: str, last: MemberStat
     everyone, problem = _list_nodes(manager, swarm.access)
     other = None
     if isinstance(own, LocalSwarm):
-        other = nodes.identity_owner(everyone, own, node_id, lambda: _missed_after(swarm))
+        other = nodes.identity_owner(everyone, own, node_id, lambda: _missed_after(swarm), spec.target)
     # By the id its engine has now, else by the id recorded.
     current = own.node_id if isinstance(own, LocalSwarm) and own.state != "inactive" and other is None else ""
     node = nodes.find(everyone, current) or nodes.find(everyone, node_id)
@@ -81,9 +82,10 @@ def _observe_once(swarm: Swarm, spec: MemberSpec, node_id: str, last: MemberStat
             cluster_on_disk=lambda root: swarm.access.cluster_on_disk(spec.target, root),
             recorded_id=node_id,
             recorded_engine=last.engine_id if last is not None else "",
-            ghosts=nodes.ghosts(everyone, node["ID"], spec.target.address) if node is not None else (),
+            ghosts=nodes.ghosts(everyone, node["ID"], spec.target) if node is not None else (),
         )
     )
+    verdict, detail = with_stale_address(verdict, detail, addresses.drift(swarm.access, spec, own, node))
     # Outputs of a stack tell only what a manager could confirm.
     leaderless = problem is not None and verdict in ("leaderless", "pending", "error")
     if leaderless or verdict == "leaderless":
@@ -170,6 +172,13 @@ def judge(
             return "removed", f"its engine is no longer node {recorded_id}"
         return "removed", f"its engine is node {own.node_id}, which the swarm does not list"
     return compare(spec, node, recorded_id, ghosts, own.hostname)
+
+
+def with_stale_address(verdict: V, detail: str, stale: str) -> tuple[V | Literal["drifted"], str]:
+    """Add the result of :func:`addresses.drift` to a verdict. The swarm itself lists such a worker as ready."""
+    if not stale or verdict == "foreign":
+        return verdict, detail
+    return "drifted" if verdict == "ok" else verdict, "; ".join(filter(None, (detail, stale)))
 
 
 def taken_identity(other: Json) -> tuple[Verdict, str]:

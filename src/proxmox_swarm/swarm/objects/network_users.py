@@ -67,12 +67,11 @@ def containers_on(engine: EngineApi, network_id: str, hosts: Sequence[Target], a
         and any(one["Network"]["ID"] == network_id for one in task.get("NetworksAttachments") or ())
     ]
     by_id = {node["ID"]: node for node in engine.nodes()} if tasks else {}
-    by_address = {host.address: host for host in hosts}
     found = []
     for task in tasks:
         container, node = task["Spec"]["NetworkAttachmentSpec"]["ContainerID"], by_id.get(task["NodeID"])
         name = container[:12]
-        if node and nodes.state_of(node) == "ready" and (host := by_address.get(nodes.address_of(node))):
+        if node and nodes.state_of(node) == "ready" and (host := nodes.target_of(node, hosts)):
             with suppress(OperationError, KeyError):
                 name = access.engine(host).look("networks", network_id)["Containers"][container]["Name"]
         found.append(f"container {name} on {nodes.hostname_of(node) if node else task['NodeID']}")

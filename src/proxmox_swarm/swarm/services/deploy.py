@@ -267,8 +267,12 @@ def _check_volumes(engine: EngineApi, spec: Json, hosts: Sequence[Target], limit
     """Check the declared volumes on the nodes where the service may run."""
     declared = volumes.declared_in(volumes.mounts_of(spec)) if hosts else {}
     if declared:
-        excluded = {nodes.address_of(node) for node in nodes.list_nodes(engine, limit) if not may_run(spec, node)}
-        volumes.check(declared, [host for host in hosts if host.address not in excluded], access=access)
+        excluded = [node for node in nodes.list_nodes(engine, limit) if not may_run(spec, node)]
+        volumes.check(
+            declared,
+            [host for host in hosts if not any(nodes.belongs_to(node, host) for node in excluded)],
+            access=access,
+        )
 
 
 def _enforce_max_replicas_per_node(engine: EngineApi, live: Json, spec: Json, limit: Deadline) -> bool:

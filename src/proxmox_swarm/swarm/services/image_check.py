@@ -93,8 +93,7 @@ def require(
             return False
 
     able = [node for node in engine.nodes() if takes_tasks(spec, node)]
-    by_address = {host.address: host for host in hosts}
-    asked = [by_address[address] for address in map(nodes.address_of, able) if address in by_address]
+    asked = [host for node in able if (host := nodes.target_of(node, hosts))]
     if len(asked) == len(able) and all(answers_within(lacks, asked, NODE_TIMEOUT)):
         raise ImageUnavailable(spec["Name"], image, refusal.kind, refusal.answer, sorted(host.node for host in asked))
 

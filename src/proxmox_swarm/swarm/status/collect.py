@@ -10,19 +10,21 @@ from cryptography.x509.oid import NameOID
 
 from proxmox_swarm.common.errors import HostKeyMismatch, Unreachable
 from proxmox_swarm.host.facts import HostFacts
+from proxmox_swarm.host.locate import locate
 from proxmox_swarm.host.presence import is_other_machine
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
+from proxmox_swarm.swarm.engine.leads import leads_from
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import answers_within
 from proxmox_swarm.swarm.engine.retry import persist
-from proxmox_swarm.swarm.membership import manual_drain
+from proxmox_swarm.swarm.membership import addresses, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
-from proxmox_swarm.swarm.membership.verdict import compare, judge, taken_identity
+from proxmox_swarm.swarm.membership.verdict import compare, judge, taken_identity, with_stale_address
 from proxmox_swarm.swarm.services import rebalance
 from proxmox_swarm.swarm.services.expected import ExpectedService, with_history
 from proxmox_swarm.swarm.services.rollout import health
@@ -88,14 +90,20 @@ def look(
         questions += [_Question(what, node) for node in known for what in ("engine", "host")]
     managers = managers or [node.target for node in known if node.role == "manager" and node.target is not None]
 
+    stale_addresses: dict[str, str] = {}
+
     def ask(question: _Question) -> _Lists | LocalSwarm | HostFacts | OperationError:
         node = question.node
         try:
             if node is None or node.target is None:
                 return _lists(Swarm(managers, cluster_id, access), deployed)
-            if question.what == "engine":
-                return local_swarm(access.engine(node.target).info())
-            return access.host_facts(node.target, node.mounts)
+            target = locate(node.target, leads_from(managers, access))
+            if question.what == "host":
+                return access.host_facts(target, node.mounts)
+            own = local_swarm(access.engine(target).info())
+            spec = MemberSpec(target, node.role, adopted=node.adopted)
+            stale_addresses[node.name] = addresses.drift(access, spec, own, None)
+            return own
         except OperationError as error:
             return error
 
@@ -107,13 +115,16 @@ def look(
     taken = _taken_identities(
         declared, {name: answer for (what, name), answer in answers.items() if what == "engine"}, view
     )
-    found = [_node_status(node, cluster_id, answers, view, taken.get(node.name)) for node in declared]
+    found = [
+        _node_status(node, cluster_id, answers, view, taken.get(node.name), stale_addresses.get(node.name, ""))
+        for node in declared
+    ]
     if view is not None:
-        addresses = {node.address for node in declared}
+        stale = {raw["ID"] for raw in view.raw if any(_belongs_to(raw, node) for node in declared)}
         members = {node.entry.node_id for node in found if node.entry is not None}
         members |= {one.node_id for one in taken.values()}
         others = [entry for entry in view.inventory.nodes if entry.node_id not in members]
-        found += [_undeclared(entry, entry.address in addresses) for entry in others]
+        found += [_undeclared(entry, entry.node_id in stale) for entry in others]
     return Status(
         cluster_id,
         tuple(found),
@@ -150,6 +161,7 @@ def _node_status(
     answers: Mapping[tuple[str, str], object],
     view: _Lists | None,
     taken: _TakenIdentity | None,
+    stale_address: str,
 ) -> NodeStatus:
     own = answers.get(("engine", node.name))
     facts = answers.get(("host", node.name))
@@ -160,6 +172,7 @@ def _node_status(
         verdict, detail = taken.verdict, taken.detail
     else:
         verdict, detail = _verdict(node, cluster_id, own, certificate.cluster_id if certificate else "", raw, view)
+    verdict, detail = with_stale_address(verdict, detail, stale_address)
     if node.may_be_offline and (why := _offline(node, verdict, own, facts)):
         verdict, detail = "offline", why
     if node.new_address and verdict in ("ok", "drifted"):
@@ -223,7 +236,11 @@ def _taken_identities(
         node.name: _TakenIdentity(*taken_identity(other), other["ID"])
         for node in declared
         if node.name in engines
-        and (other := nodes.identity_owner(view.raw, engines[node.name], node.node_id, lambda: view.missed_after))
+        and (
+            other := nodes.identity_owner(
+                view.raw, engines[node.name], node.node_id, lambda: view.missed_after, node.target
+            )
+        )
         is not None
     }
     by_id: dict[str, list[DeclaredNode]] = {}
@@ -242,7 +259,7 @@ def _taken_identities(
 
 
 def _entry(node: DeclaredNode, own: object, view: _Lists | None, taken: _TakenIdentity | None) -> NodeEntry | None:
-    """The node in the swarm's list: by the id its engine has, else at its address or as recorded, one that is ready first."""
+    """The node in the swarm's list: by the id its engine has, else by its host or as recorded, one that is ready first."""
     if view is None:
         return None
     listed = view.inventory.nodes
@@ -252,8 +269,13 @@ def _entry(node: DeclaredNode, own: object, view: _Lists | None, taken: _TakenId
         by_id = next((entry for entry in listed if entry.node_id == own.node_id), None)
         if by_id is not None:
             return by_id
-    mine = [entry for entry in listed if entry.address == node.address or entry.node_id == node.node_id]
+    ids = {node.node_id, *(raw["ID"] for raw in view.raw if _belongs_to(raw, node))}
+    mine = [entry for entry in listed if entry.node_id in ids]
     return max(mine, key=lambda entry: (entry.state == "ready", entry.node_id == node.node_id), default=None)
+
+
+def _belongs_to(raw: Json, node: DeclaredNode) -> bool:
+    return nodes.belongs_to(raw, node.target or Target(node.name, node.address, "", ""))
 
 
 def _verdict(

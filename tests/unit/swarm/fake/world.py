@@ -117,6 +117,8 @@ class Machine:
     last_on: float = 0.0
     volumes: dict[str, dict[str, Any]] = field(default_factory=dict)
     detects: str = ""  # the address that the engine takes because the machine has not the one it is told to advertise
+    advertises: str = ""  # the address in docker-state.json, where the machine has another one now
+    kept: tuple[str, str, str] | None = None  # a certificate on the disk of an engine that is in no swarm
 
 
 class World(ServicesOfWorld):
@@ -326,6 +328,17 @@ class World(ServicesOfWorld):
     def runs_network_agent(self, target: Target) -> bool:
         return self.reach(target).network_agent
 
+    def addresses(self, target: Target) -> list[str]:
+        machine = self.reach(target)
+        return ["127.0.0.1", machine.target.address, *filter(None, [machine.detects])]
+
+    def leave_as_same_node(self, target: Target, root: str) -> None:
+        machine = self.reach(target)
+        machine.kept, machine.certificate, machine.state = machine.certificate, None, "inactive"
+
+    def forget_node(self, target: Target, root: str) -> None:
+        self.reach(target).kept = None
+
     def reach(self, target: Target) -> Machine:
         machine = self.machines.get(target.address)
         if machine is None or not machine.on:
@@ -387,7 +400,7 @@ class FakeEngine(ServicesOfEngine):
             swarm["NodeID"] = "" if machine.state in ("locked", "error") else node_id
             if machine.expired:
                 swarm["Error"] = "error while loading TLS certificate: certificate not valid after 2026-01-01"
-            swarm["NodeAddr"] = machine.detects or machine.target.address
+            swarm["NodeAddr"] = machine.advertises or machine.detects or machine.target.address
             swarm["RemoteManagers"] = [
                 {"NodeID": n.id, "Addr": f"{n.address}:2377"} for n in store.nodes.values() if n.in_raft
             ]
@@ -460,6 +473,10 @@ class FakeEngine(ServicesOfEngine):
             if role is None:
                 self.world.pass_time(10)
                 raise self._error(400, BAD_TOKEN)
+            machine.advertises = ""
+            if machine.kept:  # swarmkit node/node.go, loadSecurityConfig
+                machine.certificate, machine.kept, machine.state = machine.kept, None, "active"
+                return
             self._become(machine, swarm, role, body.get("Availability") or "active")
 
     def _become(self, machine: Machine, swarm: FakeSwarm, role: str, availability: str) -> Node:
