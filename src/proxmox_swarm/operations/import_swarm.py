@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.host import files
 from proxmox_swarm.host.first_boot import HOST_KEY
@@ -74,7 +74,10 @@ def _draft(stack: str, project: Path) -> Draft:
     problems = [problem for problem in draft.problems if problem.path[0] in NEEDED]
     if problems or not draft.networks:
         text = "\n".join(problem.line(PROJECT) for problem in problems)
-        raise CommandError(f"{file.name} has to say {', '.join(NEEDED)} before a cluster can be looked for", text)
+        text += f"\n`import` is for VMs on Proxmox VE. For other hosts see {manual.page('hosts')}"
+        raise CommandError(
+            f"{file.name} has to say {', '.join(NEEDED)} before a cluster can be looked for", text.strip()
+        )
     return draft
 
 

@@ -141,7 +141,9 @@ def _node(node: NodeStatus) -> dict[str, Any]:
     return {
         "name": node.name,
         "address": node.address,
-        "host": node.declared.host if node.declared else None,
+        "hostname": entry.hostname if entry else None,
+        "architecture": (entry.architecture or None) if entry else None,
+        "host": (node.declared.host or None) if node.declared else None,
         "vmId": node.declared.vm_id if node.declared else None,
         "declared": node.declared is not None,
         "id": entry.node_id if entry else None,

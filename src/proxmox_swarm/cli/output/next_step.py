@@ -150,6 +150,8 @@ class _Commands:
         if running:
             told = ", ".join(f"{n.declared.vm_id} on {n.declared.host}" for n in running if n.declared is not None)
             return f"{self.ours('status')}    again in a minute if they are booting; else the console of machine {told}"
+        if hosts := [node.name for node in nodes if node.declared is not None and node.declared.vm_id is None]:
+            return f"{self.ours('status')}    again after you have checked the power and network of {', '.join(hosts)}"
         return f"{self.up}    starts {', '.join(node.name for node in nodes)} if off, makes what is gone"
 
     def _member(self, problem: Problem) -> str:

@@ -83,10 +83,18 @@ def nodes_table(nodes: Sequence[NodeStatus], *, hosts: bool = False) -> Table:
         table.add_column(column, no_wrap=column != "LABELS", overflow="fold")
     for node in nodes:
         labels = " ".join(f"{key}={value}" for key, value in sorted(node.labels.items()) if key != manual_drain.LABEL)
-        host = node.declared.host if node.declared is not None else "?"
         details = [_certificate(node), _free_space(node)] if hosts else []
-        table.add_row(node.name, node.address, host, node.role, node.state, *details, labels)
+        table.add_row(node.name, node.address, _host(node), node.role, node.state, *details, labels)
     return table
+
+
+def _host(node: NodeStatus) -> str:
+    """A VM's Proxmox VE host; an existing host's own host name and architecture."""
+    if node.declared is None:
+        return "?"
+    if node.declared.host or node.entry is None:
+        return node.declared.host or "-"
+    return f"{node.entry.hostname} ({node.entry.architecture or '?'})"
 
 
 def _certificate(node: NodeStatus) -> str:

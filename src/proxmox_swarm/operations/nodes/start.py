@@ -20,4 +20,9 @@ def start(stack: str, project: Path, names: Sequence[str], say: Callable[[str], 
     if unknown:
         known = ", ".join(settings.nodes)
         raise CommandError(f"stack {stack} declares no node {', '.join(unknown)}; it has: {known}")
+    if hosts := [name for name in names if name in settings.hosts]:
+        raise CommandError(
+            f"only VMs can be started. Switch on {', '.join(hosts)} yourself: an existing host rejoins when it boots. "
+            "Nothing was started"
+        )
     machines.start(settings, names, say)

@@ -40,6 +40,11 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
     state = stack.deployment()
     lost = resources_on(state, host)
     if not lost:
+        if host not in settings.proxmox.hosts and (host in settings.hosts or not settings.proxmox.hosts):
+            raise CommandError(
+                f"{host} is not a Proxmox VE host of stack {stack.name}. To remove an existing host that is lost, delete "
+                f"it from `nodes` in Pulumi.{stack.name}.yaml and run `{hints.up(stack.name)}`"
+            )
         if host not in settings.proxmox.hosts:
             raise CommandError(
                 f"stack {stack.name} has nothing on {host}; its hosts: {', '.join(settings.proxmox.hosts)}"

@@ -127,7 +127,7 @@ def restore_swarm(stack: str, project: Path, saved: Contents, node: str, chosen:
 
     def to_restore(found: _Inspection, say: Say) -> ManagerObservation:
         sight = found.survey.of(node)
-        make_machine = _up_command(nodes, first=node)
+        make_machine = _up_command(nodes, first=node) if node in nodes.settings.vms else ""
         restoring.refuse(found.survey, sight, manifest, discard_newer=chosen.discard_newer, make_machine=make_machine)
         force_new_cluster.require_off(found.survey.not_shown_off(sight, found.power), given_up=chosen.others_offline)
         nodes.data_path(sight.target)

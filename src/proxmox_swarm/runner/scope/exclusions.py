@@ -117,11 +117,12 @@ def on_hosts(state: Json, hosts: Mapping[str, str], located: Mapping[str, str] |
 
 def with_requested(settings: Settings, state: Json, excluded: Exclusions, names: Iterable[str]) -> Exclusions:
     """Exclude more nodes. Raises CommandError for one that is not declared or has no machine yet."""
-    made = vm_hosts(state)
+    made = {*vm_hosts(state), *(name_of(r) for r in resources_of(state) if r["type"] == MEMBER)}
     requested = tuple(dict.fromkeys(node for node in names if node not in excluded.nodes))
     for node in requested:
         if node not in settings.nodes or node not in made:
             why = "there is no machine of it yet" if node in settings.nodes else "it is not declared"
+            why = "it has not joined the swarm yet" if node in settings.hosts else why
             known = ", ".join(name for name in settings.nodes if name in made) or "none"
             raise CommandError(f"{node} cannot be excluded: {why}. Those that can: {known}")
     here = [name for name in excluded.nodes if name in settings.nodes]
@@ -155,7 +156,12 @@ def require_excludable(settings: Settings, state: Json, excluded: Exclusions) ->
         declared, member = settings.nodes.get(name), made_of.get((MEMBER, name))
         if declared is None:
             continue
-        if member is not None and settings.managers == (declared,) and (RESTORED_STATE, name) not in made_of:
+        if (
+            member is not None
+            and name in settings.vms
+            and settings.managers == (declared,)
+            and (RESTORED_STATE, name) not in made_of
+        ):
             # As below: the swarm would depend on a resource that was never created.
             problems.append(f"{name} is the only manager, and cannot be excluded before one `up` has included it")
         elif member is None or not (declared.adopted or (FIRST_BOOT, name) in made_of):

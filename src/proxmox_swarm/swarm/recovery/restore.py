@@ -34,8 +34,8 @@ def refuse(
 ) -> None:
     """Raise unless the backup may be restored on this node now: the swarm is lost, and no newer state is left.
 
-    ``make_machine`` is the command that creates the node's machine, for the hint if there is none. Raises RecoveryRefused,
-    HostError, ForeignSwarm.
+    ``make_machine`` is the command that creates the node's machine, for the hint if there is none; "" for an existing host.
+    Raises RecoveryRefused, HostError, ForeignSwarm.
     """
     found.refuse_while_alive()
     if sight.disk is None:
@@ -44,6 +44,9 @@ def refuse(
             target=str(sight.target),
             cause=sight.why,
             hint=f"Create its machine first: `{make_machine}`. It is expected to end with the error `looking for a manager`. "
+            "Then restore again."
+            if make_machine
+            else "Switch the host on. If it was reinstalled, install Docker there and put its new hostKey into the settings. "
             "Then restore again.",
         )
     if sight.cluster_id not in ("", found.cluster_id):

@@ -28,6 +28,8 @@ class NodeEntry:
     engine_version: str
     labels: dict[str, str]
     enrolled: bool = False
+    #: as `uname -m` prints it
+    architecture: str = ""
 
 
 @dataclass(frozen=True)
@@ -71,6 +73,7 @@ def inventory_of(cluster_id: str, found: Sequence[Json]) -> Inventory:
             engine_version=((node.get("Description") or {}).get("Engine") or {}).get("EngineVersion") or "",
             labels=nodes.labels_of(node),
             enrolled=is_enrolled(node),
+            architecture=((node.get("Description") or {}).get("Platform") or {}).get("Architecture") or "",
         )
         for node in found
     ]

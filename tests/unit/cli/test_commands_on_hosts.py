@@ -1,0 +1,87 @@
+"""What commands show, advise and refuse for a node that is not a VM."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from proxmox_swarm.cli.commands import status as status_command
+from proxmox_swarm.cli.output.next_step import next_step
+from proxmox_swarm.cli.output.nodes_table import nodes_table
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.nodes import start
+from proxmox_swarm.operations.recovery import forget_host
+from proxmox_swarm.project.stack_nodes import node_targets
+from proxmox_swarm.runner.scope.exclusions import CLUSTER, Exclusions, require_excludable, with_requested
+from proxmox_swarm.runner.state import HOST_STATE, MEMBER
+from tests import golden
+from tests.unit.cli.output.test_next_step import OFF, node, whole, without_quorum
+from tests.unit.settings.test_existing_hosts import host, only_hosts
+
+SETTINGS = only_hosts(nodes={"ida": host("192.168.1.11"), "new": host("192.168.1.12")})
+
+
+def as_host(one):
+    return replace(one, declared=replace(one.declared, host="", vm_id=None))
+
+
+def on_hosts(status):
+    return replace(status, nodes=tuple(map(as_host, status.nodes)))
+
+
+def pi():
+    one = as_host(node("ida"))
+    return replace(one, entry=replace(one.entry, hostname="raspberrypi", architecture="aarch64"))
+
+
+def test_status_shows_a_host_s_own_name_and_architecture():
+    columns = {column.header: list(column.cells) for column in nodes_table([node("vm"), pi()]).columns}
+    assert columns["HOST"] == ["pve01", "raspberrypi (aarch64)"]
+    found = status_command._node(pi())
+    assert [found[key] for key in ("host", "vmId", "hostname", "architecture")] == [
+        None,
+        None,
+        "raspberrypi",
+        "aarch64",
+    ]
+
+
+@pytest.mark.parametrize("status", [replace(whole(), nodes=(node("w1", **OFF),)), without_quorum("m1", "m2")])
+def test_the_next_step_for_a_silent_host_is_not_to_start_it_with_up(status):
+    step = next_step(on_hosts(status), "robots")
+    assert step.startswith("proxmox-swarm status")
+    golden.check(step)
+
+
+def test_start_refuses_a_host_without_asking_proxmox(monkeypatch):
+    monkeypatch.setattr(start, "read_settings", lambda *_: SETTINGS)
+    monkeypatch.setattr(start.machines, "start", lambda *_: pytest.fail("asked Proxmox VE"))
+    with golden.raises(CommandError, "ida"):
+        start.start("robots", Path(), ["ida"], print)
+
+
+@pytest.mark.parametrize("name", ["ida", "pve01"])
+def test_forget_host_says_how_to_remove_a_host(monkeypatch, name):
+    monkeypatch.setattr(forget_host, "read_settings", lambda *_: SETTINGS)
+    monkeypatch.setattr(forget_host.killed_run, "release_lock", lambda _: None)
+    with golden.raises(CommandError, name, "Pulumi.robots.yaml"):
+        forget_host.forget_host(SimpleNamespace(project=Path(), name="robots", deployment=dict), name, print, bool)
+
+
+def test_a_host_can_be_excluded_once_it_has_joined():
+    inputs = {"node": "ida", "role": "worker"}
+    state = {"resources": [{"type": t, "urn": f"{CLUSTER}{t}::ida", "inputs": inputs} for t in (HOST_STATE, MEMBER)]}
+    excluded = with_requested(SETTINGS, state, Exclusions(), ["ida"])
+    require_excludable(SETTINGS, state, excluded)
+    assert all(map(excluded.covers, state["resources"]))
+    with pytest.raises(CommandError, match="new"):
+        with_requested(SETTINGS, state, Exclusions(), ["new"])
+
+
+def test_a_reinstalled_host_is_reached_with_the_key_in_the_settings():
+    """`restore` needs it: `up` cannot record the new key while no manager has the swarm."""
+    targets = node_targets(SETTINGS, {"sshHostKeys": {"anton": "ssh-ed25519 former"}})
+    assert targets["anton"].host_key == SETTINGS.nodes["anton"].host_key
