@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from importlib import import_module
 from typing import Literal, cast
 
@@ -33,6 +34,7 @@ class SwarmNode:
         *,
         established: bool,
         replaced_engine: str | None = None,
+        fact_labels: Mapping[str, str] | None = None,
     ) -> None:
         self.machine = machine
         self.settings, self.spec, self.name = machine.settings, machine.node, machine.node.name
@@ -46,6 +48,7 @@ class SwarmNode:
         #: The resources of each host feature, by its name.
         self.features: dict[str, list[pulumi.Resource]] = {feature.name: [] for feature in FEATURES}
         self._replaced_engine = replaced_engine
+        self._fact_labels = fact_labels or {}
         self._data_path = self.spec.data_path_address(self.settings.cluster.data_path)
         self._saved: SavedState | None = None
 
@@ -146,7 +149,9 @@ class SwarmNode:
             cluster_id=cluster_id,
             role=spec.role,
             availability=spec.availability,
-            labels=spec.labels,
+            labels={**self._fact_labels, **spec.labels},
+            label_rules=spec.rules_in_force or None,
+            describe=machine.capacity is None or None,
             machine=machine.id,
             hardware=machine.hardware,
             data_path_port=settings.cluster.data_path_port,

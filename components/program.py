@@ -67,6 +67,7 @@ async def declare() -> SwarmCluster:
         update_first=run.first,
         datastores=last.datastores,
         devices=last.devices,
+        fact_labels=facts,
         excluded_nodes=run.excluded,
         rekeyed=await ssh_keys.check(settings, recorded, run.excluded),
         file_endings={name: rebuild.file_ending(node, recorded) for name, node in settings.vms.items()},

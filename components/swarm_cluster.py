@@ -46,6 +46,7 @@ class SwarmCluster(pulumi.ComponentResource):
         folders: Mapping[str, list[str]] | None = None,  # the folders that stacks use on each GlusterFS volume
         offline: Mapping[str, Records] | None = None,  # the workers that are offline, with their recorded resources
         swarm_id: str = "",  # of the swarm that the stack has already
+        fact_labels: Mapping[str, Mapping[str, str]] | None = None,  # the labels of each node's rules, as read
         there: Container[str] | None = None,  # the former names of existing_nodes, update_first and excluded_nodes
         first: Sequence[str] = (),
         left: Container[str] = (),
@@ -74,7 +75,14 @@ class SwarmCluster(pulumi.ComponentResource):
         replaced = engines.replaced if engines else {}
         kept = {name: OfflineNode(machines.pop(name), self, self._managers, at) for name, at in (offline or {}).items()}
         self._online = {
-            name: SwarmNode(machine, self, self._managers, established=established, replaced_engine=replaced.get(name))
+            name: SwarmNode(
+                machine,
+                self,
+                self._managers,
+                established=established,
+                replaced_engine=replaced.get(name),
+                fact_labels=(fact_labels or {}).get(name),
+            )
             for name, machine in machines.items()
         }
         self.nodes = {name: kept.get(name) or self._online[name] for name in settings.nodes}

@@ -18,6 +18,7 @@ from proxmox_swarm.components.internal.workloads.volumes import StackChange
 from proxmox_swarm.components.login import Login
 from proxmox_swarm.components.stack import Stack, StackArgs
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.compose import capacity
 from proxmox_swarm.providers.workloads.generated import Generated
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.schema import Generate
@@ -50,7 +51,7 @@ class Workloads(pulumi.ComponentResource):
         for warning in planned.warnings:
             pulumi.log.warn(warning, self)
         #: what the nodes have and what the services ask for
-        self.resources: dict[str, Any] = planned.resources
+        self.resources: pulumi.Input[dict[str, Any]] = _resources(planned, cluster)
         bare = cluster.ref(planned.nodes)
         ready = bare.inside(self, cluster.autolock)
         handover = handover or Handover()
@@ -96,3 +97,20 @@ class Workloads(pulumi.ComponentResource):
             else pulumi.Output.secret(self._settings.typed_secret(name) or "")
             for name, secret in self._settings.secrets.items()
         }
+
+
+def _resources(planned: Planned, cluster: SwarmCluster) -> pulumi.Input[dict[str, Any]]:
+    """The totals, with the sizes and labels that members find in this run: the next run would otherwise change them."""
+    members = cluster.members
+    joined = [node for node in planned.nodes if node.name in members]  # without workers that have always been offline
+    labels = {node.name: members[node.name].labels for node in joined if node.ruled}
+    described = {node.name: members[node.name].description for node in joined if node.cpu is None or node.measured}
+    if not labels and not described:
+        return planned.resources
+    services = {name: body for spec in planned.specs.values() for name, body in spec.services.items()}
+
+    def totals(found: list[Any]) -> dict[str, Any]:
+        nodes = [n.with_findings(found[0].get(n.name) or {}, found[1].get(n.name)).as_read() for n in planned.nodes]
+        return capacity.totals(services, nodes)
+
+    return pulumi.Output.all(labels, described).apply(totals)

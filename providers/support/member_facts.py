@@ -36,6 +36,11 @@ def description(props: Props, verdict: str, last: Props) -> dict[str, Any]:
         with suppress(OperationError):
             info = swarm_of(props).access.engine(target(props)).info()
             return {"description": {"hostname": info["Name"], "cpu": info["NCPU"], "memory": info["MemTotal"]}}
+    return last_description(last)
+
+
+def last_description(last: Props) -> dict[str, Any]:
+    """The output ``description`` as it is recorded, if it is."""
     return {"description": last["description"]} if last.get("description") else {}
 
 

@@ -9,7 +9,7 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.steps import LEAVING
-from proxmox_swarm.providers.support import only_manager, plan_words
+from proxmox_swarm.providers.support import member_facts, only_manager, plan_words
 from proxmox_swarm.providers.support.base import InSwarm, OnNode, Props, Provider, S, inputs_of, say, swarm_of, target
 from proxmox_swarm.providers.support.power_cycle import (
     is_pending,
@@ -29,11 +29,16 @@ SHOWN_AS_PENDING = {"cpu", "cpu_type", "memory", "pci"}
 
 
 class Inputs(OnNode[S], InSwarm[S], Generic[S]):
-    """``proxmox`` is None for a machine without power control."""
+    """``proxmox`` is None for a machine without power control. ``describe`` asks for the output ``description``.
+
+    ``labels`` has the written ones, and those of ``label_rules`` that the program has read.
+    """
 
     role: Role
     availability: Availability
     labels: dict[str, str]
+    label_rules: NotRequired[dict[str, Any] | None]
+    describe: NotRequired[bool | None]
     machine: S
     hardware: dict[str, Any]
     data_path_port: int
@@ -62,7 +67,7 @@ class MemberProvider(Provider[State]):
     ``hardware`` is what a running machine takes over only by a power cycle, which happens here, with the node drained.
     """
 
-    watched = ("role", "availability", "labels", "verdict", "machine", "hardware", "managers")
+    watched = ("role", "availability", "labels", "label_rules", "verdict", "machine", "hardware", "managers")
     replacing = ("machine",)
     recorded_offline = ("managers",)  # a removal goes through them
     defaults: ClassVar[Props] = {
@@ -104,6 +109,7 @@ class MemberProvider(Provider[State]):
         Pulumi asks with an unknown ``machine`` before it deletes a VM, in a preview and in `up`. Raises RebuildRefused then,
         where the swarm would be lost with that VM.
         """
+        news = self.load(member_facts.with_last_labels(olds, news))
         found = super().diff(_id, olds, news)
         if is_unknown(news.get("machine")) and only_manager.is_only(olds):
             say(news["node"], only_manager.require_saved(olds))
@@ -118,6 +124,7 @@ class MemberProvider(Provider[State]):
         """Join with a token fetched at this moment, or adopt a node that is in this swarm already."""
         from proxmox_swarm.swarm.membership import lifecycle
 
+        props = self.load({**props, "labels": member_facts.labels(props, must_answer=True)})
         state = lifecycle.reconcile(
             swarm_of(props),
             _spec(props),
@@ -125,7 +132,7 @@ class MemberProvider(Provider[State]):
             role_timeout=props["deadlines"]["role"],
         )
         say(props["node"], f"{state.role} {state.availability}")
-        return CreateResult(props["node"], _declared(props, state))
+        return CreateResult(props["node"], _declared(props, state) | member_facts.description(props, state.verdict, {}))
 
     def read(self, id_: str, props: State) -> ReadResult:
         """A verdict on the member. A host that does not answer is a verdict too, and never 'gone'."""
@@ -133,7 +140,7 @@ class MemberProvider(Provider[State]):
 
         spec = _spec(self.load({**props, **props["declared"]}))
         state = lifecycle.observe(swarm_of(props), spec, props["node_id"], last=_state(props))
-        outputs = _outputs(props, state)
+        outputs = _outputs(props, state) | member_facts.description(props, state.verdict, props)
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "verdict"))
 
     def update(self, _id: str, olds: State, news: State) -> UpdateResult:
@@ -143,34 +150,35 @@ class MemberProvider(Provider[State]):
         """
         from proxmox_swarm.swarm.membership import lifecycle, maintenance
 
+        news = self.load(member_facts.with_last_labels(olds, news))
         if news["adopted"] and olds["imported_as"]:
             news = self.load({**news, "imported_as": olds["imported_as"]})
         if [key for key in self.watching(olds, news) if self._differs(key, olds, news)] == ["managers"]:
-            return UpdateResult(_declared(news, _state(olds)))
-        spec = _spec(news, formerly=olds["declared"].get("labels") or {})
+            return UpdateResult(_declared(news, _state(olds)) | member_facts.last_description(olds))
         leaving = declared_now.run.leaving(olds["managers"])
         if olds["verdict"] == "unreachable":  # this run may have started it
             wait_for_boot(news)
         if _needs_power_cycle(olds, news):
             wait_until_free(news)
-            say(spec.target.node, "power cycle: drain, off, on, activate")
+            say(news["node"], "power cycle: drain, off, on, activate")
             maintenance.with_node_drained(
                 swarm_of(news),
-                spec.target,
+                target(news),
                 lambda: power_cycle(news),
                 drain_timeout=news["deadlines"]["drain"],
                 back_timeout=news["deadlines"]["boot"],
                 retiring=leaving,
             )
+        news = self.load({**news, "labels": member_facts.labels(news, must_answer=False)})
         state = lifecycle.reconcile(
             swarm_of(news),
-            spec,
+            _spec(news, formerly=olds["declared"].get("labels") or {}),
             _state(olds),
             join_timeout=news["deadlines"]["join"],
             role_timeout=news["deadlines"]["role"],
             retiring=leaving,
         )
-        return UpdateResult(_declared(news, state))
+        return UpdateResult(_declared(news, state) | member_facts.description(news, state.verdict, olds))
 
     def delete(self, _id: str, props: State) -> None:
         """Drain, wait for its tasks, demote, leave, remove; every step can be taken again after a kill.
@@ -262,9 +270,10 @@ class Member(Resource, module="swarm", name="Member"):
     role: pulumi.Output[str]
     availability: pulumi.Output[str]
     labels: pulumi.Output[dict[str, str]]
+    description: pulumi.Output[dict[str, Any] | None]
 
     def __init__(
         self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs[pulumi.Input[str]]]
     ) -> None:
-        outputs = {"verdict": "ok", "detail": None, "node_id": None, "engine_id": None}
+        outputs = {"verdict": "ok", "detail": None, "node_id": None, "engine_id": None, "description": None}
         super().__init__(MemberProvider(), name, {**inputs, "adopted": inputs.get("adopted") or None, **outputs}, opts)
