@@ -114,15 +114,23 @@ class ManagerQuorum(MemberGroup):
             opts=pulumi.ResourceOptions(parent=parent, deleted_with=self.cluster),
         )
 
-    def rotate_ca(self, after: Resources) -> CaRotation:
-        """Declare the CA rotation. It must come last: it needs every node, and one that is down would block it."""
+    def rotate_ca(self, after: Resources, *, postponed: bool = False) -> CaRotation:
+        """Declare the CA rotation. It must come last: it needs every node, and one that is down would block it.
+
+        While it is ``postponed``, a higher number is no change.
+        """
         return CaRotation(
             "ca",
             managers=self._managers,
             cluster_id=self.cluster_id,
             number=self._declared.cluster.rotate.ca,
             timeout=self._declared.deadlines.rotation,
-            opts=pulumi.ResourceOptions(parent=self, depends_on=list(after), deleted_with=self.cluster),
+            opts=pulumi.ResourceOptions(
+                parent=self,
+                depends_on=list(after),
+                deleted_with=self.cluster,
+                ignore_changes=["generation"] if postponed else None,
+            ),
         )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 
 import pulumi
 import pulumi.runtime
@@ -14,7 +15,7 @@ early_start.provider_process()  # before the imports below, which take as long a
 # ruff: noqa: E402
 from proxmox_swarm.components import preflight
 from proxmox_swarm.components.features import glusterfs
-from proxmox_swarm.components.internal import engine_upgrade, fact_labels, refresh_verdict, ssh_keys
+from proxmox_swarm.components.internal import engine_upgrade, fact_labels, offline, refresh_verdict, ssh_keys
 from proxmox_swarm.components.internal.recorded import read
 from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.components.internal.workloads.planned import plan
@@ -43,6 +44,8 @@ async def declare() -> SwarmCluster:
     await refresh_verdict.wait(run)
     settings = read_settings()
     recorded = await read()
+    absent = await offline.find(settings, recorded)
+    run = replace(run, excluded=(*run.excluded, *absent))
     fact_labels.warn_of_leaders(settings)
     facts = await fact_labels.find(settings, recorded, run.excluded)
     planned = plan(settings, recorded, facts)
@@ -69,6 +72,7 @@ async def declare() -> SwarmCluster:
         devices=last.devices,
         fact_labels=facts,
         excluded_nodes=run.excluded,
+        offline=absent,
         rekeyed=await ssh_keys.check(settings, recorded, run.excluded),
         file_endings={name: rebuild.file_ending(node, recorded) for name, node in settings.vms.items()},
         file_stems={name: rebuild.file_stem(settings, name, recorded) for name in settings.vms},

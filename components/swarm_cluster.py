@@ -110,7 +110,9 @@ class SwarmCluster(pulumi.ComponentResource):
         with_cluster = pulumi.ResourceOptions(parent=self, deleted_with=self.cluster)
         self._volumes = glusterfs.volumes(settings, self.nodes, folders or {}, with_cluster)
         self.undeclared = self.quorum.find_undeclared(self.members, parent=self)
-        self.ca = self.quorum.rotate_ca([*self.members.values(), self.undeclared])
+        self.ca = self.quorum.rotate_ca(
+            [*self.members.values(), self.undeclared], postponed=bool(kept.keys() & self.members)
+        )
         self.register_outputs({"clusterId": self.cluster.cluster_id})
 
     @property

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import argparse
 
-from tests.bench import calls, joins, peers, previews, rolling
+from tests.bench import calls, joins, offline, peers, previews, rolling
 
 BENCHES = {
     "peers": peers.main,
@@ -15,6 +15,7 @@ BENCHES = {
     "previews": previews.main,
     "joins": joins.main,
     "rolling": rolling.main,
+    "offline": offline.main,
 }
 #: Former benchmarks that are now rows of a table.
 ALIASES = {"up": "peers", "unchanged": "peers", "deploy": "peers"}
