@@ -30,7 +30,7 @@ def read_settings() -> Settings:
         if not (commands := commands_of(settings.secrets)):
             return settings
         # Read again with the values in place of the commands, so that they are checked like any other.
-        printed = {"secrets": command_secrets.values(commands)}
+        printed = {"secrets": command_secrets.values(commands, settings)}
         settings = read(from_pulumi=includes.merge(raw, printed))
         return replace(settings, secret_commands={name: str(command) for name, command in commands.items()})
     except SettingsError as error:

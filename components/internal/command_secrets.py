@@ -24,7 +24,7 @@ from proxmox_swarm.swarm.objects import secret_text
 OUTPUT = "secretCommands"
 
 
-def values(commands: Mapping[str, FromCommand]) -> dict[str, str]:
+def values(commands: Mapping[str, FromCommand], settings: Settings) -> dict[str, str]:
     """The value of each secret; in a preview, a placeholder where it is not known. Raises pulumi.RunError.
 
     A preview runs only commands that an ``up`` has run before, so that a pull request cannot name one of its own.
@@ -32,7 +32,7 @@ def values(commands: Mapping[str, FromCommand]) -> dict[str, str]:
     printed = secret_commands.handed_over(os.environ)
     preview = pulumi.runtime.is_dry_run()
     deploys = RunOptions.of(os.environ).rules_refuse  # not `drift`, `refresh` and `destroy`
-    keep = not deploys or secret_commands.keeps_values(os.environ) or (preview and not has_credentials())
+    keep = not deploys or secret_commands.keeps_values(os.environ) or (preview and not has_credentials(settings))
     unread = any(str(command) not in printed for command in commands.values())
     last = _last() if unread and (keep or preview) else {}
     found, kept, unknown = {}, [], []

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 
 from proxmox_swarm.components.machines.base import Machine
 from proxmox_swarm.components.machines.existing_host import ExistingHost
 from proxmox_swarm.compose.capacity import DeclaredNode
+from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.settings.model import AnyNode, HostNode, Settings
 
@@ -44,6 +46,9 @@ def find_endpoint(settings: Settings) -> str:
     return endpoint.first_answering(settings.proxmox.endpoints) if settings.vms else ""
 
 
-def has_credentials() -> bool:
-    """Whether this run may contact the machines. A preview in a pull request has no credentials."""
-    return endpoint.has_credentials()
+def has_credentials(settings: Settings) -> bool:
+    """Whether this run may contact the machines. A preview in a pull request has no credentials.
+
+    For a stack without VMs, the credentials are an SSH key.
+    """
+    return endpoint.has_credentials() if settings.vms else has_key(os.environ)

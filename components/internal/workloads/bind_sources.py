@@ -26,7 +26,7 @@ _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 
 def warnings(settings: Settings, planned: Planned, recorded: Recorded, only: Collection[str] | None) -> list[str]:
     """One for each service and missing path. No node is asked unless a bind mount is new or its service fails."""
-    if not (pulumi.runtime.is_dry_run() and has_credentials()):
+    if not (pulumi.runtime.is_dry_run() and has_credentials(settings)):
         return []
     deployed = recorded.workloads("Service")
     declared = {*_SOCKETS, *(mount.path for mount in settings.mounts)}

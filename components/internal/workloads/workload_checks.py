@@ -70,7 +70,7 @@ def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Coll
         )
 
     # `up` has refreshed the state by now. A preview's refresh is not saved, so it asks about the few services without room.
-    asking = pulumi.runtime.is_dry_run() and has_credentials()
+    asking = pulumi.runtime.is_dry_run() and has_credentials(settings)
     for stack in stacks:
         for name, spec in stack.services.items():
             old = running.get(name)
@@ -96,7 +96,8 @@ def _subnets(
         yield from ((words, name in new) for words in subnets.misplaced_gateways(name, fields))
     pools, size = settings.cluster.address_pool or [DEFAULT_ADDRESS_POOL], settings.cluster.subnet_size
     taken, new_ranges = _host_ranges(settings, recorded)
-    chosen = _chosen(recorded, networks, before) if any(networks[name]["subnets"] for name in new) else None
+    asking = any(networks[name]["subnets"] for name in new) and has_credentials(settings)
+    chosen = _chosen(recorded, networks, before) if asking else None
     if chosen is None and INGRESS not in {*networks, *before} and not any(n.adopted for n in settings.nodes.values()):
         chosen = [Range(next(min(pools).subnets(new_prefix=size)), "the swarm's ingress network")]
     for involved, other, words in subnets.overlaps(networks, [*taken, *(chosen or ())]):
@@ -136,7 +137,7 @@ def _chosen(recorded: Recorded, networks: Mapping[str, Fields], before: Collecti
     from proxmox_swarm.swarm.engine.managers import Swarm
 
     cluster = next(iter(recorded.of("Cluster").values()), None)
-    if cluster is None or not has_credentials():
+    if cluster is None:
         return None
     from proxmox_swarm.swarm.objects.live_subnets import live_subnets  # loads the Docker and SSH libraries
 

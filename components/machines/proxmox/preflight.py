@@ -23,6 +23,8 @@ async def names_and_hosts(
     # A renamed node looks like a removed one and a new one, so its advice comes alone.
     if (problems := list(_renamed_nodes(settings, recorded))) or not has_credentials():
         return problems
+    if not (settings.vms or recorded.vms):  # the credentials are another stack's
+        return []
     from proxmox_swarm.components.machines.proxmox import host_checks  # loads the HTTP libraries
 
     problems, warnings = await asyncio.to_thread(

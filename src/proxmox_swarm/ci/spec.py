@@ -65,3 +65,5 @@ class Spec:
     #: the label of the runner for `plan`; None for the forge's usual one
     plan_runner: str | None
     deploy: Deploy
+    #: False if all stacks have only existing hosts
+    has_vms: bool = True

@@ -22,6 +22,11 @@ FILES = {
 #: In the header of every file that was generated.
 MARK = "`proxmox-swarm init-ci"
 _HOST_LABEL = "have a label of the type `host`, and Node.js for the checkout"
+#: How a runner gets its access, by whether a stack has VMs.
+_LOGIN = {
+    True: "run `proxmox-swarm setup` as that user",
+    False: "give that user an SSH key that the hosts accept (~/.ssh/id_ed25519, or PROXMOX_SWARM_SSH_KEY)",
+}
 _RUNNER_KIND = {
     Forge.GITHUB: "run its jobs on the host",
     Forge.FORGEJO: _HOST_LABEL,
@@ -82,7 +87,7 @@ def _header(spec: Spec) -> Iterator[str]:
         f"Runner {spec.runner} must {_RUNNER_KIND[spec.forge]}. It needs Python 3.11 or newer with venv, git, make and "
         "ssh, and uses its own credentials, in ~/.config/proxmox-swarm/STACK.env of its user. First write the shared "
         "PULUMI_BACKEND_URL, PULUMI_CONFIG_PASSPHRASE_FILE and backend credentials that can write into that file, "
-        "then run `proxmox-swarm setup` as that user. PROXMOX_SWARM_NOTIFY in the same file gets the drift reports."
+        f"then {_LOGIN[spec.has_vms]}. PROXMOX_SWARM_NOTIFY in the same file gets the drift reports."
     )
     if spec.forge is Forge.GITLAB:
         yield "For the nightly drift check, add a pipeline schedule: GitLab takes none from a file."

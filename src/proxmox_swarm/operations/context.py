@@ -11,6 +11,7 @@ from proxmox_swarm.common import hints, run_id
 from proxmox_swarm.common.lab_directory import lab_directory
 from proxmox_swarm.runner.backend import has_backend, require_backend
 from proxmox_swarm.runner.environment import pulumi_home, use_environment, use_tools
+from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import require_within_limits
@@ -31,7 +32,8 @@ def prepare_pulumi(stack: str, say: Say) -> Stack:
     """Enter the stack, and install Pulumi and its plugins if they are missing."""
     enter_stack(stack)
     require_virtualenv(Path.cwd())
-    use_tools(os.environ, say).link_plugins(pulumi_home(os.environ))
+    require_optional(Path.cwd(), stack)
+    use_tools(os.environ, say, to_run=stack).link_plugins(pulumi_home(os.environ))
     return Stack(stack, Path.cwd(), os.environ)
 
 

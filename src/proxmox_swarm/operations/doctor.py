@@ -8,10 +8,11 @@ from pathlib import Path
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.host import presence
+from proxmox_swarm.operations import host_checks
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.runner.backend import require_backend
 from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.runner.state import booted_nodes
 from proxmox_swarm.settings.model import Settings
@@ -22,27 +23,31 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
     """Yield the result of each check as it finishes."""
     settings = read_settings(project, stack)
     yield Finding(f"settings of stack {stack}")
+    try:
+        require_optional(project, stack)
+    except CommandError as error:
+        yield Finding("Pulumi.yaml", str(error))
     yield (backend := _backend(stack, project))
     renew = hints.for_lab("up") if stack == hints.LAB else hints.command(stack, "setup")
-    yield from preflight.checks(settings, renew)
-    if not backend.problem:
-        yield from _nodes(stack, project, settings)
+    if settings.vms:
+        yield from preflight.checks(settings, renew)
+    yield from _nodes(stack, project, settings, not backend.problem)
 
 
-def _nodes(stack: str, project: Path, settings: Settings) -> Iterator[Finding]:
-    """Check the nodes that have booted. They come from the state, because a failed first `up` leaves no outputs."""
+def _nodes(stack: str, project: Path, settings: Settings, has_backend: bool) -> Iterator[Finding]:
+    """Check existing hosts, and the nodes in the state. A failed first `up` leaves no outputs to take them from."""
+    known = []
     try:
-        opened = open_stack(stack, project)
-        known = booted_nodes(opened.deployment()) if opened.exists() else []
+        if has_backend and (opened := open_stack(stack, project)).exists():
+            known = booted_nodes(opened.deployment())
     except CommandError as error:
         yield Finding("Pulumi's state", str(error))
-        return
+    for name, found in host_checks.examine(settings, {target.node for target in known}).items():
+        yield from found
+        if found[0].problem:
+            known = [target for target in known if target.node != name]
     places = {(target.node, target.address): target for target in known}
     targets = [places[place] for node in settings.nodes.values() if (place := (node.name, node.address)) in places]
-    offline = presence.offline(targets)
-    for name in offline:
-        yield Finding(f"SSH to {name}", "offline, so it is not checked", warning=True)
-    targets = [target for target in targets if target.node not in offline]
     yield from checkup.examine(settings, targets, f"`{hints.command(stack, 'status')}`")
 
 

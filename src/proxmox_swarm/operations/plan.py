@@ -22,6 +22,7 @@ from proxmox_swarm.runner.empty_state import preview_without_state
 from proxmox_swarm.runner.environment import ensure_loopback, pulumi_home, use_tools
 from proxmox_swarm.runner.operations.preview import Refresh
 from proxmox_swarm.runner.operations.preview import preview as run_preview
+from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.state import Json
@@ -42,11 +43,12 @@ def preview_stack(
     enter_stack(name)
     ensure_loopback()
     require_virtualenv(Path.cwd())
-    tools = use_tools(os.environ, say_stderr)
+    require_optional(Path.cwd(), name)
+    tools = use_tools(os.environ, say_stderr, to_run=name)
     stack = Stack(name, Path.cwd(), os.environ)
     if not has_state(stack):
         if exclude:
-            raise CommandError(f"{', '.join(exclude)} cannot be excluded: stack {name} has no machines yet")
+            raise CommandError(f"{', '.join(exclude)} cannot be excluded: stack {name} has no nodes yet")
         if output is None:  # Pulumi's JSON has to stay JSON
             (say_stderr if {"--json", "-j"} & {*options} else say)(f"{name}: {NO_STATE}")
         return preview_without_state(stack, tools, options, output)

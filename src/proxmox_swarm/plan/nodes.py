@@ -11,6 +11,7 @@ from proxmox_swarm.host.public_keys import PREFIX
 from proxmox_swarm.host.state import RELOADABLE
 from proxmox_swarm.plan.fields import changed
 from proxmox_swarm.plan.model import Change, Field, Impact
+from proxmox_swarm.runner.resource_steps import is_existing_host
 from proxmox_swarm.runner.state import MEMBER, OURS, VM
 
 HOST_STATE = f"{OURS}HostState"
@@ -77,6 +78,14 @@ def of_node(name: str, steps: Sequence[Step], said: Sequence[str], pinned: Seque
     if machine == "create" and member == "create":
         role = next(step.new.get("role") for step in steps if step.kind == MEMBER)
         return Change(Impact.NEW, "node", (name,), f"created; joins as {role}")
+    membership = next((step for step in steps if step.kind == MEMBER), None)
+    if membership is not None and is_existing_host(membership.new or membership.old):
+        if member == "create":
+            words = f"existing host {membership.new.get('address')}; joins as {membership.new.get('role')}"
+            return Change(Impact.NEW, "node", (name,), "; ".join([words, *said]))
+        if member == "delete":
+            words = "is drained and leaves the swarm; the host keeps its data"
+            return Change(Impact.DOWN, "node", (name,), words + _down(pinned))
     if machine is not None and machine.endswith(("replace", "replacement", "replaced")):
         words = "; ".join(said) or "its machine is replaced"
         return Change(Impact.DATA if lost else Impact.DOWN, "node", (name,), words + _down(pinned), fields)

@@ -23,6 +23,7 @@ from proxmox_swarm.runner.environment import (
     use_environment,
     use_tools,
 )
+from proxmox_swarm.runner.project_file import uses_proxmox
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import top_level
 
@@ -89,7 +90,7 @@ def require_backend(stack: str, project: Path, *, terminal: bool, set_up: bool) 
 def create_stack(name: str, say: Callable[[str], None]) -> None:
     """Create the stack in its backend, so that plain Pulumi finds it. Raises CommandError, ToolchainError."""
     project = Path.cwd()
-    use_tools(os.environ, say).link_plugins(pulumi_home(os.environ))
+    use_tools(os.environ, say, to_run=name).link_plugins(pulumi_home(os.environ))
     stack = Stack(name, project, os.environ)
     if stack.exists():
         return
@@ -133,7 +134,7 @@ def make_backend(stack: str) -> None:
         _write(passphrase, secrets.token_urlsafe(32) + "\n")
     # metadata=skip for those who use Pulumi itself; ours adds it (backend_url).
     lines = {"PULUMI_BACKEND_URL": f"file://{state}?metadata=skip", PASSPHRASE[1]: str(passphrase)}
-    if not has_proxmox_credentials(os.environ):
+    if not has_proxmox_credentials(os.environ) and uses_proxmox(Path.cwd(), stack):
         token = _ask_secret(
             "API token of Proxmox VE (user@realm!name=secret; empty: I set PROXMOX_VE_API_TOKEN myself)"
         )

@@ -20,6 +20,7 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.default_stack import config_home
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import backend_url
+from proxmox_swarm.runner.project_file import uses_proxmox
 from proxmox_swarm.runner.stack import Stack
 
 #: Machines are waited for most of the time: Pulumi's own default would have a few of them made at once.
@@ -88,15 +89,22 @@ def _read(file: Path) -> dict[str, str]:
     return {name: value for name, value in dotenv_values(file).items() if value is not None}
 
 
-def use_tools(environment: MutableMapping[str, str], say: Callable[[str], None] | None = None) -> toolchain.Toolchain:
+def use_tools(
+    environment: MutableMapping[str, str], say: Callable[[str], None] | None = None, *, to_run: str | None = None
+) -> toolchain.Toolchain:
     """Put Pulumi and the Docker CLI on the path. Call ``link_plugins`` on the result to install the plugins.
 
     With ``say`` they are downloaded or built where they are missing, else that is a CommandError. Raises ToolchainError.
+    The Proxmox VE plugin is required only for the stack ``to_run``, and only if that uses Proxmox VE.
     """
     environment.setdefault("PULUMI_PARALLEL", PARALLEL)
-    tools = toolchain.ensure(say) if say is not None else toolchain.locate()
+    tools, plugin = toolchain.locate(plugin=False), False
+    if tools is None or (to_run and tools.pulumi_home_plugins is None):
+        plugin = to_run is not None and uses_proxmox(Path.cwd(), to_run)
+        tools = toolchain.ensure(say, plugin=plugin) if say is not None else toolchain.locate(plugin=plugin)
     if tools is None:
-        install = "make toolchain" if Path("Makefile").exists() else f"{sys.executable} -m proxmox_swarm.toolchain"
+        module = f"{sys.executable} -m proxmox_swarm.toolchain{'' if plugin else ' --no-plugin'}"
+        install = "make toolchain" if Path("Makefile").exists() else module
         raise CommandError(f"Pulumi, its plugins or the Docker CLI are not here yet. Run `{install}`")
     if not hints.in_lab():  # `lab exec` has them on its path, behind the lab's own ssh
         environment.update(tools.env())

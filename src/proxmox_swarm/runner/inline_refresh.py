@@ -58,7 +58,7 @@ class InlineRefresh:
         self._listener, self._verdict_file = listener, record.with_name("refresh-verdict")
         self._verdict_file.unlink(missing_ok=True)
         options = replace(RunOptions.of(stack.environment), refresh_verdict=str(self._verdict_file))
-        BOARD.start(self._verdict_file, Step("refresh", "reading VMs, nodes and services", phase=True))
+        BOARD.start(self._verdict_file, Step("refresh", "reading nodes and services", phase=True))
         try:
             ended = engine.run(stack.with_options(options), record, [*words, *REFRESH], self)
             # The program deletes the file when it has read it. One that does not call ``declare`` has run to its end.

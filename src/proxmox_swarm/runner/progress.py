@@ -33,6 +33,8 @@ WARNING = "warning: "
 #: How a provider's lines begin that are always shown: a container's output, and what `up` does about a service.
 NOTABLE = ("| ", WARNING, "restarting: ", "update failed: ")
 ALL_NEW = {"machines": "booted", "workers": "joined, labelled, active"}
+#: In place of "booted", for an existing host.
+PREPARED = "prepared"
 _MEMBER = {"create": "joined", "update": "changed", "create-replacement": "joined anew"}
 WORDS = {
     "machines": {"create": "booted", "update": "settings changed", "create-replacement": "rebuilt"},
@@ -134,10 +136,12 @@ class Progress:
     def _told(self, phase: str, names: Iterable[str], done: Mapping[str, str]) -> str:
         listed = list(names)
         touched = [name for name in listed if done[name] not in QUIET]
-        adopted = [name for name in touched if done[name] == "create" and self.settings.nodes[name].adopted]
-        if phase in ALL_NEW and not adopted and all(done[name] == "create" for name in listed):
-            return f"{len(listed)} of {len(listed)} {ALL_NEW[phase]}"
-        told = {name: WORDS[phase].get(done[name], done[name]) for name in touched}
+        new, vms = [name for name in touched if done[name] == "create"], self.settings.vms
+        adopted = [name for name in new if name in vms and vms[name].adopted]
+        prepared = [name for name in new if name not in vms] if phase == "machines" else []
+        if phase in ALL_NEW and not adopted and new == listed:
+            return f"{len(listed)} of {len(listed)} {PREPARED if prepared else ALL_NEW[phase]}"
+        told = {name: WORDS[phase].get(done[name], done[name]) for name in touched} | dict.fromkeys(prepared, PREPARED)
         if phase == "managers" and self._done.get("Cluster", {}).get("managers") == "create" and listed[0] in told:
             told[listed[0]] = "init"
         told |= dict.fromkeys(adopted, "adopted")

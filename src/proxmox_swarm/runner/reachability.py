@@ -9,6 +9,7 @@ from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.target import Target
 
 NO_CREDENTIALS = "no credentials for Proxmox VE"
+NO_KEY = "no SSH key"
 NO_PROXMOX = "Proxmox VE cannot be asked"
 NO_LOGIN = "no node can be logged in to over SSH"
 TIMEOUT = 5.0

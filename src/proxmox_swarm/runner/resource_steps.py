@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from proxmox_swarm.common.steps import BOARD, LEAVING, Step, progress_line
 from proxmox_swarm.runner.state import OURS, Json, name_of, node_of
@@ -56,12 +57,18 @@ REMOVED = {
 }
 #: What a refresh waits for.
 READS = {"VmLegacy": "reading the VM", "HostState": "reading host settings", "Member": "reading the node"}
+PREPARING = ("preparing the host", "host prepared")
 DRAINING = ("draining, then leaving the swarm", "drained, left the swarm")
 
 
 def short_type(metadata: Json) -> str:
     """The last part of a resource's type."""
     return str(metadata["type"]).rpartition(":")[2]
+
+
+def is_existing_host(inputs: Mapping[str, Any]) -> bool:
+    """Whether the inputs of a node's ``HostState`` or ``Member`` are those of a host that is no VM."""
+    return bool(inputs.get("shared"))
 
 
 def noun_of(resource: Json) -> str:
@@ -116,6 +123,8 @@ class ResourceSteps:
         elif operation in VERBS and self._changes:
             verb, done = VERBS[operation]
             doing, result = WORDS.get((kind, operation), (f"{verb} {noun}", f"{noun.removeprefix('the ')} {done}"))
+            if (kind, operation) == ("HostState", "create") and is_existing_host(resource.get("inputs") or {}):
+                doing, result = PREPARING
         else:
             return
         # The other resources of ours are records, which take no time. Those of a user's own program all get lines.

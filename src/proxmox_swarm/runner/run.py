@@ -98,7 +98,7 @@ def refresh_state(
     if shown:
         with sessions.session(run.record, run.stack.command(*words), run.stack) as process:
             return process.wait()
-    with BOARD.phase("refresh", "reading VMs, nodes and services"):
+    with BOARD.phase("refresh", "reading nodes and services"):
         ended = engine.run(run.stack, run.record, words, ResourceSteps(run.say))
     if ended.code != 0:
         raise run.stack.failed("refresh", ended.output)

@@ -14,6 +14,7 @@ from itertools import chain, count, islice
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Ask
 from proxmox_swarm.proxmox.ownership import answering
@@ -86,8 +87,7 @@ def choose(
     probe: Probe | None = None,
 ) -> Plan:
     """Plan a cluster beside ``stack``. Raises CommandError, ProxmoxError."""
-    if not stack.vms:
-        raise CommandError(f"selftest creates VMs like those of stack {stack.stack}, which has only existing hosts")
+    require_vms(stack)
     config = inherited(project, stack.stack)
     model = (*stack.manager_vms, *stack.vms.values())[0]
     hosts = _hosts(stack, wishes)
@@ -149,6 +149,15 @@ def inherited(project: Path, stack: str) -> Config:
     return {section: values for section, values in config.items() if values}
 
 
+def require_vms(stack: Settings) -> None:
+    """Raise CommandError for a stack that has only existing hosts."""
+    if not stack.vms:
+        raise CommandError(
+            f"selftest creates VMs like those of stack {stack.stack}, which has only existing hosts. "
+            f"`{hints.command(stack.stack, 'doctor')}` checks those"
+        )
+
+
 def describe(settings: Settings) -> Iterator[str]:
     """Describe what the cluster uses, for the confirmation."""
     for node in settings.vms.values():
@@ -182,6 +191,7 @@ def _declared_addresses(stack: Settings) -> set[str]:
     """Every address that the stack names, whether or not something runs there now."""
     nics = [nic for node in stack.nodes.values() for nic in node.nics]
     found = {nic.address for nic in nics} | {nic.gateway for nic in nics if nic.gateway}
+    found |= {host.address for host in stack.hosts.values()}
     found |= {host.ssh[0] for host in stack.proxmox.hosts.values() if host.ssh}
     found |= {str(server) for server in (stack.os.dns.servers if stack.os.dns else ())}
     return found | ({str(stack.cluster.virtual_ip.address)} if stack.cluster.virtual_ip else set())

@@ -60,13 +60,14 @@ class Report:
         add = self.names.add
         add("host", [*settings.proxmox.hosts, *(host.ssh[0] for host in hosts if host.ssh)])
         add("host", [urlsplit(endpoint).hostname for endpoint in settings.proxmox.endpoints])
-        add("node", settings.vms)
+        add("node", settings.nodes)
+        add("host", [host.address for host in settings.hosts.values() if not host.address.replace(".", "").isdigit()])
         add("storage", [name for h in hosts for name in (h.datastore, h.images, h.snippets, *h.datastores)])
         add("network", [nic.network for node in nodes for nic in node.nics])
         add("bridge", [nic.bridge for node in nodes for nic in node.nics])
         add("pool", [settings.proxmox.resource_pool])
         add("group", [node.ha.group for node in nodes if node.ha])
-        add("user", [settings.access.user])
+        add("user", [settings.access.user, *(host.user for host in settings.hosts.values())])
         add("domain", settings.os.dns.search if settings.os.dns else ())
         add("image", [Path(urlsplit(settings.proxmox.image.url).path).stem])
         for name, value in _texts(written(project, settings.stack)):
@@ -78,6 +79,8 @@ class Report:
 
     def add_hosts(self, settings: Settings) -> None:
         """Describe the hosts, and learn the names of their storages, bridges and guests, which errors may quote."""
+        if not settings.vms:
+            return
         ask = None
         with suppress(ProxmoxError):  # a check says why
             ask = open_client(settings.proxmox).read

@@ -18,7 +18,7 @@ from proxmox_swarm.proxmox.api.client import Client, ProxmoxError, open_client
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import facts, leftovers, report
-from proxmox_swarm.selftest.plan import Options, Plan, choose, describe
+from proxmox_swarm.selftest.plan import Options, Plan, choose, describe, require_vms
 from proxmox_swarm.selftest.project import Interrupted, Project
 from proxmox_swarm.selftest.steps import STEPS, Cluster, Skipped, require
 from proxmox_swarm.settings import Settings
@@ -51,6 +51,7 @@ class Selftest:
     def run(self, wishes: Options, confirm: Callable[[str], None] | None, *, keep: bool, file: Path | None) -> str:
         """Run the test and return its result. With ``keep`` it stops at the first failure. Raises CommandError."""
         settings = read_settings(self._folder, self._stack)
+        require_vms(settings)
         self._report.add_settings(self._folder, settings)
         self._report.add_hosts(settings)
         with self._project.locked():

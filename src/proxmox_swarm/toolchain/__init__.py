@@ -32,8 +32,8 @@ class Toolchain:
     bin: Path
     """The directory that holds ``pulumi`` and the Python language host."""
 
-    pulumi_home_plugins: Path
-    """A directory in the shape of ``$PULUMI_HOME/plugins`` that holds the Proxmox VE plugin."""
+    pulumi_home_plugins: Path | None
+    """A directory in the shape of ``$PULUMI_HOME/plugins`` that holds the Proxmox VE plugin, if that is on this machine."""
 
     docker: Path
     """The Docker CLI: the program itself."""
@@ -67,6 +67,8 @@ class Toolchain:
 
         Running it again is harmless, at the same time too; an older link is replaced.
         """
+        if self.pulumi_home_plugins is None:
+            return
         # The CLI does not look into plugin directories that are links, so only the program is one.
         program = ProxmoxvePlugin().program
         _link(pulumi_home / "plugins" / program, self.pulumi_home_plugins / program)
@@ -97,28 +99,33 @@ def _link(wanted: Path, program: Path) -> None:
         link.replace(wanted)
 
 
-def locate() -> Toolchain | None:
-    """Return the tools if all of them are on this machine; uses no network and builds nothing."""
+def locate(*, plugin: bool = True) -> Toolchain | None:
+    """Return the tools if all of them are on this machine; uses no network and builds nothing.
+
+    Without ``plugin``, the Proxmox VE plugin may be missing.
+    """
     cli = PulumiCli().locate()
-    plugin = ProxmoxvePlugin().locate()
+    plugins = ProxmoxvePlugin().locate()
     docker = DockerCli().locate()
-    if not (cli and plugin and docker):
+    if not (cli and docker) or (plugin and not plugins):
         return None
-    return Toolchain(bin=cli, pulumi_home_plugins=plugin, docker=docker / docker_cli.PROGRAM)
+    return Toolchain(bin=cli, pulumi_home_plugins=plugins, docker=docker / docker_cli.PROGRAM)
 
 
-def ensure(report: Callable[[str], None], *, official: bool = False) -> Toolchain:
+def ensure(report: Callable[[str], None], *, official: bool = False, plugin: bool = True) -> Toolchain:
     """Return the tools, downloading or building what is missing; ``official`` downloads those that were built too.
+
+    Without ``plugin``, the Proxmox VE plugin is neither downloaded nor built.
 
     ``report`` gets a line for each step that takes time. A second run at the same time waits
     for the first. Raises ToolchainError when a tool cannot be had, naming each source tried and why it failed.
     """
-    found = None if official else locate()
+    found = None if official else locate(plugin=plugin)
     if found:
         return found
     with store.locked(report):
         return Toolchain(
             bin=PulumiCli().obtain(report, official=official),
-            pulumi_home_plugins=ProxmoxvePlugin().obtain(report, official=official),
+            pulumi_home_plugins=ProxmoxvePlugin().obtain(report, official=official) if plugin else None,
             docker=DockerCli().obtain(report, official=official) / docker_cli.PROGRAM,
         )

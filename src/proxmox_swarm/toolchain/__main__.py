@@ -16,9 +16,13 @@ def main() -> int:
     )
     parser.add_argument("--locate", action="store_true", help="only look on this machine: no network, no build")
     parser.add_argument("--official", action="store_true", help="replace tools that were built by official releases")
+    parser.add_argument("--no-plugin", action="store_true", help="do without the Proxmox VE plugin")
     arguments = parser.parse_args()
     try:
-        tools = toolchain.locate() if arguments.locate else toolchain.ensure(_progress, official=arguments.official)
+        if arguments.locate:
+            tools = toolchain.locate(plugin=not arguments.no_plugin)
+        else:
+            tools = toolchain.ensure(_progress, official=arguments.official, plugin=not arguments.no_plugin)
     except toolchain.ToolchainError as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
@@ -29,7 +33,7 @@ def main() -> int:
         print("error: not all tools are on this machine; run this without --locate", file=sys.stderr)
         return 1
     print(f"bin={tools.bin}")
-    print(f"plugins={tools.pulumi_home_plugins}")
+    print(f"plugins={tools.pulumi_home_plugins or ''}")
     print(f"docker={tools.docker}")
     return 0
 

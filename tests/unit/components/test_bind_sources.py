@@ -27,7 +27,7 @@ def asked(monkeypatch):
 
     monkeypatch.setattr(paths, "connect", connect)
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
-    monkeypatch.setattr(bind_sources, "has_credentials", lambda: True)
+    monkeypatch.setattr(bind_sources, "has_credentials", lambda _: True)
     return nodes
 
 
@@ -60,6 +60,6 @@ def test_no_node_is_asked_about_a_deployed_mount_or_one_that_cannot_be_checked(a
 
 @pytest.mark.parametrize("off", [(pulumi.runtime, "is_dry_run"), (bind_sources, "has_credentials")])
 def test_only_a_preview_with_credentials_asks(asked, monkeypatch, off):
-    monkeypatch.setattr(*off, lambda: False)
+    monkeypatch.setattr(*off, lambda *_: False)
     refused(mounting("/new"))
     assert asked == []

@@ -109,7 +109,7 @@ def test_an_overlay_of_the_settings_counts_too():
 
 def test_a_subnet_inside_the_swarms_pool_is_refused_only_if_the_swarm_has_given_it_away(monkeypatch):
     assert refused(stack(subnet="10.201.9.0/24")) == []
-    monkeypatch.setattr(workload_checks, "has_credentials", lambda: True)
+    monkeypatch.setattr(workload_checks, "has_credentials", lambda _: True)
     live = {"by_hand": network_spec.network_fields({"subnet": "10.201.9.0/24"})}
     monkeypatch.setattr(live_subnets, "live_subnets", lambda *_: live)
     names(refused(stack(subnet="10.201.9.0/25")), "a_net", "by_hand")
@@ -185,7 +185,7 @@ def test_room_that_another_service_takes_is_no_room():
 
 def test_a_preview_goes_by_the_service_as_it_runs_now(monkeypatch):
     old, new = (stack(order="start-first", env=env, **FULL["host port"]) for env in "12")
-    monkeypatch.setattr(workload_checks, "has_credentials", lambda: True)
+    monkeypatch.setattr(workload_checks, "has_credentials", lambda _: True)
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
     monkeypatch.setattr(drift, "observe", lambda *_, **__: drift.Observed(fields_of(new.services["a_web"])))
     names(refused(old, before=[old]), "a_web", "stop-first")

@@ -80,7 +80,7 @@ class Tools:
 
 
 def test_tools_come_first_on_the_path_and_much_is_done_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(toolchain, "locate", lambda: Tools())
+    monkeypatch.setattr(toolchain, "locate", lambda **_: Tools())
     shell = {"PATH": "/bin"}
     use_tools(shell)
     assert shell == {"PATH": "/tools", "PULUMI_PARALLEL": "16"}
@@ -93,14 +93,14 @@ def test_in_the_lab_the_path_is_the_labs(monkeypatch: pytest.MonkeyPatch) -> Non
     """Its own ssh is in front: it knows the nodes' keys."""
     monkeypatch.setenv("PROXMOX_SWARM_LAB", "/lab")
     monkeypatch.setenv("HOME", "/lab/home")
-    monkeypatch.setattr(toolchain, "locate", lambda: Tools())
+    monkeypatch.setattr(toolchain, "locate", lambda **_: Tools())
     shell = {"PATH": "/lab/bin:/bin"}
     use_tools(shell)
     assert shell["PATH"] == "/lab/bin:/bin"
 
 
 def test_without_tools_it_says_how_to_get_them(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(toolchain, "locate", lambda: None)
+    monkeypatch.setattr(toolchain, "locate", lambda **_: None)
     with pytest.raises(CommandError, match="make toolchain"):
         use_tools({})
 

@@ -146,7 +146,7 @@ def test_two_can_link_at_once(tools: Toolchain, tmp_path: Path) -> None:
 def test_the_command_prints_the_places(
     tools: Toolchain, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(toolchain, "ensure", lambda report, official: report("working") or tools)
+    monkeypatch.setattr(toolchain, "ensure", lambda report, **_: report("working") or tools)
     monkeypatch.setattr(sys, "argv", ["toolchain"])
     assert __main__.main() == 0
     assert capsys.readouterr() == (

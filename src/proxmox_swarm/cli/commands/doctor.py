@@ -24,7 +24,7 @@ def doctor(
     stack: StackOption = DEFAULT_STACK,
     report: Annotated[bool, typer.Option("--report", help="Also write a report without names or secrets.")] = False,
 ) -> None:
-    """Try all that `up` uses on Proxmox VE, and check the nodes (SSH, DNS, clock, ports). Changes nothing."""
+    """Try all that `up` uses on Proxmox VE and on existing hosts, and check the nodes. Changes nothing."""
     enter_stack(stack)
     found: list[Finding] = []
     try:

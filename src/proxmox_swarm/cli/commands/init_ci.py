@@ -14,6 +14,7 @@ from proxmox_swarm.ci import workflow
 from proxmox_swarm.ci.spec import Deploy, Forge, Layout, Spec
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.runner.project_file import has_only_hosts
 
 app = typer.Typer()
 #: What Pulumi allows. Such a name needs no quotes in a script.
@@ -49,7 +50,9 @@ def init_ci(
             raise CommandError(f"{label!r} is not the label of a runner")
     layout = Layout.of(Path.cwd())
     deploy = deploy or (Deploy.MANUAL if forge is Forge.GITLAB else Deploy.MERGE)
-    spec = Spec(forge, layout, _stacks(stack or []), runner, plan_runner, deploy)
+    stacks = _stacks(stack or [])
+    has_vms = not all(has_only_hosts(Path.cwd(), name) for name in stacks)
+    spec = Spec(forge, layout, stacks, runner, plan_runner, deploy, has_vms)
     file = Path(os.path.relpath(layout.repository / workflow.FILES[forge]))
     if file.exists() and workflow.MARK not in file.read_text():
         raise CommandError(f"{file} was not written by `init-ci`: rename it, then run this again")
@@ -72,7 +75,7 @@ def _stacks(named: Sequence[str]) -> tuple[str, ...]:
     # Pulumi.lab.qemu.yaml and Pulumi.prod.local.yaml belong to another stack.
     stacks = named or [name for name in found if name.partition(".")[0] != hints.LAB and not name.endswith(".local")]
     if not stacks:
-        raise CommandError("there is no stack here for CI to plan. Run `proxmox-swarm setup` first: it writes one")
+        raise CommandError("there is no stack here for CI to plan. `proxmox-swarm setup` or `hosts add` writes one")
     if invalid := [name for name in stacks if not STACK_NAME.fullmatch(name)]:
         raise CommandError(f"{invalid[0]!r} is not a valid stack name: rename its file, or choose stacks with --stack")
     return tuple(dict.fromkeys(stacks))

@@ -43,7 +43,7 @@ def selftest(
     if clean:
         test.clean()
         return
-    use_tools(os.environ, _say)
+    use_tools(os.environ, _say, to_run=stack)
     result = test.run(Options(nodes, host or (), ip), None if yes else _confirm, keep=keep, file=report)
     raise typer.Exit(EXIT_STATUS[result])
 

@@ -89,7 +89,7 @@ def _restore_project(name: str, project: Path, saved: Contents, chosen: Choices,
         )
     found = saved_files.compare(project, saved.files)
     aside = project / f".before-restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
-    use_tools(os.environ, say).link_plugins(pulumi_home(os.environ))
+    use_tools(os.environ, say)
     stack = Stack(name, project, os.environ)
     cluster_id = _recorded_swarm(stack) if is_project else None
     if cluster_id and not chosen.overwrite_state:
@@ -111,6 +111,7 @@ def _restore_project(name: str, project: Path, saved: Contents, chosen: Choices,
         )
     if kept := (found.missing.keys() | found.different.keys()) - wanted.keys():
         say(f"files     kept as they are, unlike in the backup: {_listed(kept)}. To restore: --overwrite-settings")
+    use_tools(os.environ, say, to_run=name).link_plugins(pulumi_home(os.environ))  # the settings are there now
     return _restore_state(stack, saved, chosen, say) or bool(wanted)
 
 

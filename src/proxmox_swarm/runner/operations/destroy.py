@@ -60,9 +60,10 @@ def destroy(
             ask = None  # the lab is for experiments
         named = confirmed is not None or ask is not None
         if protected and not named and not selected:
+            why, what = (" (proxmox.protect)", "its VMs and data disks") if settings.vms else ("", "its swarm")
             raise CommandError(
-                f"stack {stack.name} is protected (proxmox.protect): {', '.join(dict.fromkeys(protected))}. Nothing was "
-                f"destroyed. To delete its VMs and data disks: "
+                f"stack {stack.name} is protected{why}: {', '.join(dict.fromkeys(protected))}. Nothing was "
+                f"destroyed. To delete {what}: "
                 f"`{hints.command(stack.name, 'destroy')} --confirm {stack.name}`"
             )
         vms, offline = _survey(run, settings, excluded, selected=selected)
@@ -70,7 +71,7 @@ def destroy(
         words = ["destroy", *excluded.options, *options, *override]
 
         if not excluded and not selected:
-            say(f"Destroying stack {stack.name} deletes, with all data:")
+            say(f"Destroying stack {stack.name} deletes{', with all data' if settings.vms or vms else ''}:")
             for row in deletion.summary(run.state, vms):
                 say(row)
         elif ask or confirm:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
+from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.runner import machines, reachability, sessions, state_updates
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home
 from proxmox_swarm.runner.run import Say, say_excluded
@@ -17,7 +18,7 @@ from proxmox_swarm.runner.scope import exclusions, protection, rebuilds, renamed
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import Json, booted_nodes
+from proxmox_swarm.runner.state import Json, booted_nodes, recorded_hosts
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.toolchain import keep_no_logs
 
@@ -54,7 +55,10 @@ def preview(
     renamed_nodes.record_renames(state, renamed)
     followed: dict[str, tuple[str, str]] = {}
     obstacle, busy = "", []
-    if has_proxmox_credentials(stack.environment):
+    has_vms = bool(settings.vms or recorded_hosts(state))
+    if not has_vms and not has_key(stack.environment):
+        obstacle = reachability.NO_KEY
+    elif not has_vms or has_proxmox_credentials(stack.environment):
         try:
             followed = renamed_host.moved_nodes(settings, state)
             renamed_host.record_moves(state, followed)

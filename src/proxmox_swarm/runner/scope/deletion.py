@@ -6,14 +6,16 @@ from collections.abc import Iterator, Sequence
 
 from proxmox_swarm.runner.machines import Vm
 from proxmox_swarm.runner.progress import STACK
-from proxmox_swarm.runner.resource_steps import noun_of
+from proxmox_swarm.runner.resource_steps import is_existing_host, noun_of
 from proxmox_swarm.runner.state import (
+    MEMBER,
     OURS,
     Json,
     host_of,
     name_of,
     node_of,
     own_vms,
+    recorded_hosts,
     resources_of,
     unfinished_vms,
     vm_id_of,
@@ -40,15 +42,21 @@ def summary(state: Json, vms: Sequence[Vm]) -> list[str]:
     resources = resources_of(state)
     rows = sorted((row for vm in vms for row in _rows(vm)), key=lambda row: (row[0] == "skipped", row[0] != "VM"))
     rows += [("VM", f"{name} (unfinished, from a killed run)") for name in unfinished_vms(state)]
+    members = (r for r in resources if r["type"] == MEMBER)
+    if hosts := sorted(name_of(r) for r in members if is_existing_host(r.get("inputs") or {})):
+        rows.append(("nodes", f"{', '.join(hosts)}: these hosts leave the swarm, and keep their data"))
     if stacks := [name_of(r) for r in resources if r["type"] == STACK]:
-        rows.append(("stacks", f"{', '.join(stacks)}, with their volumes on these VMs"))
+        rows.append(
+            ("stacks", f"{', '.join(stacks)}{'' if hosts and not vms else ', with their volumes on these VMs'}")
+        )
     if any(r["type"] == f"{OURS}Cluster" for r in resources):
         rows.append(("swarm", "its networks, secrets and configs, and every service in it"))
     # What the user's own program added. Our resources are dynamic, or belong to the cluster component.
     added = [r for r in resources if r.get("custom") and not r["type"].startswith((OURS, "pulumi:"))]
     if others := [name_of(r) for r in added if "swarm:index:SwarmCluster$" not in r["urn"]]:
         rows.append(("other", ", ".join(others)))
-    rows.append(("files", "the stack's cloud images and snippets on the hosts"))
+    if not hosts or recorded_hosts(state):
+        rows.append(("files", "the stack's cloud images and snippets on the hosts"))
     return [f"  {kind:<10} {text}" for kind, text in rows]
 
 
