@@ -17,6 +17,7 @@ GROUPS = {
     "Get started": {
         "new": Entry("new", "Create a project, with a small cluster for the lab."),
         "setup": Entry("setup", "Connect a Pulumi stack to your Proxmox VE."),
+        "hosts": Entry("hosts", "Add existing hosts, with or without Proxmox VE."),
         "doctor": Entry("doctor", "Check Proxmox VE and the nodes. Changes nothing."),
         "selftest": Entry("selftest", "Test the hosts with a temporary cluster."),
         "import": Entry("import_swarm", "Print the settings for an existing swarm."),
@@ -47,6 +48,7 @@ GROUPS = {
         "update": Entry("nodes", "Update the nodes' packages, one node at a time."),
         "start": Entry("nodes", "Start nodes that are powered off."),
         "known-hosts": Entry("nodes", "Pin the nodes' host keys for ssh and docker."),
+        "enroll": Entry("enroll", "Let hosts join from a USB stick or over HTTPS."),
     },
     "Back up and recover": {
         "backup": Entry("recovery", "Save the swarm, Pulumi's state and the project's files."),

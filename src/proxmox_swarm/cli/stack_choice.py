@@ -60,6 +60,16 @@ def to_set_up(default: str) -> str:
     return _announced(named, f"from {VARIABLE}") if named and named != hints.LAB else default
 
 
+def to_extend(default: str) -> str:
+    """The stack for ``hosts add``: the variable's, else the only real one, else ``default``. Raises StackNotChosen."""
+    stacks = default_stack.real()
+    if not stacks or os.environ.get(VARIABLE, hints.LAB) != hints.LAB:
+        return to_set_up(default)
+    if len(stacks) > 1:
+        raise StackNotChosen(f"several stacks are set up: {', '.join(stacks)}", stacks)
+    return _announced(stacks[0], "the only one that is set up")
+
+
 def guess() -> str:
     """The stack that a typed command most likely gets. Prints and asks nothing."""
     stacks = default_stack.set_up()

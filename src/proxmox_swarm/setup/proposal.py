@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import secrets
 from collections.abc import Mapping, Sequence
-from ipaddress import IPv4Interface, IPv4Network
+from ipaddress import IPv4Interface
 from typing import Any
 
 import yaml
@@ -14,11 +14,11 @@ from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.survey import Survey, bracketed
 from proxmox_swarm.settings.derive import HOLDER_OFFSET
+from proxmox_swarm.setup.address_pool import free_pool
 from proxmox_swarm.setup.network import Network
+from proxmox_swarm.setup.new_stack import closing_lines
 from proxmox_swarm.setup.placement import Layout, Place, worker_hosts
 
-#: For overlay networks, the first that is free.
-_ADDRESS_POOLS = ("10.201.0.0/16", "10.101.0.0/16", "172.31.0.0/16")
 #: The setting's default has to stay `ansible`, or stacks that leave the key out could no longer log in.
 _USER = "swarm"
 _PREFIXES = ("", "swarm-", "docker-", "proxmox-swarm-")
@@ -37,10 +37,7 @@ def _address_pool(survey: Survey, network: Network) -> str:
     known = {
         IPv4Interface(bridge.address).network for host in survey.hosts for bridge in host.bridges if bridge.address
     }
-    for pool in _ADDRESS_POOLS:
-        if not any(IPv4Network(pool).overlaps(other) for other in (network.subnet, *known)):
-            return pool
-    raise CommandError(f"none of {', '.join(_ADDRESS_POOLS)} is free for overlay networks")
+    return free_pool({network.subnet, *known})
 
 
 def _prefix(survey: Survey, counts: Mapping[str, int]) -> str:
@@ -99,13 +96,7 @@ def settings_text(
             "  swarm:access:",
             f"    user: {_USER} # the account on every node; fixed by the first `up`",
             f"    keys: {_flow([key])}",
-            "  swarm:cluster:",
-            f"    addressPool: {pool} # of overlay networks: a range that no LAN uses; fixed by the first `up`",
-            "    keepOldVersions: 1 # of each secret and config, for `stacks rollback`",
-            f"  swarm:stacks:{'' if stacks else ' {}'} # what runs in the swarm: `proxmox-swarm stacks add`, "
-            + manual.page("stacks"),
-            *(f"    {_flow(name)}: {{}}" for name in stacks),
-            "",
+            *closing_lines(pool, stacks),
         ]
     )
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import sys
 from collections.abc import Sequence
@@ -10,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.finding import format_finding
 from proxmox_swarm.proxmox import preflight
@@ -26,9 +25,7 @@ from proxmox_swarm.settings import SettingsError, load
 from proxmox_swarm.setup import cloud_image, credentials, endpoints, network, placement, proposal, ssh_access
 from proxmox_swarm.setup.answers import Answers, say
 from proxmox_swarm.setup.login import log_in
-
-#: The comment of the key in Pulumi.prod.yaml as it comes: whoever has it has not made the file theirs.
-EXAMPLE = "replace by yours"
+from proxmox_swarm.setup.new_stack import first_stacks, has_own_settings
 
 
 def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
@@ -83,12 +80,21 @@ def _trust_as_before(stack: str) -> None:
 
 
 def _known_host(stack: str) -> str | None:
-    """The first endpoint in the stack's own settings."""
+    """The first endpoint in the stack's own settings. Raises CommandError for a stack without Proxmox VE."""
     file = Path(f"Pulumi.{stack}.yaml")
-    if file.exists() and EXAMPLE not in file.read_text():
-        with contextlib.suppress(CommandError):  # reported when the settings are used
-            return read_settings(Path.cwd(), stack).proxmox.endpoints[0]
-    return None
+    if not has_own_settings(file):
+        return None
+    try:
+        declared = read_settings(Path.cwd(), stack).proxmox.endpoints
+    except CommandError:  # reported when the settings are used
+        return None
+    if not declared:
+        raise CommandError(
+            f"stack {stack} has only existing hosts, and `setup` keeps {file} as it is. To add VMs, write the sections "
+            f"proxmox, networks and access there and run this again: {manual.page('hosts#hosts-beside-vms')}. "
+            f"To set this machine up for the stack as it is: {manual.page('hosts#another-workstation-and-ci')}"
+        )
+    return declared[0]
 
 
 def _settings_and_key(
@@ -96,7 +102,7 @@ def _settings_and_key(
 ) -> ssh_access.Key:
     """Get SSH access to the hosts, and write the stack's settings unless it has its own."""
     file = Path(f"Pulumi.{stack}.yaml")
-    if is_kept := file.exists() and EXAMPLE not in file.read_text():
+    if is_kept := has_own_settings(file):
         say(f"settings     {file} is kept as it is")
         settings = read_settings(Path.cwd(), stack)
         declared = [Shell.of(settings, h.name, login.read) for h in found.hosts if h.name in settings.proxmox.hosts]
@@ -160,7 +166,7 @@ def _propose(
     memory = given.memory(placement.worker_memory(chosen, workers)) if workers else 0
     net = network.ask(found, [place.host for place in places], given, managers + workers, shell)
     text = proposal.settings_text(
-        found, places, chosen, net, image, public_key, workers, memory, usable, _first_stacks()
+        found, places, chosen, net, image, public_key, workers, memory, usable, first_stacks()
     )
     say(f"\n{text}")
     if managers < 3:
@@ -179,11 +185,6 @@ def _propose(
     if not given.agree(f"Write this to {file}? You can change it before `up`"):
         raise CommandError("nothing was written or changed")
     file.write_text(text)
-
-
-def _first_stacks() -> list[str]:
-    """The Docker stack that `new` wrote, if it is still there."""
-    return ["web"] if Path("stacks/web/compose.yaml").exists() else []
 
 
 def _require_usable(text: str, file: Path) -> None:

@@ -63,11 +63,13 @@ def run(folder: Path, commands):
 
 @pytest.mark.parametrize("stack", ["prod", "staging"])
 def test_production_commands_do_not_import_the_lab(stack, tmp_path):
-    names = [name for name in COMMANDS if name not in {*LAB_COMMANDS, "new", "completion", "secret", "docs", "state"}]
+    others = {*LAB_COMMANDS, "new", "completion", "secret", "docs", "state", "hosts", "enroll"}
+    names = [name for name in COMMANDS if name not in others]
     commands = [[name, "--stack", stack, *ARGUMENTS.get(name, [])] for name in names]
     commands += [["state", "move", "--stack", stack, "--to", "file://other"], ["new", "project"]]
     commands += [
         ["secret", "set", "token", "--stack", stack],
+        ["hosts", "add", "127.0.0.1:0", "--stack", stack],
         ["stacks", "rollback", "shop", "--yes", "--stack", stack],
     ]
     results = run(tmp_path, commands)

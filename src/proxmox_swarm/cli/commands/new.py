@@ -25,5 +25,7 @@ def new(folder: Annotated[Path, typer.Argument(help="Made where it is not there 
     first = "" if folder == Path() else f"cd {shlex.quote(str(folder))} && "
     found = shutil.which("proxmox-swarm")
     ours = found is not None and Path(found).resolve().parent == Path(sys.prefix, "bin").resolve()
-    setup = f"{first}{'' if ours else '.venv/bin/'}proxmox-swarm setup"
-    say(f"next: `{setup}` for your own hosts, or `{first}sudo .venv/bin/proxmox-swarm up` for the lab")
+    command = f"{first}{'' if ours else '.venv/bin/'}proxmox-swarm"
+    say(f"next: `{command} setup` for your Proxmox VE,")
+    say(f"      `{command} hosts add USER@ADDRESS...` for hosts that you reach by SSH,")
+    say(f"      or `{first}sudo .venv/bin/proxmox-swarm up` for the lab")

@@ -340,7 +340,7 @@ async def _open_at(
     }
     try:
         if jump is not None:
-            options["tunnel"] = await _jump(jump, timeout)
+            options["tunnel"] = await through(jump, timeout)
         else:
             options["sock"] = await _dial(target, tcp_timeout)
         return await asyncssh.connect(target.address, target.port, **options)
@@ -382,7 +382,8 @@ async def _dial(target: Target, timeout: float) -> socket.socket:
     return sock
 
 
-async def _jump(jump: Jump, timeout: float) -> asyncssh.SSHClientConnection:
+async def through(jump: Jump, timeout: float) -> asyncssh.SSHClientConnection:
+    """The connection to the jump host."""
     # One connection for all hosts: sshd drops logins that come too many at a time (MaxStartups).
     async with _jumping:
         return await _open_jump(jump, timeout)

@@ -1,0 +1,66 @@
+"""The ``hosts`` commands."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from proxmox_swarm.cli import host_keys, stack_choice
+from proxmox_swarm.cli.host_keys import AcceptNewOption, FingerprintOption
+from proxmox_swarm.cli.options import DEFAULT_STACK, NamedStackOption, is_stack_named, say, say_stderr
+from proxmox_swarm.common.errors import CommandError
+
+app = typer.Typer()
+group = typer.Typer(no_args_is_help=True)
+app.add_typer(group, name="hosts")
+
+
+@group.callback()
+def _group() -> None:
+    """Existing computers as nodes, with or without Proxmox VE."""
+
+
+@group.command()
+def add(
+    context: typer.Context,
+    addresses: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="[NAME=][USER@]ADDRESS[:PORT]...", help="Defaults: the host's own name, root and port 22."
+        ),
+    ],
+    managers: Annotated[
+        int | None,
+        typer.Option(min=0, metavar="N", help="The first N are managers. Default: 3 or 1 in a new stack, else 0."),
+    ] = None,
+    fingerprint: FingerprintOption = None,
+    accept_new: AcceptNewOption = False,
+    print_only: Annotated[bool, typer.Option("--print", help="Print the settings, and write nothing.")] = False,
+    stack: NamedStackOption = DEFAULT_STACK,
+) -> None:
+    """Add hosts that you reach by SSH to a stack's settings. The next `up` joins them.
+
+    Shows each host key for confirmation, and checks the login and sudo. Without --stack, the stack is the project's
+    only one; if there is none, prod is created.
+    """
+    from proxmox_swarm.setup import host_stack  # loads the SSH library
+    from proxmox_swarm.setup.hosts import Address
+
+    hosts = [Address.parse(text) for text in addresses]
+    if managers is not None:
+        if managers > len(hosts):
+            raise CommandError(f"--managers is {managers}, which is more than the {len(hosts)} given")
+        hosts = [replace(host, role="manager" if index < managers else "worker") for index, host in enumerate(hosts)]
+    if not is_stack_named(context):
+        stack = stack_choice.to_extend("prod")
+    if not re.fullmatch(r"[\w.-]+", stack, re.ASCII):
+        raise CommandError(f"{stack!r} is not a name for a stack: use letters, digits, `.`, `_` and `-`")
+    confirm = partial(host_keys.confirm, fingerprints=fingerprint or (), accept_new=accept_new)
+    if not print_only:
+        host_stack.add_hosts(stack, hosts, confirm, say)
+    elif text := host_stack.proposed_text(stack, hosts, confirm, say_stderr):
+        say(text)

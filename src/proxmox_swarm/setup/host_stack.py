@@ -1,0 +1,145 @@
+"""The steps of ``hosts add``: put existing hosts into a stack's settings, and create the stack if it is new."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from ipaddress import IPv4Network
+from pathlib import Path
+
+from proxmox_swarm.common import hints, manual
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.context import enter_stack
+from proxmox_swarm.runner import project_file
+from proxmox_swarm.runner.backend import create_stack, has_backend, make_backend
+from proxmox_swarm.runner.environment import save_variables, use_tools
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
+from proxmox_swarm.runner.state import resources_of
+from proxmox_swarm.settings import edit, stackfile
+from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.setup.address_pool import free_pool
+from proxmox_swarm.setup.hosts import Address, Confirm, Proposal, node_entries
+from proxmox_swarm.setup.new_stack import closing_lines, first_stacks, has_own_settings
+
+Say = Callable[[str], None]
+#: The engine's own, if the settings name none.
+_DEFAULT_POOL = IPv4Network("10.0.0.0/8")
+
+
+def proposed_text(stack: str, addresses: Sequence[Address], confirm: Confirm, say: Say) -> str:
+    """The settings of these hosts, to paste under ``config``. Changes nothing. Raises CommandError."""
+    enter_stack(stack)
+    settings = _settings(stack)
+    proposal = node_entries(addresses, settings, confirm)
+    _report(proposal, settings, say)
+    return "\n".join(_node_lines(proposal)) if proposal.entries else ""
+
+
+def add_hosts(stack: str, addresses: Sequence[Address], confirm: Confirm, say: Say) -> None:
+    """Write the hosts into the stack's file: all or none. No host is changed. Raises CommandError."""
+    project, file = Path.cwd(), Path(f"Pulumi.{stack}.yaml")
+    if not (project / "Pulumi.yaml").exists():
+        raise CommandError(f"there is no Pulumi.yaml in {project}. Run `proxmox-swarm new` first, or add --print")
+    enter_stack(stack)
+    settings = _settings(stack)
+    if settings is None:
+        _require_unused(stack, say)
+    else:
+        with file_errors(file):
+            edit.require_own_sections(stackfile.read(file, PROJECT), [("nodes",)])
+    proposal = node_entries(addresses, settings, confirm)
+    _report(proposal, settings, say)
+    if proposal.entries:
+        _write(stack, file, _new_text(proposal) if settings is None else _with_nodes(edit.read(file), proposal))
+        say(f"written      {file}")
+    if project_file.make_optional(project, stack):
+        say("written      Pulumi.yaml: the sections proxmox and networks are optional now")
+    if settings is None or not proposal.entries:  # the latter finishes a run that was interrupted
+        _create(stack, say)
+    say(f"next: `{hints.up(stack)}`")
+
+
+def _settings(stack: str) -> Settings | None:
+    return read_settings(Path.cwd(), stack) if has_own_settings(Path(f"Pulumi.{stack}.yaml")) else None
+
+
+def _require_unused(name: str, say: Say) -> None:
+    """All projects of a user share the environment files. With new settings, `up` would delete the other cluster."""
+    if not has_backend(Path.cwd(), os.environ):
+        return
+    use_tools(os.environ, say)
+    stack = Stack(name, Path.cwd(), os.environ)
+    if stack.exists() and resources_of(stack.deployment()):
+        raise CommandError(
+            f"the backend {stack.backend()} has a stack {name} already, and its settings are not in this folder. "
+            "Run this in that stack's project, or choose another name with --stack"
+        )
+
+
+def _create(stack: str, say: Say) -> None:
+    if not has_backend(Path.cwd(), os.environ):
+        make_backend(stack)
+    if stack != hints.LAB and not hints.in_lab() and not (file := save_variables(stack, {})).stat().st_size:
+        # Only a stack with such a file can be the default.
+        file.write_text(f"# Variables of stack {stack}, as NAME=value\n")
+    create_stack(stack, say)
+
+
+def _report(proposal: Proposal, settings: Settings | None, say: Say) -> None:
+    for address, name in proposal.declared.items():
+        say(f"declared     {address} has the host key of node {name}, which is in the settings already")
+    for name, entry in proposal.entries.items():
+        say(f"{entry['role']:<12} {name} ({entry['user']}@{entry['address']})")
+    for warning in _warnings(proposal, settings):
+        say(f"warning      {warning}")
+
+
+def _warnings(proposal: Proposal, settings: Settings | None) -> Iterator[str]:
+    own_names = [*(host.name for host in proposal.hosts.values()), *(settings.nodes if settings else ())]
+    for name, host in proposal.hosts.items():
+        if own_names.count(host.name) > 1:
+            yield (
+                f"{name} has the same host name as another node, and the swarm lists nodes by that. "
+                f"Run `hostnamectl set-hostname {name}` there and restart Docker"
+            )
+        pools = (settings.cluster.address_pool or [_DEFAULT_POOL]) if settings else []
+        if shared := [str(network) for network in host.networks if any(map(network.overlaps, pools))]:
+            yield (
+                f"{name} uses {', '.join(shared)}, which overlaps cluster.addressPool: "
+                "containers cannot reach the addresses there that an overlay network has too"
+            )
+
+
+def _node_lines(proposal: Proposal) -> list[str]:
+    entries = proposal.entries.items()
+    return ["  swarm:nodes:", *(f"    {edit.flow(name)}: {edit.flow(entry)}" for name, entry in entries)]
+
+
+def _new_text(proposal: Proposal) -> str:
+    head = f"# Made by `proxmox-swarm hosts add`, and yours to edit. All keys: {manual.page('settings')}"
+    closing = closing_lines(free_pool(proposal.networks), first_stacks())
+    return "\n".join([head, "config:", *_node_lines(proposal), *closing])
+
+
+def _with_nodes(text: str, proposal: Proposal) -> str:
+    for name, entry in proposal.entries.items():
+        text = edit.with_setting(text, PROJECT, ("nodes", name), entry)
+    return text
+
+
+def _write(stack: str, file: Path, text: str) -> None:
+    """Write the file, unless the settings would be invalid."""
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            shutil.copy("Pulumi.yaml", folder)
+            (draft := Path(folder) / file.name).write_text(text, encoding="utf-8")
+            read_settings(Path.cwd(), stack, draft)
+        file.touch()
+        edit.write(file, text)
+    except CommandError as error:
+        raise CommandError("with these hosts the settings would be invalid, so none was added", error.detail) from None
+    except OSError as error:
+        raise CommandError(f"{file} cannot be written: {error.strerror}") from None
