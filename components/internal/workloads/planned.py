@@ -68,7 +68,7 @@ def plan(
     if objections := [*capacity.objections(services, nodes), *refused]:
         raise pulumi.RunError("\n".join(objections))
     _require_encryption(settings, specs)
-    warnings = [*capacity.risks(specs.values(), nodes, settings.docker.version), *advised]
+    warnings = [*capacity.risks(specs.values(), [node.as_read() for node in nodes], settings.docker.version), *advised]
     if settings.os.firewall is not None:
         warnings += firewall.closed_ports(settings.os.firewall, services)
     return Planned(nodes, specs, warnings, capacity.totals(services, nodes))

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from proxmox_swarm.components.machines.kinds import declared_nodes
-from proxmox_swarm.compose.capacity import objections, schedulable_nodes, totals
+from proxmox_swarm.compose.capacity import objections, schedulable_nodes, start_first, totals
 from tests.unit.components.graph import prod
 from tests.unit.settings.test_existing_hosts import only_hosts
 
@@ -46,3 +48,13 @@ def test_a_reported_size_is_exact_for_reservations_and_steady_in_the_totals():
     assert objections(service(memory=size + 1), host(size))
     assert totals({}, host(size)) == totals({}, host(size + 8192))
     assert [part["total"] for part in totals({}, host(size)).values()] == [4, 3.6875]
+
+
+def test_a_start_first_update_is_not_blocked_by_a_node_that_its_label_excludes():
+    large, small = (
+        replace(VMS[0], name=name, memory=memory, ruled={"RAM_GE16": value})
+        for name, memory, value in (("large", 16, "true"), ("small", 8, "false"))
+    )
+    spec = {**service("node.labels.RAM_GE16 == true", memory=6 * GIB)["db"], "Mode": {"Global": {}}}
+    assert start_first.blocked(spec, spec, [large, small]) == []
+    assert start_first.blocked(spec, spec, [large, replace(small, ruled={"RAM_GE16": "true"})])

@@ -52,7 +52,9 @@ def blocked(old: Json, new: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
 
     if mode_of({"Spec": new}) == "global":
         limit = None
-        is_blocked = any(takes_to_fill(node, 1) == 1 for node in after if node in before)
+        # One full node is enough here, so a node that a rule's label excludes must not count.
+        running = [node for node in after if node in before and matching_nodes(old, [node.as_read()])]
+        is_blocked = any(takes_to_fill(node, 1) == 1 for node in running)
     else:
         # Tasks above the new count are removed, and so are those on nodes that the new constraints exclude.
         staying = min(replicas_of({"Spec": old}), replicas_of({"Spec": new}))
