@@ -46,7 +46,8 @@ class GlusterVolumeProvider(Provider[State]):
                 f"moving copies of GlusterFS's volume {news['volume']}",
                 cause=f"they are at {', '.join(sorted(old - new))}, and declared at {', '.join(sorted(new - old))}",
                 hint=f"Restore glusterfs.{news['volume']}.nodes, and those nodes' addresses and dataMount. A node that is "
-                "lost keeps its name and address, and may be declared on another host. Nothing was changed.",
+                "lost keeps its name and address, and may be declared on another host. If the copies are on the network "
+                "`storage`, every node must be on it, which an existing host cannot be. Nothing was changed.",
             )
         return super().diff(_id, olds, news)
 

@@ -176,6 +176,8 @@ def _wiped(settings: Settings, recorded: Recorded) -> Iterator[tuple[str, str]]:
     """The nodes that lose their volumes, each with the reason. ``HostState`` reports a rebuild without a data disk."""
     vms = recorded.vms
     for name, host in recorded.of("HostState").items():
+        if host.get("shared"):  # an existing host keeps its volumes
+            continue
         if (node := settings.nodes.get(name)) is None:
             yield name, "the node is removed"
         elif node.data is None and holder_name(name) in vms and (host.get("disk") or {}).get("volumes"):

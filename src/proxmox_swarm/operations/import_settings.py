@@ -75,7 +75,10 @@ def declare(
         settings["availability"] = node.availability
     wanted = None
     if machine is None:
-        notes.append(f"no VM on Proxmox VE is called {name_of(node)} or has the address {node.address}")
+        notes.append(
+            f"no VM on Proxmox VE is called {name_of(node)} or has the address {node.address}. If it is not such a VM, "
+            f"replace `data: 0` in its line by `address: {node.address}`, which declares an existing host"
+        )
     else:
         cards, strange = _interfaces(machine, networks, node.address)
         notes += strange

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from proxmox_swarm.components.features.firewall import open_on
+from proxmox_swarm.components.internal.recorded import OURS, Recorded
+from proxmox_swarm.components.internal.workloads.volumes import _wiped
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from tests.unit.components.graph import run
 from tests.unit.settings.test_existing_hosts import host, only_hosts, refused
@@ -34,3 +36,9 @@ def test_a_host_finds_the_prefix_of_the_virtual_ip_itself():
 
 def test_the_virtual_ip_is_not_a_host_s_address():
     assert refused(cluster={"virtualIp": {"address": "192.168.1.10"}}) == [("cluster", "virtualIp", "address")]
+
+
+def test_the_volumes_of_a_removed_host_are_not_reported_as_deleted():
+    kind = f"swarm:index:SwarmCluster${OURS}HostState"
+    state = {f"{kind}::ida": {"outputs": {"shared": True}}, f"{kind}::vm": {"outputs": {}}}
+    assert list(dict(_wiped(only_hosts(), Recorded(state)))) == ["vm"]
