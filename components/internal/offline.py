@@ -55,7 +55,7 @@ async def find(settings: Settings, recorded: Recorded) -> dict[str, Records]:
     if not targets:
         return {}
     preview = pulumi.runtime.is_dry_run()
-    blind = preview and bool(settings.vms) and not has_credentials()
+    blind = preview and bool(settings.vms) and not has_credentials(settings)
     managers = [Target.of(member) for member in members.values() if member.get("role") == "manager"]
     absent, blind = ({}, True) if blind else await asyncio.to_thread(_probe, targets, managers)
     if blind and preview:
