@@ -181,6 +181,13 @@ def test_what_is_installed_is_neither_downloaded_nor_built(
     assert not store.root().exists()
 
 
+def test_the_plugin_is_left_out_until_it_is_wanted(sources: list[str]) -> None:
+    tools = toolchain.ensure(quiet, plugin=False)
+    assert tools.pulumi_home_plugins is None and not [source for source in sources if "proxmoxve" in source]
+    assert (toolchain.locate(plugin=False), toolchain.locate()) == (tools, None)
+    assert (toolchain.ensure(quiet).pulumi_home_plugins / PLUGIN.program).is_file()
+
+
 def test_the_download_comes_before_the_build(sources: list[str]) -> None:
     lines: list[str] = []
     tools = toolchain.ensure(lines.append)
