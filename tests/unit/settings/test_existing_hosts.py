@@ -62,3 +62,16 @@ def test_two_hosts_with_one_host_key_are_refused():
 def test_one_vm_needs_the_sections_of_vms():
     missing = refused(nodes={"vm": {"host": "pve01", "id": 100, "ip": 30}})
     assert missing == [("proxmox",), ("networks",), ("access",)]
+
+
+def test_a_firewall_needs_ip_addresses():
+    firewall = {"firewall": {"ssh": ["192.168.1.0/24"]}}
+    assert only_hosts(os=firewall, nodes={"ida": host("192.168.1.11")}).os.firewall
+    assert refused(os=firewall, nodes={"ida": host("ida.lan")}) == [("nodes", "ida", "address")]
+
+
+def test_a_virtual_ip_needs_the_ip_addresses_of_managers_only():
+    cluster = {"virtualIp": {"address": "192.168.1.5"}}
+    assert only_hosts(cluster=cluster, nodes={"ida": host("ida.lan")}).cluster.virtual_ip
+    named = {"anton": host("anton.lan", role="manager")}
+    assert refused(cluster=cluster, nodes=named) == [("nodes", "anton", "address")]
