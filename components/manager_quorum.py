@@ -50,6 +50,7 @@ class ManagerQuorum(MemberGroup):
         super().__init__(QUORUM_TYPE, name, opts)
         self._declared, self._managers = settings, managers
         protect = any(machine_for(settings, node).protected for node in settings.managers)
+        self._protect_hosts = protect and any(machine_for(settings, node).shared for node in settings.nodes.values())
         wanted = settings.cluster
         declared = wanted.plain()
         self.cluster = Cluster(
@@ -130,6 +131,8 @@ class ManagerQuorum(MemberGroup):
                 depends_on=list(after),
                 deleted_with=self.cluster,
                 ignore_changes=["generation"] if postponed else None,
+                # Without a preview, a destroy runs until it meets a protected resource. This one precedes the hosts' leaving.
+                protect=self._protect_hosts or None,
             ),
         )
 

@@ -231,7 +231,7 @@ def _apply(
             docker_install.set_repository(ssh, mirror, timeout=timeout)
         if not props["adopted"]:
             _ensure_agent(ssh, props["node"], timeout)
-    left = props["adopted"] and plain(actual) != plain(props["wanted"])
+    left = props["adopted"] and not shared and plain(actual) != plain(props["wanted"])
     say(props["node"], "adopted unchanged: the next preview shows what differs" if left else "host settings applied")
     outputs = {**props, **keys, "wanted": actual, "replaced_engine": None, **({BY_UUID: True} if disk else {})}
     # What was found may lack keys that are declared, and only those are looked at.

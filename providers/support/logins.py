@@ -1,7 +1,7 @@
-"""Keep the recorded address, user and port of existing hosts current.
+"""Keep the recorded address, user, port and key of existing hosts current.
 
 Refresh and delete get only a resource's outputs, and Pulumi keeps those when a diff finds no change. So another login to
-the same host key is a change of every resource that records it. Where it is the only one, the update just records it.
+the same node is a change of every resource that records it. Where it is the only one, the update just records it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 Props = Mapping[str, Any]
 #: Only existing hosts have this key.
 PORT = "ssh_port"
-_LOGIN = ("address", "user", PORT, "may_be_offline")
+_LOGIN = ("address", "user", PORT, "host_key", "may_be_offline")
 _LISTS = ("managers", "nodes", "servers")
 
 #: The updates whose diff found nothing else. Pulumi sends both calls to the same process.
@@ -64,7 +64,7 @@ def updating(update: Callable[..., UpdateResult]) -> Callable[..., UpdateResult]
 
 
 def _differing(old: Props, new: Props) -> list[str]:
-    if not new.get(PORT) or old.get("host_key") != new.get("host_key"):
+    if not new.get(PORT) or not old.get("host_key"):
         return []
     return [key for key in _LOGIN if not is_unknown(new.get(key)) and old.get(key) != new.get(key)]
 

@@ -135,7 +135,7 @@ def _nodes(state: Json, outputs: Json) -> tuple[DeclaredNode, ...]:
                 mounts=(disk["mount"],) if disk else (),
                 adopted=bool(member.get("adopted")),
                 node_id=member.get("node_id") or node.get("id") or "",
-                imported_as=member.get("imported_as") or "",
+                imported_as="" if member.get("shared") else member.get("imported_as") or "",
                 may_be_offline=target.may_be_offline,
             )
         )

@@ -124,9 +124,10 @@ def test_a_new_key_is_refused_while_the_old_one_answers(monkeypatch):
 def test_a_destroy_makes_hosts_leave_before_it_undoes_their_settings(established):
     settings = only_hosts(nodes={"ida": host("192.168.1.11")}, os={"mounts": [{"source": "nas:/a", "path": "/mnt/a"}]})
     graph = run(lambda: SwarmCluster("robots", settings, established=established))
-    assert graph["Cluster managers"].request.protect
+    assert graph["Cluster managers"].request.protect and graph["CaRotation ca"].request.protect
     assert not {"SavedState", "RestoredState"} & {resource.kind for resource in graph.resources.values()}
     for name in settings.nodes:
+        assert f"Member {name}" in graph.direct("CaRotation ca"), "a destroy without a preview stops there"
         assert f"Departure {name}" in graph.direct(f"Member {name}")
         assert any(other.startswith(f"Mount {name}") for other in graph.direct(f"Departure {name}"))
         assert f"HostClaim {name}" in graph.direct(f"HostState {name}")

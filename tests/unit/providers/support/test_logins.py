@@ -25,7 +25,9 @@ class Checked(Thing):
         return DiffResult(changes=super().diff(id_, olds, news).changes or bool(olds.get("broken")))
 
 
-@pytest.mark.parametrize("change", [{"address": "192.168.4.102"}, {"user": "root"}, {"ssh_port": "2222"}])
+@pytest.mark.parametrize(
+    "change", [{"address": "192.168.4.102"}, {"user": "root"}, {"ssh_port": "2222"}, {"host_key": "new"}]
+)
 @pytest.mark.parametrize("listed", [False, True])
 def test_another_login_is_recorded_without_applying_anything(change, listed):
     olds, news = ({"managers": [at]} if listed else at for at in (HOST, {**HOST, **change}))
