@@ -11,6 +11,7 @@ from typing import Any
 
 from proxmox_swarm.common.steps import printable
 from proxmox_swarm.common.steps import progress_line as progress_line
+from proxmox_swarm.host.presence import SKIPPED
 from proxmox_swarm.host.public_keys import ADDED, KEPT, REVOKED
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise, reason
 from proxmox_swarm.runner.machines import advice
@@ -158,6 +159,8 @@ class Progress:
                 self._say(text)
         elif severity in {"info", "info#err"} and words:
             self._steps.note(subject, words)
+        if severity == "warning" and text.startswith(SKIPPED):
+            self._skip(text.removeprefix(SKIPPED).partition(". ")[0].split(", "))
         if severity == "error" and not is_noise(text):
             self.failed_urns.add(diagnostic.get("urn", ""))
         if severity not in {"error", "warning"} or text in self.errors or is_noise(text):
@@ -174,6 +177,10 @@ class Progress:
         if (what_to_do := advice(text)) and what_to_do not in self._advised:
             self._advised.append(what_to_do)
             self._say(f"→ {what_to_do}")
+
+    def _skip(self, offline: list[str]) -> None:
+        """Stop waiting for offline workers. One that has never been on has no steps, and would hold back every line."""
+        self._waiting = [(phase, kind, [n for n in names if n not in offline]) for phase, kind, names in self._waiting]
 
     def _is_new(self, warning: str) -> bool:
         """Whether a warning has not been printed yet. The program repeats it in the preview and in each run."""

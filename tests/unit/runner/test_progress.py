@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.common import hints
+from proxmox_swarm.host.presence import SKIPPED
 from proxmox_swarm.runner.progress import Progress, progress_line
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests import golden
@@ -301,3 +302,9 @@ def test_up_is_suggested_as_it_was_started(monkeypatch, words, command):
     monkeypatch.chdir(ROOT)
     monkeypatch.setattr("sys.argv", ["proxmox-swarm", *words])
     assert hints.up("lab") == command
+
+
+def test_an_offline_worker_without_steps_holds_back_no_line(watcher: Watcher) -> None:
+    watcher.feed(diagnostic("warning", f"{SKIPPED}{', '.join(WORKERS[-2:])}. Changes wait"))
+    (line,) = watcher.feed(*(done("create", "HostState", node) for node in NODES[:-2]))
+    assert "5 of 5" in line

@@ -1,0 +1,99 @@
+"""A worker that is offline is declared from the state, not from the settings."""
+
+from __future__ import annotations
+
+import asyncio
+
+import asyncssh
+import pulumi
+import pytest
+
+from proxmox_swarm.common.errors import HostKeyMismatch, Unreachable
+from proxmox_swarm.components.internal import offline
+from proxmox_swarm.components.internal.recorded import OURS, Recorded
+from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.host import presence
+from proxmox_swarm.settings import load
+from tests.unit.components.graph import ROOT, run
+
+NAMES = ("anton", "berta", "ida", "olga")
+KEYS = {name: asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode().strip() for name in NAMES}
+OFF = Unreachable("connecting by SSH", cause="no answer", hint="")
+
+
+def settings(ida=None, **sections):
+    nodes = {name: {"address": f"192.0.2.{last}", "hostKey": KEYS[name]} for last, name in enumerate(NAMES, 1)}
+    nodes["anton"]["role"] = "manager"
+    nodes["ida"] |= {"mayBeOffline": True, **(ida or {})}
+    return load({"nodes": nodes, **sections}, project="swarm", stack="prod", base=ROOT)
+
+
+def graph_of(declared, **options):
+    return run(lambda: SwarmCluster("prod", declared, **{"established": True, **options}))
+
+
+def state_of(graph):
+    return Recorded({one.urn: {"outputs": one.inputs} for one in graph.resources.values()})
+
+
+def own(graph):
+    return {key: one for key, one in graph.resources.items() if one.inputs.get("node") == "ida"}
+
+
+@pytest.fixture
+def probe(monkeypatch):
+    """Runs ``find`` with these hosts off, and returns the offline workers and the warnings."""
+
+    def find(declared, recorded, off, preview=False):
+        warnings = []
+        monkeypatch.setattr(presence, "absence", lambda target: off.get(target.node))
+        monkeypatch.setattr(offline, "leads_from", lambda _managers: None)
+        monkeypatch.setattr(pulumi.log, "warn", warnings.append)
+        monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: preview)
+        found = asyncio.run(offline.find(declared, recorded))
+        monkeypatch.undo()
+        return found, warnings
+
+    return find
+
+
+def test_it_keeps_the_recorded_resources_in_their_order_whatever_the_settings_say(probe):
+    before = graph_of(settings({"hooks": {"beforeJoin": "a", "afterJoin": "b"}}))
+    changed = settings({"labels": {"new": "1"}}, os={"firewall": {}})
+    found, _ = probe(changed, state_of(before), {"ida": OFF})
+    now = graph_of(changed, offline=found)
+    assert {one.urn for one in own(now).values()} == {one.urn for one in own(before).values()}
+    for key, one in own(now).items():
+        assert {*before[key].inputs} <= {*one.request.ignoreChanges, "node", "managers", "may_be_offline"}
+        assert before.behind(key) & own(before).keys() <= now.behind(key)
+    assert now["Member ida"].request.deletedWith == before["Member ida"].request.deletedWith
+    assert "Member berta" in now.direct("Member olga") and "Member ida" not in now.behind("Member olga")
+    assert list(now["CaRotation ca"].request.ignoreChanges) == ["generation"]
+
+
+@pytest.mark.parametrize("established", [False, True])
+def test_one_that_has_never_been_on_has_no_resources(established):
+    graph = graph_of(settings(), offline={"ida": {}}, established=established)
+    assert not own(graph)
+    assert len(graph.of("Member")) == 3
+    assert not graph["CaRotation ca"].request.ignoreChanges
+
+
+def test_a_preview_that_reaches_no_node_shows_the_changes(probe):
+    recorded, nobody = state_of(graph_of(settings())), {"ida": OFF, "anton": OFF}
+    assert list(probe(settings(), recorded, nobody, preview=True)[0]) == []
+    assert list(probe(settings(), recorded, nobody)[0]) == ["ida"]
+    assert list(probe(settings(), recorded, {"ida": OFF}, preview=True)[0]) == ["ida"]
+
+
+def test_another_machine_and_a_postponed_rotation_each_get_a_warning(probe):
+    recorded = state_of(graph_of(settings()))
+    other = HostKeyMismatch("checking the host key", cause="it differs", hint="")
+    assert len(probe(settings(), recorded, {"ida": OFF})[1]) == 1
+    assert "192.0.2.3" in probe(settings(), recorded, {"ida": other})[1][0]
+    assert len(probe(settings(cluster={"rotate": {"ca": 2}}), recorded, {"ida": OFF})[1]) == 2
+
+
+def test_a_former_manager_is_not_skipped(probe):
+    urn = f"urn:pulumi:prod::swarm::swarm:index:SwarmCluster$swarm:index:ManagerQuorum${OURS}Member::ida"
+    assert probe(settings(), Recorded({urn: {"outputs": {"node": "ida", "role": "manager"}}}), {"ida": OFF}) == ({}, [])
