@@ -1,0 +1,108 @@
+"""The three robot scenarios of tests/lab/quorum/test_robots.py, on bare hosts that all have one host name."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.lab.support import IMAGES, IN_AN_ELECTION, until
+
+pytestmark = pytest.mark.scenario
+
+ADDRESS = {"anton": "192.168.4.101", "berta": "192.168.4.102", "ida": "192.168.4.103"}
+FIRST, SECOND, THIRD = ADDRESS
+ONE_EACH = {"max_replicas_per_node": 1}
+
+
+class Robots:
+    """Three robots, the first a manager without tasks of its own, and one service."""
+
+    def __init__(self, fleet) -> None:
+        self.fleet = fleet
+        self._keys = {FIRST: {"role": "manager", "availability": "drain"}, SECOND: {}, THIRD: {}}
+
+    def up(self, service: str, nodes: dict | None = None, accept: int | None = None, **deploy) -> str:
+        """Apply changes of nodes, and the service with its ``deploy`` part."""
+        self._keys |= nodes or {}
+        if accept is not None:
+            deploy["labels"] = {"proxmox-swarm.accept": str(accept)}
+        body = {
+            "image": "busybox:1.37.0",
+            "command": ["sleep", "infinity"],
+            "stop_signal": "SIGKILL",
+            "deploy": {"endpoint_mode": "dnsrr", **deploy},
+        }
+        self.fleet.declare(
+            nodes={name: self.fleet.entry(name, **keys) for name, keys in self._keys.items()},
+            stacks={"robots": {"file": "robots.yaml"}},
+            guards={"evenManagers": True, "fewerManagers": True},
+        )
+        (self.fleet.project / "robots.yaml").write_text(json.dumps({"services": {service: body}}))
+        return self.fleet.command("up", "--yes").stdout
+
+    def where(self, service: str) -> dict[str, str]:
+        """The robot of each running container of a service, from the robots' own engines."""
+        label = f"label=com.docker.swarm.service.name=robots_{service}"
+        return {one: name for name in ADDRESS for one in self.fleet.ssh(name, f"docker ps -qf {label}").split()}
+
+    def docker(self, name: str, words: str) -> str:
+        """The output of a docker command, which may fail."""
+        return self.fleet.ssh(name, f"docker {words} 2>&1", check=False)
+
+
+@pytest.fixture(scope="module")
+def robots(fleet) -> Robots:
+    fleet.add(ADDRESS)
+    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGES)
+    for name in ADDRESS:
+        fleet.ssh(name, "hostnamectl set-hostname raspberrypi")
+    robots = Robots(fleet)
+    robots.up("jazzy")
+    return robots
+
+
+def test_a_pause_starts_nothing_and_stops_nothing_and_then_the_load_is_spread(robots):
+    ((container, paused),) = robots.where("jazzy").items()
+    assert paused != FIRST, "the manager is drained"
+    other = SECOND if paused == THIRD else THIRD
+    robots.up("jazzy", nodes={paused: {"availability": "pause"}}, replicas=3)
+    crowded = robots.where("jazzy")
+    assert crowded[container] == paused
+    assert sorted(crowded.values()) == sorted([paused, other, other])
+
+    robots.up("jazzy", replicas=3, placement=ONE_EACH, accept=2)
+    until(lambda: sorted(robots.where("jazzy").values()) == [SECOND, THIRD], 60, "one task on each worker")
+
+
+def test_a_second_manager_takes_over_and_the_first_leaves_and_comes_back(robots):
+    token = robots.docker(FIRST, "swarm join-token -q manager").strip()
+    robots.up("jazzy", nodes={SECOND: {"role": "manager"}, THIRD: {}})
+    # Demoted first, so the quorum is never in danger.
+    said = robots.up("lyrical", nodes={FIRST: {"availability": "drain"}}, accept=2, replicas=3, placement=ONE_EACH)
+    assert "robots_lyrical: 2 of 3" in said
+    robots.fleet.ssh(FIRST, "docker swarm leave")
+    assert sorted(robots.where("lyrical").values()) == [SECOND, THIRD]
+
+    robots.fleet.ssh(FIRST, f"docker swarm join --token {token} {ADDRESS[SECOND]}:2377")
+    until(lambda: sorted(robots.where("lyrical").values()) == [FIRST, SECOND, THIRD], 60, "3 of 3")
+
+    # One of two managers that leaves without a demotion takes the quorum with it.
+    assert "Without a Raft quorum your swarm will be inaccessible" in robots.docker(SECOND, "swarm leave")
+    robots.docker(SECOND, "swarm leave --force")
+    said = robots.docker(FIRST, "node ls")
+    assert any(words in said for words in IN_AN_ELECTION), said
+    assert {FIRST, THIRD} <= {*robots.where("lyrical").values()}
+
+
+def test_the_only_manager_leaves_and_the_others_work_on_unmanaged(robots):
+    robots.docker(FIRST, f"swarm init --force-new-cluster --advertise-addr {ADDRESS[FIRST]}")
+    until(lambda: "Leader" in robots.docker(FIRST, "node ls"), 60, "a swarm with one manager")
+    running = until(lambda: robots.docker(THIRD, "ps -q"), 60, "a task on the worker")
+
+    assert "Removing the last manager erases all current state" in robots.docker(FIRST, "swarm leave")
+    robots.docker(FIRST, "swarm leave --force")
+    for name in (FIRST, THIRD):
+        assert "This node is not a swarm manager" in robots.docker(name, "node ls")
+    assert robots.docker(THIRD, "info -f {{.Swarm.LocalNodeState}}").strip() == "active"
+    assert robots.docker(THIRD, "ps -q") == running
