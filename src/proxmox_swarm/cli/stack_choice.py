@@ -7,6 +7,7 @@ a person has agreed, and the lab stays the default for scripts wherever it has a
 from __future__ import annotations
 
 import os
+import re
 import sys
 
 import typer
@@ -68,6 +69,12 @@ def to_extend(default: str) -> str:
     if len(stacks) > 1:
         raise StackNotChosen(f"several stacks are set up: {', '.join(stacks)}", stacks)
     return _announced(stacks[0], "the only one that is set up")
+
+
+def require_valid_name(stack: str) -> None:
+    """Raise CommandError unless a stack of this name can be created."""
+    if not re.fullmatch(r"[\w.-]+", stack, re.ASCII):
+        raise CommandError(f"{stack!r} is not a name for a stack: use letters, digits, `.`, `_` and `-`")
 
 
 def guess() -> str:

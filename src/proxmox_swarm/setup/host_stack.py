@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -38,8 +38,13 @@ def proposed_text(stack: str, addresses: Sequence[Address], confirm: Confirm, sa
     return "\n".join(_node_lines(proposal)) if proposal.entries else ""
 
 
-def add_hosts(stack: str, addresses: Sequence[Address], confirm: Confirm, say: Say) -> None:
-    """Write the hosts into the stack's file: all or none. No host is changed. Raises CommandError."""
+def add_hosts(
+    stack: str, addresses: Sequence[Address], confirm: Confirm, say: Say, cluster: Mapping[str, object] | None = None
+) -> None:
+    """Write the hosts into the stack's file: all or none. No host is changed. Raises CommandError.
+
+    ``cluster`` has the keys of that section for a new stack whose swarm exists already.
+    """
     project, file = Path.cwd(), Path(f"Pulumi.{stack}.yaml")
     if not (project / "Pulumi.yaml").exists():
         raise CommandError(f"there is no Pulumi.yaml in {project}. Run `proxmox-swarm new` first, or add --print")
@@ -53,7 +58,8 @@ def add_hosts(stack: str, addresses: Sequence[Address], confirm: Confirm, say: S
     proposal = node_entries(addresses, settings, confirm)
     _report(proposal, settings, say)
     if proposal.entries:
-        _write(stack, file, _new_text(proposal) if settings is None else _with_nodes(edit.read(file), proposal))
+        text = _new_text(proposal, cluster) if settings is None else _with_nodes(edit.read(file), proposal)
+        _write(stack, file, text)
         say(f"written      {file}")
     if project_file.make_optional(project, stack):
         say("written      Pulumi.yaml: the sections proxmox and networks are optional now")
@@ -118,10 +124,19 @@ def _node_lines(proposal: Proposal) -> list[str]:
     return ["  swarm:nodes:", *(f"    {edit.flow(name)}: {edit.flow(entry)}" for name, entry in entries)]
 
 
-def _new_text(proposal: Proposal) -> str:
-    head = f"# Made by `proxmox-swarm hosts add`, and yours to edit. All keys: {manual.page('settings')}"
-    closing = closing_lines(free_pool(proposal.networks), first_stacks())
-    return "\n".join([head, "config:", *_node_lines(proposal), *closing])
+def _new_text(proposal: Proposal, cluster: Mapping[str, object] | None) -> str:
+    command = "enroll adopt" if cluster else "hosts add"
+    head = f"# Made by `proxmox-swarm {command}`, and yours to edit. All keys: {manual.page('settings')}"
+    # A running swarm has its address pool, and gets no example stack.
+    closing = (
+        closing_lines(str(_DEFAULT_POOL), [])
+        if cluster
+        else closing_lines(free_pool(proposal.networks), first_stacks())
+    )
+    text = "\n".join([head, "config:", *_node_lines(proposal), *closing])
+    for key, value in (cluster or {}).items():
+        text = edit.with_setting(text, PROJECT, ("cluster", key), value)
+    return text
 
 
 def _with_nodes(text: str, proposal: Proposal) -> str:

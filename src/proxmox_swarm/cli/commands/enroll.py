@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli import enroll_serve
+from proxmox_swarm.cli import enroll_adopt, enroll_serve
 from proxmox_swarm.cli.options import NamedStackOption, say
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.enroll import prepare
@@ -79,6 +79,7 @@ def revoke_command(stack: NamedStackOption = "", manager: ManagerOption = "") ->
 
 
 group.command("serve")(enroll_serve.serve)
+group.command("adopt")(enroll_adopt.adopt)
 
 
 def _swarm(stack: str, manager: str) -> Swarm:

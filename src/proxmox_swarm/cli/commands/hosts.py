@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from functools import partial
 from typing import Annotated
@@ -57,8 +56,7 @@ def add(
         hosts = [replace(host, role="manager" if index < managers else "worker") for index, host in enumerate(hosts)]
     if not is_stack_named(context):
         stack = stack_choice.to_extend("prod")
-    if not re.fullmatch(r"[\w.-]+", stack, re.ASCII):
-        raise CommandError(f"{stack!r} is not a name for a stack: use letters, digits, `.`, `_` and `-`")
+    stack_choice.require_valid_name(stack)
     confirm = partial(host_keys.confirm, fingerprints=fingerprint or (), accept_new=accept_new)
     if not print_only:
         host_stack.add_hosts(stack, hosts, confirm, say)
