@@ -37,7 +37,7 @@ def warnings(settings: Settings, planned: Planned, recorded: Recorded, only: Col
             old = deployed.get(name, {})
             working = set() if old.get("trouble") else _sources(plain(old.get("mounts")))
             paths = _sources(service_spec.fields_of(spec).get("mounts")) - working - declared
-            for node in matching_nodes(spec, planned.nodes) if paths else ():
+            for node in matching_nodes(spec, planned.nodes_as_read) if paths else ():
                 disk = settings.nodes[node.name].data
                 for path in paths - {disk and disk.mount}:
                     if not stack.hides(path):  # it would be an argument on the node

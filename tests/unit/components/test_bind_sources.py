@@ -9,7 +9,7 @@ import pulumi
 import pytest
 
 from proxmox_swarm.common.errors import Unreachable
-from proxmox_swarm.components.internal.workloads import bind_sources
+from proxmox_swarm.components.internal.workloads import bind_sources, planned
 from proxmox_swarm.host import paths
 from tests.unit.components.test_workload_checks import PINNED, SETTINGS, refused, stack, warnings  # noqa: F401
 
@@ -63,3 +63,14 @@ def test_only_a_preview_with_credentials_asks(asked, monkeypatch, off):
     monkeypatch.setattr(*off, lambda *_: False)
     refused(mounting("/new"))
     assert asked == []
+
+
+def test_a_node_that_a_rules_label_excludes_is_not_asked(tmp_path, asked, monkeypatch):
+    ruled = [
+        replace(node, ruled={"HAS_DB_DATA": str(node.name == "docker-app-2").lower()})
+        for node in planned.declared_nodes(SETTINGS)
+    ]
+    monkeypatch.setattr(planned, "declared_nodes", lambda *_: ruled)
+    monkeypatch.setattr(type(ruled[0]), "with_findings", lambda node, *_: node)
+    refused(mounting(tmp_path, Placement={"Constraints": ["node.labels.HAS_DB_DATA == true"]}))
+    assert asked == ["docker-app-2"]
