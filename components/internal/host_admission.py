@@ -40,8 +40,8 @@ async def problems(settings: Settings, recorded: Recorded) -> list[str]:
                 checks.append(asyncio.to_thread(_check_former, claim))
             if claim is not None and [manager.name for manager in settings.managers] == [name]:
                 pulumi.log.warn(
-                    f"{name}, the only manager, has a new hostKey. If it was reinstalled, the swarm's state is gone: `up` sets "
-                    f"it up and then fails. Restore a backup next; see {manual.page('disaster-recovery#all-managers-lost')}"
+                    f"{name}, the only manager, has a new hostKey. If it was reinstalled, the swarm's state is gone: `up` "
+                    f"sets it up, then fails. Restore a backup next: see {manual.page('disaster-recovery#all-managers-lost')}"
                 )
         elif plain(states.get(name, {}).get("declared", {}).get("daemon") or {}) != plain(settings.docker.daemon):
             checks.append(asyncio.to_thread(_check, settings, node, None))

@@ -48,7 +48,7 @@ class HostClaimProvider(Provider[State]):
             say(
                 props["node"],
                 f"warning: not cleaned up ({why}). It keeps the swarm's containers and our settings. Run `docker swarm "
-                f"leave --force` there, and see {manual.page('hosts#a-host-that-does-not-answer')}",
+                f"leave` there, and see {manual.page('hosts#a-host-that-does-not-answer')}",
             )
             return
         for what in claim.release(ssh, timeout=props["timeout"]):

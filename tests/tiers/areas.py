@@ -155,6 +155,10 @@ AREAS = {
     "host/ssh/": ["lab/nodes/test_node_unreachable", "lab/up/test_first_up"],
     "host/system_update": PACKAGES,
     "lab/": [*LAB, *JOURNEYS],
+    **dict.fromkeys(["host/claim", "host/remote/host_claim", "swarm/membership/admission"], HOSTS),
+    **dict.fromkeys(
+        ["components/internal/host_admission", "providers/nodes/host_claim", "providers/swarm/departure"], HOSTS
+    ),
     **dict.fromkeys(["lab/bare_hosts", "lab/host_cli", "components/machines/existing_host"], HOSTS),
     **dict.fromkeys(
         [

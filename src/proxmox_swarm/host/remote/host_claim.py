@@ -135,7 +135,7 @@ def release(timeout: float) -> list[str]:
         return []
     swarm = (engine.ask("/info") or {}).get("Swarm") or {}
     in_swarm = swarm.get("LocalNodeState", "inactive") != "inactive"
-    stays = ["its membership of a swarm; `docker swarm leave --force` ends it"] if in_swarm else []
+    stays = ["its membership of a swarm; `docker swarm leave` ends it"] if in_swarm else []
     if not in_swarm and not notes["bridge"]:
         stays += remove_bridge()
     stays += remove_engine(notes, timeout, in_swarm=in_swarm)

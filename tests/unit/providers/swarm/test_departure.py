@@ -1,0 +1,43 @@
+"""What the deletes of an existing host's resources do."""
+
+from __future__ import annotations
+
+import pytest
+
+from proxmox_swarm.common.errors import Unreachable
+from proxmox_swarm.providers.nodes import host_claim
+from proxmox_swarm.providers.support import only_manager
+from proxmox_swarm.providers.swarm.departure import DepartureProvider
+from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.swarm.membership import removal
+
+AT = {"node": "ida", "address": "192.168.4.102", "user": "pi", "host_key": "ssh-ed25519 AAAA"}
+PROPS = {**AT, "managers": [AT], "cluster_id": "ours", "deadlines": {"drain": 1, "role": 1}}
+
+
+@pytest.mark.parametrize(
+    ("node_id", "declared", "expected"),
+    [(None, None, []), ("id", None, ["abandon"]), ("", None, ["abandon"]), ("id", {"anton": "a"}, ["remove"])],
+)
+def test_a_host_leaves_by_force_only_in_a_destroy(monkeypatch, node_id, declared, expected):
+    calls = []
+    monkeypatch.setattr(declared_now.run, "managers", declared)
+    monkeypatch.setattr(removal, "membership", lambda *_: node_id)
+    for name in ("abandon", "remove"):
+        monkeypatch.setattr(removal, name, lambda *_, name=name, **__: calls.append(name))
+    DepartureProvider().delete("ida", PROPS)
+    assert calls == expected
+
+
+def test_a_host_that_does_not_answer_is_released_with_the_command_to_clean_it(monkeypatch, capsys):
+    def log_in(_):
+        raise Unreachable("connecting")
+
+    monkeypatch.setattr(host_claim, "log_in", log_in)
+    host_claim.HostClaimProvider().delete("ida", PROPS)
+    assert "docker swarm leave" in capsys.readouterr().err
+
+
+def test_the_only_manager_is_not_rebuilt_if_it_is_an_existing_host():
+    member = {**PROPS, "role": "manager"}
+    assert (only_manager.is_only(member), only_manager.is_only({**member, "shared": True})) == (True, False)
