@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 from types import MappingProxyType
 
 import pytest
@@ -320,3 +321,15 @@ def test_the_first_certificate_does_not_depend_on_which_node_answered_first() ->
         return report.Status("c", tuple(nodes), None, None, None).notes
 
     assert notes(1, 2) == notes(2, 1)
+
+
+@pytest.mark.parametrize("hosts", [True, False])
+def test_a_worker_that_may_be_offline_is_listed_and_is_no_problem(world: World, swarm: FakeSwarm, hosts: bool) -> None:
+    *others, robot = declared(world)
+    robot = replace(robot, may_be_offline=True)
+    new = replace(robot, name="f", address="192.0.2.99", target=None)
+    world["e"].on = False
+    world.pass_time(20)
+    status = collect.look([*others, robot, new], swarm.id, access=world, hosts=hosts)
+    assert (status.verdict, status.offline) == ("whole", ["e", "f"])
+    assert status.nodes[4].state == "offline"
