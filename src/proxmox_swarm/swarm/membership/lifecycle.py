@@ -67,7 +67,7 @@ def reconcile(
         known = _find_own_node(swarm, spec, local, former_id, limit)
         if known is not None:
             # A member that is on its way back gets the time it needs.
-            if not local.irreparable:
+            if not local.irreparable and not _is_stranded(swarm, spec, local):
                 local = _await_engine(engine, limit, limit)
             manager, node = known
             if local.state == "active" and not half_demoted(manager, node, swarm.clock):
@@ -88,6 +88,12 @@ def reconcile(
     hostname.put_back(swarm.access, spec, local)
     state = join(swarm.through(others), spec, former_id=former_id, join_timeout=join_timeout, role_timeout=role_timeout)
     return replace(state, hostname=spec.hostname or local.hostname)
+
+
+def _is_stranded(swarm: Swarm, spec: MemberSpec, local: LocalSwarm) -> bool:
+    """Whether a worker was offline while all managers that it knows were replaced. It cannot learn of the new ones."""
+    declared = {target.address for target in swarm.managers}
+    return spec.target.may_be_offline and bool(local.managers) and declared.isdisjoint(local.managers)
 
 
 def _await_engine(engine: EngineApi, limit: Deadline, settle: Deadline) -> LocalSwarm:

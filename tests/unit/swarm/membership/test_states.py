@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
@@ -601,3 +601,15 @@ def test_a_manager_whose_place_in_raft_another_engine_took_joins_anew(world: Wor
         )
         assert former[1] not in swarm.nodes
         assert world["d"].certificate == (swarm.id, own[1], "worker")
+
+
+def test_a_worker_that_missed_the_replacement_of_all_managers_joins_again_at_once(world: World, monkeypatch) -> None:
+    swarm = world.build(["a"], ["e"])
+    former = world["e"].certificate[1]
+    world["e"].state = "pending"
+    told = lifecycle.local_swarm
+    monkeypatch.setattr(lifecycle, "local_swarm", lambda info: replace(told(info), managers=("192.0.2.250",)))
+    spec, begun = MemberSpec(replace(world.target("e"), may_be_offline=True), "worker"), world.now
+    state = lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=120, role_timeout=60)
+    assert state.node_id in swarm.nodes and former not in swarm.nodes
+    assert world.now - begun < 60
