@@ -104,6 +104,8 @@ def _choose_survivor(nodes: StackNodes, found: _Inspection, chosen: Choices, say
     barred = {name for name, node in nodes.settings.nodes.items() if not may_manage(node.labels)}
     survivor = found.survey.begun or found.survey.survivor(barred)
     force_new_cluster.require_off(found.survey.not_shown_off(survivor, found.power), given_up=chosen.others_offline)
+    if survivor.target.node in nodes.settings.hosts:
+        force_new_cluster.require_own_address(survivor)
     nodes.data_path(survivor.target)  # what would stop it later is told before anybody is asked
     if passed := sorted(barred & {sight.target.node for sight in found.survey.mine} - {survivor.target.node}):
         say(f'skipped   {", ".join(passed)}: {CAN_BECOME_MANAGER} is "false". Of the others:')

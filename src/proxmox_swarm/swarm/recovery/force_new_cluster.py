@@ -66,6 +66,22 @@ def force(
     init(survivor, cluster_id, clear, data_path=data_path, access=access, files=files)
 
 
+def require_own_address(survivor: ManagerObservation, *, access: Access = SSH) -> None:
+    """Raise RecoveryRefused for a survivor whose host has lost the address that its engine advertises.
+
+    A force at another address succeeds, but the swarm goes on listing the manager at the old one, and sends its nodes
+    there (seen with Docker 29.8.1).
+    """
+    address = survivor.place.node_address if survivor.place is not None else ""
+    if address not in ("", survivor.target.address) and address not in access.addresses(survivor.target):
+        raise RecoveryRefused(
+            "forcing a new cluster",
+            target=str(survivor.target),
+            cause=f"the swarm knows this manager at {address}, which its host no longer has",
+            hint=f"Give it {address} again and restart Docker there. Nothing was changed.",
+        )
+
+
 def decrypt_key(key_file: bytes, keys: Sequence[str], *, where: str) -> bytes:
     """The key file, decrypted: an engine cannot unlock and force in one step (moby#36852). Raises SwarmLocked."""
     clear = locked_key.decrypt_key_file(key_file, keys)

@@ -330,7 +330,7 @@ class World(ServicesOfWorld):
 
     def addresses(self, target: Target) -> list[str]:
         machine = self.reach(target)
-        return ["127.0.0.1", machine.target.address, *filter(None, [machine.detects])]
+        return [machine.target.address, *filter(None, [machine.detects])]
 
     def leave_as_same_node(self, target: Target, root: str) -> None:
         machine = self.reach(target)

@@ -8,11 +8,14 @@ from dataclasses import replace
 import pytest
 
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.errors import JoinFailed, PortsClosed
+from proxmox_swarm.swarm.engine.access import get_local_swarm_info
+from proxmox_swarm.swarm.engine.errors import JoinFailed, PortsClosed, RecoveryRefused
 from proxmox_swarm.swarm.engine.leads import leads_from
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, manual_drain, undeclared
 from proxmox_swarm.swarm.membership.member import MemberSpec
+from proxmox_swarm.swarm.recovery.force_new_cluster import require_own_address
+from proxmox_swarm.swarm.recovery.survey import ManagerObservation
 
 NEW = "10.0.0.99"
 
@@ -126,6 +129,17 @@ def test_a_manager_at_another_address_is_refused_and_keeps_its_state(robots, wor
         robots.up("c")
     assert former in caught.value.hint
     assert world["c"].state == "active"
+
+
+def test_a_manager_that_lost_its_address_is_no_survivor(robots, world):
+    def check():
+        target = world.target("c")
+        require_own_address(ManagerObservation(target, get_local_swarm_info(world, target)), access=world)
+
+    check()
+    robots.move("c", NEW, reboot=False)
+    with pytest.raises(RecoveryRefused):
+        check()
 
 
 def test_named_workers_are_not_undeclared_although_their_recorded_ids_are_old(robots, world):
