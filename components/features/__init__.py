@@ -34,6 +34,7 @@ class Feature:
 #: In the order in which they are applied to a node. Each waits for those before it, and is removed before them.
 FEATURES = (
     Feature("firewall", "firewall", ("Firewall",), {"delete": "no firewall any more: all is open"}),
+    Feature("route_wait", "wait for the network", ("RouteWait",), {"create": "Docker waits for the network at boot"}),
     Feature(
         "glusterfs",
         "GlusterFS server",

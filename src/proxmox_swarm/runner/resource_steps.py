@@ -36,6 +36,7 @@ NOUNS = {
     "VmFirewall": "VM firewall",
     "Mount": "mount",
     "Ldap": "LDAP login",
+    "RouteWait": "wait for the network",
     "VirtualIp": "virtual IP",
     "GlusterServer": "GlusterFS server",
     "GlusterVolume": "GlusterFS volume",

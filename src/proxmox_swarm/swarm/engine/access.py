@@ -48,7 +48,7 @@ class Access(Protocol):
         """Whether dockerd's agent for overlay networks listens on its port. Raises HostError."""
 
     def addresses(self, target: Target) -> list[str]:
-        """The IP addresses of the host's interfaces. Raises HostError."""
+        """The IP addresses of the host's interfaces, without loopback. Raises HostError."""
 
     def leave_as_same_node(self, target: Target, root: str) -> None:
         """Make a worker leave and keep its certificate: its next join is as the same node. Raises HostError."""

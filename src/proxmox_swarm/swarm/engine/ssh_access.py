@@ -68,7 +68,9 @@ class SshAccess:
         from proxmox_swarm.host.ssh.connection import connect
 
         with connect(target, CONNECT_TIMEOUT) as connection:
-            listed = connection.check(["ip", "-o", "address"], sudo=True, timeout=CONNECT_TIMEOUT)
+            listed = connection.check(
+                ["ip", "-o", "address", "show", "scope", "global"], sudo=True, timeout=CONNECT_TIMEOUT
+            )
         return re.findall(r" inet6? ([0-9a-f.:]+)", listed.decode(errors="replace"))
 
     def leave_as_same_node(self, target: Target, root: str) -> None:  # noqa: D102

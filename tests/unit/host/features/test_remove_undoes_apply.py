@@ -13,7 +13,7 @@ import pytest
 
 from proxmox_swarm.host import script
 from proxmox_swarm.host.features import firewall, glusterfs, ldap, mount, virtual_ip
-from proxmox_swarm.host.remote.shared import commands, packages, undo
+from proxmox_swarm.host.remote.shared import commands, engine, packages, undo
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target
 
@@ -94,7 +94,7 @@ class Node:
 def node(tmp_path, monkeypatch):
     there = Node(tmp_path)
     remote = "proxmox_swarm.host.remote."
-    names = ("firewall", "gluster_server", "ldap", "mount", "virtual_ip")
+    names = ("firewall", "gluster_server", "ldap", "mount", "route_wait", "virtual_ip")
     for module in (undo, *(importlib.import_module(f"{remote}features.{name}") for name in names)):
         for name, value in vars(module).items():
             if isinstance(value, Path):
@@ -111,6 +111,7 @@ def node(tmp_path, monkeypatch):
     monkeypatch.setattr(ldap, "run_script", lambda *_, **__: {"away": []})
     monkeypatch.setattr(firewall, "log_in_anew", lambda *_: None)
     monkeypatch.setattr(commands, "subprocess", SimpleNamespace(run=there.run, DEVNULL=None))
+    monkeypatch.setattr(engine, "ask", lambda path: {"DockerRootDir": "/var/lib/docker"})
     monkeypatch.setattr(shutil, "which", there.which)
     monkeypatch.setattr(packages, "release", lambda: {"ID": "debian"})
     monkeypatch.setattr(undo, "RECORD", tmp_path / "var/lib/proxmox-swarm/features.json")
@@ -128,7 +129,11 @@ def features(root):
         one = mount.Mount("nas:/x", f"{root}/mnt/nas/{fields[0]}", *fields[1:])
         return lambda: mount.apply(SSH, one, install_timeout=1), lambda: mount.remove(SSH, one.path)
 
+    def route_wait(action):
+        return lambda: script.run_feature(SSH, "route_wait", action, {"seconds": 1}, what=action, timeout=1)
+
     return {
+        "route_wait": (route_wait("apply"), route_wait("remove")),
         "firewall": (lambda: firewall.apply(SSH, {"iptables": "*mangle\n"}), lambda: firewall.remove(SSH)),
         "glusterfs": (lambda: glusterfs.apply(SSH, server, install_timeout=1), lambda: glusterfs.remove(SSH, server)),
         "nfs": mounted("media", "nfs"),
