@@ -223,6 +223,7 @@ def _spec(props: State, *, formerly: Props | None = None) -> MemberSpec:
         adopted=props["adopted"],
         undeclared=tuple(sorted(set(formerly or {}) - set(props["labels"]))),
         imported_as="" if props.get("shared") else props["imported_as"],  # its owner may rename it
+        shared=bool(props.get("shared")),
     )
 
 

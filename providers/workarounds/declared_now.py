@@ -50,7 +50,11 @@ class Declarations:
         if self.managers is None:
             return []
         names, addresses = set(self.managers), set(self.managers.values())
-        return [target for target in targets(recorded) if target.node not in names and target.address not in addresses]
+        return [
+            target
+            for target in targets(recorded)
+            if target.node not in names and target.declared.address not in addresses
+        ]
 
 
 run = Declarations()

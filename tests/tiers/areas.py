@@ -163,6 +163,11 @@ AREAS = {
     **dict.fromkeys(
         [
             "host/label_facts",
+            "host/locate",
+            "host/remote/leave_swarm",
+            "host/remote/features/route_wait",
+            "components/features/route_wait",
+            "providers/support/logins",
             "host/remote/label_facts",
             "components/internal/fact_labels",
             "providers/support/member_facts",

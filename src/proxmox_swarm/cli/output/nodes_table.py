@@ -18,11 +18,13 @@ from proxmox_swarm.project import deployed as record
 from proxmox_swarm.project.declaration import Declaration
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.swarm.engine.nodes import KEY_LABEL
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.status.report import GIB, NodeStatus, Status
 
 #: Where nobody looks at a screen, lines are as long as they are.
 UNBOUNDED = 1000
+HIDDEN_LABELS = (manual_drain.LABEL, KEY_LABEL)
 WORDS = {"whole": "HEALTHY", "degraded": "DEGRADED", "no-quorum": "NO QUORUM", "unknown": "UNKNOWN"}
 
 
@@ -82,7 +84,7 @@ def nodes_table(nodes: Sequence[NodeStatus], *, hosts: bool = False) -> Table:
     for column in columns:
         table.add_column(column, no_wrap=column != "LABELS", overflow="fold")
     for node in nodes:
-        labels = " ".join(f"{key}={value}" for key, value in sorted(node.labels.items()) if key != manual_drain.LABEL)
+        labels = " ".join(f"{key}={value}" for key, value in sorted(node.labels.items()) if key not in HIDDEN_LABELS)
         details = [_certificate(node), _free_space(node)] if hosts else []
         table.add_row(node.name, node.address, _host(node), node.role, node.state, *details, labels)
     return table

@@ -23,7 +23,7 @@ def apply(engine: EngineApi, node_id: str, spec: MemberSpec, limit: Deadline) ->
         kept = {key: value for key, value in found.items() if key not in spec.undeclared} if spec.adopted else {}
         kept.pop(offline_label.LABEL, None)
         own = {offline_label.LABEL: "true"} if spec.target.may_be_offline else {}
-        if spec.target.by_name or nodes.KEY_LABEL in kept:
+        if spec.shared or spec.target.by_name:
             own[nodes.KEY_LABEL] = spec.target.fingerprint
         write(node_spec, {**kept, **spec.labels, **own}, spec.availability)
 

@@ -25,7 +25,8 @@ class MemberSpec:
     ``data_path`` is its address for overlay traffic where that is another one; a node gets it when it joins.
     ``adopted``: it was a member before it was declared. Labels found on it are kept where none of that name is declared, and
     are no drift; ``undeclared`` are labels that were declared once and are not any more: those go. ``imported_as`` is the
-    host name that an adopted member had when it was first seen.
+    host name that an adopted member had when it was first seen. ``shared``: it is an existing host, which is known by
+    its host key, because its address may change.
     """
 
     target: Target
@@ -37,6 +38,7 @@ class MemberSpec:
     adopted: bool = False
     undeclared: tuple[str, ...] = ()
     imported_as: str = ""
+    shared: bool = False
 
     @property
     def roams(self) -> bool:

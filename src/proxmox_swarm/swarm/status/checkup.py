@@ -10,10 +10,12 @@ from typing import Any, NamedTuple
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.host.locate import locate_all
 from proxmox_swarm.host.script import run_script, start_script
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.settings.model import AnyNode, Settings
+from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.swarm.engine.leads import leads_from
 from proxmox_swarm.swarm.engine.parallel import all_answers
 from proxmox_swarm.swarm.engine.ports import GOSSIP, PortSpec
 
@@ -34,14 +36,17 @@ class Probe(NamedTuple):
 
 def examine(settings: Settings, targets: Sequence[Target], status: str) -> Iterator[Finding]:
     """All of it, node by node. ``status`` is the command that tells what to do about a node that is down."""
-    found, silent = _ask(settings, targets)
+    managers = [target for target in targets if settings.nodes[target.node].role == "manager"]
+    # The nodes reach each other by address, and may not resolve the names.
+    located = {target.node: target for target in locate_all(targets, leads_from(managers))}
+    found, silent = _ask(settings, located)
     passed = {label for told in found.values() for label in (*told["connected"], *told["heard"])}
     for name, error in silent.items():
         yield Finding(f"SSH to {name}", str(error).splitlines()[0], status)
     for name, told in found.items():
         yield from _of_node(settings, name, told, status)
         if told["version"]:  # else nobody listens, and that has been said
-            probes = [probe for other in found for probe in _probes(settings, other, settings.nodes[name])]
+            probes = [probe for other in found for probe in _probes(settings, other, located[name])]
             closed = ", ".join(probe.label for probe in probes if probe.label not in passed)
             fix = f"open them in every firewall on the way: {manual.page('install#ports')}. If it is in no swarm: {status}"
             yield Finding(f"ports of {name}", closed and f"closed: {closed}", fix)
@@ -59,21 +64,22 @@ def _of_node(settings: Settings, name: str, told: Mapping[str, Any], status: str
     yield Finding(f"DNS of {name}", problem, fix)
 
 
-def _probes(settings: Settings, source: str, node: AnyNode) -> Iterator[Probe]:
+def _probes(settings: Settings, source: str, target: Target) -> Iterator[Probe]:
+    node = settings.nodes[target.node]
     if source == node.name:
         return
     spec = PortSpec(node.role == "manager", settings.cluster.data_path_port)
-    data_path = node.data_path_address(settings.cluster.data_path) or node.address
+    data_path = node.data_path_address(settings.cluster.data_path) or target.address
     way = f"{source} → {node.name}"
     for port in spec.tcp:
-        yield Probe("tcp", node.address, port, f"{port}/tcp {way}")
+        yield Probe("tcp", target.address, port, f"{port}/tcp {way}")
     for port in spec.udp:
-        yield Probe("udp", node.address if port == GOSSIP else data_path, port, f"{port}/udp {way}")
+        yield Probe("udp", target.address if port == GOSSIP else data_path, port, f"{port}/udp {way}")
     if any(overlay.encrypted for overlay in settings.overlays.values()):
         yield Probe("esp", data_path, 0, f"IP protocol 50 {way}")
 
 
-def _ask(settings: Settings, targets: Sequence[Target]) -> tuple[dict[str, dict[str, Any]], dict[str, HostError]]:
+def _ask(settings: Settings, targets: Mapping[str, Target]) -> tuple[dict[str, dict[str, Any]], dict[str, HostError]]:
     """What each node tells, and why the others do not. All listen before any sends."""
     silent: dict[str, HostError] = {}
 
@@ -85,7 +91,7 @@ def _ask(settings: Settings, targets: Sequence[Target]) -> tuple[dict[str, dict[
                 silent[target.node] = error
                 return None
 
-        asked = [target for target in targets if target.node not in silent]
+        asked = [target for target in targets.values() if target.node not in silent]
         answers = zip(asked, all_answers(attempt, asked), strict=True)
         return {target.node: answer for target, answer in answers if target.node not in silent}
 
@@ -96,7 +102,7 @@ def _ask(settings: Settings, targets: Sequence[Target]) -> tuple[dict[str, dict[
         )
 
     def probe(target: Target) -> Any:
-        probes = [one for name in listeners for one in _probes(settings, target.node, settings.nodes[name])]
+        probes = [one for name in listeners for one in _probes(settings, target.node, targets[name])]
         args = {"probes": probes, "patience": PATIENCE}
         told = run_script(connect(target, CONNECT_TIMEOUT), "checkup", args, what="testing ports", timeout=TIMEOUT)
         return {**told, "ahead": told["now"] - time.time()}
