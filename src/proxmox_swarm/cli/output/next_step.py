@@ -120,6 +120,9 @@ class _Commands:
             return f"{self._machine(silent)}; if it is gone for good: {restore}"
         if silent:
             return f"{self._machine(silent)}; if a majority is gone for good: {self.ours('recover')}"
+        if len(others := self.status.other_managers) >= len(managers):
+            gone = f"only if the managers at {', '.join(others)} are gone for good"
+            return f"{self.ours('recover')}    {gone}; else switch them on"
         # A restart does not give an engine its swarm back.
         members = [n for n in managers if n.engine != "inactive"]
         if not members:

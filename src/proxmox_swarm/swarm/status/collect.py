@@ -134,7 +134,18 @@ def look(
         uneven=view.uneven if view else (),
         why=_line(lists) if isinstance(lists, OperationError) else "",
         took=access.clock.now() - begun,
+        other_managers=() if view else _other_managers(declared, answers),
     )
+
+
+def _other_managers(declared: Sequence[DeclaredNode], answers: Mapping[tuple[str, str], object]) -> tuple[str, ...]:
+    """The further managers that the declared ones list. Unknown while one is silent: it may be declared by a DNS name."""
+    said = [answers.get(("engine", node.name)) for node in declared if node.role == "manager"]
+    places = [place for place in said if isinstance(place, LocalSwarm) and place.control]
+    if len(places) < len(said):
+        return ()
+    known = {place.node_address for place in places} | {node.address for node in declared}
+    return tuple(sorted({address for place in places for address in place.managers} - known))
 
 
 def _lists(swarm: Swarm, deployed: Sequence[ExpectedService]) -> _Lists:

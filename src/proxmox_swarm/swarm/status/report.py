@@ -183,6 +183,8 @@ class Status:
     down: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     unconfirmed: bool = False
+    #: Without a quorum: the addresses of the managers that are not declared, such as enrolled ones.
+    other_managers: tuple[str, ...] = ()
 
     @property
     def silent(self) -> tuple[NodeStatus, ...]:
@@ -227,7 +229,9 @@ class Status:
             return f"managers {self.quorum.reachable} of {self.quorum.managers}, {spare}"
         declared = [n for n in self.nodes if n.declared is not None and n.role == "manager"]
         answering = sum(n.engine == "active" for n in declared)
-        return f"{answering} of {len(declared)} declared managers answer, {majority(len(declared))} needed"
+        others = f", others are at {', '.join(self.other_managers)}" if self.other_managers else ""
+        needed = majority(len(declared) + len(self.other_managers))
+        return f"{answering} of {len(declared)} declared managers answer{others}, {needed} needed"
 
     @property
     def summary(self) -> str:

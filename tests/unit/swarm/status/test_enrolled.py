@@ -52,3 +52,13 @@ def test_enrolled_hosts_are_found_but_not_removed(world, swarm):
     assert [(node["hostname"], node["enrolled"]) for node in found] == [(name, "true") for name in "bcd"]
     assert undeclared.remove(handle, [node["id"] for node in found], addresses, drain_timeout=60, role_timeout=60) == []
     assert len(swarm.nodes) == 4
+
+
+def test_a_quorum_that_enrolled_managers_took_with_them_names_them(world, swarm):
+    world["b"].on = world["c"].on = False
+    world.pass_time(60)
+    status = look(world, swarm)
+    assert status.verdict == "no-quorum"
+    step = next_step(status, "prod")
+    assert all(world.target(name).address in text for name in "bc" for text in (step, status.summary))
+    assert "recover" in step and "restart" not in step
