@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import argparse
 
-from tests.bench import calls, joins, offline, peers, previews, rolling
+from tests.bench import calls, hosts, joins, offline, peers, previews, rolling
 
 BENCHES = {
     "peers": peers.main,
+    "hosts": hosts.main,
     "calls": calls.main,
     "previews": previews.main,
     "joins": joins.main,

@@ -58,6 +58,14 @@ def isolated(module: str, work: Path, hosts: Sequence[Host]) -> Any:
     return json.loads(done.stdout.splitlines()[-1])
 
 
+def ssh_config(user: str, key: Path, known_hosts: Path) -> str:
+    """OpenSSH's configuration for pinned host keys."""
+    return (
+        f"User {user}\nIdentityFile {key}\nIdentitiesOnly yes\nUserKnownHostsFile {known_hosts}\n"
+        "StrictHostKeyChecking yes\nKexAlgorithms curve25519-sha256\n"  # as the lab's own: the default is slower
+    )
+
+
 class Site:
     """Machines that are ready to be switched on, and an SSH configuration that has their host keys pinned."""
 
@@ -69,10 +77,7 @@ class Site:
         (work / "key").touch(mode=0o600)
         (work / "key").write_bytes(login.export_private_key())
         (work / "known_hosts").write_text("".join(f"{host['address']} {_public(key)}\n" for host, key in keys))
-        self.ssh_config.write_text(
-            f"User {USER}\nIdentityFile {work / 'key'}\nIdentitiesOnly yes\nUserKnownHostsFile {work / 'known_hosts'}\n"
-            "StrictHostKeyChecking yes\nKexAlgorithms curve25519-sha256\n"  # as the lab's own: the default is slower
-        )
+        self.ssh_config.write_text(ssh_config(USER, work / "key", work / "known_hosts"))
         self.specs = [_machine(host, work / host["name"], base, login, key) for host, key in keys]
 
     async def start(self) -> None:

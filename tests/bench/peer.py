@@ -49,7 +49,9 @@ def install() -> Path:
 class Ansible:
     """Runs playbooks on some hosts, which are in the groups `managers` and `workers`."""
 
-    def __init__(self, work: Path, hosts: Sequence[bare.Host], ssh_config: Path) -> None:
+    def __init__(self, work: Path, hosts: Sequence[bare.Host], ssh_config: Path, inside: Sequence[str] = ()) -> None:
+        """``inside`` is the command that runs another one in the hosts' network."""
+        self._inside = inside
         self._python, self._inventory = install(), work / "inventory.yaml"
         groups = {
             f"{role}s": {
@@ -72,6 +74,7 @@ class Ansible:
     async def play(self, playbook: str, *options: str) -> int:
         """Run a playbook and return the number of changes that it reports."""
         command = [self._python, "-m", "ansible", "playbook", "-i", self._inventory, PLAYBOOKS / playbook, *options]
+        command = [*self._inside, *command]
         done = await asyncio.to_thread(
             subprocess.run, command, env=self._environment, stdin=subprocess.DEVNULL, capture_output=True, text=True
         )

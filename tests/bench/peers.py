@@ -7,7 +7,7 @@ import resource
 import statistics
 import time
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import yaml
@@ -61,10 +61,10 @@ def main(given: argparse.Namespace) -> None:
     print(f"\n{table(ours, theirs)}\n\nnodes: {given.nodes}, rounds: {given.rounds}; median (lowest to highest)")
 
 
-def table(ours: Times, theirs: Times) -> str:
+def table(ours: Times, theirs: Times, rows: Mapping[str, tuple[str, str, float]] = ROWS) -> str:
     """The result in Markdown, as the manual has it."""
     lines = ["| work | against | proxmox-swarm | the other | ratio | target |", "|---|---|---|---|---|---|"]
-    for row, (work, against, target) in ROWS.items():
+    for row, (work, against, target) in rows.items():
         ratio = statistics.median(ours[row]) / statistics.median(theirs[row])
         goal = f"at most {target}" + (": missed" if ratio > target else "")
         lines.append(f"| {work} | {against} | {_spread(ours[row])} | {_spread(theirs[row])} | {ratio:.2f} | {goal} |")

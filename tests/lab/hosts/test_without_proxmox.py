@@ -53,6 +53,7 @@ def test_plain_pulumi_works_and_the_program_does_not_load_the_sdk(fleet, user):
     run(user, "echo hunter2 | proxmox-swarm secret set token")
     with (user.project / "__main__.py").open("a") as program:
         program.write("import sys\nassert not [name for name in sys.modules if 'pulumi_proxmoxve' in name]\n")
+        program.write("sys.modules['pulumi_proxmoxve'] = None\n")  # the program runs later, and an import would fail
     run(user, 'eval "$(proxmox-swarm env --stack prod)"; pulumi up --yes --skip-preview --non-interactive')
     assert fleet.nodes("anton")["ida"]["Spec"]["Availability"] == "active"
 
