@@ -9,16 +9,18 @@ import asyncio
 from collections.abc import Container
 
 import pulumi
+import pulumi.runtime
 
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.components.internal.recorded import Outputs, Recorded
+from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.host import label_facts
 from proxmox_swarm.providers.support.base import target
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.role_labels import CAN_BECOME_LEADER, may_lead
 from proxmox_swarm.swarm.engine.parallel import all_answers
 
-#: Seconds to log in. A preview in a pull request may have no route to the nodes.
+#: Seconds to log in.
 CONNECT_TIMEOUT = 5.0
 
 
@@ -29,7 +31,7 @@ async def find(settings: Settings, recorded: Recorded, skipped: Container[str]) 
     found = {name: _last(members[name], own) for name, own in rules.items() if own}
     # The refresh has waited for the others already, and their Member reads them when it repairs them.
     asked = [name for name in found if name not in skipped and members[name].get("verdict") in ("ok", "drifted")]
-    if not asked:
+    if not asked or (pulumi.runtime.is_dry_run() and not has_credentials(settings)):
         return found
 
     def read(name: str) -> label_facts.Facts | HostError:

@@ -53,6 +53,7 @@ def node(monkeypatch):
     monkeypatch.setattr(label_facts, "read", node.read)
     monkeypatch.setattr(lifecycle, "reconcile", node.reconcile)
     monkeypatch.setattr(fact_labels.pulumi.log, "warn", node.warnings.append)
+    monkeypatch.setattr(fact_labels.pulumi.runtime, "is_dry_run", lambda: False)
     return node
 
 
@@ -105,6 +106,14 @@ def test_a_node_that_is_skipped_or_known_to_be_down_is_not_asked(node, joined):
     assert node.inputs(joined, skipped={NAME})["labels"] == joined["labels"]
     assert node.inputs({**joined, "verdict": "unreachable"})["labels"] == joined["labels"]
     assert node.reads == 0
+
+
+def test_a_preview_without_credentials_asks_no_node_and_shows_no_change(node, joined, monkeypatch):
+    monkeypatch.setattr(fact_labels.pulumi.runtime, "is_dry_run", lambda: True)
+    monkeypatch.setattr(fact_labels, "has_credentials", lambda _: False)
+    node.reads = 0
+    assert not changes(joined, node.inputs(joined))
+    assert (node.reads, node.warnings) == (0, [])
 
 
 def test_a_program_that_reads_no_facts_shows_no_change(node, joined):
