@@ -57,7 +57,10 @@ def update(
         done = (
             f"{'would update' if dry_run else 'updated'} {', '.join(listed[:NAMED])}{more}" if listed else "up to date"
         )
-        say(f"{target.node}: {done}{'; waits for a reboot' if found.reboot else ''}")
+        if found.reboot:
+            done += "; waits for a reboot"
+            done += ", which stops its own containers too" if target.node in nodes.settings.hosts else ""
+        say(f"{target.node}: {done}")
         if found.reboot and not dry_run:
             _wait_for_gluster(nodes, target, say)
             _reboot(nodes, target)

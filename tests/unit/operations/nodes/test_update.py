@@ -25,6 +25,7 @@ def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         swarm=None,
         settings=SimpleNamespace(
             nodes=TARGETS,
+            hosts={"infra-2"},
             os=SimpleNamespace(update_window=None),
             managers=[SimpleNamespace(name=name) for name in MANAGERS],
             file_servers={"infra-1": "10.0.12.33"},
@@ -76,6 +77,12 @@ def test_one_that_does_not_come_back_is_the_last(did: list[str]) -> None:
 def test_a_dry_run_only_looks(did: list[str]) -> None:
     update.update("prod", Path(), ["infra-2"], print, security=False, dry_run=True)
     assert did == ["look at infra-2"]
+
+
+def test_a_dry_run_warns_that_a_reboot_stops_a_host_s_own_containers(did: list[str]) -> None:
+    said: list[str] = []
+    update.update("prod", Path(), WORKERS, said.append, security=False, dry_run=True)
+    assert ["containers" in line for line in said] == [False, True]
 
 
 def test_a_window_that_closes_lets_the_node_finish_and_names_the_rest(did: list[str]) -> None:
