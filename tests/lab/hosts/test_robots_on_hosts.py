@@ -103,6 +103,6 @@ def test_the_only_manager_leaves_and_the_others_work_on_unmanaged(robots):
     assert "Removing the last manager erases all current state" in robots.docker(FIRST, "swarm leave")
     robots.docker(FIRST, "swarm leave --force")
     for name in (FIRST, THIRD):
-        assert "This node is not a swarm manager" in robots.docker(name, "node ls")
+        assert robots.docker(name, "info -f {{.Swarm.ControlAvailable}}").strip() == "false"
     assert robots.docker(THIRD, "info -f {{.Swarm.LocalNodeState}}").strip() == "active"
     assert robots.docker(THIRD, "ps -q") == running

@@ -37,7 +37,8 @@ NO_KEY = (
     "Run `up`: it tries the previous key as well. For an older key run `proxmox-swarm unlock --stack NAME --key-from-stdin`. "
     "If the key is lost, raise `generation` of {} in the settings and run `up`: as long as the other managers have a "
     "majority, the node is removed and rebuilt; its data disk is kept. If it is an existing host, run "
-    "`docker node demote` for it on another manager, then `docker swarm leave --force` on it, then `up`."
+    "`docker node demote` for it on another manager; on the host, stop Docker, move /var/lib/docker/swarm aside and start "
+    "Docker; then run `up`."
 )
 
 
