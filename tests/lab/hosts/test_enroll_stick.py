@@ -198,7 +198,8 @@ def test_deleting_the_files_starts_afresh(fleet, stick):
 
 def test_a_stack_s_stick_admits_workers_and_revoking_it_causes_no_diff(fleet, desk):
     nodes = {"dora": fleet.entry("dora", role="manager"), "berta": fleet.entry("berta")}
-    fleet.declare(nodes=nodes, cluster={"rotate": {"worker": 1, "manager": 1}})
+    swarm = info(fleet, "dora")["Swarm"]["Cluster"]["ID"]
+    fleet.declare(nodes=nodes, cluster={"adopt": swarm, "rotate": {"worker": 1, "manager": 1}})
     fleet.command("up", "--yes")
     (desk / "stack").mkdir()
     enroll(fleet, "stick", str(desk / "stack"), "--stack", STACK)
