@@ -159,6 +159,8 @@ AREAS = {
     **dict.fromkeys(
         ["components/internal/host_admission", "providers/nodes/host_claim", "providers/swarm/departure"], HOSTS
     ),
+    **dict.fromkeys(["setup/hosts", "setup/host_stack", "cli/commands/hosts", "cli/host_keys", "host/ssh/scan"], HOSTS),
+    **dict.fromkeys(["host/prerequisites", "operations/host_checks", "runner/project_file"], HOSTS),
     **dict.fromkeys(["lab/bare_hosts", "lab/host_cli", "components/machines/existing_host"], HOSTS),
     **dict.fromkeys(
         [

@@ -6,16 +6,19 @@ import contextlib
 import os
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from proxmox_swarm.common import hints, run_id
 from proxmox_swarm.common.lab_directory import lab_directory
 from proxmox_swarm.runner.backend import has_backend, require_backend
 from proxmox_swarm.runner.environment import pulumi_home, use_environment, use_tools
 from proxmox_swarm.runner.project_file import require_optional
-from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import require_within_limits
 from proxmox_swarm.runner.virtualenv import require_virtualenv
+
+if TYPE_CHECKING:  # it loads the client of Proxmox VE's API, which takes a tenth of a second
+    from proxmox_swarm.runner.run import Say
 
 
 def enter_stack(stack: str) -> None:

@@ -19,9 +19,10 @@ def uses_proxmox(project: Path, stack: str) -> bool:
 
 
 def has_only_hosts(project: Path, stack: str) -> bool:
-    """Whether the settings have nodes and no ``proxmox`` section."""
+    """Whether the settings have a node with an address, and no ``proxmox`` section."""
     whole = _whole(project, stack)
-    return bool(whole.get("nodes")) and not whole.get("proxmox")
+    nodes = found.values() if isinstance(found := whole.get("nodes"), dict) else ()
+    return any(isinstance(node, dict) and "address" in node for node in nodes) and not whole.get("proxmox")
 
 
 def require_optional(project: Path, stack: str) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from proxmox_swarm.common import hints, manual
+from proxmox_swarm.common import default_stack, hints, manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.runner import project_file
@@ -61,10 +61,11 @@ def add_hosts(
         text = _new_text(proposal, cluster) if settings is None else _with_nodes(edit.read(file), proposal)
         _write(stack, file, text)
         say(f"written      {file}")
-    if project_file.make_optional(project, stack):
-        say("written      Pulumi.yaml: the sections proxmox and networks are optional now")
-    if settings is None or not proposal.entries:  # the latter finishes a run that was interrupted
-        _create(stack, say)
+    # A stack that exists on another machine must not get a second, empty state here.
+    if settings is None or not (settings.vms or stack in default_stack.real()):
+        prepare_stack(stack, say)
+    else:
+        _update_project(stack, say)
     say(f"next: `{hints.up(stack)}`")
 
 
@@ -85,13 +86,20 @@ def _require_unused(name: str, say: Say) -> None:
         )
 
 
-def _create(stack: str, say: Say) -> None:
+def prepare_stack(stack: str, say: Say) -> None:
+    """Give a stack of hosts what it lacks on this machine: backend, passphrase and state. Raises CommandError."""
+    _update_project(stack, say)
     if not has_backend(Path.cwd(), os.environ):
         make_backend(stack)
     if stack != hints.LAB and not hints.in_lab() and not (file := save_variables(stack, {})).stat().st_size:
         # Only a stack with such a file can be the default.
         file.write_text(f"# Variables of stack {stack}, as NAME=value\n")
     create_stack(stack, say)
+
+
+def _update_project(stack: str, say: Say) -> None:
+    if project_file.make_optional(Path.cwd(), stack):
+        say("written      Pulumi.yaml: the sections proxmox and networks are optional now")
 
 
 def _report(proposal: Proposal, settings: Settings | None, say: Say) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 from collections.abc import Sequence
@@ -19,10 +20,20 @@ from proxmox_swarm.proxmox.grants import USER, Change, changes, new_token
 from proxmox_swarm.proxmox.shell import Shell
 from proxmox_swarm.proxmox.survey import Survey, look_around
 from proxmox_swarm.runner.backend import create_stack, data_home, has_backend, make_backend
-from proxmox_swarm.runner.environment import has_proxmox_credentials, save_variables, use_environment
+from proxmox_swarm.runner.environment import environment_file, has_proxmox_credentials, save_variables, use_environment
+from proxmox_swarm.runner.project_file import has_only_hosts
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import SettingsError, load
-from proxmox_swarm.setup import cloud_image, credentials, endpoints, network, placement, proposal, ssh_access
+from proxmox_swarm.setup import (
+    cloud_image,
+    credentials,
+    endpoints,
+    host_stack,
+    network,
+    placement,
+    proposal,
+    ssh_access,
+)
 from proxmox_swarm.setup.answers import Answers, say
 from proxmox_swarm.setup.login import log_in
 from proxmox_swarm.setup.new_stack import first_stacks, has_own_settings
@@ -35,6 +46,9 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
             "the lab sets itself up: `make up`. For your own Proxmox VE: `proxmox-swarm setup --stack prod`"
         )
     given = Answers(answers)
+    if has_only_hosts(Path.cwd(), stack):
+        _without_proxmox(stack, given)
+        return
     _trust_as_before(stack)
     login = log_in(given, _known_host(stack))
     found = look_around(login.read)
@@ -58,7 +72,7 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
     for command in credentials.keychain_commands(stack, authorities):
         say(f"to do        let Pulumi trust the cluster's certificates: `{command}`")
     use_environment(stack, os.environ)
-    where = f"Keep Pulumi's state on this machine, under {data_home()}?"
+    where = _keep_state_here()
     if has_proxmox_credentials(os.environ) and not has_backend(Path.cwd(), os.environ) and given.agree(where):
         make_backend(stack)
     if has_backend(Path.cwd(), os.environ):
@@ -80,21 +94,30 @@ def _trust_as_before(stack: str) -> None:
 
 
 def _known_host(stack: str) -> str | None:
-    """The first endpoint in the stack's own settings. Raises CommandError for a stack without Proxmox VE."""
-    file = Path(f"Pulumi.{stack}.yaml")
-    if not has_own_settings(file):
-        return None
-    try:
-        declared = read_settings(Path.cwd(), stack).proxmox.endpoints
-    except CommandError:  # reported when the settings are used
-        return None
-    if not declared:
+    """The first endpoint in the stack's own settings."""
+    if has_own_settings(Path(f"Pulumi.{stack}.yaml")):
+        with contextlib.suppress(CommandError):  # reported when the settings are used
+            return next(iter(read_settings(Path.cwd(), stack).proxmox.endpoints), None)
+    return None
+
+
+def _without_proxmox(stack: str, given: Answers) -> None:
+    """A stack of existing hosts needs only a backend. Raises CommandError."""
+    read_settings(Path.cwd(), stack)
+    say(
+        f"settings     Pulumi.{stack}.yaml has only existing hosts. To add VMs: {manual.page('hosts#hosts-beside-vms')}"
+    )
+    use_environment(stack, os.environ)
+    if not (has_backend(Path.cwd(), os.environ) or given.agree(_keep_state_here())):
         raise CommandError(
-            f"stack {stack} has only existing hosts, and `setup` keeps {file} as it is. To add VMs, write the sections "
-            f"proxmox, networks and access there and run this again: {manual.page('hosts#hosts-beside-vms')}. "
-            f"To set this machine up for the stack as it is: {manual.page('hosts#another-workstation-and-ci')}"
+            f"nothing was written. Set PULUMI_BACKEND_URL in {environment_file(stack)}, then run this again"
         )
-    return declared[0]
+    host_stack.prepare_stack(stack, say)
+    say(f"next: `{hints.up(stack)}`")
+
+
+def _keep_state_here() -> str:
+    return f"Keep Pulumi's state on this machine, under {data_home()}?"
 
 
 def _settings_and_key(

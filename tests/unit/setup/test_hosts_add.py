@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import socket
 import subprocess
 from ipaddress import IPv4Network
@@ -217,6 +218,14 @@ def test_the_state_of_another_project_is_not_taken_over(site, monkeypatch):
     assert not FILE.exists()
 
 
+def test_a_stack_from_another_machine_gets_no_second_state(site):
+    site.added(address := site.host("a"))
+    shutil.rmtree(default_stack.config_home())
+    site.added(address)
+    assert list(site.added(site.host("b")).nodes) == ["a", "b"]
+    assert not default_stack.config_home().exists()
+
+
 def test_an_older_project_file_is_reported_and_fixed(site):
     address, project = site.host("a"), Path("Pulumi.yaml")
     site.added(address)
@@ -227,6 +236,16 @@ def test_an_older_project_file_is_reported_and_fixed(site):
     project_file.require_optional(Path.cwd(), "lab")
     site.added(address)
     assert project.read_text() == current
+
+
+def test_setup_gives_a_file_of_hosts_a_backend_and_asks_for_no_proxmox(site):
+    FILE.write_text(text := f"config:\n{site.add(site.host('a'), '--print', '--accept-new').stdout}")
+    Path("answers.yaml").write_text("{}")
+    Path("answers.yaml").chmod(0o600)
+    with mock.patch.dict("os.environ"):
+        result = CliRunner().invoke(app, ["setup", "--answers", "answers.yaml"])
+    assert result.exit_code == 0, result.exception
+    assert default_stack.set_up() == ["prod"] and FILE.read_text().startswith(text)
 
 
 @pytest.mark.parametrize("text", ["", "a b", "a:0", "a:70000", "::1", "-oProxy=x", "Root@a", "a@b@c", "A_=a", "1.2.3"])

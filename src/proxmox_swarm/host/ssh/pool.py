@@ -356,7 +356,8 @@ async def _open_at(
             f"logging in as {target.user}",
             target=where,
             cause=str(error) or "permission denied",
-            hint="Check that the key in PROXMOX_SWARM_SSH_KEY or ssh-agent belongs to a public key in swarm:access.",
+            hint="Check that the key in PROXMOX_SWARM_SSH_KEY or ssh-agent belongs to a public key in swarm:access, "
+            "or on an existing host to one in ~/.ssh/authorized_keys.",
         ) from error
     except (OSError, asyncssh.Error) as error:
         raise lost(target, error) from error
