@@ -112,3 +112,29 @@ def test_a_host_that_was_missed_or_restarted_is_located_again_after_a_login(serv
 def test_the_fingerprint_is_that_of_openssh(server):
     assert server.target().fingerprint == server.key.get_fingerprint()
     assert Target("a", "a.lab", "pi", "").fingerprint == ""
+
+
+def test_a_name_that_only_the_jump_host_resolves(server, dns, tmp_path, monkeypatch):
+    class Jump(asyncssh.SSHServer):
+        def connection_made(self, connection):
+            self.connection = connection
+
+        def connection_requested(self, host, port, *_):
+            return host == "ida.lab" and self.connection.forward_connection("127.0.0.1", port)
+
+    async def listen():
+        options = {"server_host_keys": [server.key], "authorized_client_keys": str(server.authorized)}
+        return await asyncssh.listen("127.0.0.1", 0, server_factory=Jump, **options)
+
+    jump = server._do(listen())
+    known = tmp_path / "home/.ssh/known_hosts"
+    known.parent.mkdir(parents=True)
+    known.write_text(f"[127.0.0.1]:{jump.get_port()} {server.target().host_key}\n")
+    monkeypatch.setenv("PROXMOX_SWARM_SSH_JUMP", f"me@127.0.0.1:{jump.get_port()}")
+    try:
+        assert locate(server.target(address="ida.lab")).address == OWN
+        with pytest.raises(Unreachable):
+            connect(server.target(address="otto.lab"), 5)
+        assert "asked" not in dns
+    finally:
+        server._loop.call_soon_threadsafe(jump.close)
