@@ -74,7 +74,7 @@ class SshAccess:
         return re.findall(r" inet6? ([0-9a-f.:]+)", listed.decode(errors="replace"))
 
     def leave_as_same_node(self, target: Target, root: str) -> None:  # noqa: D102
-        _leave_swarm(target, {"root": root})
+        _leave_swarm(target, {"root": root, "timeout": DOCKERD_TIMEOUT})
 
     def forget_node(self, target: Target, root: str) -> None:  # noqa: D102
         _leave_swarm(target, {"root": root, "forget": True})

@@ -16,7 +16,6 @@ from __future__ import annotations
 from contextlib import suppress
 
 from proxmox_swarm.common import manual
-from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import Json
@@ -50,7 +49,7 @@ def drift(access: Access, spec: MemberSpec, own: LocalSwarm | OperationError, no
 
 
 def repair(
-    swarm: Swarm, spec: MemberSpec, manager: Manager, node: Json, local: LocalSwarm, limit: Deadline
+    swarm: Swarm, spec: MemberSpec, manager: Manager, node: Json, local: LocalSwarm, timeout: float
 ) -> LocalSwarm:
     """Give a worker with a stale address its current one. Returns the engine's state afterwards.
 
@@ -65,7 +64,7 @@ def repair(
         )
     swarm.access.leave_as_same_node(spec.target, local.root)
     try:
-        return join_request.join(swarm, spec, manager, limit)[1]
+        return join_request.join(swarm, spec, manager, swarm.deadline(timeout))[1]
     except OperationError:
         # The next run removes the node and joins as a new one, which this certificate would prevent.
         with suppress(OperationError):

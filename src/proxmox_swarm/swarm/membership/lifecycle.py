@@ -71,7 +71,7 @@ def reconcile(
                 local = _await_engine(engine, limit, limit)
             manager, node = known
             if local.state == "active" and not half_demoted(manager, node, swarm.clock):
-                local = addresses.repair(swarm, spec, manager, node, local, swarm.deadline(join_timeout))
+                local = addresses.repair(swarm, spec, manager, node, local, join_timeout)
                 join_request.require_declared_address(spec, local)
                 hostname.put_back(swarm.access, spec, local)
                 manager = _reconcile_role(swarm, spec, manager, node, local, role_timeout, former_id, retiring)
