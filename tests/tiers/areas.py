@@ -96,7 +96,17 @@ AREAS = {
     **dict.fromkeys(["cli/commands/recovery", "operations/recovery/"], RECOVERY_COMMANDS),
     **dict.fromkeys(["cli/commands/stacks", "operations/stacks/"], STACK_COMMANDS),
     **dict.fromkeys(["cli/commands/new", "cli/commands/setup", "setup/"], SETUP),
-    **dict.fromkeys(["enroll/", "enroll/on_host/", "operations/enroll/", "cli/commands/enroll"], HOSTS),
+    **dict.fromkeys(
+        [
+            "enroll/",
+            "enroll/on_host/",
+            "operations/enroll/",
+            "cli/commands/enroll",
+            "cli/enroll_",
+            "setup/enrolled_hosts",
+        ],
+        HOSTS,
+    ),
     "common/": JOURNEYS,
     "project/": ["lab/up/test_first_up", "lab/recovery/test_status*"],
     "operations/import_settings": ["lab/nodes/test_import_running_swarm"],
