@@ -28,6 +28,17 @@ def test_a_host_holds_the_virtual_ip_with_its_own_prefix(fleet):
     until(lambda: any(f"{VIRTUAL}/24" in fleet.ssh(name, "ip -4 address") for name in ADDRESS), 30, "a holder")
 
 
+def test_commands_and_hooks_need_no_proxmox(fleet):
+    declare(fleet, *ADDRESS, cluster={"virtualIp": {"address": VIRTUAL}, "hooks": {"afterJoin": "touch /run/joined"}})
+    fleet.command("up", "--yes")
+    assert [fleet.ssh(name, "ls /run/joined") for name in ADDRESS] == ["/run/joined\n"] * 2
+    for words in (("repair",), ("unlock",), ("rebalance", "--dry-run"), ("drift",)):
+        fleet.command(*words)
+    for words in (("start", "berta"), ("forget-host", "berta")):
+        refused = fleet.command(*words, check=False)
+        assert refused.returncode != 0 and "berta" in refused.stderr and "Traceback" not in refused.stderr
+
+
 def test_a_lost_quorum_is_recovered_once_the_other_host_is_confirmed_off(fleet, tmp_path):
     fleet.ssh("anton", "echo kept | docker config create mark -")
     fleet.hosts.stop("berta", cut=True)
@@ -45,7 +56,7 @@ def test_a_lost_quorum_is_recovered_once_the_other_host_is_confirmed_off(fleet, 
 
 def test_a_backup_is_restored_on_a_reinstalled_host_with_a_new_key(fleet, tmp_path):
     backup = str(tmp_path / "swarm.backup")
-    fleet.command("backup", "--to", backup, "--allow-quorum-loss")
+    fleet.command("backup", "--to", backup)
     swarm_id = fleet.ssh("anton", "docker info -f {{.Swarm.Cluster.ID}}")
     fleet.hosts.remove("anton")
     fleet.add({"anton": ADDRESS["anton"]})
