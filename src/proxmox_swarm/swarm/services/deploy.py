@@ -109,6 +109,8 @@ def outcome_of(status: ServiceStatus) -> str:
     """The state of a service that has converged, in a word or two."""
     if status.running and not status.is_job:
         return "running"
+    if status.awaits:
+        return "waiting for an offline worker"
     if not status.wanted:
         return "without tasks"
     if not status.whole:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from proxmox_swarm.swarm.services.deploy import outcome_of
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, error_of, judge
 from proxmox_swarm.swarm.services.rollout.lifetime import seen_running
 from tests import golden
@@ -299,3 +300,4 @@ def test_only_tasks_that_an_offline_worker_would_take_may_wait(constraints, labe
     listed = [task(state, "a" * (state == "running"), slot) for slot, state in enumerate(tasks, 1)]
     status = judged(web, *listed, nodes=[node("a"), node("ida", "down", **labels)])
     assert (status.awaits, status.whole) == (awaits, bool(awaits))
+    assert outcome_of(status) != "completed"
