@@ -162,6 +162,7 @@ AREAS = {
     "host/remote/system_update": PACKAGES,
     "host/remote/features/virtual_ip": VIRTUAL_IP,
     "host/remote/volume_data": ["lab/stacks/test_volume_*"],
+    **dict.fromkeys(["host/presence", "components/internal/offline", "providers/support/offline"], HOSTS),
     "host/ssh/": ["lab/nodes/test_node_unreachable", "lab/up/test_first_up"],
     "host/system_update": PACKAGES,
     "lab/": [*LAB, *JOURNEYS],
