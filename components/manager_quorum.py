@@ -49,8 +49,7 @@ class ManagerQuorum(MemberGroup):
     ) -> None:
         super().__init__(QUORUM_TYPE, name, opts)
         self._declared, self._managers = settings, managers
-        protect = any(machine_for(settings, node).protected for node in settings.managers)
-        self._protect_hosts = protect and any(machine_for(settings, node).shared for node in settings.nodes.values())
+        self._protect_swarm = any(machine_for(settings, node).protected for node in settings.managers)
         wanted = settings.cluster
         declared = wanted.plain()
         self.cluster = Cluster(
@@ -61,7 +60,7 @@ class ManagerQuorum(MemberGroup):
             data_path_port=wanted.data_path_port,
             data_path={node.name: at for node in settings.managers if (at := node.data_path_address(wanted.data_path))},
             join_timeout=settings.deadlines.join,
-            opts=pulumi.ResourceOptions(parent=self, depends_on=list(ready), protect=protect),
+            opts=pulumi.ResourceOptions(parent=self, depends_on=list(ready), protect=self._protect_swarm),
         )
         self.cluster_id = self.cluster.cluster_id
         self.autolock = Autolock(
@@ -131,8 +130,8 @@ class ManagerQuorum(MemberGroup):
                 depends_on=list(after),
                 deleted_with=self.cluster,
                 ignore_changes=["generation"] if postponed else None,
-                # Without a preview, a destroy runs until it meets a protected resource. This one precedes the hosts' leaving.
-                protect=self._protect_hosts or None,
+                # `destroy --skip-preview` spares only what a protected resource depends on: here, every node.
+                protect=self._protect_swarm or None,
             ),
         )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -29,6 +30,8 @@ PREVIEW = "preview"
 ADDED = ("SavedState", "RestoredState", "Volumes")
 #: An input that a service no longer has or compares: ``Volumes`` has it now.
 MOVED = ('volumes: "keep" → null', 'volumes: "remove" → null')
+#: A protected stack's last resource is protected too, so that a destroy without a preview deletes no node.
+PROTECTED = r"CaRotation ca protect: \w+ → true"
 
 
 def recorded(name: str) -> Any:
@@ -74,6 +77,7 @@ def changes(old: Mapping[str, Any], new: Run) -> list[str]:
         # One more that is ignored changes nothing; one less may.
         forgotten = sorted(set(was["ignoreChanges"]) - set(now[urn]["ignoreChanges"]))
         found += [f"{name_of(urn)} ignores {place} no more" for place in forgotten]
+    found = [change for change in found if not re.fullmatch(PROTECTED, change)]
     # Whoever reads outputs misses none where there is one more.
     return found + [f"output {place}" for place in differences(old["outputs"], _known(old["outputs"], new.outputs))]
 

@@ -41,7 +41,7 @@ def names(graph: Graph, *kinds: str) -> set[str]:
 def test_claims_data_holders_and_the_cluster_are_protected_and_nothing_else(graph: Callable[[], Graph]) -> None:
     built = graph()
     holders = {f"VmLegacy {node}-data" for node in DATA_NODES}
-    assert having(built, lambda r: r.protect) == names(built, "Claim") | holders | {"Cluster managers"}
+    assert having(built, lambda r: r.protect) == names(built, "Claim") | holders | {"Cluster managers", "CaRotation ca"}
 
 
 def test_without_protection_nothing_is_protected() -> None:
