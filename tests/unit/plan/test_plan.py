@@ -231,6 +231,8 @@ SILENT = {
         "SavedState",
         "RestoredState",
         "Volumes",
+        "HostClaim",
+        "Departure",
     )
 }
 

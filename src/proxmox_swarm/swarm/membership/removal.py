@@ -77,7 +77,7 @@ def remove(
 
 
 def membership(swarm: Swarm, target: Target) -> str | None:
-    """The node id of an engine that is in this swarm, "" if it does not know its id; None if it is not, or does not answer."""
+    """The node id of an engine in this swarm, "" if it does not know its id; None for any other or a silent engine."""
     local = get_local_swarm_info(swarm.access, target)
     if local is None or local.state == "inactive":
         return None
