@@ -10,7 +10,6 @@ from proxmox_swarm.compose.capacity import published
 from proxmox_swarm.providers.nodes.firewall import Firewall
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import AnyNode
-from proxmox_swarm.settings.schema.firewall import ANYONE
 from proxmox_swarm.swarm.engine.api import Json
 
 if TYPE_CHECKING:
@@ -32,18 +31,16 @@ def before_join(node: SwarmNode, after: Resources) -> Resources:
         data_path_port=settings.cluster.data_path_port,
         shared_address=settings.cluster.virtual_ip is not None,
         files=bool(settings.glusterfs) or None,
-        existing_host=node.name in settings.hosts or None,
+        existing_host=node.machine.shared or None,
     )
     return [own, *node.machine.firewall([*after, own])]
 
 
 def open_on(wanted: schema.Firewall, node: AnyNode) -> dict[str, list[str]]:
-    """What is open on one node. Without declared interfaces it may need DHCP for its address, and mDNS for its name."""
+    """What is open on one node. Without declared interfaces it may need DHCP for its address."""
     found = wanted.open_with(node.port)
     if not node.nics:
         found["68/udp"] = ["0.0.0.0/0"]
-    if node.address.endswith(".local"):
-        found["5353/udp"] = list(ANYONE)
     return found
 
 

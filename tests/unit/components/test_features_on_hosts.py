@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.components.features.firewall import open_on
 from proxmox_swarm.components.internal.recorded import OURS, Recorded
 from proxmox_swarm.components.internal.workloads.volumes import _wiped
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
@@ -21,12 +20,6 @@ def test_the_firewall_opens_each_host_s_own_ssh_port_and_its_dhcp_client():
     assert set(anton["open"]) == {"ping", "22/tcp", "68/udp"}
     assert set(ida["open"]) == {"ping", "2222/tcp", "68/udp"}
     assert (ida["open"]["2222/tcp"], ida["existing_host"]) == (["192.168.1.0/24"], True)
-
-
-def test_a_host_that_is_found_by_mdns_goes_on_answering_it():
-    settings = only_hosts(nodes={"ida": host("ida.local")})
-    firewall = only_hosts(os={"firewall": {}}).os.firewall
-    assert ["5353/udp" in open_on(firewall, node) for node in settings.nodes.values()] == [False, True]
 
 
 def test_a_host_finds_the_prefix_of_the_virtual_ip_itself():
