@@ -17,6 +17,7 @@ from proxmox_swarm.lab.pve.hosts.reports import report
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.proxmox.api import client
 from proxmox_swarm.settings import load, read_stack_file
+from proxmox_swarm.settings.parse import NO_PROXMOX
 from proxmox_swarm.settings.run_options import RunOptions
 from tests.unit.components import graph
 from tests.unit.lab.pve.support import Cluster
@@ -284,3 +285,8 @@ def test_the_program_refuses_before_it_registers_anything(monkeypatch):
     with pytest.raises(pulumi.RunError, match=f"--remove {WITH_DISK}-data"):
         graph.run_main({**config, "swarm:nodes": json.dumps(nodes), "swarm:stacks": "{}"}, preview=True)
     assert registered == []
+
+
+def test_vms_in_the_state_need_the_proxmox_section():
+    with pytest.raises(client.ProxmoxError, match=r"swarm:proxmox\b(?!\.)"):
+        client.open_client(NO_PROXMOX)

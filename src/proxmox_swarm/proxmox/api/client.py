@@ -337,4 +337,9 @@ class ApiSettings(Protocol):
 
 def open_client(api: ApiSettings) -> Client:
     """Connect to the Proxmox VE cluster of a stack. Raises ProxmoxError."""
+    if not api.endpoints:
+        raise ProxmoxError(
+            "the stack has VMs, and its settings have no swarm:proxmox section. Restore it, and keep it until an `up` or "
+            "a `destroy` has deleted the last VM"
+        )
     return Client(api.endpoints, insecure=api.insecure)
