@@ -67,7 +67,7 @@ class HostStateProvider(Provider[State]):
 
     def watching(self, _olds: State, news: State) -> Iterable[str]:
         """An engine that is to be replaced is declared for as long as it is there."""
-        watched = (*self.watched, "host_key") if news.get("shared") else self.watched
+        watched = (*self.watched, "host_key", "user") if news.get("shared") else self.watched
         return (*watched, "replaced_engine") if news.get("replaced_engine") else watched
 
     def check(self, olds: State, news: State) -> CheckResult:

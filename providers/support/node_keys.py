@@ -41,7 +41,8 @@ def announce(olds: Props, news: Props, *, rebuilt: bool = False) -> bool:
 
     It also does for a newly declared key that it has already: the key must be recorded, to report later that it stays.
     """
-    if not news.get("keys"):  # a refresh compares with the recorded inputs, and earlier versions had no keys there
+    # A refresh compares with the recorded inputs, and earlier versions had no keys there. An existing host may have none.
+    if not news.get("keys") and not (news.get("shared") and olds.get(AUTHORIZED)):
         return False
     if news.get("adopted") and olds.get(AUTHORIZED) is None:
         say(news["node"], f"{PREFIX}s to add if missing: {public_keys.named(news['keys'])}")
@@ -69,9 +70,12 @@ def apply(ssh: Connection, props: Props) -> dict[str, Any]:
     """Add and revoke keys, and return the outputs. Raises HostError."""
     from proxmox_swarm.host import authorized_keys
 
-    if not props.get("keys"):
+    shared = bool(props.get("shared"))
+    if not props.get("keys") and not shared:
         return {}
-    before, now = authorized_keys.apply(ssh, props["keys"], ours=_first(props), cloud_init=not props.get("adopted"))
+    before, now = authorized_keys.apply(
+        ssh, props["keys"], ours=_first(props), cloud_init=not props.get("adopted"), only_here=shared
+    )
     for line in public_keys.change(props["keys"], found=fingerprints(before.found), ours=now.ours).lines(done=True):
         say(props["node"], line)
     return _outputs(now)

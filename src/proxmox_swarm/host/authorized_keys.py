@@ -28,15 +28,17 @@ def observe(conn: Connection, *, ours: Sequence[str], cloud_init: bool) -> Autho
 
 
 def apply(
-    conn: Connection, keys: Sequence[str], *, ours: Sequence[str], cloud_init: bool
+    conn: Connection, keys: Sequence[str], *, ours: Sequence[str], cloud_init: bool, only_here: bool = False
 ) -> tuple[Authorized, Authorized]:
     """Authorize ``keys`` and no other key of ours. Returns what the node had before, and what it has now.
+
+    With ``only_here``, the keys that we added to other accounts of the node are revoked.
 
     If a new login fails afterwards, the revoked keys are put back over the open connection and AuthenticationFailed is
     raised. Otherwise raises HostError.
     """
     args = {"ours": list(ours), "cloud_init": cloud_init}
-    result = _run(conn, {**args, "keys": list(keys)})
+    result = _run(conn, {**args, "keys": list(keys), **({"only_here": True} if only_here else {})})
     before = _authorized({**result, "found": result["before"]})
     if result["removed"]:
         try:

@@ -15,6 +15,8 @@ from proxmox_swarm.host import authorized_keys, public_keys
 from proxmox_swarm.host.remote import authorized_keys as remote
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.providers.nodes.host_state import HostStateProvider
+from proxmox_swarm.providers.support import node_keys
 
 SSH = Connection(Target("app-2", "10.0.4.2", "ops", "ssh-ed25519 AAAA"))
 
@@ -121,3 +123,29 @@ def test_the_fingerprint_is_that_of_ssh_keygen(file):
 
 def test_a_comment_cannot_control_the_terminal():
     assert public_keys.named([f"{ANNA}\x1b[2J\nnext"]).isprintable()
+
+
+SHARED = {"node": "ida", "user": "ops", "host_key": "key", "adopted": True, "shared": True}
+
+
+def test_the_last_declared_key_of_an_existing_host_is_revoked(file):
+    olds = {**SHARED, "keys": [BEN], **node_keys.apply(SSH, {**SHARED, "keys": [BEN]})}
+    news = {**SHARED, "keys": []}
+    assert node_keys.announce(olds, news)
+    olds = {**news, **node_keys.apply(SSH, news)}
+    assert file.read_text() == f"{ANNA}\n"
+    assert not node_keys.announce(olds, news)
+
+
+@pytest.mark.parametrize("deleted", [False, True])
+def test_keys_follow_an_existing_host_to_its_new_user(file, tmp_path, monkeypatch, deleted):
+    node_keys.apply(SSH, {**SHARED, "keys": [BEN]})
+    (home := tmp_path / "admin").mkdir()
+    accounts = {"admin": SimpleNamespace(**{**vars(pwd.getpwnam("ops")), "pw_dir": str(home)})}
+    accounts |= {} if deleted else {"ops": pwd.getpwnam("ops")}
+    monkeypatch.setattr(pwd, "getpwnam", accounts.__getitem__)
+    news = {**SHARED, "user": "admin", "keys": [BEN]}
+    assert "user" in HostStateProvider().watching(SHARED, news)
+    node_keys.apply(Connection(Target("ida", "10.0.4.2", "admin", "key")), news)
+    assert (home / ".ssh/authorized_keys").read_text() == f"{BEN}\n"
+    assert deleted or file.read_text() == f"{ANNA}\n"

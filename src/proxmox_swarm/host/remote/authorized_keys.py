@@ -1,7 +1,8 @@
 """Read, and where asked change, an account's ``~/.ssh/authorized_keys``. Runs as root.
 
 ``args``: ``user``; ``ours``, keys known to come from us; ``cloud_init``, whether the machine's user-data is ours, and so
-the keys in it. For a change, ``keys``: the lines that must be there. Any other key of ours is removed.
+the keys in it. For a change, ``keys``: the lines that must be there. Any other key of ours is removed; with
+``only_here``, also from the other accounts.
 
 Result: the keys in the file ``before`` and ``found`` now, ``ours`` (every key that we ever put there) and ``removed``
 (whole lines); or, alone, ``refused`` with the reason.
@@ -111,6 +112,9 @@ def reconcile(args: dict[str, Any]) -> dict[str, Any]:
             with suppress(FileExistsError):
                 path.parent.mkdir(mode=0o700)
             write(path, "".join(f"{line}\n" for line in lines))
+    for former in record.keys() - {args["user"]} if args.get("only_here") else ():
+        with suppress(KeyError):  # the account was deleted
+            reconcile({"user": former, "keys": [], "ours": [], "cloud_init": False})
     now = list(by_data(lines).values())
     return {"before": list(found.values()), "found": now, "ours": list(ours.values()), "removed": removed}
 
