@@ -33,7 +33,7 @@ async def check(
     problems = await vms.names_and_hosts(settings, recorded, run.excluded, endpoint)
     # A renamed host looks like a move of everything on it, so its advice comes alone.
     problems = problems or [*vms.moved_data_disks(settings, recorded), *_swapped_managers(settings, recorded)]
-    problems = problems or await host_admission.problems(settings, recorded)
+    problems = problems or await host_admission.problems(settings, recorded, run.excluded)
     if not problems and not run.prepared:
         problems = [*vms.protected(settings, recorded), *vms.abandoned_rebuilds(settings, recorded)]
     if planned is not None:

@@ -7,7 +7,7 @@ skipped, because a preview may have no SSH key; its ``HostClaim`` checks it agai
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 
 import pulumi
 
@@ -26,13 +26,15 @@ def own_swarms(settings: Settings, swarm_id: str) -> list[str]:
     return [found] if (found := swarm_id or settings.cluster.adopt) else []
 
 
-async def problems(settings: Settings, recorded: Recorded) -> list[str]:
+async def problems(settings: Settings, recorded: Recorded, excluded: Container[str] = ()) -> list[str]:
     """Warn about what a join cannot apply yet, and return the reasons to refuse the run."""
     if found := list(_changed_identities(settings, recorded)):
         return found
     claims, states = recorded.of("HostClaim"), recorded.of("HostState")
     checks = []
     for name, node in settings.hosts.items():
+        if name in excluded:
+            continue
         claim = claims.get(name)
         if claim is None or claim["host_key"] != node.host_key:
             checks.append(asyncio.to_thread(_check, settings, node, own_swarms(settings, recorded.swarm_id)))
@@ -68,14 +70,17 @@ def _changed_identities(settings: Settings, recorded: Recorded) -> Iterator[str]
 
 
 def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> tuple[list[str], list[str]]:
-    """The refusals and the warnings for one host."""
+    """The refusals and the warnings for one host. ``swarms`` is None for one that was admitted before."""
     from proxmox_swarm.host.claim import HostRefused
     from proxmox_swarm.host.ssh.connection import connect
     from proxmox_swarm.swarm.membership import admission
 
     host = Target(node.name, node.address, node.user, node.host_key, node.port, node.may_be_offline)
     try:
-        return [], admission.admit(connect(host, CONNECT_TIMEOUT), settings.docker.daemon, swarms)
+        ssh, daemon = connect(host, CONNECT_TIMEOUT), settings.docker.daemon
+        if swarms is None:
+            return [], admission.check_daemon(ssh, daemon)
+        return [], admission.admit(ssh, daemon, swarms, settings.marker)
     except HostRefused as error:
         return [str(error).rstrip(".")], []
     except HostError:

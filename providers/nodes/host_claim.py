@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pulumi
-from pulumi.dynamic import CreateResult, Resource, UpdateResult
+from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import OperationError, Unreachable
+from proxmox_swarm.providers.support import logins
 from proxmox_swarm.providers.support.base import Address, OnNode, Provider, log_in, say, target
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
@@ -16,6 +17,7 @@ from proxmox_swarm.providers.workarounds.wire_values import plain
 class State(OnNode[str]):
     """``swarms`` are the ids of the swarms that the host may be in already. ``daemon`` are the declared keys."""
 
+    stack: str
     swarms: list[str]
     daemon: dict[str, Any]
     timeout: int
@@ -25,6 +27,11 @@ class HostClaimProvider(Provider[State]):
     """Everything else on the host depends on this resource, so it is created first and deleted last."""
 
     watched = ("host_key", "may_be_offline")
+
+    def check(self, _olds: State, news: State) -> CheckResult:
+        """Remember the host's login for this run's deletes."""
+        logins.declare(news)
+        return CheckResult({**news}, [])
 
     def create(self, props: State) -> CreateResult:
         """Refuse a host that cannot join. Otherwise record how it is."""
@@ -61,8 +68,8 @@ def _claim(props: State) -> None:
     from proxmox_swarm.swarm.membership import admission
 
     with connection.wait_for_ssh(target(props), props["timeout"]) as ssh:
-        admission.admit(ssh, plain(props.get("daemon")) or {}, list(props.get("swarms") or ()))
-        claim.record(ssh)
+        admission.admit(ssh, plain(props.get("daemon")) or {}, list(props.get("swarms") or ()), props["stack"])
+        claim.record(ssh, props["stack"])
 
 
 class HostClaim(Resource, module="swarm", name="HostClaim"):
@@ -73,11 +80,11 @@ class HostClaim(Resource, module="swarm", name="HostClaim"):
         name: str,
         at: Address,
         *,
+        stack: str,
         swarms: list[str],
         daemon: dict[str, Any],
         timeout: int,
         opts: pulumi.ResourceOptions,
     ) -> None:
-        super().__init__(
-            HostClaimProvider(), name, {**at, "swarms": swarms, "daemon": daemon, "timeout": timeout}, opts
-        )
+        props = {**at, "stack": stack, "swarms": swarms, "daemon": daemon, "timeout": timeout}
+        super().__init__(HostClaimProvider(), name, props, opts)

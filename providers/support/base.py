@@ -104,6 +104,8 @@ class Provider(_Base, Generic[P]):  # type: ignore[misc]
         cls.diff = logins.diffing(cls, cls.diff)  # type: ignore[method-assign]
         if "update" in vars(cls):
             cls.update = logins.updating(cls.update)  # type: ignore[method-assign]
+        if "delete" in vars(cls):
+            cls.delete = logins.deleting(cls.delete)  # type: ignore[method-assign]
         for name in ("check", "diff", "create", "read", "update", "delete"):
             if name in vars(cls):
                 setattr(cls, name, _loading(vars(cls)[name]))

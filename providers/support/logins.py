@@ -2,6 +2,7 @@
 
 Refresh and delete get only a resource's outputs, and Pulumi keeps those when a diff finds no change. So another login to
 the same node is a change of every resource that records it. Where it is the only one, the update just records it.
+A resource that is deleted in the same run gets no update, so its delete is given the declared logins.
 """
 
 from __future__ import annotations
@@ -24,6 +25,13 @@ _LISTS = ("managers", "nodes", "servers")
 
 #: The updates whose diff found nothing else. Pulumi sends both calls to the same process.
 _only_logins: set[bytes] = set()
+#: The login of each existing host that this run declares, by node.
+_declared: dict[str, Props] = {}
+
+
+def declare(props: Props) -> None:
+    """Record a host's login. Pulumi checks the declared resources before it deletes the others."""
+    _declared[props["node"]] = {key: props.get(key) for key in _LOGIN}
 
 
 def changed(olds: Props, news: Props) -> list[str]:
@@ -61,6 +69,22 @@ def updating(update: Callable[..., UpdateResult]) -> Callable[..., UpdateResult]
         return update(self, id_, olds, news)
 
     return call
+
+
+def deleting(delete: Callable[..., None]) -> Callable[..., None]:
+    """Wrap a provider's ``delete``, so that it logs in as declared now."""
+
+    @functools.wraps(delete)
+    def call(self: Any, id_: str, props: Props) -> None:
+        lists = {key: [*map(_as_declared, props[key])] for key in _LISTS if isinstance(props.get(key), list)}
+        return delete(self, id_, self.load({**_as_declared(props), **lists}))
+
+    return call
+
+
+def _as_declared(entry: Any) -> Any:
+    is_host = isinstance(entry, Mapping) and entry.get(PORT)
+    return {**entry, **_declared.get(entry["node"], {})} if is_host else entry
 
 
 def _differing(old: Props, new: Props) -> list[str]:

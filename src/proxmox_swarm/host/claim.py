@@ -18,6 +18,8 @@ OLDEST_PYTHON = (3, 9)
 #: Swarm jobs and the capabilities of services need API 1.41.
 OLDEST_ENGINE = (20, 10)
 TIMEOUT = 60.0
+#: The file on a host that names its stack.
+STACK_FILE = "/var/lib/proxmox-swarm/stack"
 _FILES = (files.DAEMON, files.RESOLVED, files.APT, files.SYSCTL, files.MODULES)
 _FOLDERS = (
     *(str(PurePosixPath(file).parent) for file in _FILES),
@@ -33,7 +35,10 @@ class HostRefused(HostError):
 
 @dataclass(frozen=True)
 class Found:
-    """What a host has. ``info`` is a part of the engine's ``GET /info``; ``containers`` are the host's own."""
+    """What a host has. ``info`` is a part of the engine's ``GET /info``; ``containers`` are the host's own.
+
+    ``stack`` is the marker of the stack that has the host, if one has.
+    """
 
     systemd: bool
     system: str
@@ -42,6 +47,7 @@ class Found:
     daemon: object
     info: dict[str, Any]
     containers: list[str]
+    stack: str = ""
 
     def restart_keys(self, declared: Mapping[str, object]) -> list[str]:
         """The declared keys of daemon.json that the running engine takes over only when it restarts."""
@@ -58,16 +64,25 @@ def inspect(conn: Connection) -> Found:
         raise
     if tuple(found["python"]) < OLDEST_PYTHON:
         _require_tools(conn)
-    plain = (found[key] for key in ("systemd", "system", "installable", "engine"))
-    systemd, system, installable, engine = plain
+    plain = {key: found[key] for key in ("systemd", "system", "installable", "engine", "stack")}
     daemon = files.read_daemon(found["daemon"])
-    return Found(systemd, system, installable, engine, daemon, found.get("info", {}), found.get("containers", []))
+    return Found(**plain, daemon=daemon, info=found.get("info", {}), containers=found.get("containers", []))
 
 
-def require_usable(conn: Connection, found: Found, daemon: Mapping[str, object]) -> None:
-    """Raise HostRefused if the host cannot be a node with these keys of daemon.json."""
-    for cause, fix in _obstacles(found, daemon):
+def require_usable(conn: Connection, found: Found, stack: str) -> None:
+    """Raise HostRefused if the host cannot be a node of this stack."""
+    for cause, fix in _obstacles(found, stack):
         raise refused(conn, cause, fix)
+
+
+def require_same_storage(conn: Connection, found: Found, daemon: Mapping[str, object]) -> None:
+    """Raise HostRefused if these keys of daemon.json would hide the engine's data."""
+    if found.engine != "none" and (keys := _storage_changes(found, daemon)):
+        raise refused(
+            conn,
+            f"docker.daemon would change {', '.join(keys)}, and the engine would no longer find its containers and images",
+            f"Remove that from swarm:docker.daemon, or move the data and set the same in {files.DAEMON} yourself",
+        )
 
 
 def refused(conn: Connection, cause: str, fix: str) -> HostRefused:
@@ -75,9 +90,9 @@ def refused(conn: Connection, cause: str, fix: str) -> HostRefused:
     return HostRefused("checking the host", target=str(conn.target), cause=cause, hint=f"{fix}.")
 
 
-def record(conn: Connection) -> None:
-    """Note on the host how it is, before the first change. Raises HostError."""
-    args = {"step": "record", "folders": _FOLDERS}
+def record(conn: Connection, stack: str) -> None:
+    """Note on the host which stack has it and how it is, before the first change. Raises HostError."""
+    args = {"step": "record", "folders": _FOLDERS, "stack": stack}
     run_script(conn, "host_claim", args, what="recording the host's settings", timeout=TIMEOUT)
 
 
@@ -87,7 +102,7 @@ def release(conn: Connection, *, timeout: float) -> list[str]:
     if keys := state.apply(conn, state.HostSpec({}, (), (), None, shared=True)).get(state.DEFERRED):
         stays.append(f"{', '.join(keys)} in the running dockerd, until its next restart")
     try:
-        authorized_keys.apply(conn, [], ours=(), cloud_init=False)
+        authorized_keys.apply(conn, [], ours=(), cloud_init=False, only_here=True)
     except HostError as error:
         stays.append(f"the SSH keys of access.keys ({error.cause.splitlines()[0]})")
     args = {"step": "release", "timeout": timeout}
@@ -107,9 +122,14 @@ def _require_tools(conn: Connection) -> None:
         raise refused(conn, f"it has no python3 of version {version} or newer", "Install the package python3")
 
 
-def _obstacles(found: Found, daemon: Mapping[str, object]) -> Iterator[tuple[str, str]]:
+def _obstacles(found: Found, stack: str) -> Iterator[tuple[str, str]]:
     """Each reason that the host cannot be a node, with its fix."""
     replace = "Move its containers to Docker's own packages, or remove it: `up` then installs Docker"
+    if found.stack not in ("", stack):
+        yield (
+            f"it is a node of the stack {found.stack}",
+            f"Remove it from that stack and run `up` there. If that stack no longer has it, delete {STACK_FILE} on the host",
+        )
     if not found.systemd:
         yield "it does not run systemd", "Use a system with systemd"
     if not isinstance(found.daemon, dict):
@@ -118,6 +138,11 @@ def _obstacles(found: Found, daemon: Mapping[str, object]) -> Iterator[tuple[str
         yield "its Docker is a snap, which has another daemon.json and cannot mount most host paths", replace
     if found.engine == "other":
         yield "/var/run/docker.sock is served by another program than dockerd, such as Podman", replace
+    if found.engine == "containerd":
+        yield (
+            "it runs containerd without Docker, and Docker's packages would replace or restart it",
+            "Install Docker Engine yourself, or remove containerd",
+        )
     if found.engine == "stopped":
         yield (
             "the system's dockerd does not run (rootless Docker cannot be used: it has no overlay networks)",
@@ -135,19 +160,14 @@ def _obstacles(found: Found, daemon: Mapping[str, object]) -> Iterator[tuple[str
             "its engine has live-restore, which Swarm does not support",
             f'Set "live-restore": false in {files.DAEMON} and run `systemctl reload docker`, which stops no container',
         )
-    if keys := _storage_changes(found, daemon):
-        yield (
-            f"docker.daemon would change {', '.join(keys)}, and the engine would no longer find its containers and images",
-            f"Remove that from swarm:docker.daemon, or move the data and set the same in {files.DAEMON} yourself",
-        )
 
 
 def _storage_changes(found: Found, daemon: Mapping[str, object]) -> list[str]:
     """The declared keys that change where, or how, the engine stores its data."""
     own = found.daemon if isinstance(found.daemon, dict) else {}
+    driver = found.info.get("Driver")  # unknown while the engine is stopped
     now = {
-        "data-root": own.get("data-root", found.info["DockerRootDir"]),
-        "storage-driver": own.get("storage-driver", found.info["Driver"]),
+        "storage-driver": own.get("storage-driver", driver),
         "userns-remap": own.get("userns-remap", ""),
     }
     keys = [key for key, value in now.items() if daemon.get(key, value) != value]
@@ -155,6 +175,6 @@ def _storage_changes(found: Found, daemon: Mapping[str, object]) -> list[str]:
     if isinstance(features := daemon.get("features"), Mapping):
         before = (own.get("features") or {}).get(snapshotter)
         # With containerd's image store the engine reports the snapshotter, overlayfs, as its driver.
-        if features.get(snapshotter) not in (before, found.info["Driver"] == "overlayfs" if before is None else before):
+        if features.get(snapshotter) not in (before, driver == "overlayfs" if before is None else before):
             keys.append(f"features.{snapshotter}")
     return keys

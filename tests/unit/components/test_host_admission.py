@@ -52,17 +52,18 @@ def claim_of(node, **changes):
         ({"engine": "snap"}, {}, "snap"),
         ({"engine": "stopped"}, {}, "rootless"),
         ({"engine": "other"}, {}, "Podman"),
+        ({"engine": "containerd"}, {}, "containerd"),
         ({"engine": "none", "installable": False}, {}, "trixie"),
         ({"systemd": False}, {}, "systemd"),
         ({"daemon": "{"}, {}, "daemon.json"),
-        ({}, {"data-root": "/srv"}, "data-root"),
+        ({}, {"storage-driver": "zfs"}, "storage-driver"),
         ({}, {"features": {"containerd-snapshotter": True}}, "containerd-snapshotter"),
     ],
 )
 def test_what_cannot_work_is_refused(monkeypatch, changes, daemon, named):
     has(monkeypatch, replace(PLAIN, **changes))
     with pytest.raises(claim.HostRefused, match=named):
-        admit(SSH, daemon, [])
+        admit(SSH, daemon, [], "swarm-robots")
 
 
 @pytest.mark.parametrize(("missing", "named"), [("true", "NOPASSWD"), ("python3", "python3")])
@@ -78,10 +79,10 @@ def test_a_missing_tool_is_named(monkeypatch, missing, named):
 
 def test_only_keys_that_wait_for_a_restart_are_announced(monkeypatch):
     has(monkeypatch, PLAIN)
-    assert admit(SSH, {"debug": True, "storage-driver": "overlay2"}, []) != []
-    assert admit(SSH, {"debug": True}, []) == []
+    assert admit(SSH, {"debug": True, "storage-driver": "overlay2"}, [], "swarm-robots") != []
+    assert admit(SSH, {"debug": True}, [], "swarm-robots") == []
     has(monkeypatch, replace(PLAIN, containers=[]))
-    assert admit(SSH, {"log-driver": "local"}, []) == []
+    assert admit(SSH, {"log-driver": "local"}, [], "swarm-robots") == []
 
 
 def test_a_host_may_be_only_in_the_stack_s_own_or_adopted_swarm(monkeypatch):
@@ -132,3 +133,25 @@ def test_a_destroy_makes_hosts_leave_before_it_undoes_their_settings(established
         assert any(other.startswith(f"Mount {name}") for other in graph.direct(f"Departure {name}"))
         assert f"HostClaim {name}" in graph.direct(f"HostState {name}")
         assert not any(graph[f"{kind} {name}"].request.deletedWith for kind in ("Departure", "HostClaim"))
+
+
+def test_a_host_of_another_stack_is_refused_whatever_swarm_it_is_in(monkeypatch):
+    for found in (PLAIN, MEMBER):
+        has(monkeypatch, replace(found, stack="swarm-prod"))
+        assert "swarm-prod" in problems(only_hosts(cluster={"adopt": SWARM}))[0]
+        has(monkeypatch, replace(found, stack="swarm-robots"))
+        assert problems(only_hosts(cluster={"adopt": SWARM})) == []
+
+
+@pytest.mark.parametrize(("daemon", "refusals"), [({}, 0), ({"storage-driver": "zfs"}, 1)])
+def test_a_key_that_keeps_a_member_s_engine_from_starting_can_be_removed(monkeypatch, daemon, refusals):
+    has(monkeypatch, replace(PLAIN, engine="stopped", info={}, containers=[], daemon={"log-driver": "typo"}))
+    settings = only_hosts(docker={"daemon": daemon})
+    states = {"anton": {"declared": {"daemon": {"log-driver": "typo"}}}}
+    found = problems(settings, HostClaim={"anton": claim_of(settings.hosts["anton"])}, HostState=states)
+    assert ["storage-driver" in problem for problem in found] == [True] * refusals
+
+
+def test_an_excluded_host_is_not_contacted(monkeypatch):
+    monkeypatch.setattr(connection, "connect", lambda *_: pytest.fail("connected"))
+    assert asyncio.run(host_admission.problems(only_hosts(), Recorded(), ["anton"])) == []

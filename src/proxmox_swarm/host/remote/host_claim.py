@@ -3,9 +3,11 @@
 ``args``: ``step``, which is one of:
 
 - ``inspect``: changes nothing. Result: ``python`` (its version), ``systemd``, ``system`` (its name), ``installable`` (Docker
-  has packages for it), ``engine`` (``running``, ``stopped``, ``snap``, ``other``, or ``none``), ``daemon`` (the text of
-  daemon.json), and of a running engine its ``info`` and the host's own ``containers``.
-- ``record``: note what is there, unless that is noted already. ``folders`` are those that our files may need.
+  has packages for it), ``engine`` (``running``, ``stopped``, ``snap``, ``other``, ``containerd`` or ``none``), ``daemon``
+  (the text of daemon.json), ``stack`` (that has the host), and of a running engine its ``info`` and the host's own
+  ``containers``.
+- ``record``: note the ``stack``, and what is there unless that is noted already. ``folders`` are those that our files
+  may need.
 - ``release``: after our settings were taken back, remove the rest. ``timeout`` is for packages. Result: what ``stays``.
 """
 
@@ -22,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.host.remote.shared import engine, packages, undo
-from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared.commands import is_active, run
 from proxmox_swarm.host.remote.shared.files import read, write
 
 DAEMON = Path("/etc/docker/daemon.json")
@@ -30,6 +32,7 @@ RESOLV = Path("/etc/resolv.conf")
 SYSTEMD = Path("/run/systemd/system")
 SNAP = Path("/snap/docker")
 STATE = Path("/var/lib/proxmox-swarm")
+STACK = STATE / "stack"
 BRIDGE = "docker_gwbridge"
 #: The engine disconnects its ingress endpoint from the bridge shortly after it has left the swarm.
 DISCONNECT = 10.0
@@ -44,7 +47,9 @@ def engine_state() -> str:
         return "running" if engine.answers() else "stopped"
     if SNAP.exists():
         return "snap"
-    return "other" if engine.answers() else "none"
+    if engine.answers():
+        return "other"
+    return "containerd" if is_active("containerd.service") else "none"
 
 
 def inspect() -> dict[str, Any]:
@@ -57,6 +62,7 @@ def inspect() -> dict[str, Any]:
         "installable": manager is not None and manager.has_docker_packages,
         "engine": state,
         "daemon": read(DAEMON),
+        "stack": (read(STACK) or "").strip(),
     }
     if state != "running":
         return found
@@ -70,20 +76,24 @@ def has_group() -> bool:
     return any(group.gr_name == "docker" for group in grp.getgrall())
 
 
-def record(folders: list[str]) -> None:
-    """Note what :func:`release` needs."""
+def record(folders: list[str], stack: str) -> None:
+    """Note what :func:`release` needs, and which stack has the host."""
     undo.begin(undo.HOST, map(Path, folders))
     with undo.notes(undo.HOST) as notes:
         notes.setdefault("daemon_file", [read(DAEMON), DAEMON.stat().st_mode & 0o777 if DAEMON.exists() else 0])
         notes.setdefault("resolv_link", str(RESOLV.readlink()) if RESOLV.is_symlink() else None)
         notes.setdefault("bridge", engine.ask(f"/networks/{BRIDGE}") is not None)
         notes.setdefault("group", has_group())
+    write(STACK, f"{stack}\n")
 
 
 def restore_daemon_file(text: str | None, mode: int) -> None:
     """Put the original bytes back, unless the owner has changed a value since."""
     with suppress(ValueError):
-        if json.loads((read(DAEMON) or "").strip() or "{}") == json.loads((text or "").strip() or "{}"):
+        now, before = (json.loads((one or "").strip() or "{}") for one in (read(DAEMON), text))
+        if not engine.dockerd():
+            now = {key: value for key, value in now.items() if key in before or key not in engine.STORAGE_KEYS}
+        if now == before:
             write(DAEMON, text, mode)
 
 
@@ -144,7 +154,7 @@ def release(timeout: float) -> list[str]:
     if notes["resolv_link"] and notes.get("resolv_replaced") and not RESOLV.is_symlink():
         RESOLV.unlink(missing_ok=True)
         RESOLV.symlink_to(notes["resolv_link"])
-    for name in ("authorized-keys.json", "docker-install-unfinished"):
+    for name in ("authorized-keys.json", "docker-install-unfinished", STACK.name):
         (STATE / name).unlink(missing_ok=True)
     undo.finish(undo.HOST)
     return stays
@@ -155,6 +165,6 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
     if args["step"] == "inspect":
         return inspect()
     if args["step"] == "record":
-        record(args["folders"])
+        record(args["folders"], args["stack"])
         return {}
     return {"stays": release(args["timeout"])}

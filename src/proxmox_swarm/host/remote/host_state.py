@@ -7,9 +7,11 @@ that dockerd takes over on SIGHUP, with what to tell it where one is gone), ``ma
 now), ``first`` (the first time on this machine: daemon.json may have come with the first boot, before or after dockerd
 started), ``timeout`` of a restart. On a machine that was there before: ``keep`` (keys of daemon.json that are not in
 ``daemon`` stay), ``spare`` (files that stay where they are not ours), ``adopting`` (a running dockerd and its daemon.json
-are left as they are). ``renewing``: dockerd is about to be replaced, as if there were none. On a ``shared`` host, a key of daemon.json
-or a kernel parameter that is no longer declared gets its former value back, and dockerd is not restarted while the host has
-its own containers: the result names the keys that wait for a restart as ``deferred``.
+are left as they are). ``renewing``: dockerd is about to be replaced, as if there were none.
+
+On a ``shared`` host, a key of daemon.json or a kernel parameter that is no longer declared gets its former value back, and
+dockerd is not restarted while the host has its own containers: the result names the keys that wait for a
+restart as ``deferred``.
 
 Result: ``files`` {path: text or null}, ``parameters`` (the kernel's own values of those in our file), ``resolved``
 (systemd-resolved runs), ``pending`` (dockerd has yet to load its file), and of a change ``restart_needed`` (nothing done
@@ -32,7 +34,7 @@ from typing import Any
 from proxmox_swarm.host.remote.shared import packages, undo
 from proxmox_swarm.host.remote.shared.commands import run
 from proxmox_swarm.host.remote.shared.dnf import Dnf
-from proxmox_swarm.host.remote.shared.engine import answers, dockerd, own_containers
+from proxmox_swarm.host.remote.shared.engine import STORAGE_KEYS, answers, dockerd, own_containers
 from proxmox_swarm.host.remote.shared.files import MARK, is_foreign, read, write
 
 DAEMON = Path("/etc/docker/daemon.json")
@@ -249,7 +251,9 @@ def set_shared_daemon(args: dict[str, Any]) -> dict[str, Any]:
     before = parsed(old)
     if not isinstance(before, dict) or "" in before:
         return {"refused": f"{DAEMON} on the host is not a JSON object"} if declared else {}
-    wanted = with_former_values("daemon", before, declared)
+    with undo.notes(undo.HOST) as notes:  # an engine that we installed has never run without them
+        storage = {key: before[key] for key in STORAGE_KEYS if key in before and "engine" in notes}
+    wanted = {**storage, **with_former_values("daemon", before, declared)}
     text = as_text(wanted)
     absent = dockerd() is None or UNFINISHED.exists()
     outcome: dict[str, Any] = {"absent": True} if absent else {}

@@ -43,7 +43,10 @@ def host(tmp_path, monkeypatch):
     for name, fake in fakes.items():
         monkeypatch.setattr(host_state, name, fake)
     monkeypatch.setattr(engine, "ask", lambda *_: {})
-    host_claim.record([])
+    monkeypatch.setattr(engine, "dockerd", lambda: None)
+    monkeypatch.setattr(engine, "answers", lambda: False)
+    monkeypatch.setattr(host_claim, "is_active", lambda _: False)
+    host_claim.record([], "swarm-robots")
     return there
 
 
@@ -109,3 +112,30 @@ def test_an_engine_that_we_installed_stays_for_its_volumes(host, tmp_path, monke
 @pytest.mark.parametrize("config", ["[main]\ngpgcheck=1\n", "[main]\nexclude=kernel*\nbest=1\n"])
 def test_dnf_s_hold_is_undone(config):
     assert dnf.including(dnf.excluding(config, host_claim.PACKAGES), host_claim.PACKAGES) == config
+
+
+def test_the_host_names_its_stack_until_it_is_released(host):
+    assert host_claim.inspect()["stack"] == "swarm-robots"
+    host_claim.release(1)
+    assert host_claim.inspect()["stack"] == ""
+
+
+@pytest.mark.parametrize(("active", "expected"), [(True, "containerd"), (False, "none")])
+def test_a_containerd_without_docker_is_found(host, monkeypatch, active, expected):
+    monkeypatch.setattr(host_claim, "is_active", lambda _: active)
+    assert host_claim.engine_state() == expected
+
+
+@pytest.mark.parametrize("volumes", [[], [{"Name": "data"}]])
+def test_an_engine_that_we_installed_keeps_its_storage_driver_for_as_long_as_it_stays(host, monkeypatch, volumes):
+    purged = []
+    with undo.notes(undo.HOST) as notes:
+        notes["engine"] = ["docker-ce"]
+    declare({"storage-driver": "zfs"})
+    declare({})
+    monkeypatch.setattr(engine, "ask", {"/containers/json?all=1": [], "/volumes": {"Volumes": volumes}}.get)
+    monkeypatch.setattr(engine, "dockerd", lambda: None if purged else "dockerd")
+    monkeypatch.setattr(host_claim, "run", lambda *_: None)
+    monkeypatch.setattr(host_claim.packages, "find", lambda _: SimpleNamespace(unhold=len, purge=purged.extend))
+    host_claim.release(1)
+    assert json.loads(host.file.read_text()) == {**json.loads(OWN), **({"storage-driver": "zfs"} if volumes else {})}

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from pulumi.dynamic import DiffResult, UpdateResult
 
+from proxmox_swarm.providers.nodes.host_claim import HostClaimProvider
+from proxmox_swarm.providers.support import logins
 from proxmox_swarm.providers.support.base import Provider, target
 
 VM = {"node": "ida", "address": "192.168.4.101", "user": "pi", "host_key": "ssh-ed25519 AAAA"}
@@ -16,6 +18,9 @@ class Thing(Provider):
 
     def update(self, _id, _olds, news):
         return UpdateResult({**news, "applied": True})
+
+    def delete(self, _id, props):
+        return dict(props)
 
 
 class Checked(Thing):
@@ -51,3 +56,12 @@ def test_the_login_of_a_vm_is_no_change():
 
 def test_providers_log_in_at_the_declared_port():
     assert (target(VM).port, target({**HOST, "ssh_port": "2222"}).port) == (22, 2222)
+
+
+def test_a_delete_uses_the_login_that_is_declared_now(monkeypatch):
+    monkeypatch.setattr(logins, "_declared", {})
+    moved, removed = {**HOST, "address": "192.168.4.102", "ssh_port": "2222"}, {**HOST, "node": "otto"}
+    HostClaimProvider().check(HOST, moved)
+    assert target(Thing().delete("id", HOST)) == target(moved)
+    found = Thing().delete("id", {**removed, "managers": [HOST, removed]})
+    assert [*map(target, (found, *found["managers"]))] == [*map(target, (removed, moved, removed))]

@@ -9,6 +9,8 @@ import time
 from typing import Any
 
 SOCKET = "/var/run/docker.sock"
+#: Without these keys of daemon.json, an engine no longer finds the data that it stored with them.
+STORAGE_KEYS = ("storage-driver", "userns-remap")
 
 
 def dockerd() -> str | None:
