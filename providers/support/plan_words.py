@@ -104,5 +104,7 @@ def _labels(before: object, after: object) -> list[str]:
 
 def _rules(before: object, after: object) -> list[str]:
     old, new = plain(before) or {}, plain(after) or {}
+    if not isinstance(old, Mapping) or not isinstance(new, Mapping):  # not known yet
+        return []
     changed = [label for label in sorted(new) if old.get(label) != new[label]]
     return [f"new or changed label rules: {', '.join(changed)}"] if changed else []

@@ -126,7 +126,7 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr(
         docker_install,
         "install",
-        lambda _, version, timeout, fetched=False, mirror=None: fake.steps.append(
+        lambda _, version, timeout, fetched=False, mirror=None, shared=False: fake.steps.append(
             ("upgrade" if fetched else "docker", version, timeout, *([mirror] if mirror else []))
         ),
     )
