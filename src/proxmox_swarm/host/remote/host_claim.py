@@ -143,9 +143,13 @@ def release(timeout: float) -> list[str]:
         notes = dict(found)
     if not notes:
         return []
-    swarm = (engine.ask("/info") or {}).get("Swarm") or {}
-    in_swarm = swarm.get("LocalNodeState", "inactive") != "inactive"
+    info = engine.ask("/info")
+    in_swarm = ((info or {}).get("Swarm") or {}).get("LocalNodeState", "inactive") != "inactive"
     stays = ["its membership of a swarm; `docker swarm leave` ends it"] if in_swarm else []
+    if info is None and engine.dockerd():
+        stays.append(
+            "its membership of the swarm, because dockerd does not run; start it, then run `docker swarm leave`"
+        )
     if not in_swarm and not notes["bridge"]:
         stays += remove_bridge()
     stays += remove_engine(notes, timeout, in_swarm=in_swarm)

@@ -100,7 +100,7 @@ def test_an_engine_that_we_installed_stays_for_its_volumes(host, tmp_path, monke
         source.write_text("deb")
     with undo.notes(undo.HOST) as notes:
         notes["engine"] = ["docker-ce"]
-    answers = {"/containers/json?all=1": [], "/volumes": {"Volumes": volumes}}
+    answers = {"/info": {}, "/containers/json?all=1": [], "/volumes": {"Volumes": volumes}}
     monkeypatch.setattr(engine, "ask", answers.get)
     monkeypatch.setattr(engine, "dockerd", lambda: "dockerd")
     monkeypatch.setattr(host_claim, "run", lambda *_: None)
@@ -133,9 +133,17 @@ def test_an_engine_that_we_installed_keeps_its_storage_driver_for_as_long_as_it_
         notes["engine"] = ["docker-ce"]
     declare({"storage-driver": "zfs"})
     declare({})
-    monkeypatch.setattr(engine, "ask", {"/containers/json?all=1": [], "/volumes": {"Volumes": volumes}}.get)
+    monkeypatch.setattr(
+        engine, "ask", {"/info": {}, "/containers/json?all=1": [], "/volumes": {"Volumes": volumes}}.get
+    )
     monkeypatch.setattr(engine, "dockerd", lambda: None if purged else "dockerd")
     monkeypatch.setattr(host_claim, "run", lambda *_: None)
     monkeypatch.setattr(host_claim.packages, "find", lambda _: SimpleNamespace(unhold=len, purge=purged.extend))
     host_claim.release(1)
     assert json.loads(host.file.read_text()) == {**json.loads(OWN), **({"storage-driver": "zfs"} if volumes else {})}
+
+
+def test_a_stopped_engine_is_reported_because_it_has_not_left(host, monkeypatch):
+    monkeypatch.setattr(engine, "dockerd", lambda: "dockerd")
+    monkeypatch.setattr(engine, "ask", lambda *_: None)
+    assert ["docker swarm leave" in what for what in host_claim.release(1)] == [True]
