@@ -107,7 +107,7 @@ class ManagerQuorum(MemberGroup):
             "undeclared",
             managers=self._managers,
             cluster_id=self.cluster_id,
-            addresses=[node.address for node in settings.nodes.values()],
+            addresses=[one for node in settings.nodes.values() for one in machine_for(settings, node).identities],
             members=[member.node_id for member in members.values()],
             policy=settings.cluster.undeclared,
             deadlines=settings.deadlines.plain(),

@@ -97,6 +97,11 @@ class Machine(ABC):
         }
 
     @property
+    def identities(self) -> list[str]:
+        """What marks a node in the swarm's list as this machine's."""
+        return [self.node.address]
+
+    @property
     def capacity(self) -> Capacity | None:
         """The size that reservations are checked against. Without one, the member records what its engine reports."""
         return None

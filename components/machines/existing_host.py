@@ -8,6 +8,7 @@ import pulumi
 
 from proxmox_swarm.components.internal.host_admission import own_swarms
 from proxmox_swarm.components.machines.base import Context, Machine, Resources
+from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes.host_claim import HostClaim
 from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.providers.swarm.departure import Departure
@@ -29,6 +30,12 @@ class ExistingHost(Machine):
     def address(self) -> dict[str, pulumi.Input[str]]:
         """The port is always given: it tells providers that the host's login may change while the host stays."""
         return {**super().address, "ssh_port": str(self.node.port)}
+
+    @property
+    def identities(self) -> list[str]:
+        """Its node has the key's fingerprint in a label."""
+        node = self.node
+        return [node.address, Target(node.name, node.address, node.user, node.host_key).fingerprint]
 
     def attach(self, context: Context) -> None:
         """Take the host key from the settings."""

@@ -14,7 +14,7 @@ REMOVE = "remove"
 
 
 class Inputs(InSwarm[S], Generic[S]):
-    """``addresses`` and ``members`` (node ids) identify the declared nodes."""
+    """``addresses`` (with the key fingerprints of existing hosts) and ``members`` (node ids) identify the declared nodes."""
 
     addresses: list[str]
     members: list[S]

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
 
+import asyncssh
 import pytest
 
 from proxmox_swarm.common.errors import CommandFailed, Unreachable
@@ -155,3 +156,10 @@ def test_a_key_that_keeps_a_member_s_engine_from_starting_can_be_removed(monkeyp
 def test_an_excluded_host_is_not_contacted(monkeypatch):
     monkeypatch.setattr(connection, "connect", lambda *_: pytest.fail("connected"))
     assert asyncio.run(host_admission.problems(only_hosts(), Recorded(), ["anton"])) == []
+
+
+def test_a_host_is_declared_by_its_key_too():
+    settings = only_hosts()
+    graph = run(lambda: SwarmCluster("robots", settings, established=True))
+    key = asyncssh.import_public_key(settings.hosts["anton"].host_key)
+    assert graph["Undeclared undeclared"].inputs["addresses"] == ["192.168.1.10", key.get_fingerprint()]

@@ -19,6 +19,7 @@ MANAGER_TIMEOUT = 20.0
 def find(swarm: Swarm, addresses: Collection[str], members: Collection[str] = ()) -> list[dict[str, str]] | None:
     """The nodes at none of the declared ``addresses`` with none of the ids in ``members``; None when no manager answers.
 
+    For an existing host, ``addresses`` also has the fingerprint of its host key.
     Each has ``id``, ``hostname``, ``address`` and ``role``; an enrolled host also has ``enrolled``. What an earlier
     machine left at a declared address is no part of it: that member's own verdict tells of it.
     """
@@ -74,6 +75,6 @@ def remove(
 
 def _is_foreign(node: Json, addresses: Collection[str], members: Collection[str]) -> bool:
     # A node whose address the swarm does not know could be anybody's.
-    # One with a host key was joined by this stack: its recorded id and address may both be out of date.
+    # An existing host is known by its key: its recorded id and address may both be out of date.
     address = nodes.address_of(node)
-    return bool(address) and not nodes.key_of(node) and address not in addresses and node["ID"] not in members
+    return bool(address) and {address, nodes.key_of(node)}.isdisjoint(addresses) and node["ID"] not in members

@@ -143,7 +143,10 @@ def test_a_manager_that_lost_its_address_is_no_survivor(robots, world):
 
 
 def test_named_workers_are_not_undeclared_although_their_recorded_ids_are_old(robots, world):
-    assert undeclared.find(robots.swarm, [*(one.address for one in robots.swarm.managers), "d.lab", "e.lab"]) == []
+    declared = [*(one.address for one in robots.swarm.managers), "d.lab", "e.lab"]
+    keys = {nodes.hostname_of(node): nodes.key_of(node) for node in world.engine(world.target("a")).nodes()}
+    assert undeclared.find(robots.swarm, [*declared, keys["d"], keys["e"]]) == []
+    assert [node["hostname"] for node in undeclared.find(robots.swarm, [*declared, keys["d"]])] == ["e"]
 
 
 def test_the_managers_know_the_address_of_a_worker_that_is_ready(robots, world):
