@@ -182,7 +182,7 @@ class _Commands:
         return f"{demote}    if {problem.subject} is gone for good; else switch it on"
 
     def _undeclared(self, problem: Problem) -> str:
-        node = next(n for n in self.status.nodes if n.name == problem.subject and n.declared is None)
+        node = next(n for n in self.status.nodes if n.name == problem.subject and n.verdict == "undeclared")
         # A node whose address the swarm does not know could be anybody's: `up` leaves it.
         if self.removes and node.address:
             return f"{self.up}    removes {problem.subject}, as cluster.undeclared says; or declare it before that"

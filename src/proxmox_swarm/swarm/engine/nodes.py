@@ -116,7 +116,12 @@ def _moment(node: Json, key: str) -> datetime:
 
 def hostname_of(node: Json) -> str:
     """The host name the engine reported."""
-    return str((node.get("Description") or {}).get("Hostname") or "")
+    return reported((node.get("Description") or {}).get("Hostname"))
+
+
+def reported(value: object) -> str:
+    """Text that a node says about itself, without control characters: it ends up in a terminal."""
+    return "".join(sign if sign.isprintable() else "?" for sign in str(value or ""))
 
 
 def state_of(node: Json) -> str:

@@ -309,8 +309,7 @@ def _undeclared(entry: NodeEntry, ghost: bool) -> NodeStatus:
     if entry.enrolled and not ghost:
         verdict = ("enrolled", "enrolled, and not in the settings yet")
     reason = entry.labels.get(manual_drain.LABEL)
-    name = "".join(sign if sign.isprintable() else "?" for sign in entry.hostname)  # the host chooses it
-    return NodeStatus(name, entry.address, entry.role, None, entry, *verdict, drain_reason=reason)
+    return NodeStatus(entry.hostname, entry.address, entry.role, None, entry, *verdict, drain_reason=reason)
 
 
 def _line(error: OperationError) -> str:

@@ -70,10 +70,10 @@ def inventory_of(cluster_id: str, found: Sequence[Json]) -> Inventory:
             state=nodes.state_of(node),
             reachability=(node.get("ManagerStatus") or {}).get("Reachability") or "",
             leader=bool((node.get("ManagerStatus") or {}).get("Leader")),
-            engine_version=((node.get("Description") or {}).get("Engine") or {}).get("EngineVersion") or "",
+            engine_version=nodes.reported(((node.get("Description") or {}).get("Engine") or {}).get("EngineVersion")),
             labels=nodes.labels_of(node),
             enrolled=is_enrolled(node),
-            architecture=((node.get("Description") or {}).get("Platform") or {}).get("Architecture") or "",
+            architecture=nodes.reported(((node.get("Description") or {}).get("Platform") or {}).get("Architecture")),
         )
         for node in found
     ]

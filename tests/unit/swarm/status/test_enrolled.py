@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from proxmox_swarm.cli.output.next_step import next_step
+from proxmox_swarm.cli.output.nodes_table import nodes_table
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import enrolled, undeclared
 from proxmox_swarm.swarm.status import collect
+from proxmox_swarm.swarm.status.inventory import inventory_of
 from tests.unit.swarm.status.test_status import declared, problems
 
 
@@ -62,3 +66,24 @@ def test_a_quorum_that_enrolled_managers_took_with_them_names_them(world, swarm)
     step = next_step(status, "prod")
     assert all(world.target(name).address in text for name in "bc" for text in (step, status.summary))
     assert "recover" in step and "restart" not in step
+
+
+def test_what_a_declared_host_reports_cannot_control_the_terminal(world, swarm):
+    text = "x\x1b[2J\nHEALTHY"
+    raw = world.engine(world.target("a")).nodes()[0]
+    raw["Description"] |= {"Hostname": text, "Platform": {"Architecture": text}, "Engine": {"EngineVersion": text}}
+    (entry,) = inventory_of(swarm.id, [raw]).nodes
+    node = look(world, swarm).nodes[0]
+    table = nodes_table([replace(node, entry=entry, declared=replace(node.declared, host=""))])
+    assert all(cell.isprintable() for column in table.columns for cell in column.cells)
+    assert entry.engine_version.isprintable()
+
+
+def test_the_advice_removes_no_enrolled_host_that_has_a_stranger_s_name(world):
+    swarm = world.build(["a"], ["b", "c"])
+    world.node_of(world["b"]).engine_labels = {enrolled.LABEL_WAY: "stick"}
+    for name in "bc":
+        world.node_of(world[name]).hostname = "raspberrypi"
+    status = look(world, swarm)
+    for nodes in (status.nodes, status.nodes[::-1]):
+        assert world["c"].certificate[1] in next_step(replace(status, nodes=nodes), "prod")
