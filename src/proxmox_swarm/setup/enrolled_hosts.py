@@ -14,6 +14,7 @@ from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.import_settings import cluster_settings
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.settings.checks.ssh_key import host_key
 from proxmox_swarm.settings.checks.values import label_name
 from proxmox_swarm.settings.role_labels import CAN_BECOME_MANAGER
 from proxmox_swarm.setup.host_stack import Say, add_hosts
@@ -99,9 +100,15 @@ def _address(node: FoundNode, choice: Choice) -> Address:
         keys["availability"] = node.availability
     if choice.may_be_offline and node.role == "worker":
         keys["mayBeOffline"] = True
-    # The key reached the manager over the node's own TLS session, which confirms it.
-    key = node.engine_labels.get(LABEL_HOST_KEY) or None
-    return Address(node.address, choice.port, choice.user, key, role=node.role, keys=keys)
+    return Address(node.address, choice.port, choice.user, _reported_key(node), role=node.role, keys=keys)
+
+
+def _reported_key(node: FoundNode) -> str | None:
+    """It reached the manager over the node's own TLS session, which confirms it. The label may hold any text."""
+    try:
+        return host_key(node.engine_labels.get(LABEL_HOST_KEY, ""))
+    except ValueError:
+        return None
 
 
 def _can_be_declared(label: str) -> bool:

@@ -22,7 +22,7 @@ from tests.unit.setup import test_hosts_add
 
 site = test_hosts_add.site
 SWARM_ID = "s" * 25
-KEY = "ssh-ed25519 AAAA"
+KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + "A" * 43
 ROBOT = FoundNode(
     "robot",
     "10.1.0.2",
@@ -86,3 +86,11 @@ def test_nothing_is_written_after_a_refusal(site, fault):
     result = adopt(manager, site.key("b" if fault == "other key" else "a"), *words)
     assert isinstance(result.exception, CommandError)
     assert {file: file.read_bytes() for file in Path().glob("Pulumi*.yaml")} == before
+
+
+def test_a_reported_key_that_is_none_confirms_nothing(site):
+    manager = site.host("a")
+    result = adopt(manager, "garbage", "--fingerprint", site.fingerprint("a"))
+    assert result.exit_code == 0, result.exception
+    found = addresses_of([replace(ROBOT, engine_labels={LABEL_HOST_KEY: "garbage"})], Choice(), print)
+    assert found[0].host_key is None
