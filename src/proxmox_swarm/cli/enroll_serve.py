@@ -17,6 +17,7 @@ from proxmox_swarm.cli import stack_choice
 from proxmox_swarm.cli.options import DEFAULT_STACK, NamedStackOption, is_stack_named, say, say_stderr
 from proxmox_swarm.common.steps import printable
 from proxmox_swarm.operations.context import enter_stack
+from proxmox_swarm.operations.enroll.access import stack_swarm
 
 PORT = 8377
 
@@ -76,7 +77,7 @@ def serve(
             raise typer.BadParameter("this folder has no Pulumi.yaml. On a manager, add --local")
         stack = stack if is_stack_named(context) else stack_choice.choose(changes=True)
         enter_stack(stack)
-        swarm = operation.stack_swarm(stack, Path.cwd())
+        swarm = stack_swarm(stack, to_join=True)
     # A closed SSH session must rotate the tokens too. Under nohup the server goes on.
     if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:
         signal.signal(signal.SIGHUP, signal.default_int_handler)

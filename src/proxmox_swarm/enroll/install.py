@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import re
+import shlex
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.enroll.on_host import enroll as script
+from proxmox_swarm.host.remote.features import route_wait
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 
@@ -16,6 +20,10 @@ UNIT = "proxmox-swarm-enroll.service"
 UNIT_FILE = f"/etc/systemd/system/{UNIT}"
 CONFIG = f"{script.FOLDER}/config"
 TIMEOUT = 30.0
+#: Not the paths that a stack uses for the same wait: removing the host from a stack deletes those.
+ROUTE_WAIT = f"{script.FOLDER}/route-wait"
+DROP_IN = "/etc/systemd/system/docker.service.d/50-proxmox-swarm-enroll.conf"
+ROUTE_SECONDS = 30
 
 # Type=exec lets the boot go on. With PrivateMounts the kernel unmounts the stick even if the script is killed.
 _UNIT = f"""\
@@ -40,7 +48,9 @@ _RULE = (
     'ACTION=="add", SUBSYSTEM=="block", SUBSYSTEMS=="usb", ENV{ID_FS_USAGE}=="filesystem", '
     f'TAG+="systemd", ENV{{SYSTEMD_WANTS}}+="{UNIT}"\n'
 )
-_NEEDS = 'for p in /usr/bin/python3 dockerd systemctl ip blkid; do command -v "$p" >/dev/null || echo "$p"; done'
+_NEEDS = (
+    'for p in /usr/bin/python3 dockerd systemctl ip blkid openssl; do command -v "$p" >/dev/null || echo "$p"; done'
+)
 
 
 @dataclass(frozen=True)
@@ -51,13 +61,13 @@ class Options:
     config: dict[str, str] = field(default_factory=dict)
 
 
-def files(options: Options, present: str = "") -> dict[str, tuple[bytes, int]]:
-    """Content and mode by path, for a host whose configuration file has the text ``present``. Raises CommandError."""
+def files(options: Options, read: Callable[[str], str]) -> dict[str, tuple[bytes, int]]:
+    """Content and mode by path. ``read`` returns the text of a host's file, "" if it has none. Raises CommandError."""
     for name, value in options.config.items():
         if not re.fullmatch(r"[\w.:/*?@\[\]-]*", value):
             raise CommandError(f"{value!r} is not a valid value for {name} in {CONFIG}")
     try:
-        config = script.parse_config(present) | options.config
+        config = script.parse_config(read(CONFIG)) | options.config
     except script.Failed as error:
         raise CommandError(str(error)) from None
     lines = "".join(f"{name}={value}\n" for name, value in config.items())
@@ -67,7 +77,23 @@ def files(options: Options, present: str = "") -> dict[str, tuple[bytes, int]]:
         "/etc/udev/rules.d/90-proxmox-swarm-enroll.rules": (_RULE.encode(), 0o644),
         CONFIG: (f"# See `proxmox-swarm docs enrollment`.\n{lines}".encode(), 0o600),
         f"{script.FOLDER}/key": (f"{options.key.hex()}\n".encode(), 0o600),
+        # A host joins without a fixed address, so dockerd would exit when it boots without a network.
+        ROUTE_WAIT: (_route_wait(read(str(script.DAEMON))).encode(), 0o644),
+        DROP_IN: (route_wait.UNIT.replace(str(route_wait.SCRIPT), ROUTE_WAIT).encode(), 0o644),
     }
+
+
+def _route_wait(daemon: str) -> str:
+    try:
+        root = json.loads(daemon.strip() or "{}").get("data-root") or "/var/lib/docker"
+    except (ValueError, AttributeError):
+        raise CommandError(
+            f"the host's {script.DAEMON} is not a JSON object. Correct it, then run this again"
+        ) from None
+    state = shlex.quote(f"{root}/swarm/docker-state.json")
+    return route_wait.TEXT.format(
+        mark="Installed by `proxmox-swarm enroll install`", state=state, seconds=ROUTE_SECONDS
+    )
 
 
 def on_host(target: Target, options: Options) -> None:
@@ -75,7 +101,8 @@ def on_host(target: Target, options: Options) -> None:
     with connect(target, TIMEOUT) as ssh:
         if missing := ssh.check(["sh", "-c", _NEEDS], sudo=True, timeout=TIMEOUT).decode().split():
             raise CommandError(f"enrollment needs {', '.join(missing)} on {target}. Install that, then run this again")
-        for path, (content, mode) in files(options, (ssh.read_file(CONFIG) or b"").decode()).items():
+        wanted = files(options, lambda path: (ssh.read_file(path) or b"").decode(errors="replace"))
+        for path, (content, mode) in wanted.items():
             ssh.write_file(path, content, mode)
         ssh.check(["systemctl", "enable", UNIT], sudo=True, timeout=TIMEOUT)
 
@@ -84,8 +111,12 @@ def into_image(root: Path, options: Options) -> None:
     """Install into the mounted root file system of a disk image. Raises CommandError, OSError."""
     if not (root / "etc/systemd").is_dir():
         raise CommandError(f"{root} has no etc/systemd. Mount the image's root file system there, then run this again")
-    config = _inside(root, CONFIG)
-    for path, (content, mode) in files(options, config.read_text() if config.exists() else "").items():
+
+    def read(path: str) -> str:
+        file = _inside(root, path)
+        return file.read_text(errors="replace") if file.exists() else ""
+
+    for path, (content, mode) in files(options, read).items():
         file = _inside(root, path)
         file.parent.mkdir(parents=True, exist_ok=True)
         script.write(file, content.decode(), mode)

@@ -15,9 +15,11 @@ TIMEOUT = 30.0
 
 
 def require_unused(folder: Path) -> None:
-    """Refuse what is no folder, and a stick that holds a swarm. Raises CommandError."""
+    """Refuse a path that is not a folder, and a stick that holds a swarm or a link. Raises CommandError."""
     if not folder.is_dir():
         raise CommandError(f"{folder} is not a folder. Mount the stick and name its top folder; nothing is formatted")
+    if (tokens := (folder / script.SWARM).parent).is_symlink():
+        raise CommandError(f"{tokens} is a link, which hosts do not follow. Delete it, then run this again")
     if os.path.lexists(folder / script.SWARM):
         raise CommandError(f"the stick holds a swarm already. To start afresh, delete {folder / script.SWARM}")
 

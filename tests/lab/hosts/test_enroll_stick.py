@@ -145,6 +145,15 @@ def test_a_reboot_with_the_stick_changes_nothing(fleet, stick):
     assert stick.image.read_bytes() == before
 
 
+def test_docker_starts_on_a_worker_that_has_no_network(fleet):
+    offline = "ip address flush dev eth0; systemctl restart docker; systemctl is-active docker >/root/state"
+    back = "networkctl reconfigure eth0; touch /root/done"
+    fleet.ssh("emil", f"systemd-run --on-active=1 --timer-property=AccuracySec=100ms sh -c '{offline}; {back}'")
+    until(lambda: fleet.ssh("emil", "ls /root/done", check=False), 180, "emil has its network again")
+    assert fleet.ssh("emil", "cat /root/state").strip() == "active"
+    assert "dev lo" not in fleet.ssh("emil", "ip route")
+
+
 @pytest.mark.parametrize("tampered", ["without-the-key", "digest", "digest-and-token"])
 def test_a_tampered_digest_is_refused(fleet, stick, desk, tampered):
     fleet.ssh("emil", f"echo emil | {UNIT} --leave")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from typer.testing import CliRunner
@@ -11,6 +12,7 @@ from proxmox_swarm.cli.commands.enroll import app
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.enroll import install, key
 from proxmox_swarm.enroll.on_host import enroll as script
+from proxmox_swarm.operations.enroll import access, prepare
 
 
 @pytest.fixture
@@ -83,3 +85,32 @@ def test_a_wrong_or_public_key_is_refused(root, text, mode):
 @pytest.mark.parametrize("words", ["install", "revoke", "revoke --stack a --manager b", "stick {} --managers 2"])
 def test_usage_errors(root, words):
     assert enroll(*words.format(root).split()).exit_code == 2
+
+
+@pytest.mark.parametrize(("daemon", "data"), [(None, "/var/lib/docker"), ('{"data-root": "/srv/d"}', "/srv/d")])
+def test_dockerd_waits_for_its_route_to_the_manager(root, daemon, data):
+    if daemon:
+        (root / "etc/docker").mkdir()
+        (root / "etc/docker/daemon.json").write_text(daemon)
+    assert enroll("install", "--root", root).exit_code == 0
+    (drop_in,) = (root / "etc/systemd/system/docker.service.d").iterdir()
+    before = next(line for line in drop_in.read_text().splitlines() if line.startswith("ExecStartPre="))
+    assert f"{data}/swarm/docker-state.json" in Path(f"{root}{before.split()[1]}").read_text()
+
+
+def test_a_stick_whose_folder_is_a_link_is_refused(root, tmp_path):
+    (root / "swarm_tokens").symlink_to(tmp_path)
+    assert isinstance(enroll("stick", root).exception, CommandError)
+    assert not (root / script.PLAN).exists()
+
+
+def test_a_stack_with_a_firewall_gets_no_stick_but_can_revoke_one(root, monkeypatch):
+    found = SimpleNamespace(settings=SimpleNamespace(os=SimpleNamespace(firewall={})), swarm="the swarm")
+    done = []
+    monkeypatch.setattr(access, "stack_nodes", lambda *_: found)
+    monkeypatch.setattr("proxmox_swarm.cli.commands.enroll.enter_stack", lambda _: None)
+    monkeypatch.setattr(prepare, "prepare_stick", lambda *_: done.append("stick"))
+    monkeypatch.setattr(prepare, "revoke", lambda swarm, _: done.append(swarm))
+    error = enroll("stick", root, "--stack", "prod").exception
+    assert isinstance(error, CommandError) and "os.firewall" in str(error)
+    assert enroll("revoke", "--stack", "prod").exit_code == 0 and done == ["the swarm"]

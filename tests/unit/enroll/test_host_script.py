@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import contextlib
 import json
+import subprocess
 import sys
 from pathlib import Path
 
@@ -207,7 +208,7 @@ def test_links_on_the_stick_do_not_lead_to_the_host_s_files(hosts):
     assert hosts.boot(1) == 1
     folder.unlink()
     folder.mkdir()
-    (folder / "swarm.new").symlink_to(outside / "file")
+    (folder / ".swarm.json.new").symlink_to(outside / "file")
     assert hosts.boot(1) == 0
     assert {file.name: file.read_text() for file in outside.iterdir()} == {"file": "kept"}
 
@@ -279,3 +280,39 @@ def test_fat_is_mounted_privately_and_unmounted_after_an_error(tmp_path, monkeyp
         pulled_out()
     assert {"umask=077", "noexec", "nosuid", "nodev"} < set(commands[0][4].split(","))
     assert commands[1] == ("umount", str(tmp_path))
+
+
+def test_the_tokens_are_encrypted_by_openssl_which_gets_no_secret_as_an_argument(hosts, monkeypatch):
+    calls, run = [], subprocess.run
+    monkeypatch.setattr(subprocess, "run", lambda argv, **more: calls.append(argv) or run(argv, **more))
+    hosts.boot(1)
+    assert calls and KEY.hex() not in str(calls) and "SWMTKN" not in str(calls)
+    encrypted = json.loads((hosts.stick / script.SWARM).read_text())["tokens"]
+    argv = ["openssl", "enc", "-d", "-aes-256-cbc", "-pbkdf2", "-a", "-A", "-pass", f"file:{hosts.folder}/key"]
+    plain = run(argv, input=encrypted, capture_output=True, text=True, check=True).stdout
+    assert json.loads(plain) == {role.lower(): token for role, token in TOKENS.items()}
+
+
+def test_a_changed_file_does_not_reach_openssl(hosts, monkeypatch):
+    hosts.boot(1)
+    file = hosts.stick / script.SWARM
+    file.write_text(file.read_text().replace("10.0.0.1", "10.6.6.6"))
+    monkeypatch.setattr(subprocess, "run", pytest.fail)
+    assert hosts.boot(2) == 1
+
+
+def test_a_host_without_openssl_names_it_and_stays_in_no_swarm(hosts, monkeypatch, capsys):
+    monkeypatch.setenv("PATH", str(hosts.folder))
+    assert hosts.boot(1) == 1 and not hosts.roles
+    assert "openssl" in capsys.readouterr().err
+
+
+def test_a_file_beside_daemon_json_is_kept(hosts):
+    (own := hosts.folder / "daemon.new").write_text("a draft")
+    assert hosts.boot(1) == 0
+    assert own.read_text() == "a draft"
+
+
+def test_a_code_with_a_mistyped_port_is_refused(hosts):
+    (hosts.folder / "code").write_text(f"https://127.0.0.1:83z7 {'0' * 64} worker-1")
+    assert hosts.boot(1) == 1

@@ -11,7 +11,7 @@ from proxmox_swarm.cli import enroll_adopt, enroll_serve
 from proxmox_swarm.cli.options import NamedStackOption, say
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.enroll import prepare
-from proxmox_swarm.operations.enroll.access import chosen_swarm
+from proxmox_swarm.operations.enroll.access import stack_swarm, swarm_at
 from proxmox_swarm.swarm.engine.managers import Swarm
 
 app = typer.Typer()
@@ -69,22 +69,24 @@ def stick_command(
     """Prepare a USB stick that starts a new swarm, or with --stack or --manager joins a running one."""
     if managers is not None and managers % 2 == 0:
         raise typer.BadParameter(f"use an odd number: {managers} managers survive no more failures than {managers - 1}")
-    prepare.prepare_stick(folder, key, _swarm(stack, manager) if stack or manager else None, managers, say)
+    swarm = _swarm(stack, manager, to_join=True) if stack or manager else None
+    prepare.prepare_stick(folder, key, swarm, managers, say)
 
 
 @group.command("revoke")
 def revoke_command(stack: NamedStackOption = "", manager: ManagerOption = "") -> None:
     """Make every stick of a swarm worthless, by rotating both join tokens. Its nodes stay."""
-    prepare.revoke(_swarm(stack, manager), say)
+    prepare.revoke(_swarm(stack, manager, to_join=False), say)
 
 
 group.command("serve")(enroll_serve.serve)
 group.command("adopt")(enroll_adopt.adopt)
 
 
-def _swarm(stack: str, manager: str) -> Swarm:
+def _swarm(stack: str, manager: str, *, to_join: bool) -> Swarm:
     if bool(stack) == bool(manager):
         raise typer.BadParameter("name the swarm with either --stack or --manager")
-    if stack:
-        enter_stack(stack)
-    return chosen_swarm(stack, manager)
+    if manager:
+        return swarm_at(manager)
+    enter_stack(stack)
+    return stack_swarm(stack, to_join=to_join)

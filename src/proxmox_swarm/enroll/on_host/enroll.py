@@ -5,6 +5,10 @@ A join token goes only to the engine's socket: never into an argument, a message
 Manual: `proxmox-swarm docs enrollment`.
 """
 
+# To read it, start with enroll() at the end. It calls from_code() or from_stick(), and both end in join() or, on the
+# first host, in start_swarm(). On the host it changes only the engine's swarm and three labels in daemon.json, and it
+# deletes a used code.
+
 from __future__ import annotations
 
 import argparse
@@ -80,7 +84,7 @@ def wait(condition: Callable[[], object], seconds: float) -> bool:
 
 def write(path: Path, text: str, mode: int = 0o600) -> None:
     """Replace a file atomically and sync it, so that a stick that is pulled out has the old or the new one."""
-    new = path.with_suffix(".new")
+    new = path.with_name(f".{path.name}.new")
     new.unlink(missing_ok=True)
     with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w") as file:
         file.write(text)
@@ -258,7 +262,7 @@ def leave() -> None:
 
 def redeem(line: str, config: dict[str, str]) -> tuple[int, Json]:
     """Send the code to the server that has the pinned certificate, and return the status and the answer."""
-    if not re.fullmatch(r"https://\S+\s+[0-9a-f]{64}\s+\S+", line.strip()):
+    if not re.fullmatch(r"https://\S+:[0-9]+\s+[0-9a-f]{64}\s+\S+", line.strip()):
         raise Failed("a code is one line of three words, as `proxmox-swarm enroll serve` prints it: URL PIN SECRET")
     url, pin, code = line.split()
     context = ssl.create_default_context()
@@ -273,7 +277,6 @@ def redeem(line: str, config: dict[str, str]) -> tuple[int, Json]:
                 "hostname": socket.gethostname(),
                 "address": own_address(config, server.sock.getsockname()[0]),
                 "canBecomeManager": config["CAN_BECOME_MANAGER"] == "true",
-                "hostKey": host_key(),
             }
             server.request("POST", "/v1/enroll", json.dumps(request), {"Content-Type": "application/json"})
             response = server.getresponse()
@@ -301,27 +304,35 @@ def from_code(line: str, config: dict[str, str]) -> None:
 # From a stick
 
 
-def _mac(key: bytes, name: str, document: Json, tokens: bytes) -> str:
-    return hmac.new(
-        key, json.dumps(["mac", name, document, tokens.hex()], sort_keys=True).encode(), "sha256"
-    ).hexdigest()
+def mac(key: bytes, name: str, document: Json) -> str:
+    """The HMAC of a file's name and content, which includes the encrypted tokens."""
+    return hmac.new(key, json.dumps([name, document], sort_keys=True).encode(), "sha256").hexdigest()
 
 
-def _crypt(key: bytes, mac: str, data: bytes) -> bytes:
-    """Encrypt or decrypt, with the MAC as a synthetic IV. The standard library has no cipher; SHAKE256 is the stream."""
-    stream = hashlib.shake_256(hmac.digest(key, f"encrypt {mac}".encode(), "sha256")).digest(len(data))
-    return bytes(byte ^ stream[index] for index, byte in enumerate(data))
+def openssl(direction: str, key: bytes, text: str) -> str:
+    """Encrypt (``-e``) or decrypt (``-d``). The key goes through a pipe, because anyone can read arguments."""
+    reader, writer = os.pipe()
+    os.write(writer, key.hex().encode())
+    os.close(writer)
+    argv = ["openssl", "enc", direction, "-aes-256-cbc", "-pbkdf2", "-a", "-A", "-pass", f"fd:{reader}"]
+    try:
+        return subprocess.run(argv, input=text, capture_output=True, text=True, pass_fds=[reader], check=True).stdout
+    except (OSError, subprocess.CalledProcessError) as error:
+        cause = getattr(error, "stderr", None) or error
+        raise Failed(f"`openssl enc` failed: {cause}. Install OpenSSL 1.1.1 or newer") from None
+    finally:
+        os.close(reader)
 
 
 def store(stick: Path, name: str, key: bytes, document: Json) -> None:
-    """Write a file to the stick, authenticated with the enrollment key and with its ``tokens`` encrypted."""
-    public = {field: value for field, value in document.items() if field != "tokens"}
-    tokens = json.dumps(document.get("tokens", {})).encode()
-    mac, path = _mac(key, name, public, tokens), stick / name
+    """Write a file to the stick: encrypt its ``tokens``, then authenticate all of it with the enrollment key."""
+    path = stick / name
     if path.parent != stick and path.parent.is_symlink():
         raise Failed(f"{path.parent.name} on the stick is a link. Delete it")
+    if "tokens" in document:
+        document = {**document, "tokens": openssl("-e", key, json.dumps(document["tokens"])).strip()}
     path.parent.mkdir(mode=0o700, exist_ok=True)
-    write(path, json.dumps({**public, "tokens": _crypt(key, mac, tokens).hex(), "mac": mac}, indent=2) + "\n")
+    write(path, json.dumps({**document, "mac": mac(key, name, document)}, indent=2) + "\n")
 
 
 def load(stick: Path, name: str, key: bytes) -> Json | None:
@@ -331,11 +342,11 @@ def load(stick: Path, name: str, key: bytes) -> Json | None:
         return None
     with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):
         if path.resolve() == stick.resolve() / name and path.is_file() and path.stat().st_size < 65536:
-            public = json.loads(path.read_bytes())
-            mac = public.pop("mac")
-            tokens = _crypt(key, mac, bytes.fromhex(public.pop("tokens")))
-            if hmac.compare_digest(mac, _mac(key, name, public, tokens)):
-                return {**public, "tokens": json.loads(tokens)}
+            document: Json = json.loads(path.read_bytes())
+            if hmac.compare_digest(document.pop("mac"), mac(key, name, document)):
+                if "tokens" in document:
+                    document["tokens"] = json.loads(openssl("-d", key, document["tokens"] + "\n"))
+                return document
     raise Failed(f"{name} on the stick was changed, or made with another enrollment key. Not used")
 
 

@@ -1,4 +1,4 @@
-"""Reach hosts and swarms that no stack declares, by the host keys that the user has pinned."""
+"""Reach a stack's swarm, or hosts and swarms that no stack declares by the host keys that the user has pinned."""
 
 from __future__ import annotations
 
@@ -46,6 +46,12 @@ def swarm_at(login: str) -> Swarm:
     return Swarm([target], local.cluster_id)
 
 
-def chosen_swarm(stack: str, manager: str) -> Swarm:
-    """The swarm of ``--manager`` if that is given, else of ``--stack``. Raises CommandError, OperationError."""
-    return swarm_at(manager) if manager else stack_nodes(stack, Path.cwd()).swarm
+def stack_swarm(stack: str, *, to_join: bool) -> Swarm:
+    """The swarm of a stack. ``to_join`` refuses one that no host can enroll in. Raises CommandError."""
+    found = stack_nodes(stack, Path.cwd())
+    if to_join and found.settings.os.firewall is not None:
+        raise CommandError(
+            f"stack {stack} sets os.firewall, which opens the swarm's ports only to declared nodes, so no host can "
+            "enroll. Declare the hosts with `proxmox-swarm hosts add`"
+        )
+    return found.swarm

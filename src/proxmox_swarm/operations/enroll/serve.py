@@ -6,7 +6,6 @@ import asyncio
 import socket
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.enroll.admission import ANSWER_TIMEOUT, Admission
@@ -14,7 +13,6 @@ from proxmox_swarm.enroll.certificate import server_context
 from proxmox_swarm.enroll.codes import Codes
 from proxmox_swarm.enroll.server import listening
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.swarm.cluster.bootstrap import InitOptions, find_or_init
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.local import local_swarm, with_port
@@ -38,17 +36,6 @@ class Options:
     seconds: float
     address: str
     port: int
-
-
-def stack_swarm(stack: str, project: Path) -> Swarm:
-    """The swarm of a stack. Raises CommandError."""
-    found = stack_nodes(stack, project)
-    if found.settings.os.firewall is not None:
-        raise CommandError(
-            f"stack {stack} sets os.firewall, which opens the swarm's ports only to declared nodes, so no host can "
-            "enroll. Declare the hosts with `proxmox-swarm hosts add`"
-        )
-    return found.swarm
 
 
 def own_swarm(report: Report, *, start_at: str = "") -> Swarm:
