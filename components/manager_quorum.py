@@ -78,7 +78,8 @@ class ManagerQuorum(MemberGroup):
             managers=managers,
             cluster_id=self.cluster_id,
             fields=_engine_fields(declared),
-            init={key: declared[key] for key in INIT_ONLY},
+            # The data path names a network of the VMs, so it comes with the first VM and goes with the last.
+            init={key: declared[key] for key in INIT_ONLY if key != "data_path" or settings.vms},
             guards={"fewer_managers": settings.guards.fewer_managers},
             opts=after_unlock,
         )

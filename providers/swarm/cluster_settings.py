@@ -90,7 +90,7 @@ def _fixed(old: dict[str, Any], new: Any) -> Iterator[str]:
     if not isinstance(new, dict):  # not known yet
         return
     for key, name in INIT_ONLY.items():
-        if key in old and not is_unknown(new.get(key)) and old[key] != new.get(key):
+        if key in old and key in new and not is_unknown(new.get(key)) and old[key] != new.get(key):
             got = "it is fixed when a node joins" if key == "data_path" else "it is fixed when the swarm is initialised"
             yield (
                 f"cluster.{name} is {old[key] or 'not set'} and cannot become {new.get(key) or 'not set'}: {got}. "

@@ -5,7 +5,10 @@ from __future__ import annotations
 from proxmox_swarm.components.internal.recorded import OURS, Recorded
 from proxmox_swarm.components.internal.workloads.volumes import _wiped
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
+from proxmox_swarm.providers.workarounds import declared_now
 from tests.unit.components.graph import run
+from tests.unit.providers import props
 from tests.unit.settings.test_existing_hosts import host, only_hosts, refused
 
 
@@ -35,3 +38,16 @@ def test_the_volumes_of_a_removed_host_are_not_reported_as_deleted():
     kind = f"swarm:index:SwarmCluster${OURS}HostState"
     state = {f"{kind}::ida": {"outputs": {"shared": True}}, f"{kind}::vm": {"outputs": {}}}
     assert list(dict(_wiped(only_hosts(), Recorded(state)))) == ["vm"]
+
+
+def test_the_first_vm_and_the_last_vm_do_not_change_the_data_path(monkeypatch):
+    monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
+    vms = props.settings()
+    hosts = {**vms, "init": graph_of()["ClusterSettings managers"].inputs["init"]}
+    vms["init"] = {**hosts["init"], "data_path": "main"}
+    for olds, news, refusals in (
+        (hosts, vms, 0),
+        (vms, hosts, 0),
+        (vms, {**vms, "init": {**vms["init"], "data_path": ""}}, 1),
+    ):
+        assert len(ClusterSettingsProvider().check(olds, news).failures) == refusals
