@@ -84,8 +84,12 @@ def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Coll
             if reasons and _restarts(spec, old, stack, settings, recorded):
                 found.append((_never_scheduled(name, reasons), True))
     # An imported swarm runs already, and the state knows nothing of it yet.
-    importing = not recorded.of("Cluster") and any(node.adopted for node in settings.nodes.values())
+    importing = not recorded.of("Cluster") and _takes_over_swarm(settings)
     return [(words, is_new and not importing) for words, is_new in found]
+
+
+def _takes_over_swarm(settings: Settings) -> bool:
+    return bool(settings.cluster.adopt) or any(node.adopted for node in settings.vms.values())
 
 
 def _subnets(
@@ -98,7 +102,7 @@ def _subnets(
     taken, new_ranges = _host_ranges(settings, recorded)
     asking = any(networks[name]["subnets"] for name in new) and has_credentials(settings)
     chosen = _chosen(recorded, networks, before) if asking else None
-    if chosen is None and INGRESS not in {*networks, *before} and not any(n.adopted for n in settings.nodes.values()):
+    if chosen is None and INGRESS not in {*networks, *before} and not _takes_over_swarm(settings):
         chosen = [Range(next(min(pools).subnets(new_prefix=size)), "the swarm's ingress network")]
     for involved, other, words in subnets.overlaps(networks, [*taken, *(chosen or ())]):
         yield words, bool(new.intersection(involved)) or other in new_ranges

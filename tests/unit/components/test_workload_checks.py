@@ -16,6 +16,7 @@ from proxmox_swarm.swarm.objects import live_subnets, network_spec, versioned_na
 from proxmox_swarm.swarm.services import drift
 from proxmox_swarm.swarm.services.service_spec import fields_of
 from tests.unit.components.test_preflight import STATE, declared, names
+from tests.unit.settings.test_existing_hosts import only_hosts
 
 CLUSTER = {urn: entry for urn, entry in STATE.items() if "Workloads" not in urn}
 SETTINGS = declared()
@@ -213,3 +214,11 @@ def test_a_changed_config_is_an_update_too():
 def test_an_update_that_makes_its_own_room_passes(full, change):
     old = stack(order="start-first", **FULL[full])
     assert refused(stack(order="start-first", env="2", **{**FULL[full], **change}), before=[old]) == []
+
+
+@pytest.mark.parametrize(("cluster", "refusals"), [({}, [True]), ({"adopt": "a" * 25}, [])])
+def test_a_new_swarm_on_existing_hosts_is_checked_like_one_on_vms(cluster, refusals):
+    settings = only_hosts(cluster=cluster)
+    ingress = next(settings.cluster.address_pool[0].subnets(new_prefix=24))
+    plan = replace(planned.plan(settings), specs={"a": stack(subnet=str(ingress))})
+    assert [is_new for _, is_new in workload_checks.examine(settings, plan, Recorded(), None)] == refusals
