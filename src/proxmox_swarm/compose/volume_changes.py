@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from proxmox_swarm.compose.capacity.constraints import DeclaredNode, constraints_of, matching_nodes, schedulable_nodes
+from proxmox_swarm.compose.capacity.constraints import DeclaredNode, constraints_of, likely_nodes
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.objects.volumes import is_on_own_disk
@@ -77,8 +77,8 @@ class Declaration:
 
     def places(self, volume: str, *, active: bool = True) -> set[str]:
         """The nodes on which a service may mount the volume; without ``active`` also drained and paused ones."""
-        choose = schedulable_nodes if active else matching_nodes
-        return {node.name for spec in self.users.get(volume, ()) for node in choose(spec, self.nodes)}
+        nodes = (node for spec in self.users.get(volume, ()) for node in likely_nodes(spec, self.nodes))
+        return {node.name for node in nodes if node.availability == "active" or not active}
 
     def hostname(self, node: str) -> str:
         """What ``{{.Node.Hostname}}`` stands for on a node."""

@@ -1,8 +1,11 @@
 """Constraints and volume names go by a node's host name, which for an existing host is not its key."""
 
+import re
+from dataclasses import replace
+
 from proxmox_swarm.components.machines.kinds import declared_nodes
 from proxmox_swarm.compose.capacity.constraints import matching_nodes, why_none
-from proxmox_swarm.compose.volume_changes import Declaration
+from proxmox_swarm.compose.volume_changes import EMPTY, LEFT, Declaration, StackVolumes, notices
 from proxmox_swarm.plan.services import SERVICE, pinned
 from proxmox_swarm.runner.state import MEMBER
 from tests.unit.settings.test_existing_hosts import host, only_hosts
@@ -40,3 +43,29 @@ def test_the_plan_finds_the_services_that_are_pinned_to_a_host():
         {"type": SERVICE, "urn": "::camera", "inputs": {"constraints": ["node.hostname == raspberrypi"]}},
     ]
     assert pinned({"resources": resources})("ida") == ["camera"]
+
+
+def volume_notices(before, after):
+    """What happens to the volume of a service that needs a label, which ``before`` and ``after`` give to one host."""
+    spec = {
+        "Name": "shop_db",
+        "TaskTemplate": {
+            "ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/data"}]},
+            "Placement": {"Constraints": ["node.labels.disk == ssd"]},
+        },
+    }
+
+    def declared(labelled):
+        nodes = [replace(n, labels={"disk": "ssd"}) if n.name == labelled else n for n in declared_nodes(SETTINGS)]
+        return Declaration({"shop": StackVolumes("shop", False, {}, [spec])} if labelled else {}, nodes)
+
+    found = notices(declared(before), declared(after), {}, dict)
+    return [(notice.outcome, re.findall(r"anton|berta|ida", notice.detail), notice.warning) for notice in found]
+
+
+def test_a_new_volume_starts_only_on_the_host_that_has_the_label():
+    assert volume_notices(None, "ida") == [(EMPTY, ["ida"], False)]
+
+
+def test_a_label_that_moves_to_another_host_leaves_the_data_behind():
+    assert volume_notices("ida", "berta") == [(LEFT, ["ida"], True), (EMPTY, ["berta", "ida"], True)]

@@ -104,6 +104,15 @@ def schedulable_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[Declare
     return [node for node in matching_nodes(spec, nodes) if node.availability == "active"]
 
 
+def likely_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
+    """The matching nodes, if no label that the settings give to one node was set by hand on another. Never for a refusal."""
+    declared = {label for node in nodes for label in node.labels}
+    parsed = (_CONSTRAINT.fullmatch(constraint) for constraint in constraints_of(spec))
+    decided = [found.string for found in parsed if found and found["label"] in declared]
+    matching = matching_nodes(spec, nodes)
+    return [node for node in matching if all(fulfils(one, replace(node, adopted=False)) for one in decided)]
+
+
 def constraints_of(spec: Json) -> list[str]:
     """A service's constraints."""
     return list(placement.placement_of(spec).get("Constraints") or ())
