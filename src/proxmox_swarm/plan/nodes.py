@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -45,6 +46,8 @@ AILING = (
 )
 #: What of a member is declared by people; the rest follows from other nodes.
 DECLARED = ("role", "availability", "labels", "hardware", "address")
+#: The program's warning for an existing host whose dockerd is left running.
+_NOT_RESTARTED = re.compile(r"(\S+): docker\.daemon's .* at the next restart of dockerd\b")
 
 
 @dataclass(frozen=True)
@@ -60,14 +63,19 @@ class Step:
     keys: tuple[str, ...] = ()
 
 
-def of_node(name: str, steps: Sequence[Step], said: Sequence[str], pinned: Sequence[str]) -> Change | None:
+def of_node(
+    name: str, steps: Sequence[Step], said: Sequence[str], pinned: Sequence[str], warnings: Sequence[str] = ()
+) -> Change | None:
     """The change to a node, or None.
 
-    ``said`` is what the providers say of it, and ``pinned`` names the services that run nowhere else.
+    ``said`` is what the providers say of it, and ``pinned`` names the services that run nowhere else. ``warnings`` are
+    those of the whole preview.
     """
     operation = {(step.kind, step.name): step.operation for step in steps}
     machine, member = operation.get((VM, name)), operation.get((MEMBER, name))
     fields = tuple(_fields(steps))
+    if any(words.startswith("unreachable (") for words in said):
+        said = [words for words in said if not words.startswith("host settings not read")]  # it has the same cause
     # A key's comment is free text, and must not decide the impact.
     ours = [words for words in said if not words.startswith(PREFIX)]
     lost = any("LOST" in words for words in ours)
@@ -89,8 +97,7 @@ def of_node(name: str, steps: Sequence[Step], said: Sequence[str], pinned: Seque
     if machine is not None and machine.endswith(("replace", "replacement", "replaced")):
         words = "; ".join(said) or "its machine is replaced"
         return Change(Impact.DATA if lost else Impact.DOWN, "node", (name,), words + _down(pinned), fields)
-    restarts = [key for key in _daemon(fields) if key not in RELOADABLE]
-    also = ["its engine restarts, with all containers on it, in its turn"] if restarts else []
+    restarts, also = _engine_restart(name, steps, fields, warnings)
     also += dict.fromkeys(_features(steps))
     also += [words for (kind, step), words in MEANING.items() if operation.get((kind, name)) == step]
     words = "; ".join([*said, *also])
@@ -103,6 +110,19 @@ def of_node(name: str, steps: Sequence[Step], said: Sequence[str], pinned: Seque
     if not words and not fields:
         words = "; ".join(_updates(steps))
     return Change(Impact.CHANGE, "node", (name,), words or "changed in place", fields) if words or fields else None
+
+
+def _engine_restart(
+    name: str, steps: Sequence[Step], fields: Sequence[Field], warnings: Sequence[str]
+) -> tuple[bool, list[str]]:
+    """Whether a change of daemon.json restarts the node's engine, and what to say of it."""
+    if all(key in RELOADABLE for key in _daemon(fields)):
+        return False, []
+    if any((found := _NOT_RESTARTED.match(warning)) and found[1] == name for warning in warnings):
+        return False, ["daemon.json changes, and its engine is not restarted"]
+    if any(is_existing_host(step.new) for step in steps):  # a preview may not have reached it
+        return True, ["its engine restarts in its turn, unless the host has containers of its own"]
+    return True, ["its engine restarts, with all containers on it, in its turn"]
 
 
 def _features(steps: Sequence[Step]) -> Iterable[str]:

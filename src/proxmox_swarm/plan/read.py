@@ -50,7 +50,7 @@ def read(stack: str, preview: Json, state: Json, renamed: Mapping[str, str] | No
         others_said = [words for words in said[node] if f"host name {before}," not in words]
         said[node] = [f"renamed from {before}; keeps its machine, data disk and volumes", *others_said]
     only_on = pinned(state)
-    changes = [of_node(node, steps, said.pop(node, ()), only_on(node)) for node, steps in by_node.items()]
+    changes = [of_node(node, steps, said.pop(node, ()), only_on(node), warnings) for node, steps in by_node.items()]
     changes += [Change(Impact.CHANGE, SWARM, (), words) for words in said.pop(SWARM, ())]
     members = [step for steps in by_node.values() for step in steps if step.kind == MEMBER]
     changes += _managers(state, members, renamed or {})
@@ -144,4 +144,7 @@ def _grouped(changes: Iterable[Change]) -> Sequence[Change]:
         # Nodes that are taken out go in turn. Of all else Pulumi's order is another one each time.
         if change.kind != "node" or change.impact not in (Impact.DOWN, Impact.RESTART):
             names.sort(key=natural)
-    return [replace(change, names=tuple(names)) for change, names in found.items()]
+    merged = [replace(change, names=tuple(names)) for change, names in found.items()]
+    new_nodes = [change for change in merged if (change.kind, change.impact) == ("node", Impact.NEW)]
+    by_name = iter(sorted(new_nodes, key=lambda change: natural(change.names[0])))
+    return [next(by_name) if change in new_nodes else change for change in merged]

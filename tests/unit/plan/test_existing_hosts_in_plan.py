@@ -1,0 +1,49 @@
+"""What the plan says of existing hosts."""
+
+import pytest
+
+from proxmox_swarm.host import claim
+from proxmox_swarm.plan.model import Impact
+from proxmox_swarm.plan.read import read
+from proxmox_swarm.runner.state import HOST_STATE, MEMBER
+from proxmox_swarm.swarm.membership.admission import admit
+from tests.unit.components.test_host_admission import PLAIN, SSH
+
+DAEMON = {"log-driver": "local"}
+
+
+def resource(kind, node, **inputs):
+    urn = f"urn:pulumi:prod::swarm::swarm:index:SwarmCluster$swarm:index:Node${kind}::{node}"
+    return {"urn": urn, "type": kind, "custom": True, "inputs": {"node": node, "shared": True, **inputs}}
+
+
+def new_daemon(node):
+    old, new = (resource(HOST_STATE, node, wanted={"daemon": daemon}) for daemon in ({}, DAEMON))
+    return {"op": "update", "oldState": old, "newState": new}
+
+
+@pytest.fixture
+def warned_of_ida(monkeypatch):
+    monkeypatch.setattr(claim, "inspect", lambda _: PLAIN)
+    return [{"severity": "warning", "message": f"warning: {text}"} for text in admit(SSH, DAEMON, None)]
+
+
+def test_a_host_whose_containers_keep_dockerd_running_is_not_listed_as_restarting(warned_of_ida):
+    plan = read("prod", {"steps": [new_daemon("anton"), new_daemon("ida")], "diagnostics": warned_of_ida}, {})
+    assert [(change.names, change.impact) for change in plan.changes] == [
+        (("anton",), Impact.RESTART),
+        (("ida",), Impact.CHANGE),
+    ]
+    assert [field.path for field in plan.changes[1].fields] == ["daemon.log-driver"]
+
+
+def test_new_hosts_are_listed_by_name():
+    steps = [{"op": "create", "newState": resource(MEMBER, name, address=name)} for name in ("pi10", "otto", "pi2")]
+    assert [change.names for change in read("prod", {"steps": steps}, {}).changes] == [("otto",), ("pi2",), ("pi10",)]
+
+
+def test_a_host_that_does_not_answer_is_explained_once():
+    said = "ida: host settings not read: timeout-1\nida: unreachable (timeout-2)"
+    step = {"op": "update", "oldState": resource(MEMBER, "ida"), "newState": resource(MEMBER, "ida")}
+    [change] = read("prod", {"steps": [step], "diagnostics": [{"severity": "info#err", "message": said}]}, {}).changes
+    assert "timeout-2" in change.words and "timeout-1" not in change.words
