@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import pwd
+import re
 import shutil
 import subprocess
 import tempfile
@@ -110,6 +111,7 @@ class Stack:
         done = self._ask("stack", "init", self.name)
         if done.returncode != 0:
             raise CommandError(f"stack {self.name} could not be made", done.stderr + done.stdout)
+        _move_salt_up(self.project / f"Pulumi.{self.name}.yaml")
 
     def create_without_salt(self) -> None:
         """Make the stack without touching its settings file.
@@ -243,3 +245,14 @@ def _project_name(project: Path) -> str:
         if line.startswith("name:"):
             return line.split(":", 1)[1].strip()
     raise CommandError("Pulumi.yaml has no name", str(project))
+
+
+def _move_salt_up(file: Path) -> None:
+    """Put the salt, which the CLI appends, above ``config``, so that a section can be added at the end of the file."""
+    from proxmox_swarm.settings import edit
+
+    if file.exists():
+        text = edit.read(file)
+        moved = re.sub(r"(?ms)^(config:.*)^(encryptionsalt: \S+\r?\n)\Z", r"\2\1", text)
+        if moved != text:
+            edit.write(file, moved)

@@ -6,6 +6,7 @@ import os
 from pathlib import Path
 
 import pytest
+import yaml
 
 from proxmox_swarm.runner import stack as module
 from proxmox_swarm.runner.stack import Stack
@@ -61,3 +62,17 @@ def test_a_new_stack_is_named_once(tmp_path: Path) -> None:
     (tmp_path / "pulumi").chmod(0o755)
     Stack("prod", tmp_path, {"PATH": f"{tmp_path}:{os.environ['PATH']}"}).create()
     assert (tmp_path / "said").read_text() == "stack init prod --non-interactive\n"
+
+
+def test_a_section_can_be_appended_to_the_settings_of_a_new_stack(tmp_path: Path) -> None:
+    """The CLI appends the salt, after which an indented line is a syntax error."""
+    file = tmp_path / "Pulumi.prod.yaml"
+    file.write_text("# about\nconfig:\n  swarm:stacks: {}\n")
+    (tmp_path / "pulumi").write_text(f"#!/bin/sh\necho 'encryptionsalt: v1:a=:v1:b' >>{file.name}\n")
+    (tmp_path / "pulumi").chmod(0o755)
+    Stack("prod", tmp_path, {"PATH": f"{tmp_path}:{os.environ['PATH']}"}).create()
+    assert file.read_text().startswith("# about\n")
+    assert yaml.safe_load(f"{file.read_text()}  swarm:docker: {{}}\n") == {
+        "encryptionsalt": "v1:a=:v1:b",
+        "config": {"swarm:stacks": {}, "swarm:docker": {}},
+    }
