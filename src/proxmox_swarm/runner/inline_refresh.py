@@ -112,6 +112,13 @@ def _is_unchanged(step: Json) -> bool:
             for key, value in (resource.get("outputs") or {}).items()
             if key not in ignored and not key.startswith(INTERNAL)
         }
-        return resource.get("id"), resource.get("initErrors") or [], outputs
+        return resource.get("id"), resource.get("initErrors") or [], _without_nulls(outputs)
 
     return step["op"] == "refresh" and found(step.get("old")) == found(step.get("new"))
+
+
+def _without_nulls(value: Any) -> Any:
+    """Providers read a null as an absent key, so a refresh that returns the stored outputs drops it."""
+    if isinstance(value, dict):
+        return {key: _without_nulls(inner) for key, inner in value.items() if inner is not None}
+    return value

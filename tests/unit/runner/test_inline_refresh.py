@@ -242,3 +242,12 @@ def test_pulumi_is_asked_once_where_it_is_logged_in(tmp_path, monkeypatch):
     stack = Stack("prod", tmp_path, {})
     assert (stack.backend(), stack.state_folder(), stack.tells_locks()) == ("s3://states", None, True)
     assert asked == ["whoami"]
+
+
+def test_a_null_that_a_refresh_leaves_out_is_no_drift(pulumi, fake):
+    """A provider that returns the outputs as it got them, as for an offline worker, has lost their nulls."""
+    stored = changing(CLUSTER, outputs={"wanted": {"prune": None, "daemon": {}}})
+    pulumi.state = {"resources": [stored(resource) for resource in pulumi.state["resources"]]}
+    fake.world = changing(CLUSTER, outputs={"wanted": {"daemon": {}}})
+    up(pulumi.stack, print)
+    assert runs(pulumi, fake) == ["up --refresh"]
