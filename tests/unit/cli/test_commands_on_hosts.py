@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import io
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from rich.console import Console
 
 from proxmox_swarm.cli.commands import status as status_command
 from proxmox_swarm.cli.output.next_step import next_step
@@ -38,8 +40,8 @@ def pi():
 
 
 def test_status_shows_a_host_s_own_name_and_architecture():
-    columns = {column.header: list(column.cells) for column in nodes_table([node("vm"), pi()]).columns}
-    assert columns["HOST"] == ["pve01", "raspberrypi (aarch64)"]
+    table = nodes_table([node("vm"), pi()])
+    assert [row[table.columns.index("HOST")] for row in table.rows] == ["pve01", "raspberrypi (aarch64)"]
     found = status_command._node(pi())
     assert [found[key] for key in ("host", "vmId", "hostname", "architecture")] == [
         None,
@@ -85,3 +87,11 @@ def test_a_reinstalled_host_is_reached_with_the_key_in_the_settings():
     """`restore` needs it: `up` cannot record the new key while no manager has the swarm."""
     targets = node_targets(SETTINGS, {"sshHostKeys": {"anton": "ssh-ed25519 former"}})
     assert targets["anton"].host_key == SETTINGS.nodes["anton"].host_key
+
+
+@pytest.mark.parametrize("width", [80, 100, 120, 200])
+def test_a_label_is_never_split_across_lines(width):
+    labels = {"CPU_ARCHITECTURE": "x86_64", "proxmox-swarm.may-be-offline": "true"}
+    out = Console(width=width, record=True, file=io.StringIO())
+    out.print(nodes_table([replace(pi(), entry=replace(pi().entry, labels=labels))], hosts=True))
+    assert {f"{key}={value}" for key, value in labels.items()} <= set(out.export_text().split())

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
-from rich.console import Console
+from rich.cells import cell_len
+from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table
 
 from proxmox_swarm.cli.options import say
@@ -22,6 +24,8 @@ from proxmox_swarm.swarm.engine.nodes import KEY_LABEL
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.status.report import GIB, NodeStatus, Status
 
+#: The spaces between two columns.
+_GAP = 2
 #: Where nobody looks at a screen, lines are as long as they are.
 UNBOUNDED = 1000
 HIDDEN_LABELS = (manual_drain.LABEL, KEY_LABEL)
@@ -77,16 +81,46 @@ def verdict_line(status: Status, word: str = "") -> str:
     return f"{word or WORDS[status.verdict]}  swarm {status.cluster_id[:4]}: {status.summary}"
 
 
-def nodes_table(nodes: Sequence[NodeStatus], *, hosts: bool = False) -> Table:
+@dataclass(frozen=True)
+class NodesTable:
+    """Rows whose last column has the labels. If the longest label does not fit there, the labels get a second table."""
+
+    columns: Sequence[str]
+    rows: Sequence[Sequence[str]]
+
+    def __rich_console__(self, _console: Console, options: ConsoleOptions) -> RenderResult:
+        *others, labels = zip(self.columns, *self.rows, strict=True)
+        needed = sum(max(map(cell_len, cells)) + _GAP for cells in others) + max(
+            map(cell_len, " ".join(labels).split())
+        )
+        if needed <= options.max_width:
+            yield _table(self.columns, self.rows)
+            return
+        yield _table(self.columns[:-1], [row[:-1] for row in self.rows])
+        if labelled := [(row[0], row[-1]) for row in self.rows if row[-1]]:
+            yield ""
+            yield _table((self.columns[0], self.columns[-1]), labelled)
+
+
+def nodes_table(nodes: Sequence[NodeStatus], *, hosts: bool = False) -> NodesTable:
     """The table of nodes. With ``hosts`` it includes certificates and free disk space."""
-    table = Table(box=None, pad_edge=False, header_style="bold")
-    columns = ["NODE", "ADDRESS", "HOST", "ROLE", "STATE", *(["CERT", "FREE"] if hosts else []), "LABELS"]
-    for column in columns:
-        table.add_column(column, no_wrap=column != "LABELS", overflow="fold")
+    rows = []
     for node in nodes:
         labels = " ".join(f"{key}={value}" for key, value in sorted(node.labels.items()) if key not in HIDDEN_LABELS)
         details = [_certificate(node), _free_space(node)] if hosts else []
-        table.add_row(node.name, node.address, _host(node), node.role, node.state, *details, labels)
+        rows.append((node.name, node.address, _host(node), node.role, node.state, *details, labels))
+    return NodesTable(
+        ["NODE", "ADDRESS", "HOST", "ROLE", "STATE", *(["CERT", "FREE"] if hosts else []), "LABELS"], rows
+    )
+
+
+def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> Table:
+    table = Table(box=None, pad_edge=False, header_style="bold")
+    wrapped = "LABELS" if "LABELS" in columns else "STATE"
+    for column in columns:
+        table.add_column(column, no_wrap=column != wrapped, overflow="fold")
+    for row in rows:
+        table.add_row(*row)
     return table
 
 
