@@ -35,6 +35,8 @@ class Declarations:
     #: The devices of each node, such as ``usb/zigbee``.
     devices: dict[str, list[str]] = field(default_factory=dict)
     networks: set[str] = field(default_factory=set)
+    #: The id of each network that its diff found unchanged. A preview hides it if the network records another login.
+    kept_networks: dict[str, str] = field(default_factory=dict)
     external_networks: set[str] = field(default_factory=set)
     #: For each secret or config, by kind and name: its versions, each with the number of old versions to keep.
     versions: dict[tuple[str, str], dict[str, int]] = field(default_factory=dict)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Generic, NotRequired, Unpack
 
 import pulumi
-from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
+from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.support import predecessors
 from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, say, swarm_of
@@ -41,6 +41,15 @@ class NetworkProvider(Provider[State]):
         """Refuse to take over a subnet in a run with ``--target``."""
         declared_now.run.networks.add(news["network_name"])
         return CheckResult({**news}, predecessors.objections(news["network_name"], news.get("predecessors") or {}))
+
+    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+        """Compare, and record for the diff of its services that it stays."""
+        found = super().diff(_id, olds, news)
+        if found.changes:  # a refresh has compared before, with the recorded inputs
+            declared_now.run.kept_networks.pop(news["network_name"], None)
+        else:
+            declared_now.run.kept_networks[news["network_name"]] = olds.get("network_id", "")
+        return found
 
     def _differs(self, key: str, olds: State, news: State) -> bool:
         if key == "ipam_driver":

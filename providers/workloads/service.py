@@ -15,7 +15,7 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support import predecessors
 from proxmox_swarm.providers.support.base import Addresses, Props, Provider, S, Workload, say, swarm_of, targets
-from proxmox_swarm.providers.workarounds import init_failed
+from proxmox_swarm.providers.workarounds import declared_now, init_failed
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.services import labels
 
@@ -155,7 +155,8 @@ def _replaced(olds: State, news: State) -> bool:
     new = news.get("network_ids")
     if not isinstance(new, Sequence) or isinstance(new, str):
         return is_unknown(new)
-    lost = {*(olds.get("network_ids") or ())} - {network for network in new if not is_unknown(network)}
+    kept = {declared_now.run.kept_networks.get(name) for name in news["networks"]}
+    lost = {*(olds.get("network_ids") or ())} - kept - {network for network in new if not is_unknown(network)}
     left = {*olds["networks"]} - {*news["networks"]}
     return len(lost) > len(left)
 

@@ -43,7 +43,10 @@ def read(stack: str, preview: Json, state: Json, renamed: Mapping[str, str] | No
         inputs = (old.get("inputs") or {}, new.get("inputs") or {})
         step = Step(entry["op"], resource["type"], name_of(resource), *inputs, tuple(entry.get("diffReasons") or ()))
         node = node_of(resource)
-        (others if node is None else by_node[node]).append(step)
+        if node is not None:
+            by_node[node].append(step)
+        elif not _records_login(step):
+            others.append(step)
     said, refused, warnings = _diagnostics(preview)
     for before, node in (renamed or {}).items():
         # A refresh finds the old host name, and reports it as drift.
@@ -60,6 +63,14 @@ def read(stack: str, preview: Json, state: Json, renamed: Mapping[str, str] | No
     warnings = tuple(warning for warning in warnings if not is_notice(warning))
     changes += [Change(Impact.CHANGE, "note", (name,), words) for name, lines in said.items() for words in lines]
     return Plan(stack, tuple(_grouped(change for change in changes if change is not None)), refused, warnings)
+
+
+def _records_login(step: Step) -> bool:
+    """Whether a step only records another login of an existing host. The host's own change shows that."""
+    if step.operation != "update" or not step.keys or not {*step.keys} <= {"managers", "nodes"}:
+        return False
+    lists = (step.new.get(key) for key in step.keys)
+    return any(isinstance(at, dict) and at.get("ssh_port") for ats in lists if isinstance(ats, list) for at in ats)
 
 
 def _changing(steps: Sequence[Json]) -> Iterable[Json]:

@@ -5,8 +5,8 @@ import pytest
 from proxmox_swarm.host import claim
 from proxmox_swarm.plan.model import Impact
 from proxmox_swarm.plan.read import read
-from proxmox_swarm.runner.state import HOST_STATE, MEMBER
-from proxmox_swarm.swarm.membership.admission import admit
+from proxmox_swarm.runner.state import HOST_STATE, MEMBER, OURS
+from proxmox_swarm.swarm.membership.admission import check_daemon
 from tests.unit.components.test_host_admission import PLAIN, SSH
 
 DAEMON = {"log-driver": "local"}
@@ -25,7 +25,7 @@ def new_daemon(node):
 @pytest.fixture
 def warned_of_ida(monkeypatch):
     monkeypatch.setattr(claim, "inspect", lambda _: PLAIN)
-    return [{"severity": "warning", "message": f"warning: {text}"} for text in admit(SSH, DAEMON, None)]
+    return [{"severity": "warning", "message": f"warning: {text}"} for text in check_daemon(SSH, DAEMON)]
 
 
 def test_a_host_whose_containers_keep_dockerd_running_is_not_listed_as_restarting(warned_of_ida):
@@ -47,3 +47,18 @@ def test_a_host_that_does_not_answer_is_explained_once():
     step = {"op": "update", "oldState": resource(MEMBER, "ida"), "newState": resource(MEMBER, "ida")}
     [change] = read("prod", {"steps": [step], "diagnostics": [{"severity": "info#err", "message": said}]}, {}).changes
     assert "timeout-2" in change.words and "timeout-1" not in change.words
+
+
+@pytest.mark.parametrize("kind", ["Network", "Config", "Service"])
+def test_what_only_records_another_login_of_a_manager_is_not_listed(kind):
+    old, new = (
+        {
+            "urn": "urn::x",
+            "type": OURS + kind,
+            "custom": True,
+            "inputs": {"managers": [{"ssh_port": "22", "user": user}]},
+        }
+        for user in ("pi", "root")
+    )
+    step = {"op": "update", "oldState": old, "newState": new, "diffReasons": ["managers"]}
+    assert not read("prod", {"steps": [step]}, {}).changes

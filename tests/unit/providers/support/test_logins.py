@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 from pulumi.dynamic import DiffResult, UpdateResult
+from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.providers.nodes.host_claim import HostClaimProvider
 from proxmox_swarm.providers.support import logins
 from proxmox_swarm.providers.support.base import Provider, target
+from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.workloads.network import NetworkProvider
+from proxmox_swarm.providers.workloads.service import ServiceProvider
 
 VM = {"node": "ida", "address": "192.168.4.101", "user": "pi", "host_key": "ssh-ed25519 AAAA"}
 HOST = {**VM, "ssh_port": "22"}
@@ -65,3 +69,17 @@ def test_a_delete_uses_the_login_that_is_declared_now(monkeypatch):
     assert target(Thing().delete("id", HOST)) == target(moved)
     found = Thing().delete("id", {**removed, "managers": [HOST, removed]})
     assert [*map(target, (found, *found["managers"]))] == [*map(target, (removed, moved, removed))]
+
+
+@pytest.mark.parametrize(("change", "replaced"), [({}, False), ({"attachable": True}, True)])
+def test_another_login_alone_recreates_no_service_in_a_preview(monkeypatch, change, replaced):
+    """The network is updated, so a preview does not know its id."""
+    monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
+    before, after = {"managers": [HOST]}, {"managers": [{**HOST, "user": "root"}]}
+    network = {"network_name": "net"}
+    assert (
+        NetworkProvider().diff("net", {**network, **before, "network_id": "1"}, {**network, **after, **change}).changes
+    )
+    service = {"name": "web", "networks": {"net": {}}}
+    olds, news = {**service, **before, "network_ids": ["1"]}, {**service, **after, "network_ids": [UNKNOWN]}
+    assert bool(ServiceProvider().diff("web", olds, news).replaces) == replaced
