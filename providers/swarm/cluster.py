@@ -9,6 +9,7 @@ import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.providers.nodes import lost_mount
+from proxmox_swarm.providers.support import logins
 from proxmox_swarm.providers.support.base import Address, InSwarm, Provider, say, swarm_of, targets
 
 if TYPE_CHECKING:
@@ -25,11 +26,12 @@ class Init(TypedDict):
 
 
 class State(InSwarm[str]):
-    """The inputs and outputs."""
+    """The inputs and outputs. ``init_host`` is the existing host that the swarm was initialised on."""
 
     init: Init
     join_timeout: int
     verdict: str
+    init_host: NotRequired[str]
 
 
 class ClusterProvider(Provider[State]):
@@ -43,7 +45,10 @@ class ClusterProvider(Provider[State]):
 
         facts = bootstrap.find_or_init(targets(props["managers"]), _init_options(props), deadline=props["join_timeout"])
         say(facts.init_node, f"swarm {facts.cluster_id[:4]} {'initialised' if facts.created else 'adopted'}")
-        return CreateResult(facts.cluster_id, _outputs(props, facts.cluster_id, "ok"))
+        outputs = _outputs(props, facts.cluster_id, "ok")
+        if facts.created and any(one["node"] == facts.init_node and one.get(logins.PORT) for one in props["managers"]):
+            outputs["init_host"] = facts.init_node
+        return CreateResult(facts.cluster_id, outputs)
 
     def read(self, id_: str, props: State) -> ReadResult:
         """Ask the managers for the swarm they are in. Managers that do not answer are a verdict, never 'gone'.
@@ -55,7 +60,7 @@ class ClusterProvider(Provider[State]):
         view = bootstrap.read_cluster(swarm_of({**props, "cluster_id": id_}))
         return ReadResult(id_, _outputs(props, id_, "ok" if view.verdict == "locked" else view.verdict))
 
-    def update(self, id_: str, _olds: State, news: State) -> UpdateResult:
+    def update(self, id_: str, olds: State, news: State) -> UpdateResult:
         """Remember the managers that are declared now; the swarm must be the same one, or wait for ``Autolock``."""
         from proxmox_swarm.swarm.cluster import bootstrap
 
@@ -65,7 +70,17 @@ class ClusterProvider(Provider[State]):
             view = bootstrap.read_cluster(swarm)
         if view.verdict != "locked":
             view.require()
-        return UpdateResult(_outputs(news, id_, "ok"))
+        kept = {"init_host": olds["init_host"]} if olds.get("init_host") else {}
+        return UpdateResult(_outputs(news, id_, "ok") | kept)
+
+    def delete(self, id_: str, props: State) -> None:
+        """Make the first host leave. It has no ``Departure`` if the first `up` failed soon after ``swarm init``."""
+        for host in targets(one for one in props["managers"] if one["node"] == props.get("init_host")):
+            from proxmox_swarm.swarm.membership import removal
+
+            swarm = swarm_of({**props, "cluster_id": id_})
+            if (node_id := removal.membership(swarm, host)) is not None:
+                removal.abandon(swarm, host, node_id)
 
 
 def _init_options(props: State) -> bootstrap.InitOptions:

@@ -7,9 +7,12 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.providers.nodes import host_claim
 from proxmox_swarm.providers.support import only_manager
+from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.departure import DepartureProvider
 from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.swarm.cluster import bootstrap
 from proxmox_swarm.swarm.membership import removal
+from tests.unit.providers import props
 
 AT = {"node": "ida", "address": "192.168.4.102", "user": "pi", "host_key": "ssh-ed25519 AAAA"}
 PROPS = {**AT, "managers": [AT], "cluster_id": "ours", "deadlines": {"drain": 1, "role": 1}}
@@ -41,3 +44,14 @@ def test_a_host_that_does_not_answer_is_released_with_the_command_to_clean_it(mo
 def test_the_only_manager_is_not_rebuilt_if_it_is_an_existing_host():
     member = {**PROPS, "role": "manager"}
     assert (only_manager.is_only(member), only_manager.is_only({**member, "shared": True})) == (True, False)
+
+
+@pytest.mark.parametrize(("port", "created", "left"), [("22", True, ["ida"]), ("22", False, []), (None, True, [])])
+def test_a_destroy_ends_a_swarm_that_a_failed_first_up_initialised_on_a_host(monkeypatch, port, created, left):
+    calls = []
+    monkeypatch.setattr(bootstrap, "find_or_init", lambda *_, **__: bootstrap.ClusterFacts("ours", "", created, "ida"))
+    monkeypatch.setattr(removal, "membership", lambda *_: "id")
+    monkeypatch.setattr(removal, "abandon", lambda _, host, __: calls.append(host.node))
+    outputs = ClusterProvider().create(props.cluster(managers=[{**AT, "ssh_port": port}])).outs
+    ClusterProvider().delete("ours", outputs)
+    assert calls == left
