@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import pulumi
 import pulumi.runtime
 
-from proxmox_swarm.components.internal import host_admission
+from proxmox_swarm.components.internal import host_admission, host_logins
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads import bind_sources, early_checks, handover, workload_checks
 from proxmox_swarm.components.internal.workloads.planned import Planned
@@ -33,6 +33,7 @@ async def check(
     problems = await vms.names_and_hosts(settings, recorded, run.excluded, endpoint)
     # A renamed host looks like a move of everything on it, so its advice comes alone.
     problems = problems or [*vms.moved_data_disks(settings, recorded), *_swapped_managers(settings, recorded)]
+    problems = problems or await host_logins.problems(settings, recorded, run.excluded)
     problems = problems or await host_admission.problems(settings, recorded, run.excluded)
     if not problems and not run.prepared:
         problems = [*vms.protected(settings, recorded), *vms.abandoned_rebuilds(settings, recorded)]

@@ -1,0 +1,50 @@
+"""Refuses a mistyped address, user or port of an existing host. Resources record another login without using it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Container
+from dataclasses import replace
+
+from proxmox_swarm.common.errors import HostError
+from proxmox_swarm.components.internal.host_admission import CONNECT_TIMEOUT
+from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.settings.model import Settings
+
+
+async def problems(settings: Settings, recorded: Recorded, excluded: Container[str] = ()) -> list[str]:
+    """The reasons to refuse the run. Only hosts that have the same key and another login are contacted."""
+    checks = []
+    for name, claim in recorded.of("HostClaim").items():
+        node, former = settings.hosts.get(name), Target.of(claim)
+        if node is not None and name not in excluded and node.host_key == former.host_key:
+            declared = replace(former, address=node.address, user=node.user, port=node.port)
+            if declared != former:
+                checks.append(asyncio.to_thread(_check, declared, former))
+    return [problem for problem in await asyncio.gather(*checks) if problem]
+
+
+def _check(declared: Target, former: Target) -> str | None:
+    """If both logins fail, nothing is known: the host may be off, or the preview may have no SSH key."""
+    if (error := _failure(declared)) is None or _failure(former) is not None:
+        return None
+    cause = error.cause.partition("\n")[0]
+    return (
+        f"{declared.node}: the login as {_login(declared)} fails ({cause}), while the one of the last `up`, "
+        f"{_login(former)}, works. Correct the node's address, user and port, or set up the new login on the host first"
+    )
+
+
+def _failure(host: Target) -> HostError | None:
+    from proxmox_swarm.host.ssh.connection import connect
+
+    try:
+        connect(host, CONNECT_TIMEOUT)
+    except HostError as error:
+        return error
+    return None
+
+
+def _login(host: Target) -> str:
+    return f"{host.user}@{host.address}:{host.port}"
