@@ -34,7 +34,7 @@ async def last_up(established: bool | None = None) -> LastUp:
     outputs = (await pulumi.runtime.invoke_async("pulumi:pulumi:readStackOutputs", {"name": name})).get("outputs") or {}
     for node in outputs.get("nodes") or []:
         if detail := node.get("detail"):
-            pulumi.log.warn(f"{node['name']}: {detail}")
+            pulumi.log.warn(f"{node['name']}: {detail} (at the end of the last `up`)")
     for node in outputs.get("undeclared") or []:
         name = f"{node['hostname']} ({node['address']}, id {node['id']})"
         if "enrolled" not in node:

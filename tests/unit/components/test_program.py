@@ -265,3 +265,10 @@ def test_bad_settings_end_the_program_with_every_problem_and_no_resource() -> No
         run_main({**config, "swarm:nodes": json.dumps(nodes)})
     assert "pve09" in str(refused.value)
     assert "4102" in str(refused.value)
+
+
+def test_a_finding_of_the_last_up_is_not_reported_as_current(monkeypatch: pytest.MonkeyPatch) -> None:
+    warned: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: warned.append(text))
+    stood({"clusterId": "7q3x", "nodes": [{"name": "otto", "detail": "no-route"}]})
+    assert [("otto: no-route" in text, "`up`" in text) for text in warned] == [(True, True)]
