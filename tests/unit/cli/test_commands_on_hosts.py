@@ -95,3 +95,8 @@ def test_a_label_is_never_split_across_lines(width):
     out = Console(width=width, record=True, file=io.StringIO())
     out.print(nodes_table([replace(pi(), entry=replace(pi().entry, labels=labels))], hosts=True))
     assert {f"{key}={value}" for key, value in labels.items()} <= set(out.export_text().split())
+
+
+def test_status_shows_the_architecture_of_an_enrolled_host():
+    table = nodes_table([replace(pi(), declared=None, verdict="enrolled")])
+    assert "aarch64" in table.rows[0][table.columns.index("HOST")]

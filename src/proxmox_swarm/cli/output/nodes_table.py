@@ -126,10 +126,10 @@ def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> Table:
 
 def _host(node: NodeStatus) -> str:
     """A VM's Proxmox VE host; an existing host's own host name and architecture."""
-    if node.declared is None:
-        return "?"
-    if node.declared.host or node.entry is None:
+    if node.declared is not None and (node.declared.host or node.entry is None):
         return node.declared.host or "-"
+    if node.entry is None or (node.declared is None and node.verdict != "enrolled"):
+        return "?"
     return f"{node.entry.hostname} ({node.entry.architecture or '?'})"
 
 
