@@ -75,7 +75,7 @@ def test_what_a_declared_host_reports_cannot_control_the_terminal(world, swarm):
     (entry,) = inventory_of(swarm.id, [raw]).nodes
     node = look(world, swarm).nodes[0]
     table = nodes_table([replace(node, entry=entry, declared=replace(node.declared, host=""))])
-    assert all(cell.isprintable() for column in table.columns for cell in column.cells)
+    assert all(cell.isprintable() for row in table.rows for cell in row)
     assert entry.engine_version.isprintable()
 
 
