@@ -142,6 +142,12 @@ def test_status_lists_them_and_is_healthy(mixed):
     assert (found["exit"], found["problems"]) == (0, [])
 
 
+@pytest.mark.parametrize("line", ["drift", "stacks up robots --yes", "volumes", "logs robots", "doctor"])
+def test_other_commands_skip_them_and_succeed(mixed, line):
+    done = mixed.command(*line.split())
+    assert "ida" in done.stdout + done.stderr
+
+
 def test_they_return_with_new_addresses_and_the_next_up_makes_them_as_declared(mixed):
     ca = mixed.project.outputs()["caDigest"]
     for name, address in MOVED.items():
