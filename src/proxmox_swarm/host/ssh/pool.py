@@ -32,6 +32,9 @@ DIAL_TIMEOUT = 6.0
 SHORT_DIAL_TIMEOUT = 1.5
 #: Such a host is not dialled again for this long after a failure, so that a command waits for it only once.
 OFFLINE_FOR = 15.0
+#: The pause after a wrong host key or a refused login. OpenSSH 9.8 charges a source 1 s for the first and 5 s for the
+#: second, and locks it out once it owes 15 s (sshd_config(5), PerSourcePenalties), also for the user's own `ssh`.
+REFUSED_FOR = 6.0
 
 Process = asyncssh.SSHClientProcess[bytes]
 Key = tuple[Target, Jump | None]
@@ -48,6 +51,7 @@ class Slot:
         self._opening: asyncio.Task[asyncssh.SSHClientConnection] | None = None
         self._patience = 0.0
         self._failure: tuple[float, Unreachable] | None = None
+        self.refusal: tuple[float, HostError] | None = None
 
     async def get(self, timeout: float, tcp_timeout: float | None = None) -> tuple[asyncssh.SSHClientConnection, bool]:
         """The connection, and whether it was open before.
@@ -61,6 +65,8 @@ class Slot:
                 return self._connection, True
             if tcp_timeout is None and self._failure is not None and time.monotonic() < self._failure[0]:
                 raise self._failure[1]
+            if self.refusal is not None and time.monotonic() < self.refusal[0] + REFUSED_FOR:
+                raise self.refusal[1]
             if self._opening is None:
                 self._patience = patience
                 self._opening = asyncio.create_task(self._open(timeout, patience))
@@ -81,6 +87,9 @@ class Slot:
         except Unreachable as error:
             if self.target.may_be_offline:
                 self._failure = time.monotonic() + OFFLINE_FOR, error
+            raise
+        except (HostKeyMismatch, AuthenticationFailed) as error:
+            self.refusal = time.monotonic(), error
             raise
         finally:
             self._opening = None
@@ -129,6 +138,7 @@ async def follow(target: Target, addresses: Sequence[str], timeout: float, tcp_t
     """Connect to a named host at one of these addresses, where its name does not lead to it. Raises HostError."""
     async with _limit(timeout, target, "connecting by SSH"):
         (await _first_with_key(target, addresses, jump_host(), timeout, tcp_timeout)).close()
+        slot(target).refusal = None  # it came from another machine
         await slot(target).get(timeout, tcp_timeout)
 
 

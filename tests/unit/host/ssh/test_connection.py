@@ -85,6 +85,24 @@ def test_another_host_key_is_refused_before_anything_is_sent(server: Server) -> 
     assert server.logins == 0
 
 
+@pytest.mark.parametrize("error", [HostKeyMismatch, AuthenticationFailed])
+def test_a_host_that_refused_is_dialled_again_only_after_a_pause(server, client_key, monkeypatch, error):
+    """sshd locks out a source whose connections fail too often (sshd_config(5), PerSourcePenalties)."""
+    other, dialled, dial = asyncssh.generate_private_key("ssh-ed25519"), [], pool._dial
+    monkeypatch.setattr(pool, "_dial", lambda *args: dialled.append(args) or dial(*args))
+    monkeypatch.setattr(connection_module, "GRACE", 0.3)
+    target = server.target(host_key=other.export_public_key().decode()) if error is HostKeyMismatch else server.target()
+    other.write_private_key(client_key)
+    for attempt in (connect, connect, wait_for_ssh):
+        with pytest.raises(error):
+            attempt(target, 10)
+    assert len(dialled) == 1
+    monkeypatch.setattr(pool, "REFUSED_FOR", 0.0)
+    with pytest.raises(error):
+        connect(target, 10)
+    assert len(dialled) == 2
+
+
 def test_an_unknown_user_key_is_an_authentication_failure(server: Server, client_key: Path) -> None:
     asyncssh.generate_private_key("ssh-ed25519").write_private_key(client_key)
     with golden.raises(AuthenticationFailed, "me", "n1"):

@@ -9,6 +9,7 @@ import pytest
 
 from proxmox_swarm.common.errors import AuthenticationFailed, HostKeyMismatch, Unreachable
 from proxmox_swarm.host.locate import locate, locate_all, login_address
+from proxmox_swarm.host.ssh import pool
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 
@@ -94,6 +95,18 @@ def test_a_stale_or_missing_record_is_bypassed_with_a_lead(server, dns, record):
     assert not locate(declared).located
     assert locate(declared, lambda _: ["127.0.0.1"]).address == OWN
     assert connect(declared, 5).check(["true"], timeout=5) == b""
+
+
+def test_a_lead_is_followed_at_once_after_the_name_led_to_another_machine(server, dns, monkeypatch):
+    dns["ida.lab"], open_at = ["127.0.0.2"], pool._open_at
+
+    async def another_machine(target, *args):
+        if target.address == "127.0.0.2":
+            raise pool._mismatch(target)
+        return await open_at(target, *args)
+
+    monkeypatch.setattr(pool, "_open_at", another_machine)
+    assert locate(server.target(address="ida.lab"), lambda _: ["127.0.0.1"]).address == OWN
 
 
 def test_a_host_that_was_missed_or_restarted_is_located_again_after_a_login(server, dns):
