@@ -34,7 +34,7 @@ class Mixed:
         self.sections: dict = {}
 
     def declare(self, version: str = "1") -> None:
-        body = {"image": "busybox:1.37.0", "command": ["sleep", "infinity"], "stop_signal": "SIGKILL"}
+        body = {"image": "busybox:1.37.0", "command": ["sh", "-c", "hostname; sleep 1d"], "stop_signal": "SIGKILL"}
         body["environment"] = {"VERSION": version}
         services = {
             "everywhere": {**body, "deploy": {"mode": "global", "endpoint_mode": "dnsrr"}},
