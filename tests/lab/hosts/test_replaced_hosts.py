@@ -10,6 +10,8 @@ pytestmark = pytest.mark.scenario
 
 HOSTS = {"anton": "192.168.4.101", "berta": "192.168.4.102", "carl": "192.168.4.103"}
 LEFT = "docker info --format '{{.Swarm.LocalNodeState}}'; ls /var/lib/proxmox-swarm 2>/dev/null; true"
+#: `swarm init` waits for all managers and a hook only for its own node, so either can come first.
+FAIL_AFTER_INIT = "until docker info --format '{{.Swarm.LocalNodeState}}' | grep -qx active; do sleep 1; done; false"
 
 
 def managers(fleet, *names):
@@ -19,7 +21,7 @@ def managers(fleet, *names):
 def test_a_destroy_cleans_up_after_a_failed_first_up(fleet):
     fleet.add(HOSTS)
     nodes = managers(fleet, *HOSTS)
-    nodes["anton"]["hooks"] = {"beforeJoin": "false"}
+    nodes["anton"]["hooks"] = {"beforeJoin": FAIL_AFTER_INIT}
     fleet.declare(nodes=nodes)
     assert fleet.command("up", "--yes", check=False).returncode != 0
     assert fleet.ssh("anton", LEFT).startswith("active\n")
