@@ -1,11 +1,15 @@
 #!/bin/sh
-# Copies those of BACKUP_VOLUMES that are on this node, then forgets its copies that BACKUP_KEEP does not keep.
+# Backs up this node's volumes that match BACKUP_VOLUMES, and then removes its snapshots that BACKUP_KEEP does not keep.
 set -eu
 cd /volumes
-restic unlock # of locks whose owner is gone
+restic unlock # removes only stale locks
 
 for volume in $BACKUP_VOLUMES; do # names, and patterns such as *_dumps
-  if [ -d "$volume/_data" ]; then
+  [ -d "$volume/_data" ] || continue
+  files=$(ls -A "$volume/_data")
+  if [ -z "$files" ]; then # as on a node that lost its disk, where the latest snapshot must stay the one with the data
+    echo "skipped the volume $volume: it is empty"
+  else
     restic backup --retry-lock 1h --tag "$volume" "/volumes/$volume/_data"
   fi
 done

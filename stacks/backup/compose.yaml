@@ -31,7 +31,8 @@ services:
     environment:
       <<: *environment
       BACKUP_VOLUMES: "${BACKUP_VOLUMES:-*_dumps portainer_data}"
-      BACKUP_KEEP: "${BACKUP_KEEP:---keep-daily 7 --keep-weekly 5 --keep-monthly 12}"
+      # Without --keep-within, a backup after a data loss would replace the good backup of the same day.
+      BACKUP_KEEP: "${BACKUP_KEEP:---keep-within 7d --keep-daily 7 --keep-weekly 5 --keep-monthly 12}"
     volumes:
       - repository:/repository
       - ./backup.sh:/usr/local/bin/backup.sh:ro

@@ -107,6 +107,8 @@ services:
     image: timescale/timescaledb-ha:pg17.12-ts2.32.1
     user: root # to write to a new volume
     entrypoint: [sh, /usr/local/bin/daily.sh, "${DUMP_AT:-01:45}", bash, /usr/local/bin/dump.sh]
+    environment:
+      RUN_AT_START: "false" # after a data loss, the dump of an empty database would overwrite the good dump
     secrets: [postgres_password]
     volumes:
       - dumps:/dumps

@@ -40,6 +40,8 @@ services:
     image: mariadb:11.8.10
     hostname: "dump-{{.Node.Hostname}}"
     entrypoint: [sh, /usr/local/bin/daily.sh, "${DUMP_AT:-01:30}", bash, /usr/local/bin/dump.sh]
+    environment:
+      RUN_AT_START: "false" # after a data loss, the dump of an empty database would overwrite the good dump
     secrets: [lemp_db_password]
     volumes:
       - dumps:/dumps

@@ -23,7 +23,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.upgrade.compare import ADDED
+from tests.upgrade.compare import ADDED, unintended
 from tests.upgrade.released import RELEASES, ROOT, Unavailable, environment, unpack
 
 LIMIT = 3600.0  # of one command: on a machine that has never had them, tools and images are built first
@@ -214,7 +214,7 @@ def take_over(site: Site) -> str:
     site.say("pulled")
     site.step("make", "--silent", "up")
     found = changed(resources, now := site.state())
-    anew = restarted(running, site.running())
+    anew = restarted(running, upgraded := site.running())
     site.say("; ".join(f"{len(names)} {what}" for what, names in found.items()) + f"; {len(anew)} restarted")
     for what, names in {**found, "restarted": anew}.items():
         for name in names:
@@ -228,7 +228,7 @@ def take_over(site: Site) -> str:
     site.step("proxmox-swarm", "preview", "--stack", "lab", "--expect-no-changes")
     site.step("make", "--silent", "up", f"LEAVE={ALONE}")
     site.step("proxmox-swarm", "around", "--stack", "lab", "--leave", ALONE, "--", "preview", "--non-interactive")
-    still = restarted(running, site.running())
+    still = restarted(upgraded, site.running())
     site.step("proxmox-swarm", "status")
 
     # The daemon is still the released one: a new one has to find its way in the old one's folder.
@@ -242,14 +242,17 @@ def take_over(site: Site) -> str:
 
     made = [name for name in found["made"] if name.split()[0].rpartition(":")[2] not in ADDED]
     wrong = {
-        "replaced, made or removed": found["replaced"] + made + found["removed"],
-        "restarted": anew or still,
+        "replaced, made or removed": unintended(found["replaced"]) + made + found["removed"],
+        "restarted": unintended(anew) or still,
         "changed by the second run": [] if "no change" in second else [second],
         "replaced after a restart of the lab": started["replaced"] + started["made"] + started["removed"],
     }
     if any(wrong.values()):
         raise Failed("\n".join(f"{what}: {', '.join(names)}" for what, names in wrong.items() if names))
-    return f"{site.revision} taken over: 0 replaced, 0 restarted, {len(found['updated'])} updated, second run without changes"
+    return (
+        f"{site.revision} taken over: nothing replaced or restarted except storage_dump and its script, "
+        f"{len(found['updated'])} updated, second run without changes"
+    )
 
 
 def _counted(running: Mapping[str, str]) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from tests.upgrade.engine import UNKNOWN, Run
@@ -32,6 +32,13 @@ ADDED = ("SavedState", "RestoredState", "Volumes")
 MOVED = ('volumes: "keep" → null', 'volumes: "remove" → null')
 #: A protected stack's last resource is protected too, so that a destroy without a preview deletes no node.
 PROTECTED = r"CaRotation ca protect: \w+ → true"
+#: The released `storage_dump` overwrote its dump at every start. The fix restarts it once, with a new script.
+CORRECTED = ("storage_dump", "storage_common-daily.sh")
+
+
+def unintended(changes: Iterable[str]) -> list[str]:
+    """The changes that do not concern the corrected service or its script."""
+    return [change for change in changes if not any(name in change.partition(": ")[0] for name in CORRECTED)]
 
 
 def recorded(name: str) -> Any:
@@ -77,7 +84,7 @@ def changes(old: Mapping[str, Any], new: Run) -> list[str]:
         # One more that is ignored changes nothing; one less may.
         forgotten = sorted(set(was["ignoreChanges"]) - set(now[urn]["ignoreChanges"]))
         found += [f"{name_of(urn)} ignores {place} no more" for place in forgotten]
-    found = [change for change in found if not re.fullmatch(PROTECTED, change)]
+    found = [change for change in unintended(found) if not re.fullmatch(PROTECTED, change)]
     # Whoever reads outputs misses none where there is one more.
     return found + [f"output {place}" for place in differences(old["outputs"], _known(old["outputs"], new.outputs))]
 

@@ -10,7 +10,7 @@ import dill
 import pytest
 from pulumi.dynamic import ResourceProvider
 
-from tests.upgrade.compare import changed_inputs, name_of, recorded, under_old_names
+from tests.upgrade.compare import changed_inputs, name_of, recorded, under_old_names, unintended
 from tests.upgrade.engine import STACK_TYPE, Run, config_of, plain, run
 from tests.upgrade.released import RECORD, ROOT
 
@@ -56,7 +56,7 @@ def test_no_input_is_another_one(now: Run) -> None:
     for urn, entry in under_old_names(now.resources, OURS).items():
         if urn in OURS:
             found += [f"{name_of(urn)} {place}" for place in changed_inputs(_compared(OURS[urn]), entry)]
-    assert found == []
+    assert unintended(found) == []
 
 
 def _compared(resource: dict[str, Any]) -> Any:

@@ -92,6 +92,17 @@ class Database:
         listed = self.swarm.ssh(ADDRESS[node], f"docker top $(docker ps -qf name={service}. | head -1)", check=False)
         return any(seconds != "60" for seconds in re.findall(r" sleep (\d+)$", listed, re.MULTILINE))
 
+    def restart(self, service: str, node: str) -> None:
+        """Replace a daily service's container, and wait until the new one sleeps until its time of day."""
+        containers = f"docker ps -qf name={service}."
+        before = self.swarm.ssh(ADDRESS[node], containers).strip()
+        self.swarm.ssh(ADDRESS[MANAGER], f"docker service update --force --detach {service}")
+        until(lambda: before not in self.swarm.ssh(ADDRESS[node], containers), 60, f"the end of {service}")
+        until(lambda: self.rests(service, node), 180, f"the start of {service}")
+
+    def snapshots(self) -> set[str]:
+        return {one["id"] for one in json.loads(self.inside("backup_volumes", INFRA[2], "restic snapshots --json"))}
+
     def psql(self, words: str, check: bool = True) -> str:
         """What the leader answers, asked by its name on the overlay."""
         password = 'PGPASSWORD="$(cat /run/secrets/postgres_password)" PGCONNECT_TIMEOUT=5'
@@ -125,17 +136,44 @@ def test_a_dump_comes_back_from_s3_to_a_node_that_lost_it(database: Database) ->
     database.psql("""shop -c "CREATE TABLE kept AS SELECT 'precious' AS what" """)
     database.inside("postgres_dump", INFRA[2], "bash /usr/local/bin/dump.sh")
     database.inside("backup_volumes", INFRA[2], "sh /usr/local/bin/backup.sh")
+    good = database.snapshots()
+
+    # A node that lost its data starts both services with an empty database and an empty volume.
     database.sql("DROP DATABASE shop")
     database.inside("postgres_dump", INFRA[2], "rm /dumps/postgres.sql")
+    database.restart("postgres_dump", INFRA[2])
+    database.restart("backup_volumes", INFRA[2])
+    assert database.snapshots() == good
 
     database.declare(**RESTORE)
     database.swarm.up()
+    database.restart("postgres_dump", INFRA[2])  # must not overwrite the restored dump
     database.psql("-f /dumps/postgres.sql")
     assert database.psql('shop -c "SELECT what FROM kept"') == "precious"
 
     database.declare()
     database.swarm.up()
     assert database.swarm.steps() == {}
+
+
+def test_a_backup_of_an_empty_database_does_not_replace_the_same_day_s_backup(database: Database) -> None:
+    def back_up() -> set[str]:
+        before = database.snapshots()
+        database.inside("postgres_dump", INFRA[2], "bash /usr/local/bin/dump.sh")
+        database.inside("backup_volumes", INFRA[2], "sh /usr/local/bin/backup.sh")
+        return database.snapshots() - before
+
+    (good,) = back_up()  # not the oldest snapshot, which restic 0.17 and later keep in any case
+    database.sql("DROP DATABASE shop")
+    assert len(back_up()) == 1
+    assert good in database.snapshots()
+
+    database.declare(**RESTORE, RESTORE_SNAPSHOT=good[:8])
+    database.swarm.up()
+    database.psql("-f /dumps/postgres.sql")
+    assert database.psql('shop -c "SELECT what FROM kept"') == "precious"
+    database.declare()
+    database.swarm.up()
 
 
 def test_what_was_confirmed_outlives_the_leader_s_node(database: Database) -> None:
