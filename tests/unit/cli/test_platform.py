@@ -15,8 +15,9 @@ from proxmox_swarm.setup import credentials
 
 #: Libraries choose their code by the platform when they are imported, so they come before it is changed.
 SCRIPT = """
-import importlib, sys
+import importlib, sys, sysconfig
 import asyncio, psutil, rich.console, typer, urllib.request, uuid
+sysconfig.get_config_vars()  # imports a module whose name contains the platform
 _, sys.platform, module, *words = sys.argv
 sys.argv = ["command", *words]
 importlib.import_module(module).main()
