@@ -266,8 +266,9 @@ def test_a_node_that_boots_without_the_server_works_and_writes_nowhere_else(serv
     declared(served)
     served.make("up")
     manager = ADDRESS[MANAGER]
-    served.ssh(ADDRESS[WORKER], "systemctl stop nfs-server")
+    # In this order: the nodes share a kernel, which cannot kill a process whose writes wait for the server.
     served.faults.crash(VM_ID[MANAGER])
+    served.ssh(ADDRESS[WORKER], "systemctl stop nfs-server")
     served.power_on(VM_ID[MANAGER])
     until(lambda: served.ssh(manager, "systemctl is-active docker", check=False) == "active\n", 180, "the engine")
     tried = "docker service ps --no-trunc --format '{{.Node}} {{.Error}}' media_writer"
