@@ -33,12 +33,23 @@ MOVED = ('volumes: "keep" → null', 'volumes: "remove" → null')
 #: A protected stack's last resource is protected too, so that a destroy without a preview deletes no node.
 PROTECTED = r"CaRotation ca protect: \w+ → true"
 #: The released `storage_dump` overwrote its dump at every start. The fix restarts it once, with a new script.
-CORRECTED = ("storage_dump", "storage_common-daily.sh")
+#: The script's version is a hash of its data, so any later edit of the script fails the tests.
+SCRIPT, OLD_VERSION, NEW_VERSION = r"storage_common-daily\.sh-e180c9", "616dc873a89d", "241a841393d7"
+CORRECTED = (
+    # Changed inputs.
+    rf"Config {SCRIPT} (inputs\.)?data: .*",
+    rf'Config {SCRIPT} (inputs\.)?version: "{OLD_VERSION}" → "{NEW_VERSION}"',
+    rf'Service storage_dump (inputs\.)?configs\.\S+\.config_name: "{SCRIPT}-{OLD_VERSION}" → "{SCRIPT}-{NEW_VERSION}"',
+    r'Service storage_dump (inputs\.)?env: null → \{"RUN_AT_START": "false"\}',
+    # The replaced resource and the restarted service, in the lab.
+    rf"\S+:Config {SCRIPT}",
+    r"service storage_dump|(task |container /)storage_dump\.1[@.]\S+",
+)
 
 
 def unintended(changes: Iterable[str]) -> list[str]:
-    """The changes that do not concern the corrected service or its script."""
-    return [change for change in changes if not any(name in change.partition(": ")[0] for name in CORRECTED)]
+    """Return the changes that are not part of the fix for `storage_dump`."""
+    return [change for change in changes if not any(re.fullmatch(pattern, change) for pattern in CORRECTED)]
 
 
 def recorded(name: str) -> Any:
