@@ -101,7 +101,9 @@ class Database:
         until(lambda: self.rests(service, node), 180, f"the start of {service}")
 
     def snapshots(self) -> set[str]:
-        return {one["id"] for one in json.loads(self.inside("backup_volumes", INFRA[2], "restic snapshots --json"))}
+        # Every node prunes when its service starts, which locks the repository.
+        listed = self.inside("backup_volumes", INFRA[2], "restic snapshots --retry-lock 5m --json --quiet")
+        return {one["id"] for one in json.loads(listed)}
 
     def psql(self, words: str, check: bool = True) -> str:
         """What the leader answers, asked by its name on the overlay."""
