@@ -159,7 +159,11 @@ AREAS = {
     "host/remote/ports": ["lab/nodes/test_node_membership"],
     "host/remote/raft_position": ["lab/recovery/test_disaster_recovery"],
     "host/remote/shared/": [*PACKAGES, *HOST_STATE],
-    "host/remote/swarm_files": ["lab/recovery/test_disaster_recovery"],
+    "host/remote/swarm_files": [
+        "lab/recovery/test_disaster_recovery",
+        "lab/recovery/test_prepared_tasks",
+        SINGLE_MANAGER,
+    ],
     "host/remote/system_update": PACKAGES,
     "host/remote/features/virtual_ip": VIRTUAL_IP,
     "host/remote/volume_data": ["lab/stacks/test_volume_*"],

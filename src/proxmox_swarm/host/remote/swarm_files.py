@@ -35,11 +35,12 @@ import sys
 import tarfile
 import tempfile
 import time
+from datetime import datetime
 from pathlib import Path
 from typing import IO, Any
 
 from proxmox_swarm.host.remote.shared.commands import run
-from proxmox_swarm.host.remote.shared.engine import is_responding
+from proxmox_swarm.host.remote.shared.engine import is_responding, request
 
 GUARD = "proxmox-swarm-docker-back"
 MARK = "proxmox-swarm-recovery"
@@ -73,6 +74,11 @@ def stop_guard() -> None:
     run("systemctl", "stop", f"{GUARD}.timer")
 
 
+def is_stopped() -> bool:
+    """Return whether dockerd is neither running nor starting or stopping."""
+    return run("systemctl", "is-active", "docker.service").stdout.strip() in ("inactive", "failed")
+
+
 def stop(timeout: float) -> None:
     """Stop dockerd. Raises SystemExit if it does not stop."""
     try:
@@ -80,22 +86,47 @@ def stop(timeout: float) -> None:
         error = done.stderr.strip() if done.returncode else ""
     except subprocess.TimeoutExpired:
         error = f"timed out after {timeout:.0f} s"
-    if error or run("systemctl", "is-active", "docker.service").stdout.strip() not in ("inactive", "failed"):
+    if error or not is_stopped():
         raise SystemExit(f"dockerd did not stop: {error}")
 
 
-def start(timeout: float, verb: str = "start") -> None:
+def start(timeout: float) -> None:
     """Start dockerd and wait until it responds. Raises SystemExit with its last log lines if it fails."""
     run("systemctl", "reset-failed", *units())
+    was_stopped, started = is_stopped(), time.time()
     deadline = time.monotonic() + timeout
     try:
-        if run("systemctl", verb, *units(), timeout=timeout).returncode == 0 and is_responding(deadline):
+        if run("systemctl", "start", *units(), timeout=timeout).returncode == 0 and is_responding(deadline):
+            if was_stopped:
+                remove_prepared_tasks(started)
             return
     except subprocess.TimeoutExpired:
         pass
     log = run("journalctl", "-u", "docker.service", "-n", "30", "--no-pager", "-o", "cat").stdout.splitlines()
     errors = [line for line in log if "failed to start daemon" in line or "level=fatal" in line]
     raise SystemExit("dockerd did not start again: " + " ".join([*errors[-1:], *log[-3:]]))
+
+
+def remove_prepared_tasks(started: float) -> None:
+    """Remove the task containers that the previous dockerd created but did not start. Swarm then replaces their tasks.
+
+    Until a container starts, dockerd has its secrets and configs only in memory (moby daemon/secrets.go and configs.go).
+    The dockerd that was started at ``started`` would run the container without them, or already does.
+    """
+    for container in request("/containers/json?all=1") or ():
+        if "com.docker.swarm.task.id" not in (container.get("Labels") or {}):
+            continue
+        details = request(f"/containers/{container['Id']}/json")
+        if details is None or unix_time(details["Created"]) >= started:
+            continue
+        if container["State"] == "created" or unix_time(details["State"]["StartedAt"]) >= started:
+            request(f"/containers/{container['Id']}?force=1&v=1", "DELETE")
+
+
+def unix_time(text: str) -> float:
+    """Return a UTC time of the engine, such as ``2026-01-02T03:04:05.678901234Z``, in seconds since 1970."""
+    seconds, _, fraction = text.removesuffix("Z").partition(".")
+    return datetime.fromisoformat(f"{seconds}+00:00").timestamp() + float(f"0.{fraction}")
 
 
 def is_state(name: str) -> bool:
@@ -269,7 +300,7 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
             (swarm / COPIED).touch(mode=0o600)
         return send(copy(swarm))
     if args.get("finish"):
-        start(args["timeout"], "restart")
+        run_while_stopped(args, swarm, b"")
         (swarm / DETACHED).unlink(missing_ok=True)
         (swarm / MARK).unlink(missing_ok=True)
         return {}

@@ -202,6 +202,8 @@ class Systemd:
         self.state = "active"
         self.guarded = False
         self.refuses = ""
+        self.containers: dict[str, dict] = {}
+        monkeypatch.setattr(swarm_files, "request", self.request)
         monkeypatch.setattr(swarm_files, "run", self.run)
         monkeypatch.setattr(swarm_files, "is_responding", lambda deadline: self.state == "active")
         monkeypatch.setattr(swarm_files.signal, "signal", lambda *_: None)
@@ -230,6 +232,12 @@ class Systemd:
         elif argv[0] == "journalctl":
             out = "failed to start daemon: no such driver"
         return subprocess.CompletedProcess(argv, code, out, "no bus" if code else "")
+
+    def request(self, path: str, method: str = "GET") -> object:
+        name = path.split("/")[2].partition("?")[0]
+        if name == "json":
+            return [{**found, "Id": key, "State": found["State"]["Status"]} for key, found in self.containers.items()]
+        return self.containers.pop(name) if method == "DELETE" else self.containers[name]
 
     def main(self, **args: object) -> dict:
         return swarm_files.main({"root": str(self.root), "timeout": 5, **args})
@@ -304,9 +312,37 @@ def test_the_end_of_a_recovery_restarts_dockerd_and_removes_the_mark(
 ) -> None:
     saved(host, monkeypatch, detach=True)
     (host.swarm / "docker-state.json").write_text("new")
+    host.log.clear()
     host.main(finish=True)
-    assert "systemctl restart" in host.log
+    assert "systemctl start" in host.log and (host.state, host.guarded) == ("active", False)
     assert sorted(p.name for p in host.swarm.iterdir()) == ["certificates", "docker-state.json", "raft"]
+
+
+#: Go's RFC3339Nano, which omits a zero fraction. A container that never started has Go's zero time.
+BEFORE, AFTER, NEVER = "2020-01-02T03:04:05.678901234Z", "2200-01-02T03:04:05Z", "0001-01-01T00:00:00Z"
+
+
+@pytest.mark.parametrize("operation", ["finish", "detach", "start", "resume"])
+def test_only_task_containers_that_the_previous_dockerd_did_not_start_are_removed(host: Systemd, operation) -> None:
+    task = {"com.docker.swarm.task.id": "x"}
+    for name, labels, created, status, started in [
+        ("waiting", task, BEFORE, "created", NEVER),
+        ("started-without-secrets", task, BEFORE, "running", AFTER),
+        ("history", task, BEFORE, "exited", BEFORE),
+        ("new", task, AFTER, "created", NEVER),
+        ("standalone", None, BEFORE, "running", AFTER),
+    ]:
+        host.containers[name] = {
+            "Labels": labels,
+            "Created": created,
+            "State": {"Status": status, "StartedAt": started},
+        }
+    host.main(start=True)
+    assert len(host.containers) == 5, "dockerd was running, so it has the secrets of all containers"
+
+    host.main(stop=True)
+    host.main(**{operation: True})
+    assert sorted(host.containers) == ["history", "new", "standalone"]
 
 
 def put(host: Systemd, monkeypatch: pytest.MonkeyPatch, data: bytes, sha256: str = "") -> dict:
