@@ -7,6 +7,7 @@ import contextlib
 import os
 import socketserver
 import threading
+import time
 from collections.abc import Coroutine
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
@@ -44,6 +45,8 @@ class Server:
         self.authorized.write_bytes(asyncssh.read_private_key(client_key).export_public_key())
         self.environment = {**os.environ, "PATH": f"{self.bin}:{os.environ['PATH']}"}
         self.logins = 0
+        #: Seconds for which the server reads nothing after a login, like sshd while PAM opens the session.
+        self.stall = 0.0
         self.sessions = 0
         self.most_sessions = 0
         self._connections: list[asyncssh.SSHServerConnection] = []
@@ -86,6 +89,7 @@ class Server:
 
             def auth_completed(self) -> None:
                 server.logins += 1
+                time.sleep(server.stall)
 
         return await asyncssh.listen(
             "127.0.0.1",

@@ -110,8 +110,11 @@ class Slot:
                         return await connection.create_process(command, encoding=None)
                 except (OSError, asyncssh.Error, TimeoutError) as error:
                     self.drop(connection)
-                    if not reused:
-                        raise connection_error(self.target, error) from error
+                    if reused:
+                        continue
+                    if isinstance(error, TimeoutError):
+                        raise _no_session(self.target) from error
+                    raise connection_error(self.target, error) from error
 
 
 _slots: dict[Key, Slot] = {}
@@ -374,6 +377,8 @@ async def _open_at(
             hint="Check that the key in PROXMOX_SWARM_SSH_KEY or ssh-agent matches a public key in swarm:access or, "
             "on an existing host, in ~/.ssh/authorized_keys.",
         ) from error
+    except TimeoutError as error:
+        raise connection_error(target, ConnectionError(f"no answer in {timeout:.0f} s")) from error
     except (OSError, asyncssh.Error) as error:
         raise connection_error(target, error) from error
 
@@ -434,8 +439,9 @@ async def _open_jump(jump: Jump, timeout: float) -> asyncssh.SSHClientConnection
             "logging in", target=description, cause=str(error), hint="Check that this host accepts your SSH key."
         ) from error
     except (OSError, asyncssh.Error) as error:
+        cause = f"no answer in {timeout:.0f} s" if isinstance(error, TimeoutError) else str(error)
         raise Unreachable(
-            "connecting by SSH", target=description, cause=str(error), hint="Check PROXMOX_SWARM_SSH_JUMP."
+            "connecting by SSH", target=description, cause=cause, hint="Check PROXMOX_SWARM_SSH_JUMP."
         ) from error
     return _jumps[jump]
 
@@ -450,6 +456,15 @@ def connection_error(target: Target, error: BaseException) -> Unreachable:
         target=str(target),
         cause=reason,
         hint="Check that the machine is running and reachable from here, then run this again.",
+    )
+
+
+def _no_session(target: Target) -> Unreachable:
+    return Unreachable(
+        "connecting by SSH",
+        target=str(target),
+        cause=f"sshd accepted the login but did not start a session within {CHANNEL_TIMEOUT:.0f} s",
+        hint="The machine may be overloaded. Check its CPU, memory and disk load, then run this again.",
     )
 
 

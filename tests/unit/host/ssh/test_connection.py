@@ -129,6 +129,29 @@ def test_no_answer_is_unreachable_within_the_timeout(server: Server) -> None:
     server.start()
 
 
+def test_a_host_that_accepts_the_login_but_starts_no_session_is_reported_as_busy(server, monkeypatch):
+    monkeypatch.setattr(pool, "CHANNEL_TIMEOUT", 1.0)
+    server.stall = 3
+    with pytest.raises(Unreachable) as raised:
+        call(pool.run(server.target(), "true", b"", 30))
+    assert raised.value.cause == "sshd accepted the login but did not start a session within 1 s"
+    assert "overloaded" in raised.value.hint
+
+
+@pytest.mark.parametrize("is_jump_host", [False, True])
+def test_a_login_that_times_out_is_reported_with_its_timeout(server, monkeypatch, is_jump_host):
+    """A caller that shares another caller's connection attempt gets this error before its own timeout expires."""
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        port = silent.getsockname()[1]
+        if is_jump_host:
+            pool.known_hosts().parent.mkdir(parents=True)
+            pool.known_hosts().touch()
+            monkeypatch.setenv("PROXMOX_SWARM_SSH_JUMP", f"me@127.0.0.1:{port}")
+        with pytest.raises(Unreachable) as raised:
+            call(pool.slot(server.target(port=port)).get(1))
+    assert raised.value.cause == "no answer in 1 s"
+
+
 def test_those_who_ask_at_the_same_time_share_one_try(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """A host that is off costs a refresh its patience once, not once for everybody who asks for it."""
     tries: list[float] = []
