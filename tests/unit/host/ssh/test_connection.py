@@ -132,10 +132,8 @@ def test_no_answer_is_unreachable_within_the_timeout(server: Server) -> None:
 def test_a_host_that_accepts_the_login_but_starts_no_session_is_reported_as_busy(server, monkeypatch):
     monkeypatch.setattr(pool, "CHANNEL_TIMEOUT", 1.0)
     server.stall = 3
-    with pytest.raises(Unreachable) as raised:
+    with golden.raises(Unreachable, "n1", "session", "1 s", "overloaded"):
         call(pool.run(server.target(), "true", b"", 30))
-    assert raised.value.cause == "sshd accepted the login but did not start a session within 1 s"
-    assert "overloaded" in raised.value.hint
 
 
 @pytest.mark.parametrize("is_jump_host", [False, True])
