@@ -77,6 +77,10 @@ class Server:
     def break_connections(self) -> None:
         self._do(self._break())
 
+    def freeze(self, seconds: float) -> None:
+        """Read nothing for this long, but keep the connections open."""
+        self._loop.call_soon_threadsafe(time.sleep, seconds)
+
     def _do(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(10)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import socket
 import time
@@ -21,10 +22,14 @@ from proxmox_swarm.host.target import Target
 
 #: sshd's default MaxSessions is 10 per connection; one is left free.
 MAX_SESSIONS = 9
-#: Keepalive interval in seconds. A peer that stops responding is detected within three intervals.
+#: Keepalive interval in seconds, and the number of unanswered keepalives. A silent peer is detected one interval later.
 KEEPALIVE = 5
+KEEPALIVE_COUNT = 2
 #: Opening a channel on a healthy connection takes milliseconds. After this many seconds, the connection counts as dead.
 CHANNEL_TIMEOUT = 10.0
+#: The same limit for the first session after a login. sshd answers nothing, not even a keepalive, until pam_systemd has
+#: started the user's service manager. That takes 10 s on an emulated VM.
+FIRST_SESSION_TIMEOUT = 30.0
 
 #: TCP connection timeout. The kernel of a running host responds by the second SYN retransmission, even under load.
 DIAL_TIMEOUT = 6.0
@@ -48,6 +53,8 @@ class Slot:
         self.jump = jump
         self.sessions = asyncio.Semaphore(MAX_SESSIONS)
         self._connection: asyncssh.SSHClientConnection | None = None
+        #: The last connection that has started a session.
+        self._ready: asyncssh.SSHClientConnection | None = None
         self._opening: asyncio.Task[asyncssh.SSHClientConnection] | None = None
         self._dial_timeout = 0.0
         self._failure: tuple[float, Unreachable] | None = None
@@ -102,19 +109,35 @@ class Slot:
 
     async def start(self, command: str, timeout: float) -> Process:
         """Start a command. If a reused connection is dead, reconnect once before the command runs."""
-        async with _with_timeout(timeout, self.target, "connecting by SSH"):
-            while True:
-                connection, reused = await self.get(timeout)
-                try:
-                    async with asyncio.timeout(CHANNEL_TIMEOUT):
-                        return await connection.create_process(command, encoding=None)
-                except (OSError, asyncssh.Error, TimeoutError) as error:
-                    self.drop(connection)
-                    if reused:
-                        continue
-                    if isinstance(error, TimeoutError):
-                        raise _no_session(self.target) from error
-                    raise connection_error(self.target, error) from error
+        try:
+            async with _with_timeout(timeout, self.target, "connecting by SSH"):
+                return await self._start(command, timeout)
+        except Unreachable as error:
+            logged_in = self._connection is not None and not self._connection.is_closed()
+            if logged_in and self._connection is not self._ready and isinstance(error.__cause__, TimeoutError):
+                raise _no_session(self.target, timeout) from error
+            raise
+
+    async def _start(self, command: str, timeout: float) -> Process:
+        while True:
+            connection, reused = await self.get(timeout)
+            try:
+                return await self._start_session(connection, command)
+            except (OSError, asyncssh.Error, TimeoutError) as error:
+                self.drop(connection)
+                if reused:
+                    continue
+                if isinstance(error, TimeoutError):
+                    raise _no_session(self.target, FIRST_SESSION_TIMEOUT) from error
+                raise connection_error(self.target, error) from error
+
+    async def _start_session(self, connection: asyncssh.SSHClientConnection, command: str) -> Process:
+        async with asyncio.timeout(CHANNEL_TIMEOUT if connection is self._ready else FIRST_SESSION_TIMEOUT):
+            process: Process = await connection.create_process(command, encoding=None)
+        if connection is not self._ready and not connection.is_closed():
+            self._ready = connection
+            connection.set_keepalive(count_max=KEEPALIVE_COUNT)
+        return process
 
 
 _slots: dict[Key, Slot] = {}
@@ -352,7 +375,7 @@ async def _open_at(
         "login_timeout": timeout,
         "connect_timeout": timeout,
         "keepalive_interval": KEEPALIVE,
-        "keepalive_count_max": 2,
+        "keepalive_count_max": math.ceil(FIRST_SESSION_TIMEOUT / KEEPALIVE),  # lowered after the first session
         "compression_algs": ["none"],
         **login_options(),
     }
@@ -459,11 +482,11 @@ def connection_error(target: Target, error: BaseException) -> Unreachable:
     )
 
 
-def _no_session(target: Target) -> Unreachable:
+def _no_session(target: Target, timeout: float) -> Unreachable:
     return Unreachable(
         "connecting by SSH",
         target=str(target),
-        cause=f"sshd accepted the login but did not start a session within {CHANNEL_TIMEOUT:.0f} s",
+        cause=f"sshd accepted the login but did not start a session within {timeout:.0f} s",
         hint="The machine may be overloaded. Check its CPU, memory and disk load, then run this again.",
     )
 

@@ -129,8 +129,34 @@ def test_no_answer_is_unreachable_within_the_timeout(server: Server) -> None:
     server.start()
 
 
+@pytest.mark.parametrize(("limit", "seconds"), [("CHANNEL_TIMEOUT", 0.5), ("KEEPALIVE", 0.3)])
+def test_the_first_session_may_start_slowly(server, monkeypatch, limit, seconds):
+    """sshd answers nothing, not even a keepalive, while pam_systemd starts the user's service manager."""
+    monkeypatch.setattr(pool, limit, seconds)
+    server.stall = 2
+    assert connect(server.target(), 10).run(["echo", "ok"], timeout=10).stdout == b"ok\n"
+    assert server.logins == 1
+
+
+@pytest.mark.parametrize(("limit", "seconds"), [("CHANNEL_TIMEOUT", 0.5), ("KEEPALIVE", 0.3)])
+def test_a_connection_that_goes_silent_after_a_session_is_replaced(server, monkeypatch, limit, seconds):
+    monkeypatch.setattr(pool, limit, seconds)
+    host = connect(server.target(), 10)
+    host.run(["true"], timeout=10)
+    server.freeze(2)
+    assert host.run(["echo", "ok"], timeout=10).stdout == b"ok\n"
+    assert server.logins == 2
+
+
+def test_a_slow_first_session_is_named_when_the_callers_timeout_expires(server):
+    server.stall = 4
+    connect(server.target(), 10)
+    with golden.raises(Unreachable, "n1", "session", "2 s", "overloaded"):
+        call(pool.slot(server.target()).start("true", 2))
+
+
 def test_a_host_that_accepts_the_login_but_starts_no_session_is_reported_as_busy(server, monkeypatch):
-    monkeypatch.setattr(pool, "CHANNEL_TIMEOUT", 1.0)
+    monkeypatch.setattr(pool, "FIRST_SESSION_TIMEOUT", 1.0)
     server.stall = 3
     with golden.raises(Unreachable, "n1", "session", "1 s", "overloaded"):
         call(pool.run(server.target(), "true", b"", 30))
