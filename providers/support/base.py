@@ -23,6 +23,7 @@ from pulumi.dynamic import (
     UpdateResult,
 )
 
+from proxmox_swarm.common.effects import Effect, Impact, record
 from proxmox_swarm.host.locate import Leads, locate, locate_all
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers import state_paths
@@ -233,3 +234,10 @@ def inputs_of(outputs: Props, declaration: type, *more: str) -> dict[str, Any]:
 def say(node: str, text: str) -> None:
     """Print one progress line with the node's name as prefix, because Pulumi adds no resource name to provider output."""
     print(f"{node}: {text}", file=sys.stderr, flush=True)
+
+
+def announce(effect: Effect) -> None:
+    """Record an effect for the plan, and print it. A preview calls ``check``, and ``diff`` unless the resource is new."""
+    record(effect)
+    sys.stderr.write(f"{'warning: ' if effect.impact is Impact.DATA else ''}{effect}\n")
+    sys.stderr.flush()

@@ -3,26 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from enum import IntEnum
 
-
-class Impact(IntEnum):
-    """The impact of a change, from most to least disruptive."""
-
-    DATA = 0
-    DOWN = 1
-    RESTART = 2
-    CHANGE = 3
-    NEW = 4
-
-
-@dataclass(frozen=True)
-class Field:
-    """A changed value. ``old`` is None for an added value, and ``new`` is None for a removed value."""
-
-    path: str
-    old: str | None
-    new: str | None
+from proxmox_swarm.common.effects import Impact as Impact
+from proxmox_swarm.common.fields import Field as Field
 
 
 @dataclass(frozen=True)

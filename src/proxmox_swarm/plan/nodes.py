@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from proxmox_swarm.common.fields import changed
 from proxmox_swarm.components.features import BY_TYPE, FEATURES
 from proxmox_swarm.host.public_keys import PREFIX
 from proxmox_swarm.host.state import RELOADABLE
-from proxmox_swarm.plan.fields import changed
 from proxmox_swarm.plan.model import Change, Field, Impact
 from proxmox_swarm.providers.support.unreachable_actions import START_IF_OFF, START_WITH_QUORUM
 from proxmox_swarm.runner.resource_steps import is_existing_host

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from proxmox_swarm.plan.fields import changed
+from proxmox_swarm.common.fields import changed
 from proxmox_swarm.plan.model import Change, Impact
 from proxmox_swarm.plan.nodes import Step
 from proxmox_swarm.runner.state import CLUSTER, MANAGED_TYPE_PREFIX, PROXMOX

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from proxmox_swarm.plan.fields import KNOWN_AFTER_UP, changed
+from proxmox_swarm.common.fields import KNOWN_AFTER_UP, changed
 from proxmox_swarm.plan.model import Change, Field, Impact
 from proxmox_swarm.plan.nodes import Step
 from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, MEMBER, Json, name_of, resources_of

@@ -11,7 +11,7 @@ import pytest
 from markdown_it import MarkdownIt
 from pulumi.runtime import rpc
 
-from proxmox_swarm.plan.fields import UNKNOWN
+from proxmox_swarm.common.fields import UNKNOWN
 from proxmox_swarm.plan.model import Change, Field, Impact, Plan
 from proxmox_swarm.plan.nodes import (
     HA,

@@ -4,15 +4,29 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
-
-from proxmox_swarm.plan.model import Field
 
 #: Pulumi's placeholder for a value that is known only after ``up`` (pulumi.runtime.rpc.UNKNOWN).
 UNKNOWN = "04da6b54-80e4-46f7-96ec-b56ff0331ba9"
 #: The text that a plan shows for such a value.
 KNOWN_AFTER_UP = "(known after up)"
+#: Pulumi's placeholder for a secret value.
+HIDDEN = "[secret]"
 MAX_LENGTH = 200
+
+
+@dataclass(frozen=True)
+class Field:
+    """A changed value. ``old`` is None for an added value, and ``new`` is None for a removed value."""
+
+    path: str
+    old: str | None
+    new: str | None
+
+    def hidden(self) -> Field:
+        """Return the field without its values."""
+        return Field(self.path, self.old and HIDDEN, self.new and HIDDEN)
 
 
 def changed(old: Any, new: Any, path: str = "") -> Iterator[Field]:
