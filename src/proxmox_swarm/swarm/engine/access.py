@@ -18,6 +18,7 @@ from proxmox_swarm.swarm.engine.ssh_access import DOCKERD_TIMEOUT, SshAccess
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.facts import HostFacts
+    from proxmox_swarm.host.storage import PathFacts
 
 __all__ = ["DOCKERD_TIMEOUT", "SSH", "Access", "get_local_swarm_info"]
 
@@ -40,6 +41,9 @@ class Access(Protocol):
 
     def host_facts(self, target: Target, mounts: Sequence[str]) -> HostFacts:
         """Return the node's free disk space and its certificate, even if dockerd is stopped. Raises HostError."""
+
+    def path_facts(self, target: Target, paths: Sequence[str]) -> list[PathFacts]:
+        """Return the file system of each path on the node, and whether the path exists. Raises HostError."""
 
     def closed_ports(self, joiner: Target, manager: Target, peers: Sequence[str], spec: PortSpec) -> list[str]:
         """Return a description of each blocked port between a joining node and the managers. Raises HostError."""

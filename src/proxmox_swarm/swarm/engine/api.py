@@ -87,6 +87,9 @@ class EngineApi(Protocol):
     def containers(self, volume: str) -> list[Json]:
         """Return this node's containers that mount the volume, running or not (``GET /containers/json``)."""
 
+    def running_containers(self) -> list[Json]:
+        """Return this node's running containers (``GET /containers/json``)."""
+
     def volume_sizes(self) -> dict[str, int]:
         """Return the size in bytes of each volume that the node can measure (``GET /system/df``).
 

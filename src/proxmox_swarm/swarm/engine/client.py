@@ -151,6 +151,9 @@ class Engine:
         query = {"all": "true", "filters": json.dumps({"volume": [volume]})}
         return list(self._request("GET", "/containers/json", query=query).json())
 
+    def running_containers(self) -> list[Json]:  # noqa: D102
+        return list(self._request("GET", "/containers/json").json())
+
     def volume_sizes(self) -> dict[str, int]:  # noqa: D102
         found = self._request("GET", "/system/df", query={"type": "volume", "verbose": "true"}).json()
         # API 1.52 moved the list (moby api/types/system/disk_usage.go). A size of -1 is unknown.

@@ -19,6 +19,8 @@ from proxmox_swarm.swarm.engine.retry import retry_until
 REJOIN_MARGIN = 27.0
 #: The node label that contains the SSH host key fingerprint of an existing host.
 KEY_LABEL = "proxmox-swarm.host-key"
+#: The node label that contains the node's name in the settings. Host names may differ from it, and need not be unique.
+NAME_LABEL = "proxmox-swarm.node"
 
 
 def find(nodes: Iterable[Json], node_id: str) -> Json | None:
@@ -60,6 +62,20 @@ def belongs_to(node: Json, target: Target) -> bool:
 def target_of(node: Json, hosts: Iterable[Target]) -> Target | None:
     """Return the machine among ``hosts`` that a node object belongs to, or None."""
     return next((host for host in hosts if belongs_to(node, host)), None)
+
+
+def name_of(node: Json, hosts: Iterable[Target] = ()) -> str:
+    """Return a node's name in the settings, from its label or else from ``hosts``. Return "" for an unmanaged node."""
+    if name := labels_of(node).get(NAME_LABEL):
+        return sanitize(name)
+    host = target_of(node, hosts)
+    return host.node if host else ""
+
+
+def by_name(all_nodes: Iterable[Json], hosts: Sequence[Target] = ()) -> dict[str, Json]:
+    """Return the managed nodes by their names in the settings, without the stale nodes of earlier machines."""
+    ordered = sorted(all_nodes, key=lambda node: (is_ready(node), node.get("CreatedAt") or ""))
+    return {name: node for node in ordered if (name := name_of(node, hosts))}
 
 
 def ghosts(all_nodes: Sequence[Json], node_id: str, target: Target) -> list[Json]:

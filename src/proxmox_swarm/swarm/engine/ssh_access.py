@@ -17,6 +17,7 @@ from proxmox_swarm.swarm.engine.ports import GOSSIP
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.facts import HostFacts
+    from proxmox_swarm.host.storage import PathFacts
     from proxmox_swarm.swarm.engine.api import EngineApi
     from proxmox_swarm.swarm.engine.ports import PortSpec
 
@@ -48,6 +49,13 @@ class SshAccess:
 
         with connect(target, CONNECT_TIMEOUT) as connection:
             return read_facts(connection, mounts, timeout=CONNECT_TIMEOUT)
+
+    def path_facts(self, target: Target, paths: Sequence[str]) -> list[PathFacts]:  # noqa: D102
+        from proxmox_swarm.host.ssh.connection import connect
+        from proxmox_swarm.host.storage import read_paths
+
+        with connect(target, CONNECT_TIMEOUT) as connection:
+            return read_paths(connection, paths, timeout=CONNECT_TIMEOUT)
 
     def closed_ports(  # noqa: D102
         self, joiner: Target, manager: Target, peers: Sequence[str], spec: PortSpec

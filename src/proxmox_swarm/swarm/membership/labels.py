@@ -1,6 +1,7 @@
 """Apply a node's declared labels and availability, and read them back to detect drift.
 
-A manual drain takes precedence: the label with its reason is kept, and the node stays drained.
+A manual drain takes precedence: the label with its reason is kept, and the node stays drained. Every node also
+gets its name as a label, and a label for each datum whose home it is.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from proxmox_swarm.swarm.engine import nodes, offline_label
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
+from proxmox_swarm.swarm.objects import homes
 
 
 def apply(engine: EngineApi, node_id: str, spec: MemberSpec, limit: Deadline) -> None:
@@ -25,7 +27,12 @@ def apply(engine: EngineApi, node_id: str, spec: MemberSpec, limit: Deadline) ->
         internal = {offline_label.LABEL: "true"} if spec.target.may_be_offline else {}
         if spec.shared or spec.target.by_name:
             internal[nodes.KEY_LABEL] = spec.target.fingerprint
-        write(node_spec, {**kept, **spec.labels, **internal}, spec.availability)
+        name = spec.target.node
+        if (former := actual.get(nodes.NAME_LABEL, name)) != name:
+            homes.rename_node(engine, former, name, limit)
+        # A home is recorded before its node is labeled, so the node's version also protects this read.
+        internal |= {nodes.NAME_LABEL: name, **homes.labels_for(name, homes.read(engine, limit))}
+        write(node_spec, {**homes.without_own_labels(kept), **spec.labels, **internal}, spec.availability)
 
     nodes.update(engine, node_id, change, limit)
 
@@ -49,7 +56,7 @@ def write(node_spec: dict[str, Any], labels: Mapping[str, str], availability: st
 
 def observed(node: Json, spec: MemberSpec) -> tuple[str, dict[str, str]]:
     """Return a node's actual availability and labels, ignoring a manual drain and an adopted node's unmanaged labels."""
-    labels = nodes.labels_of(node)
+    labels = homes.without_own_labels(nodes.labels_of(node))
     availability = nodes.availability_of(node)
     if labels.pop(manual_drain.LABEL, None) is not None and availability == "drain":
         availability = spec.availability

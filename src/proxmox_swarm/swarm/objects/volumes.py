@@ -17,6 +17,7 @@ from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, HostError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.parallel import map_parallel, map_with_timeout
+from proxmox_swarm.swarm.objects.mounts import mounts_of as mounts_of
 
 #: Seconds to wait for the nodes to list their volumes. A node that takes longer is treated as offline.
 RESPONSE_TIMEOUT = 20.0
@@ -36,11 +37,6 @@ class Volume:
     def __str__(self) -> str:
         options = ", ".join(f"{key}={value}" for key, value in sorted(self.options.items()))
         return f"driver {self.driver}, {options or 'no options'}"
-
-
-def mounts_of(spec: Json) -> list[Json]:
-    """Return the mounts of a service spec."""
-    return ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Mounts") or []
 
 
 def declared_in(mounts: Iterable[Json]) -> dict[str, Volume]:

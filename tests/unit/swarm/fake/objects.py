@@ -33,6 +33,9 @@ class ObjectsOfEngine:
     def containers(self: Any, volume: str) -> list[dict[str, Any]]:
         return copy.deepcopy(self._call("containers", volume).volumes.get(volume, {}).get("containers", []))
 
+    def running_containers(self: Any) -> list[dict[str, Any]]:
+        return copy.deepcopy(self._call("running_containers").containers)
+
     def volume_sizes(self: Any) -> dict[str, int]:
         return {name: one["size"] for name, one in self._call("volume_sizes").volumes.items() if "size" in one}
 

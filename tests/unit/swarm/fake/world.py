@@ -18,6 +18,7 @@ from typing import Any
 from proxmox_swarm.common.deadline import Clock
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.facts import Disk, HostFacts
+from proxmox_swarm.host.storage import PathFacts
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
 from proxmox_swarm.swarm.engine.errors import EngineError
@@ -116,6 +117,11 @@ class Machine:
     network_agent: bool = True
     last_on: float = 0.0
     volumes: dict[str, dict[str, Any]] = field(default_factory=dict)
+    folders: dict[str, bool] = field(default_factory=dict)  # the paths that exist, and whether each has content
+    file_systems: dict[str, str] = field(default_factory=dict)  # types by mount point; "data" is the data disk
+    containers: list[dict[str, Any]] = field(
+        default_factory=list
+    )  # the running ones, as GET /containers/json lists them
     detects: str = ""  # the address that the engine takes because the machine has not the one it is told to advertise
     advertises: str = ""  # the address in docker-state.json, where the machine has another one now
     kept: tuple[str, str, str] | None = None  # a certificate on the disk of an engine that is in no swarm
@@ -301,6 +307,19 @@ class World(ServicesOfWorld):
         if machine.certificate is not None:
             pem = node_certificate(machine.certificate[0], self.now + machine.issued, self.now + machine.expires)
         return HostFacts(self.now, machine.disks, pem, machine.unit, machine.said)
+
+    def path_facts(self, target: Target, paths: Sequence[str]) -> list[PathFacts]:
+        """A volume has content unless its entry says ``empty``."""
+        machine, found = self.reach(target), []
+        volumes = {f"/var/lib/docker/volumes/{name}/_data": not v.get("empty") for name, v in machine.volumes.items()}
+        content = machine.folders | volumes
+        for path in paths:
+            point = max((one for one in machine.file_systems if f"{path}/".startswith(f"{one}/")), default="")
+            kind = machine.file_systems.get(point, "ext4")
+            found.append(
+                PathFacts(kind.replace("data", "ext4"), kind == "data", path in content, not content.get(path))
+            )
+        return found
 
     def set_hostname(self, target: Target, name: str) -> None:
         """An agent describes its node to the managers every 20 s (swarmkit agent/agent.go, nodeUpdatePeriod)."""

@@ -1,0 +1,174 @@
+"""Record the home node of node-local data, and express it in Swarm's placement.
+
+The records are labels of the swarm's spec, so they outlive nodes and services, and every project reads the same ones.
+Each home is mirrored as a label on its node, and the services that use the data have a constraint on that label. A move or
+a renamed node therefore changes no service, and a rollback cannot send a service to an old copy.
+"""
+
+from __future__ import annotations
+
+import copy
+import hashlib
+import json
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.engine import nodes
+from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
+from proxmox_swarm.swarm.engine.lock import cluster_lock
+from proxmox_swarm.swarm.engine.retry import retry_until
+
+#: The start of a home's label, both in the swarm's spec and on its node.
+PREFIX = "proxmox-swarm.data."
+_VALUE = "home"
+_CONSTRAINT = re.compile(rf"node\.labels\.({re.escape(PREFIX)}[\w.-]+)=={_VALUE}")
+
+
+@dataclass(frozen=True)
+class Home:
+    """The node that has the data with this ``key`` (see ``Mount.key``), by the node's name in the settings."""
+
+    key: str
+    node: str
+    #: The service that has this copy for itself, if other services use the same key on another node.
+    service: str = ""
+    #: The target of an unfinished move. No node has the label meanwhile, so the data's services cannot run.
+    moving_to: str = ""
+    #: The node that the last move left its source on.
+    moved_from: str = ""
+
+    @property
+    def label(self) -> str:
+        """The name of the home's labels. A constraint's key may contain only letters, digits and ``_.-``."""
+        readable = re.sub(r"[^\w.-]+", "-", self.key, flags=re.ASCII).strip("-")
+        if readable == self.key and not self.service:
+            return PREFIX + readable
+        digest = hashlib.sha256(f"{self.key}\0{self.service}".encode()).hexdigest()[:8]
+        return f"{PREFIX}{readable[-48:]}.{digest}"
+
+    @property
+    def constraint(self) -> str:
+        """The placement constraint that keeps a service with this data."""
+        return f"node.labels.{self.label}=={_VALUE}"
+
+
+def read(engine: EngineApi, limit: Deadline) -> list[Home]:
+    """Return all homes from a manager. Raises EngineError, NoManager, and SwarmError for a damaged record."""
+    return of_swarm(retry_until(engine.swarm_inspect, limit))
+
+
+def of_swarm(swarm: Json) -> list[Home]:
+    """Return the homes in a swarm object. Raises SwarmError for a damaged record."""
+    found = []
+    for label, text in sorted(own_labels((swarm.get("Spec") or {}).get("Labels") or {}).items()):
+        try:
+            found.append(Home(**{name: v for name, v in json.loads(text).items() if name in Home.__annotations__}))
+        except (ValueError, TypeError, AttributeError):
+            raise SwarmError(
+                "reading the homes of the swarm's data",
+                cause=f"the swarm's label {label} is not a valid record: {nodes.sanitize(text)}",
+                hint="Restore that label with the program that changed it, or restore a backup of the swarm.",
+            ) from None
+    return found
+
+
+def write(
+    engine: EngineApi, changed: Sequence[Home], hosts: Sequence[Target], limit: Deadline, *, remove: bool = False
+) -> None:
+    """Record these homes in one step, or ``remove`` them, and then correct their labels on all nodes.
+
+    Writing an unchanged home repairs its label. ``hosts`` identifies the nodes that have no name label yet.
+    Raises EngineError, NoManager.
+    """
+    if not changed:
+        return
+    labels = {home.label for home in changed}
+
+    def relabel(name: str, spec: Json) -> None:
+        wanted = {} if remove else labels_for(name, changed)
+        others = {key: value for key, value in (spec.get("Labels") or {}).items() if key not in labels}
+        spec["Labels"] = {**others, **wanted, **({nodes.NAME_LABEL: name} if wanted else {})}
+
+    with locked(limit):
+        _record(engine, changed, limit, remove=remove)
+        named = [(nodes.name_of(node, hosts), node) for node in nodes.list_nodes(engine, limit)]
+        # Take labels away first, so that no two nodes are a home at the same time.
+        for name, node in sorted(named, key=lambda entry: bool(labels_for(entry[0], changed))):
+            if labels & nodes.labels_of(node).keys() or labels_for(name, changed):
+                none_if_missing(partial(nodes.update, engine, node["ID"], partial(relabel, name), limit))
+
+
+def rename_node(engine: EngineApi, old: str, new: str, limit: Deadline) -> None:
+    """Replace a node's name in all records. Raises EngineError, NoManager."""
+
+    def renamed(home: Home) -> Home:
+        return replace(
+            home, **{name: new for name in ("node", "moving_to", "moved_from") if getattr(home, name) == old}
+        )
+
+    _record(engine, [renamed(home) for home in read(engine, limit)], limit)
+
+
+def locked(limit: Deadline) -> AbstractContextManager[None]:
+    """Lock the homes on this workstation, between reading them and writing what follows from them."""
+    return cluster_lock("homes", "recording the home of data", limit.clock)
+
+
+def labels_for(node: str, known: Iterable[Home]) -> dict[str, str]:
+    """Return the labels that a node must have for these homes."""
+    return {home.label: _VALUE for home in known if home.node == node and not home.moving_to}
+
+
+def own_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels of homes among the labels of the swarm or of a node."""
+    return {key: value for key, value in labels.items() if key.startswith(PREFIX)}
+
+
+def without_own_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels of the swarm or of a node without those of homes and the node's name."""
+    return {key: value for key, value in labels.items() if not key.startswith(PREFIX) and key != nodes.NAME_LABEL}
+
+
+def find(key: str, service: str, known: Iterable[Home]) -> Home | None:
+    """Return the home of the copy of this data that a service should use, or None if the data has no home."""
+    by_service = {home.service: home for home in known if home.key == key}
+    return by_service.get(service) or by_service.get("")
+
+
+def holding(spec: Json, known: Iterable[Home]) -> list[Home]:
+    """Return the homes that a live service's constraints keep it on."""
+    return [home for home in known if home.constraint in _constraints(spec)]
+
+
+def with_constraints(spec: Json, held: Iterable[Home] = ()) -> Json:
+    """Return a copy of a service spec with its own constraints and those of exactly these homes."""
+    own = [constraint for constraint in _constraints(spec) if not _CONSTRAINT.fullmatch(constraint)]
+    wanted, result = [*own, *sorted({home.constraint for home in held})], copy.deepcopy(spec)
+    if wanted != _constraints(spec):
+        template = result.setdefault("TaskTemplate", {})
+        placement = {**(template.get("Placement") or {}), "Constraints": wanted}
+        template["Placement"] = {key: value for key, value in placement.items() if value}
+    return result
+
+
+def _constraints(spec: Json) -> list[str]:
+    return list(((spec.get("TaskTemplate") or {}).get("Placement") or {}).get("Constraints") or ())
+
+
+def _record(engine: EngineApi, changed: Sequence[Home], limit: Deadline, *, remove: bool = False) -> None:
+    texts = {home.label: json.dumps({name: v for name, v in asdict(home).items() if v}) for home in changed}
+
+    def attempt() -> None:
+        swarm = engine.swarm_inspect()
+        current = swarm["Spec"].get("Labels") or {}
+        wanted = {key: value for key, value in current.items() if key not in texts} | ({} if remove else texts)
+        if wanted != current:
+            engine.swarm_update(swarm["Version"]["Index"], {**swarm["Spec"], "Labels": wanted})
+
+    retry_until(attempt, limit)

@@ -1,0 +1,190 @@
+"""The model of a mount, and of the place where its data is stored.
+
+A declaration can show that data is shared, temporary or part of the system. Everything else is unknown until
+:mod:`locations` has asked the node, and unknown data counts as stored on the node.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Literal
+
+from proxmox_swarm.swarm.engine.api import Json
+
+#: ``image`` is a path that the image declares with ``VOLUME``, and that the service does not mount.
+Kind = Literal["named", "anonymous", "image", "bind", "tmpfs"]
+
+#: The name that the engine generates for an anonymous volume.
+_ANONYMOUS = re.compile("[0-9a-f]{64}")
+#: Files and folders that every node has for itself. Other paths below them may contain an application's data.
+_SYSTEM_PATHS = {
+    *("/", "/etc", "/var/log", "/var/log/journal", "/var/lib/docker", "/var/lib/docker/volumes"),
+    *(f"/etc/{name}" for name in ("localtime", "timezone", "hostname", "hosts", "resolv.conf", "machine-id")),
+    *(f"/etc/{name}" for name in ("os-release", "passwd", "group", "ssl/certs")),
+}
+_SYSTEM_TREES = ("/run", "/var/run", "/dev", "/proc", "/sys", "/lib/modules", "/var/lib/docker/containers")
+#: udisks mounts disks here.
+_MEDIA = "/run/media"
+_NETWORK_FILE_SYSTEMS = {
+    *("nfs", "nfs4", "cifs", "smb3", "ceph", "ceph-fuse", "glusterfs", "gfs2", "ocfs2", "lustre", "beegfs", "davfs"),
+    *("sshfs", "rclone", "s3fs", "juicefs", "seaweedfs", "mfs", "moosefs"),
+}
+
+
+class Place(StrEnum):
+    """The place where data is stored. Every local disk other than the managed data disk counts as the boot disk."""
+
+    BOOT_DISK = "boot-disk"
+    DATA_DISK = "data-disk"
+    SHARED = "shared"
+    TEMPORARY = "temporary"
+    SYSTEM = "system"
+    UNKNOWN = "unknown"
+
+    @property
+    def may_be_local(self) -> bool:
+        """Whether a task on another node may lack this data."""
+        return self in (Place.BOOT_DISK, Place.DATA_DISK, Place.UNKNOWN)
+
+    @staticmethod
+    def of_file_system(name: str) -> Place:
+        """Return the place that a file system's type implies. A disk's file system implies none."""
+        if name in ("tmpfs", "ramfs"):
+            return Place.TEMPORARY
+        return Place.SHARED if name.removeprefix("fuse.") in _NETWORK_FILE_SYSTEMS else Place.UNKNOWN
+
+
+@dataclass(frozen=True)
+class Mount:
+    """A mount of a service or container, or a volume on a node. ``source`` is a volume's name or a path on the node."""
+
+    kind: Kind
+    source: str
+    target: str = ""
+    read_only: bool = False
+    driver: str = "local"
+    options: tuple[tuple[str, str], ...] = ()
+    #: Whether the volume's driver serves the whole swarm.
+    swarm_scope: bool = False
+
+    @property
+    def path(self) -> str:
+        """The path on the node of a bind mount, or of a volume that binds a folder. Otherwise ""."""
+        options = dict(self.options)
+        binds = self.driver == "local" and not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+        path = self.source if self.kind == "bind" else options.get("device", "") if binds else ""
+        return path and posixpath.normpath(f"/{path.lstrip('/')}")
+
+    @property
+    def key(self) -> str:
+        """The name of the data: an absolute path, or a volume's name. Mounts of the same data have the same key."""
+        return self.path or self.source
+
+    @property
+    def per_task(self) -> bool:
+        """Whether each new task gets a new, empty volume."""
+        return self.kind in ("anonymous", "image") or ".Task.ID" in self.source or ".Task.Name" in self.source
+
+    def place(self, shared: Iterable[str] = ()) -> Place:
+        """Return the place that the declaration implies. ``shared`` lists the mount points of network file systems."""
+        if self.kind == "tmpfs":
+            return Place.TEMPORARY
+        if self.swarm_scope:
+            return Place.SHARED
+        if path := self.path:
+            if any(is_within(path, folder) for folder in shared):
+                return Place.SHARED
+            in_tree = any(is_within(path, tree) for tree in _SYSTEM_TREES) and not is_within(path, _MEDIA)
+            return Place.SYSTEM if in_tree or path in _SYSTEM_PATHS else Place.UNKNOWN
+        return Place.of_file_system(dict(self.options).get("type", "")) if self.driver == "local" else Place.UNKNOWN
+
+    def __str__(self) -> str:
+        if self.kind in ("anonymous", "image") and self.target:
+            return f"the {'anonymous' if self.kind == 'anonymous' else 'image'} volume at {self.target}"
+        return describe(self.key)
+
+
+def kind_of(key: str) -> Literal["path", "volume"]:
+    """Return the noun for the data with this key."""
+    return "path" if key.startswith("/") else "volume"
+
+
+def describe(key: str) -> str:
+    """Return a key with its noun, such as ``volume shop_data``."""
+    return f"{kind_of(key)} {key}"
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Return whether a path is the folder or is below it. A volume's name is only within itself."""
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def mounts_of(spec: Json) -> list[Json]:
+    """Return the mounts of a service spec in the engine's format."""
+    return ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Mounts") or []
+
+
+def of_service(spec: Json) -> list[Mount]:
+    """Return the mounts that a service declares, with its name expanded in templates."""
+    found = []
+    for mount in mounts_of(spec):
+        source, declared = mount.get("Source") or "", mount.get("Type") or "bind"
+        if not isinstance(source, str):  # an unknown output in a service that is declared in Python
+            continue
+        source = expand(source, ".Service.Name", spec.get("Name") or "")
+        kinds: dict[str, Kind] = {"bind": "bind", "volume": "named" if source else "anonymous", "cluster": "named"}
+        driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
+        found.append(
+            Mount(
+                kinds.get(declared, "tmpfs"),
+                source,
+                mount.get("Target") or "",
+                bool(mount.get("ReadOnly")),
+                driver.get("Name") or "local",
+                tuple(sorted((driver.get("Options") or {}).items())),
+                swarm_scope=declared == "cluster",
+            )
+        )
+    return found
+
+
+def data_of(spec: Json, shared: Iterable[str] = ()) -> list[Mount]:
+    """Return a service's writable mounts whose data may be stored on one node. For ``shared``, see ``Mount.place``."""
+    folders = list(shared)
+    return [mount for mount in of_service(spec) if not mount.read_only and mount.place(folders).may_be_local]
+
+
+def of_volume(volume: Json) -> Mount:
+    """Return the mount for a volume that a node lists."""
+    return Mount(
+        "anonymous" if _ANONYMOUS.fullmatch(volume["Name"]) else "named",
+        volume["Name"],
+        driver=volume.get("Driver") or "local",
+        options=tuple(sorted((volume.get("Options") or {}).items())),
+        swarm_scope=volume.get("Scope") == "global",
+    )
+
+
+def of_container(container: Json, volumes: Iterable[Json], spec: Json | None = None) -> list[Mount]:
+    """Return a listed container's mounts. Only its service's ``spec`` tells image volumes from anonymous volumes."""
+    by_name = {volume["Name"]: volume for volume in volumes}
+    declared = {posixpath.normpath(mount.target) for mount in of_service(spec or {})}
+    found = []
+    for entry in container.get("Mounts") or ():
+        if name := entry.get("Name"):
+            mount = of_volume(by_name.get(name) or entry)
+        else:
+            mount = Mount("bind" if entry["Type"] == "bind" else "tmpfs", entry.get("Source") or "")
+        if mount.kind == "anonymous" and spec and entry["Destination"] not in declared:
+            mount = replace(mount, kind="image")
+        found.append(replace(mount, target=entry["Destination"], read_only=not entry.get("RW", True)))
+    return sorted(found, key=lambda mount: mount.target)
+
+
+def expand(source: str, expression: str, value: str) -> str:
+    """Replace one template expression, such as ``.Task.Slot``, in a mount's source. An empty value changes nothing."""
+    return re.sub(rf"\{{\{{[- ]*{re.escape(expression)}[- ]*\}}\}}", lambda found: value or found[0], source)
