@@ -7,7 +7,7 @@ import json
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 from proxmox_swarm.lab.paths import write
 from proxmox_swarm.lab.pve.errors import PveError
@@ -25,6 +25,8 @@ class Vm:
     node: str
     config: dict[str, Value] = field(default_factory=dict)
     pending: dict[str, Value | None] = field(default_factory=dict)
+    #: The configuration of each snapshot, by name.
+    snapshots: dict[str, dict[str, Value]] = field(default_factory=dict)
 
     @property
     def name(self) -> str:
@@ -60,6 +62,14 @@ class Vm:
         return hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest()
 
 
+class Saved(TypedDict):
+    """A copy of a volume's data, in a snapshot or a backup."""
+
+    name: str
+    size: int
+    image: str | None
+
+
 @dataclass
 class Volume:
     """A disk image on a storage. ``node`` is empty if the storage is shared.
@@ -74,6 +84,10 @@ class Volume:
     size: int
     ctime: int
     image: str | None = None
+    #: The saved copy of each snapshot, by name and oldest first. A snapshot can outlive the VM that took it.
+    snapshots: dict[str, Saved] = field(default_factory=dict)
+    #: The replication jobs that have a base snapshot on this volume.
+    replicated_by: list[str] = field(default_factory=list)
 
     @property
     def volid(self) -> str:

@@ -2,6 +2,7 @@
 
 from proxmox_swarm.lab.pve.endpoints import (
     access,
+    backups,
     cluster,
     firewall,
     ha,
@@ -11,6 +12,8 @@ from proxmox_swarm.lab.pve.endpoints import (
     move_disk,
     nodes,
     pools,
+    replication,
+    snapshots,
     storage,
     vm_config,
     vm_destroy,
@@ -19,6 +22,7 @@ from proxmox_swarm.lab.pve.endpoints import (
 
 __all__ = [
     "access",
+    "backups",
     "cluster",
     "firewall",
     "ha",
@@ -28,6 +32,8 @@ __all__ = [
     "move_disk",
     "nodes",
     "pools",
+    "replication",
+    "snapshots",
     "storage",
     "vm_config",
     "vm_destroy",

@@ -1,4 +1,4 @@
-"""Endpoints for backup and replication jobs. The jobs never run, but they affect the deletion of a VM."""
+"""Endpoints for backup jobs, which never run, and the effect of all jobs on the deletion of a VM."""
 
 from __future__ import annotations
 
@@ -20,29 +20,6 @@ async def create_backup_job(pve: Pve, call: Call) -> None:
     if not (call.get("id") and call.get("vmid")):
         raise PveError("the lab supports only backup jobs with an id and a list of VMs", 501)
     pve.state.backup_jobs[call["id"]] = [int(vmid) for vmid in split_list(call["vmid"])]
-    pve.state.save()
-
-
-@route("GET", "/cluster/replication")
-async def replication_jobs(pve: Pve, call: Call) -> list[dict[str, Any]]:
-    """List the replication jobs of the VMs that the caller may audit."""
-    jobs = pve.state.replication_jobs.values()
-    return [job for job in jobs if pve.access.may(call.user, f"/vms/{job['guest']}", ["VM.Audit"])]
-
-
-@route("POST", "/cluster/replication")
-async def create_replication_job(pve: Pve, call: Call) -> None:
-    """Create a replication job."""
-    guest, number = map(int, call["id"].split("-"))
-    job = {"id": call["id"], "guest": guest, "jobnum": number, "target": call["target"], "type": "local"}
-    pve.state.replication_jobs[call["id"]] = job
-    pve.state.save()
-
-
-@route("DELETE", "/cluster/replication/{id}")
-async def delete_replication_job(pve: Pve, call: Call) -> None:
-    """Delete a replication job immediately, as Proxmox VE does with ``force``."""
-    pve.state.replication_jobs.pop(call["id"], None)
     pve.state.save()
 
 

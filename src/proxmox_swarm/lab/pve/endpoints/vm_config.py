@@ -9,6 +9,7 @@ import uuid
 from typing import Any
 
 from proxmox_swarm.lab.pve.core import Call, Pve, ignores_lock, is_in_use, route, split_list, vm_of
+from proxmox_swarm.lab.pve.endpoints import backups
 from proxmox_swarm.lab.pve.errors import PveError, TaskError, parameter_error
 from proxmox_swarm.lab.pve.hosts import quorum
 from proxmox_swarm.lab.pve.rights.permissions import check_devices, check_options
@@ -48,7 +49,7 @@ async def create(pve: Pve, call: Call) -> str:
     quorum.require(pve.faults)
     pve.tasks.admit(node, "qmcreate", vmid)
     if "archive" in call.parameters:
-        raise PveError("the lab does not restore backups", 501)
+        return await backups.restore(pve, call)
     check_options(pve.access, call.user, call.parameters, new=True)
     check_devices(pve.access, call.user, call.parameters, {})
     for key, value in call.parameters.items():
@@ -172,31 +173,46 @@ async def _update(pve: Pve, call: Call) -> None:
         for key in split_list(call.get("delete")):
             if key in call.parameters:
                 raise parameter_error({key: f"you can't use '-{key}' and '-delete {key}' at the same time"})
-            _delete(pve, vm, key)
+            _delete(pve, call, vm, key)
         created: list[Volume] = []
         for key, value in sorted(call.parameters.items()):
             if key not in _NOT_CONFIG:
                 _set(pve, vm, key, value, created)
+        disks.drop_reattached(vm)
         pve.state.save()
     pve.power.changed()
 
 
-def _delete(pve: Pve, vm: Vm, key: str) -> None:
+def _delete(pve: Pve, call: Call, vm: Vm, key: str) -> None:
     vm.pending.pop(key, None)
     if key not in vm.config:
         return
     if vm.config.get("protection") and is_drive(key):
-        raise PveError(f"can't remove unused disk '{key}' - protection mode enabled")
-    if key.startswith("unused"):
-        volume = pve.state.volume(vm.node, str(vm.config.pop(key)).partition(",")[0])
-        if volume and volume.vmid == vm.vmid:
-            pve.storages.free(volume)
+        raise PveError(f"can't remove drive '{key}' - protection mode enabled")
+    if key.startswith("unused") or (is_drive(key) and call.get("force") and not pve.power.running(vm.vmid)):
+        _deallocate(pve, call, vm, key)
     elif pve.power.running(vm.vmid) and not hot_plug.is_hot_pluggable(key):
         vm.pending[key] = None
     else:
         text = str(vm.config.pop(key))
         if is_drive(key):
             disks.detach(pve.storages, vm, text)
+            disks.drop_from_boot_order(vm, key)
+
+
+def _deallocate(pve: Pve, call: Call, vm: Vm, key: str) -> None:
+    """Remove a disk's entry, and delete its volume if the VM owns it (QemuServer::try_deallocate_drive)."""
+    volid = disks.volume_ids(vm.config)[key]
+    if vm.config.get("protection"):
+        raise PveError(f"can't remove unused disk '{volid}' - protection mode enabled")
+    volume = pve.state.volume(vm.node, volid)
+    if volume and volume.vmid == vm.vmid:
+        pve.access.require(call.user, f"/storage/{volume.storage}", "Datastore.AllocateSpace")
+        if disks.is_used_elsewhere(vm, key):
+            raise PveError(f"unable to delete '{volid}' - volume is still in use (snapshot?)")
+        pve.storages.free(volume)
+    del vm.config[key]
+    disks.drop_from_boot_order(vm, key)
 
 
 def _set(pve: Pve, vm: Vm, key: str, value: Value, created: list[Volume]) -> None:

@@ -10,9 +10,9 @@ from proxmox_swarm.lab.pve.endpoints.vm_config import ONE
 from proxmox_swarm.lab.pve.errors import PveError, TaskError
 from proxmox_swarm.lab.pve.hosts import quorum
 from proxmox_swarm.lab.pve.state import Vm, Volume
+from proxmox_swarm.lab.pve.storage import disks
 from proxmox_swarm.lab.pve.storage.storages import not_online
 from proxmox_swarm.lab.pve.tasks import Task
-from proxmox_swarm.lab.pve.vms.properties import Drive, is_drive
 
 
 @route("DELETE", ONE)
@@ -71,8 +71,7 @@ def _free(pve: Pve, task: Task, volumes: list[Volume]) -> None:
 
 def _referenced_volumes(pve: Pve, vm: Vm) -> list[Volume]:
     owned = pve.storages.owned_by(vm.node, vm.vmid)
-    entries = (*vm.config.items(), *vm.wanted().items())
-    referred = {Drive.parse(str(v)).file for k, v in entries if is_drive(k) or k.startswith("unused")}
+    referred = {*disks.volume_ids(vm.config).values(), *disks.volume_ids(vm.wanted()).values()}
     return [volume for volume in owned if volume.volid in referred]
 
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 
 from proxmox_swarm.lab.pve.errors import PveError, parameter_error
-from proxmox_swarm.lab.pve.state import Vm, Volume
+from proxmox_swarm.lab.pve.state import Value, Vm, Volume
 from proxmox_swarm.lab.pve.storage.storages import Storages, StoredFile
-from proxmox_swarm.lab.pve.vms.properties import GIB, MIB, Drive, print_size
+from proxmox_swarm.lab.pve.vms.properties import GIB, MIB, Drive, is_drive, print_size
 
 _CLOUDINIT_SIZE = 4 * MIB
 
@@ -78,10 +79,51 @@ def detach(storages: Storages, vm: Vm, text: str) -> None:
     if drive.is_cloudinit:
         storages.free(volume)
         return
-    if any(Drive.parse(str(v)).file == volume.volid for k, v in vm.wanted().items() if k.startswith("unused")):
-        return
-    number = next(n for n in range(256) if f"unused{n}" not in vm.wanted())
-    vm.config[f"unused{number}"] = volume.volid
+    add_unused(vm, volume.volid)
+
+
+def volume_ids(config: Mapping[str, Value]) -> dict[str, str]:
+    """Return the volume id of each drive and each unused disk of a configuration."""
+    return {k: Drive.parse(str(v)).file for k, v in config.items() if is_drive(k) or k.startswith("unused")}
+
+
+def attached(storages: Storages, node: str, config: Mapping[str, Value]) -> dict[str, Volume]:
+    """Return the volume of each drive except CD-ROMs, whichever VM owns it. Raises PveError if one is missing."""
+    volumes = {}
+    for key, value in sorted(config.items()):
+        if is_drive(key) and not (drive := Drive.parse(str(value))).is_cdrom:
+            if (volume := storages.state.volume(node, drive.file)) is None:
+                raise PveError(f"volume '{drive.file}' does not exist")
+            volumes[key] = volume
+    return volumes
+
+
+def add_unused(vm: Vm, volid: str) -> None:
+    """List a volume as ``unusedN``, unless the VM already refers to it (AbstractConfig::add_unused_volume)."""
+    if volid not in volume_ids(vm.wanted()).values():
+        number = next(n for n in range(256) if f"unused{n}" not in vm.wanted())
+        vm.config[f"unused{number}"] = volid
+
+
+def drop_reattached(vm: Vm) -> None:
+    """Remove the ``unusedN`` entries of volumes that are attached again (QemuServer::write_vm_config)."""
+    used = {volid for key, volid in volume_ids(vm.wanted()).items() if is_drive(key)}
+    vm.config = {k: v for k, v in vm.config.items() if not (k.startswith("unused") and v in used)}
+
+
+def is_used_elsewhere(vm: Vm, key: str) -> bool:
+    """Return whether a snapshot or another drive has the volume of ``key`` (QemuServer::Drive::is_volume_in_use)."""
+    others = volume_ids(vm.config)
+    volid = others.pop(key)
+    return any(volid in ids.values() for ids in (others, *map(volume_ids, vm.snapshots.values())))
+
+
+def drop_from_boot_order(vm: Vm, key: str) -> None:
+    """Remove a drive from the boot order, as detaching or reassigning it does (API2::Qemu, update_vm_api)."""
+    order = str(vm.config.get("boot", "")).removeprefix("order=").split(";")
+    if key in order:
+        order.remove(key)
+        vm.config["boot"] = f"order={';'.join(order)}" if order else " "
 
 
 def resize(storages: Storages, vm: Vm, name: str, size: int, relative: bool, live: bool) -> None:

@@ -6,6 +6,8 @@ the state. Every other disk image is a sparse file.
 
 from __future__ import annotations
 
+import asyncio
+import os
 import re
 import shutil
 import subprocess
@@ -19,7 +21,7 @@ from typing import Any
 
 from proxmox_swarm.lab.network import NFS_SERVER
 from proxmox_swarm.lab.pve.errors import PveError, parameter_error
-from proxmox_swarm.lab.pve.state import HOSTS, State, Volume
+from proxmox_swarm.lab.pve.state import HOSTS, Saved, State, Volume
 from proxmox_swarm.lab.pve.vms.properties import TIB
 
 
@@ -75,7 +77,13 @@ _OF_FILES = {"dir", "nfs", "cifs", "cephfs"}
 #: The storage types that are shared without the ``shared`` option (PVE::Storage::Plugin).
 _SHARED = {"iscsi", "nfs", "cifs", "rbd", "cephfs", "iscsidirect", "zfs", "drbd", "pbs"}
 #: The subdirectory of a ``dir`` storage for each content type.
-FOLDERS = {"iso": "template/iso", "vztmpl": "template/cache", "snippets": "snippets", "import": "import"}
+FOLDERS = {
+    "iso": "template/iso",
+    "vztmpl": "template/cache",
+    "snippets": "snippets",
+    "import": "import",
+    "backup": "dump",
+}
 #: The allowed extensions of downloaded files, and the error for other names (PVE::API2::Storage::Status).
 _EXTENSIONS = {
     "import": (r"\.(?:ova|qcow2|raw|vmdk)", "invalid filename or wrong extension"),
@@ -263,21 +271,43 @@ class Storages:
     def move(self, volume: Volume, node: str) -> None:
         """Move a volume to the same storage on another host. A running VM is not affected."""
         path = self.volume_path(volume)
+        if replica := self.state.volume(node, volume.volid):
+            self.free(replica)
         volume.node = node
         target = self.volume_path(volume)
         target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         path.rename(target)
 
-    def move_to(self, volume: Volume, node: str, storage: str) -> Volume:
-        """Move a volume's data to a new volume on another storage, and return it. A running VM is not affected."""
-        new = self.allocate(node, storage, volume.vmid, volume.size, Path(volume.image) if volume.image else None)
+    def move_to(self, volume: Volume, node: str, storage: str, vmid: int) -> Volume:
+        """Move a volume's data to a new volume that ``vmid`` owns, and return it. A running VM is not affected."""
+        new = self.allocate(node, storage, vmid, volume.size, Path(volume.image) if volume.image else None)
         source, target = self.volume_path(volume), self.volume_path(new)
         self._remove(target)
         source.rename(target)
         return new
 
+    async def save(self, volume: Volume, live: bool) -> Saved:
+        """Copy a volume's data. Set ``live`` if a running machine uses the volume; that copy is not atomic."""
+        saved = Saved(name=f".saved/{uuid.uuid4().hex}", size=volume.size, image=volume.image)
+        if live:
+            await asyncio.to_thread(os.sync)
+        await asyncio.to_thread(_copy, self.volume_path(volume), self._root / saved["name"], live)
+        return saved
+
+    async def load(self, volume: Volume, saved: Saved) -> None:
+        """Replace a volume's data with a saved copy."""
+        self._remove(self.volume_path(volume))
+        volume.size, volume.image = saved["size"], saved["image"]
+        await asyncio.to_thread(_copy, self._root / saved["name"], self.volume_path(volume), False)
+
+    def discard(self, saved: Saved) -> None:
+        """Delete a saved copy."""
+        self._remove(self._root / saved["name"])
+
     def free(self, volume: Volume) -> None:
-        """Delete a volume and its data."""
+        """Delete a volume with its data and its snapshots (LvmThinPlugin::free_image)."""
+        for saved in volume.snapshots.values():
+            self.discard(saved)
         self._remove(self.volume_path(volume))
         self.state.volumes.remove(volume)
 
@@ -310,6 +340,16 @@ class Storages:
 def not_online(storage: str) -> str:
     """Return the error message for a storage whose server is unreachable (PVE::Storage::activate_storage)."""
     return f"storage '{storage}' is not online"
+
+
+def _copy(source: Path, target: Path, live: bool) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    command = ["cp", "--archive", "--one-file-system", "--no-target-directory", str(source), str(target)]
+    done = subprocess.run(command, check=False, capture_output=True, text=True, env={**os.environ, "LC_ALL": "C"})
+    # A running machine deletes files while they are copied.
+    errors = [line for line in done.stderr.splitlines() if not (live and line.endswith("No such file or directory"))]
+    if errors:
+        raise PveError(errors[0])
 
 
 def _loop_devices(path: Path) -> list[str]:
