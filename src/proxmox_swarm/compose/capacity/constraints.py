@@ -14,7 +14,9 @@ from typing import Any, Literal
 
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
 from proxmox_swarm.swarm.services import placement
+from proxmox_swarm.swarm.services.placement import constraints_of as constraints_of
 
 NANO = 1_000_000_000
 GIB = 1 << 30
@@ -81,7 +83,11 @@ class DeclaredNode:
             cpu, memory = self.cpu * NANO, int(self.memory * GIB) if self.measured else _usable_memory(self.memory)
         return {
             "ID": self.name,
-            "Spec": {"Role": self.role, "Availability": self.availability, "Labels": dict(self.labels)},
+            "Spec": {
+                "Role": self.role,
+                "Availability": self.availability,
+                "Labels": {**self.labels, NAME_LABEL: self.name},
+            },
             "Description": {
                 "Hostname": self.hostname,
                 "Resources": {"NanoCPUs": cpu, "MemoryBytes": memory},
@@ -117,11 +123,6 @@ def likely_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode
     return [node for node in matching if all(satisfies(one, replace(node, adopted=False)) for one in decided)]
 
 
-def constraints_of(spec: Json) -> list[str]:
-    """Return a service's placement constraints."""
-    return list(placement.placement_of(spec).get("Constraints") or ())
-
-
 def is_valid_constraint(constraint: str) -> bool:
     """Return whether the engine accepts the constraint's syntax."""
     key, _, value = constraint.partition("==" if "==" in constraint else "!=")
@@ -148,6 +149,8 @@ def is_known(constraint: str, node: DeclaredNode) -> bool:
     if found is None:
         return True  # the engine rejects it on any node
     key = found["key"].casefold()
+    if key.startswith("node.labels.") and found["label"] == NAME_LABEL:
+        return True
     if key.startswith("node.labels."):
         return found["label"] not in node.ruled and (found["label"] in node.labels or not node.adopted)
     return key == "node.role" or (key == "node.hostname" and node.own_hostname != "")
@@ -200,7 +203,10 @@ def _explain(
             n.name if n.hostname == n.name else f"{n.name} has the host name {n.hostname}" for n in remaining
         )
         if any(node.name == word != node.hostname for node in remaining):
-            actual += f". Give {word} a label, and use node.labels.<name>"
+            # A similar host name would belong to another computer.
+            actual, word = f"{actual}. To select that node, use node.labels.{NAME_LABEL} == {word}", ""
+    elif found["label"] == NAME_LABEL:
+        actual, word, candidates = names(remaining), found["value"], {node.name for node in nodes}
     else:
         actual, word, candidates = (
             _group_by_value(remaining, found["label"]),

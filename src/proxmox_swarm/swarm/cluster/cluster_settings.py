@@ -9,7 +9,7 @@ from typing import Any
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.objects import homes
+from proxmox_swarm.swarm.objects import swarm_labels
 
 TIMEOUT = 90.0
 _SECOND = 1_000_000_000
@@ -29,7 +29,7 @@ FIELDS: dict[str, tuple[tuple[str, ...], int]] = {
 def apply(swarm: Swarm, declared: Mapping[str, Any]) -> dict[str, Any]:
     """Apply the settings that are not None, and return their resulting values.
 
-    Durations are in seconds, and ``labels`` replaces all labels except the homes of data. Raises NoManager, EngineError,
+    Durations are in seconds, and ``labels`` replaces all labels except our own records. Raises NoManager, EngineError,
     and ValueError for a key that is neither in FIELDS nor ``labels``.
     """
     _check(declared)
@@ -68,7 +68,7 @@ def _check(declared: Mapping[str, Any]) -> None:
 
 def _put(spec: dict[str, Any], name: str, value: Any) -> None:
     if name == "labels":
-        spec["Labels"] = {**value, **homes.own_labels(spec.get("Labels") or {})}
+        spec["Labels"] = {**value, **swarm_labels.records(spec)}
         return
     (section, key), unit = FIELDS[name]
     spec.setdefault(section, {})[key] = int(value) * unit
@@ -80,7 +80,7 @@ def _pick(spec: Mapping[str, Any], declared: Mapping[str, Any]) -> dict[str, Any
         if value is None:
             found[name] = None
         elif name == "labels":
-            found[name] = homes.without_own_labels(spec.get("Labels") or {})
+            found[name] = swarm_labels.declared(dict(spec))
         else:
             (section, key), unit = FIELDS[name]
             actual = (spec.get(section) or {}).get(key) or 0

@@ -23,6 +23,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.objects import swarm_labels
 
 #: The start of a home's label, both in the swarm's spec and on its node.
 PREFIX = "proxmox-swarm.data."
@@ -66,7 +67,7 @@ def read(engine: EngineApi, limit: Deadline) -> list[Home]:
 def of_swarm(swarm: Json) -> list[Home]:
     """Return the homes in a swarm object. Raises SwarmError for a damaged record."""
     found = []
-    for label, text in sorted(own_labels((swarm.get("Spec") or {}).get("Labels") or {}).items()):
+    for label, text in sorted(swarm_labels.records(swarm.get("Spec") or {}, PREFIX).items()):
         try:
             found.append(Home(**{name: v for name, v in json.loads(text).items() if name in Home.__annotations__}))
         except (ValueError, TypeError, AttributeError):
@@ -125,13 +126,8 @@ def labels_for(node: str, known: Iterable[Home]) -> dict[str, str]:
     return {home.label: _VALUE for home in known if home.node == node and not home.moving_to}
 
 
-def own_labels(labels: Mapping[str, str]) -> dict[str, str]:
-    """Return the labels of homes among the labels of the swarm or of a node."""
-    return {key: value for key, value in labels.items() if key.startswith(PREFIX)}
-
-
 def without_own_labels(labels: Mapping[str, str]) -> dict[str, str]:
-    """Return the labels of the swarm or of a node without those of homes and the node's name."""
+    """Return a node's labels without those of its homes and its name."""
     return {key: value for key, value in labels.items() if not key.startswith(PREFIX) and key != nodes.NAME_LABEL}
 
 
@@ -144,6 +140,11 @@ def find(key: str, service: str, known: Iterable[Home]) -> Home | None:
 def holding(spec: Json, known: Iterable[Home]) -> list[Home]:
     """Return the homes that a live service's constraints keep it on."""
     return [home for home in known if home.constraint in _constraints(spec)]
+
+
+def is_constrained(spec: Json) -> bool:
+    """Return whether a live service has the constraint of a home."""
+    return any(map(_CONSTRAINT.fullmatch, _constraints(spec)))
 
 
 def with_constraints(spec: Json, held: Iterable[Home] = ()) -> Json:
@@ -163,12 +164,4 @@ def _constraints(spec: Json) -> list[str]:
 
 def _record(engine: EngineApi, changed: Sequence[Home], limit: Deadline, *, remove: bool = False) -> None:
     texts = {home.label: json.dumps({name: v for name, v in asdict(home).items() if v}) for home in changed}
-
-    def attempt() -> None:
-        swarm = engine.swarm_inspect()
-        current = swarm["Spec"].get("Labels") or {}
-        wanted = {key: value for key, value in current.items() if key not in texts} | ({} if remove else texts)
-        if wanted != current:
-            engine.swarm_update(swarm["Version"]["Index"], {**swarm["Spec"], "Labels": wanted})
-
-    retry_until(attempt, limit)
+    swarm_labels.write(engine, dict.fromkeys(texts) if remove else texts, limit)

@@ -18,8 +18,9 @@ from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError, none_if_m
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.tasks import matches_spec, state_of
-from proxmox_swarm.swarm.objects import volumes
-from proxmox_swarm.swarm.services import image_check, images, shared_data
+from proxmox_swarm.swarm.objects import homes, mounts, volumes
+from proxmox_swarm.swarm.objects.homes import Home
+from proxmox_swarm.swarm.services import digests, homing, image_check, images, shared_data
 from proxmox_swarm.swarm.services.drift import (
     Fields,
     Observed,
@@ -30,7 +31,7 @@ from proxmox_swarm.swarm.services.drift import (
     observe,
 )
 from proxmox_swarm.swarm.services.labels import BY_HAND, has_external_replicas
-from proxmox_swarm.swarm.services.placement import may_run, placement_of
+from proxmox_swarm.swarm.services.placement import constraints_of, may_run, placement_of
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, compute_statuses, error_of, mode_of, update_of
 from proxmox_swarm.swarm.services.rollout.rollback import is_rollback_enabled
@@ -50,12 +51,16 @@ def write(
     renew: bool = True,
     repair: bool = False,
     hosts: Sequence[Target] = (),
+    proposed: Sequence[Home] = (),
+    former_names: Sequence[str] = (),
 ) -> tuple[Written, Convergence]:
     """Create or update a service. Return the fields that the engine changed, and an object that waits for convergence.
 
     ``auth`` is the registry login in the engine's format (X-Registry-Auth). With ``renew``, the image's tag is resolved
-    again even if the service already has that tag. With ``repair``, it is resolved again only if the service's tasks
-    fail. It is never resolved again after a rollback. The volumes on ``hosts`` are checked against their declaration.
+    again even if the service already has that tag. With ``repair``, it is resolved again only if its digest has never run.
+    It is never resolved again after a rollback. A recreated service gets the digest that it last ran, also under its
+    ``former_names``. The volumes on ``hosts`` are checked against their declaration, and node-local data gets a home,
+    if possible the ``proposed`` one.
 
     Raises ImageUnavailable before an existing service is changed; SwarmError if the engine rejects the spec; NoManager,
     EngineError.
@@ -66,8 +71,10 @@ def write(
     live = retry_until(lambda: _find(engine, name), limit)
     _check_volumes(engine, spec, hosts, limit, swarm.access)
     registry_error = ""
-    if live is not None and retry_until(lambda: _keeps_image(engine, live, spec, renew=renew, repair=repair), limit):
-        images.keep(spec, live["Spec"])
+    if live is not None and images.has_image(live["Spec"], spec):
+        digests.remember_if_ran(engine, live, limit)
+    if kept := _kept_image(engine, live, spec, limit, former_names, renew=renew, repair=repair):
+        images.keep(spec, kept)
     else:
         by_digest = "@" in images.image_of(spec)
         registry_error = images.pin(engine, spec, auth)
@@ -80,6 +87,7 @@ def write(
         if live is not None:
             retry_until(lambda: image_check.require_architecture(engine, spec), limit)
     retry_until(lambda: _resolve_references(engine, spec), limit)
+    spec = homes.with_constraints(spec, homing.settle(swarm, engine, spec, hosts, proposed, limit))
     tasks = retry_until(lambda: engine.tasks({"service": [live["ID"]]}), limit) if live is not None else []
     shared_data.wait_for_removed(engine, spec, limit)
     scaled = has_external_replicas(fields)
@@ -114,7 +122,24 @@ def remove(swarm: Swarm, name: str) -> None:
     """Remove a service if it exists. Its volumes are kept. Raises NoManager, EngineError."""
     limit = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(limit).engine
+    if live := retry_until(lambda: _find(engine, name), limit):
+        none_if_missing(lambda: digests.remember_if_ran(engine, live, limit))
     retry_until(lambda: _remove(engine, name), limit)
+
+
+def next_image(
+    engine: EngineApi, fields: Fields, limit: Deadline, *, auth: str, repair: bool
+) -> tuple[str, str] | None:
+    """Return the live image and the one that :func:`write` would deploy for the same tag, if they differ.
+
+    Raises NoManager, EngineError.
+    """
+    spec = spec_of(fields)
+    live = retry_until(lambda: _find(engine, spec["Name"]), limit)
+    if live is None or _kept_image(engine, live, spec, limit, (), renew=False, repair=repair):
+        return None
+    current, (resolved, _) = images.image_of(live["Spec"]), images.resolve(engine, images.image_of(spec), auth)
+    return None if current == resolved else (current, resolved)
 
 
 def outcome_of(status: ServiceStatus) -> str:
@@ -136,6 +161,27 @@ def _find(engine: EngineApi, name: str) -> Json | None:
 
 def _remove(engine: EngineApi, name: str) -> None:
     none_if_missing(lambda: engine.remove("services", name))
+
+
+def _kept_image(
+    engine: EngineApi,
+    live: Json | None,
+    spec: Json,
+    limit: Deadline,
+    former: Sequence[str],
+    *,
+    renew: bool,
+    repair: bool,
+) -> Json | None:
+    """Return the live or remembered spec whose image the service keeps, or None if its tag must be resolved."""
+    remembered = digests.recall(engine, spec, limit, former if live is None else ())
+    if live is None:
+        return remembered
+    running: Json = live["Spec"]
+    has_run = remembered is not None and images.image_of(remembered) == images.image_of(running)
+    if retry_until(lambda: _keeps_image(engine, live, spec, renew=renew, repair=repair and not has_run), limit):
+        return running
+    return None if images.is_same_tag(images.image_of(spec), images.image_of(running)) else remembered
 
 
 def _keeps_image(engine: EngineApi, live: Json, spec: Json, *, renew: bool, repair: bool) -> bool:
@@ -201,6 +247,8 @@ def _is_applied(engine: EngineApi, live: Json, spec: Json, auth: str) -> bool:
     update, is_job = update_of(live), mode_of(live).endswith("-job")
     if update not in ("", "updating", "completed"):
         return False
+    if not is_job and constraints_of(spec) != constraints_of(live["Spec"]):  # The homes differ.
+        return False
     both = (spec, live["Spec"])
     if not _is_equivalent(engine, *(map(_without_ownership_labels, both) if is_job else both)):
         return False
@@ -237,6 +285,8 @@ def _reuse_live_parts(engine: EngineApi, spec: Json, live: Json) -> Json:
     }
     if "TaskTemplate" in same and _reference_ids(template) == _reference_ids(running):
         same["TaskTemplate"] = {**running, "ForceUpdate": template["ForceUpdate"]}
+        if constraints_of(spec) != constraints_of(live):  # The homes differ.
+            same["TaskTemplate"]["Placement"] = {**placement_of(live), "Constraints": constraints_of(spec)}
     else:
         same["TaskTemplate"] = template
     return {key: value for key, value in {**spec, **same}.items() if value is not None}
@@ -281,7 +331,7 @@ def _resolve_references(engine: EngineApi, spec: Json) -> None:
 
 def _check_volumes(engine: EngineApi, spec: Json, hosts: Sequence[Target], limit: Deadline, access: Access) -> None:
     """Check the declared volumes on the nodes where the service may run."""
-    declared = volumes.declared_in(volumes.mounts_of(spec)) if hosts else {}
+    declared = volumes.declared_in(mounts.mounts_of(spec)) if hosts else {}
     if declared:
         excluded = [node for node in nodes.list_nodes(engine, limit) if not may_run(spec, node)]
         volumes.check(

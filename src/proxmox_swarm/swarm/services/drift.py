@@ -10,6 +10,8 @@ from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.objects.homes import Home, with_constraints
+from proxmox_swarm.swarm.services import homing
 from proxmox_swarm.swarm.services.images import is_same_tag
 from proxmox_swarm.swarm.services.labels import has_external_replicas
 from proxmox_swarm.swarm.services.rollout.converge import has_converged, missed_run, status_of
@@ -33,12 +35,13 @@ class Observed:
     """The observed state of a service.
 
     ``fields`` is None if the service does not exist. ``trouble`` explains why it has not converged. ``warning`` describes
-    a problem that another deployment would not fix.
+    a problem that another deployment would not fix. ``homes`` are the homes that hold the service.
     """
 
     fields: dict[str, Any] | None
     trouble: str = ""
     warning: str = ""
+    homes: tuple[Home, ...] = ()
 
 
 def observe(
@@ -68,17 +71,18 @@ def observe(
         found = {field: _reported_value(field, fields, written, previous or {}, live) for field in {*fields, *live}}
         if found.get("networks") != fields.get("networks"):
             found["networks"] = retry_until(lambda: networks_by_name(engine, found["networks"]), limit)
+        held = tuple(homing.in_force(engine, service["Spec"], limit))
     except OperationError:
         return None
     trouble = ""
     if not warning and not has_converged(status, accept):
         trouble = f"{progress_of(status, count_serving(engine, service['ID']))}: {status.reason}"
-    return Observed({field: value for field, value in found.items() if value is not None}, trouble, warning)
+    return Observed({field: value for field, value in found.items() if value is not None}, trouble, warning, held)
 
 
 def live_fields(spec: Json) -> dict[str, Any]:
-    """Return the fields of a live spec without ``force_update``. Restarts increment that counter, which is not drift."""
-    fields = fields_of(spec)
+    """Return the fields of a live spec without what is never declared: the restart counter and the homes' constraints."""
+    fields = fields_of(with_constraints(spec))
     fields.pop("force_update", None)
     return fields
 

@@ -17,6 +17,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.tasks import state_of
 from proxmox_swarm.swarm.objects import network_users, networks
+from proxmox_swarm.swarm.services import digests
 from proxmox_swarm.swarm.services.ports import Port
 from proxmox_swarm.swarm.services.rollout.health import mode_of
 
@@ -35,7 +36,7 @@ def prepare_service(swarm: Swarm, name: str, predecessors: Json, say: Say) -> No
     limit = swarm.deadline(TIMEOUT)
     engine = swarm.manager(limit).engine
     for old, resource in sorted((predecessors.get("removed") or {}).items()):
-        if retry_until(partial(_remove, engine, old), limit):
+        if retry_until(partial(_remove, engine, old, limit), limit):
             say(f"removed service {old}: {name} takes over its {resource}")
     for holder, ports in sorted((predecessors.get("ports") or {}).items()):
         if retry_until(partial(_unpublish, engine, holder, ports), limit):
@@ -57,7 +58,9 @@ def prepare_network(swarm: Swarm, name: str, predecessors: Mapping[str, Json], s
         if network is None:
             continue
         for service in retry_until(partial(network_users.services_on, engine, network), limit):
-            if service in (entry.get("services") or ()) and retry_until(partial(_remove, engine, service), limit):
+            if service in (entry.get("services") or ()) and retry_until(
+                partial(_remove, engine, service, limit), limit
+            ):
                 say(f"stopped service {service}: it is attached to network {old}")
         networks.remove(swarm, entry["id"])
         say(f"removed network {old}: {name} takes over its subnet")
@@ -85,8 +88,9 @@ def _find(engine: EngineApi, name: str) -> Json | None:
     return found if found is not None and found["Spec"]["Name"] == name else None
 
 
-def _remove(engine: EngineApi, name: str) -> bool:
+def _remove(engine: EngineApi, name: str, limit: Deadline) -> bool:
     if (live := _find(engine, name)) is not None:
+        none_if_missing(partial(digests.remember_if_ran, engine, live, limit))
         none_if_missing(partial(engine.remove, "services", live["ID"]))
     return live is not None
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.services import images
+from proxmox_swarm.swarm.services import digests, images
 from proxmox_swarm.swarm.services.restart import wait
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
@@ -54,4 +54,6 @@ def roll_out(
         engine.service_update(live["ID"], live["Version"]["Index"], spec, auth=auth)
 
     retry_until(attempt, limit)
-    return wait(engine, swarm.id, service, earlier, limit, roll_back=roll_back)
+    status = wait(engine, swarm.id, service, earlier, limit, roll_back=roll_back)
+    digests.remember(engine, retry_until(lambda: engine.service(service["ID"]), limit)["Spec"], limit)
+    return status

@@ -9,12 +9,12 @@ from proxmox_swarm.swarm.engine.errors import HostError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.objects import volume_names, volumes
+from proxmox_swarm.swarm.objects import homes, volume_names, volumes
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 
 def remove(swarm: Swarm, owned: Mapping[str, str], kept: Iterable[str], hosts: Sequence[Target]) -> list[Target]:
-    """Remove the ``owned`` volumes (see :func:`volume_names.owned_by`) from these hosts, with their data.
+    """Remove the ``owned`` volumes (see :func:`volume_names.owned_by`) from these hosts, with their data and homes.
 
     Volumes in ``kept`` and volumes that any service mounts are not removed. Return the hosts that did not respond.
     Raises SwarmError if a container keeps using a volume; NoManager, EngineError.
@@ -22,7 +22,8 @@ def remove(swarm: Swarm, owned: Mapping[str, str], kept: Iterable[str], hosts: S
     if not owned:
         return []
     limit = swarm.deadline(MANAGER_TIMEOUT)
-    services = retry_until(swarm.manager(limit).engine.services, limit)
+    manager = swarm.manager(limit).engine
+    services = retry_until(manager.services, limit)
     kept = {*kept, *(name for service in services for name in volume_names.mounted_by(service["Spec"]))}
 
     def clear(host: Target) -> bool:
@@ -40,4 +41,10 @@ def remove(swarm: Swarm, owned: Mapping[str, str], kept: Iterable[str], hosts: S
         ]
         return not volumes.remove(sorted(names), [host], access=swarm.access)
 
-    return [host for host, answered in zip(hosts, map_parallel(clear, hosts), strict=True) if not answered]
+    unreachable = [host for host, answered in zip(hosts, map_parallel(clear, hosts), strict=True) if not answered]
+    limit, skipped = swarm.deadline(MANAGER_TIMEOUT), {host.node for host in unreachable}
+    deleted = [
+        home for home in homes.read(manager, limit) if home.key in owned.keys() - kept and home.node not in skipped
+    ]
+    homes.write(manager, deleted, hosts, limit, remove=True)
+    return unreachable

@@ -26,6 +26,11 @@ def placement_of(spec: Json) -> Json:
     return (spec.get("TaskTemplate") or {}).get("Placement") or {}
 
 
+def constraints_of(spec: Json) -> list[str]:
+    """Return a service's placement constraints."""
+    return list(placement_of(spec).get("Constraints") or ())
+
+
 def may_run(spec: Json, node: Json) -> bool:
     """Return whether the service's constraints and platforms allow the node, regardless of the node's state."""
     placement = placement_of(spec)
@@ -68,6 +73,11 @@ def room(spec: Json, node: Json, others: Sequence[Json]) -> int:
         taken = {(p.get("Protocol"), p["PublishedPort"]) for t in others for p in _ports_of_task(t)}
         limit = 0 if ports & taken else min(limit, 1)
     return limit
+
+
+def as_task(spec: Json) -> Json:
+    """Return a future task of the service, with the fields that :func:`room` reads."""
+    return {"Spec": spec.get("TaskTemplate"), "Status": {"PortStatus": spec.get("EndpointSpec")}}
 
 
 def is_even(spec: Json, counts: Mapping[str, int], rooms: Mapping[str, int], eligible: Sequence[Json]) -> bool:

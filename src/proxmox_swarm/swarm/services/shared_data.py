@@ -11,12 +11,11 @@ from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.tasks import state_of
-from proxmox_swarm.swarm.objects.volumes import mounts_of
+from proxmox_swarm.swarm.objects import mounts
+from proxmox_swarm.swarm.objects.mounts import Place
 
 #: States of a task whose container may be running.
 _ACTIVE = ("starting", "running")
-#: Bind mounts below these folders are sockets and devices, not stored data.
-_NO_DATA = ("/run/", "/var/run/", "/dev/", "/proc/", "/sys/")
 
 
 def is_shared(one: Json, other: Json) -> bool:
@@ -51,16 +50,9 @@ def _nodes_still_writing(engine: EngineApi, spec: Json) -> list[str]:
 
 
 def _writable_data(spec: Json) -> set[str]:
-    found = set()
-    for mount in mounts_of(spec):
-        if mount.get("ReadOnly") or not (source := mount.get("Source")):
-            continue
-        if mount.get("Type") == "bind":
-            if not (folder := f"{source.rstrip('/')}/").startswith(_NO_DATA):
-                found.add(folder)
-            continue
-        found.add(source)
-        options = ((mount.get("VolumeOptions") or {}).get("DriverConfig") or {}).get("Options") or {}
-        if options.get("device") and options.get("type") != "tmpfs":  # one export can have several volume names
-            found.add(f"{options['device'].rstrip('/')}/")
-    return found
+    found: set[str] = set()
+    for mount in mounts.of_service(spec):
+        if not (mount.read_only or mount.per_task or mount.place() in (Place.SYSTEM, Place.TEMPORARY)):
+            # One export can have several volume names.
+            found |= {mount.key, mount.source, dict(mount.options).get("device", "").rstrip("/")}
+    return found - {""}
