@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, Unpack
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Provider, say
+from proxmox_swarm.common.effects import Effect, Impact
+from proxmox_swarm.providers.support.base import Provider, announce, say
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
@@ -78,7 +79,8 @@ class ClaimProvider(Provider[State]):
         result = super().diff(_id, olds, news)
         before, after = olds["vm_ids"], news["vm_ids"]
         if not is_unknown(after) and (removed := before[len(after) :]):
-            say(news["node"], f"LOST with all its volumes and files: the data disk in holder VM {removed[0]}")
+            text = f"LOST with all its volumes and files: the data disk in holder VM {removed[0]}"
+            announce(Effect("node", news["node"], Impact.DATA, text))
         if olds.get("adopted") and not news.get("adopted"):
             _check_rebuild(news, plain(olds.get("disks")) or {})
             return DiffResult(changes=True)

@@ -14,11 +14,10 @@ from proxmox_swarm.components.machines.proxmox import high_availability, rebuild
 from proxmox_swarm.components.machines.proxmox.imported_vm import import_vm
 from proxmox_swarm.providers.nodes.claim import Claim
 from proxmox_swarm.providers.nodes.first_boot import FirstBoot
+from proxmox_swarm.proxmox.drives import BOOT_DISK, DATA_DISK
 from proxmox_swarm.settings.derive import keys_file_name
 from proxmox_swarm.settings.model import DataDisk, Node, Settings
 
-BOOT_DISK = "scsi0"
-DATA_DISK = "scsi1"
 #: The options that users set in Proxmox VE, as pulumi-proxmoxve names them. Changes to them are ignored: the API token
 #: is not allowed to remove some of them, so every run would fail.
 MANUAL_OPTIONS = (

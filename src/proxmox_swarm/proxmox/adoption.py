@@ -12,10 +12,9 @@ from typing import Any
 
 from proxmox_swarm.common.plural import counted, form
 from proxmox_swarm.proxmox.api.client import Client, Guest, ProxmoxError, tags_of
+from proxmox_swarm.proxmox.drives import DISK, UNUSED
 from proxmox_swarm.proxmox.ownership import Inventory, Marker
 
-DISK = re.compile(r"(scsi|virtio|sata|ide)\d+")
-UNUSED = re.compile(r"unused\d+")
 #: Proxmox VE's defaults for options that a VM's configuration omits (from its API description, ``qemu`` config).
 DEFAULT_CORES, DEFAULT_MEMORY = 1, 512
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.proxmox.adoption import DISK, boot_disk
+from proxmox_swarm.proxmox.adoption import boot_disk
 from proxmox_swarm.proxmox.api.client import Ask, ProxmoxError
+from proxmox_swarm.proxmox.drives import DISK
 from proxmox_swarm.settings.model import Node, Settings
 
 BOOT = "boot disk"

@@ -99,6 +99,10 @@ class Client:
             for entry in self._call("list the guests", lambda: self._api.cluster.resources.get(type="vm"))
         )
 
+    def guest(self, vm_id: int) -> Guest | None:
+        """Return the guest with this ID, or None."""
+        return next((guest for guest in self.guests() if guest.vm_id == vm_id), None)
+
     def hosts(self) -> Mapping[str, str]:
         """Return the status that the cluster reports for each of its hosts: ``online``, ``offline`` or ``unknown``."""
         listed = self._call("list the hosts", self._api.nodes.get)
@@ -139,6 +143,17 @@ class Client:
             f"read the state of {guest}", lambda: self._api.nodes(guest.host).qemu(guest.vm_id).status.current.get()
         )
         return result
+
+    def snapshots(self, guest: Guest) -> list[str]:
+        """Return the names of a VM's snapshots. Proxmox VE also lists the present state, as ``current``."""
+        listed = self.read(f"nodes/{guest.host}/qemu/{guest.vm_id}/snapshot")
+        return sorted(str(entry["name"]) for entry in listed if entry["name"] != "current")
+
+    def set_options(self, guest: Guest, options: Mapping[str, str], *, timeout: float) -> None:
+        """Change a VM's configuration as ``qm set`` does, once the VM is unlocked."""
+        self.wait_unlocked(guest, timeout=timeout)
+        section = self._api.nodes(guest.host).qemu(guest.vm_id).config
+        self._call(f"change {guest}", lambda: section.put(**options))
 
     def set_notes(self, guest: Guest, *, description: str, tags: Sequence[str]) -> None:
         """Set a VM's description and tags. This does not affect a running VM."""
@@ -198,6 +213,12 @@ class Client:
         upid = self._call(f"resize {disk} of {guest}", lambda: section.put(disk=disk, size=f"{gib}G"))
         self._wait_for_task(guest.host, f"resize of {guest}", upid, timeout)
 
+    def move_disk(self, guest: Guest, disk: str, target: Mapping[str, str | int], *, timeout: float) -> None:
+        """Move a VM's disk to the storage or the VM that the API parameters in ``target`` name."""
+        section = self._api.nodes(guest.host).qemu(guest.vm_id).move_disk
+        upid = self._call(f"move {disk} of {guest}", lambda: section.post(disk=disk, **target))
+        self._wait_for_task(guest.host, f"move of {disk} of {guest}", upid, timeout)
+
     def require_writable(self, guest: Guest) -> None:
         """Raise VmNotFree if the cluster is read-only. The test sets the VM's name to its current value.
 
@@ -210,10 +231,14 @@ class Client:
         except ProxmoxError as error:
             raise (VmNotFree(str(error)) if is_read_only(str(error)) else error) from error
 
-    def power_cycle(self, guest: Guest, *, timeout: float) -> None:
-        """Shut a VM down, by force after half of ``timeout``, and start it. A reboot would not apply pending changes."""
+    def shut_down(self, guest: Guest, *, timeout: float) -> None:
+        """Shut a VM down if it is running, by force after half of ``timeout``."""
         if self.status(guest)["status"] == "running":
             self.power(guest, "shutdown", timeout=timeout, parameters={"forceStop": 1, "timeout": int(timeout / 2)})
+
+    def power_cycle(self, guest: Guest, *, timeout: float) -> None:
+        """Shut a VM down and start it. A reboot would not apply pending changes."""
+        self.shut_down(guest, timeout=timeout)
         self.power(guest, "start", timeout=timeout)
 
     def destroy(self, guest: Guest, *, timeout: float) -> None:
@@ -283,12 +308,13 @@ class Client:
         deadline = time.monotonic() + timeout
         ids = {str(vm_id) for vm_id in vm_ids}
         for host in sorted(hosts):
-            while active := [task for task in self._active_tasks(host) if str(task.get("id")) in ids]:
+            # The task of a reassignment has an ID such as "4200-scsi1>4700-scsi0".
+            while active := [task for task in self._active_tasks(host) if str(task.get("id")).split("-")[0] in ids]:
                 if time.monotonic() > deadline:
                     tasks = ", ".join(f"{task['type']} of VM {task['id']}" for task in active)
                     raise ProxmoxError(
                         f"{tasks} on {host}, started by an earlier run, {form(active, 'is', 'are')} still running after "
-                        f"{timeout:.0f} s. Check the tasks on that host, stop any that hang, then run `up` again."
+                        f"{timeout:.0f} s. Check the tasks on that host, stop any that hang, then run this command again."
                     )
                 time.sleep(TASK_POLL)
 
