@@ -25,6 +25,8 @@ config:
     main: {vlan: 4, subnet: 192.168.4.0/24, gateway: 192.168.4.1} # management, application and swarm traffic
     storage: {vlan: 12, subnet: 192.168.12.0/24} # replication traffic; not routed, because it has no gateway
   # Every pool inherits from `default`, and a node can override any of these keys. Memory and disk sizes are in GiB.
+  # A new image rebuilds every node, which deletes the volumes of nodes without `data`. Give each node that stores data a
+  # data disk, and set guards.volumeLoss to false, so that `up` refuses to delete a volume that is in use.
   swarm:pools:
     default: {role: worker, cpu: 4, memory: 8, boot: 30, networks: [main, storage]} # SSH and the swarm use the first network
     app: {role: manager, boot: 50} # managers that also run applications

@@ -22,7 +22,7 @@ from proxmox_swarm.settings import edit, stackfile
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.setup.address_pool import free_pool
 from proxmox_swarm.setup.hosts import Address, Confirm, Proposal, node_entries
-from proxmox_swarm.setup.new_stack import closing_lines, example_stacks, has_own_settings
+from proxmox_swarm.setup.new_stack import closing_lines, example_stacks, own_settings, require_replaceable
 
 Say = Callable[[str], None]
 #: Docker's default address pool for overlay networks.
@@ -32,7 +32,7 @@ _DEFAULT_POOL = IPv4Network("10.0.0.0/8")
 def proposed_text(stack: str, addresses: Sequence[Address], confirm: Confirm, say: Say) -> str:
     """Return the settings for the hosts, to paste under ``config``, without changing anything. Raises CommandError."""
     enter_stack(stack)
-    settings = _settings(stack)
+    settings = own_settings(stack)
     proposal = node_entries(addresses, settings, confirm)
     _report(proposal, settings, say)
     return "\n".join(_node_lines(proposal)) if proposal.entries else ""
@@ -49,7 +49,7 @@ def add_hosts(
     if not (project / "Pulumi.yaml").exists():
         raise CommandError(f"there is no Pulumi.yaml in {project}. Run `proxmox-swarm new` first, or add --print")
     enter_stack(stack)
-    settings = _settings(stack)
+    settings = own_settings(stack)
     if settings is None:
         _require_unused(stack, say)
     else:
@@ -58,6 +58,8 @@ def add_hosts(
     proposal = node_entries(addresses, settings, confirm)
     _report(proposal, settings, say)
     if proposal.entries:
+        if settings is None:
+            require_replaceable(file)
         text = _new_text(proposal, cluster) if settings is None else _with_nodes(edit.read(file), proposal)
         _write(stack, file, text)
         say(f"written      {file}")
@@ -67,10 +69,6 @@ def add_hosts(
     else:
         _update_project(stack, say)
     say(f"next: `{hints.up(stack)}`")
-
-
-def _settings(stack: str) -> Settings | None:
-    return read_settings(Path.cwd(), stack) if has_own_settings(Path(f"Pulumi.{stack}.yaml")) else None
 
 
 def _require_unused(name: str, say: Say) -> None:

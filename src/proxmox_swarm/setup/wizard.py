@@ -38,7 +38,7 @@ from proxmox_swarm.setup import (
 )
 from proxmox_swarm.setup.answers import Answers, say
 from proxmox_swarm.setup.login import log_in
-from proxmox_swarm.setup.new_stack import example_stacks, has_own_settings
+from proxmox_swarm.setup.new_stack import example_stacks, has_own_settings, own_settings, require_replaceable
 
 
 def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
@@ -134,9 +134,8 @@ def _settings_and_key(
 ) -> ssh_access.Key:
     """Set up SSH access to the hosts, write the stack file unless it is already customized, and return the key."""
     file = Path(f"Pulumi.{stack}.yaml")
-    if is_kept := has_own_settings(file):
+    if settings := own_settings(stack):
         say(f"settings     keeping the existing {file}")
-        settings = read_settings(Path.cwd(), stack)
         declared = [Shell.of(settings, h.name, login.read) for h in found.hosts if h.name in settings.proxmox.hosts]
         servers = [(shell.address, shell.port) for shell in declared]
     else:
@@ -144,7 +143,7 @@ def _settings_and_key(
         servers = [(host.address, 22) for host in found.hosts]
     key = ssh_access.choose_key(credentials.stored(stack), servers[:1])
     shells = ssh_access.open_hosts([Shell(*server, key.login()) for server in servers], given, change=change)
-    if not is_kept:
+    if settings is None:
         _propose(file, found, usable, given, key.public, next(iter(shells), None))
     return key
 
@@ -214,12 +213,13 @@ def _propose(
         say(f"warning      {problem}. Consider fewer workers, or less memory for each")
     if skipped := [*found.missing, *unsuitable]:
         say(
-            f"{', '.join(skipped)} will have no nodes. To change that, fix the problems above, run `rm -f {file}`, "
-            "and run `setup` again."
+            f"{', '.join(skipped)} will have no nodes. To change that, fix the problems above, rename {file}, "
+            "and run `setup` again before the first `up`."
         )
     _require_valid(text, file)
     if not given.agree(f"Write these settings to {file}? You can edit them before `up`"):
         raise CommandError("nothing was written or changed")
+    require_replaceable(file)
     file.write_text(text)
 
 

@@ -285,7 +285,7 @@ AMISS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, Said]] = {
         off("pve3"),
         {},
         True,
-        [("pve3",), ("manager", "pve1"), "rm -f Pulumi.prod.yaml"],
+        [("pve3",), ("manager", "pve1"), "rename Pulumi.prod.yaml"],
     ),
     "a host's API is dead": (
         Site(THREE, LVM_THREE),

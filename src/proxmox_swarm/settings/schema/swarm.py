@@ -449,3 +449,10 @@ class Guards(Keys):
         default=False,
         example="true",
     )
+    volume_loss: bool = key(
+        "Allows a rebuild to delete the named volumes of deployed services. The plan lists them in any case. If false, "
+        "as in new stack files, the rebuild requires `up --allow-data-loss NODE`, as it always does for other data.",
+        "true or false",
+        default=True,
+        example="false",
+    )

@@ -19,6 +19,8 @@ config:
     dns: {servers: [192.168.2.4]}
   swarm:docker:
     daemon: {insecure-registries: ['192.168.2.20:5000'], registry-mirrors: ['http://192.168.2.20:5000']}
+  swarm:guards:
+    volumeLoss: false # a rebuild that deletes a service's volume requires `up --allow-data-loss NODE`
   swarm:cluster:
     keepOldVersions: 1 # old versions to keep of each secret and config, for `stacks rollback`
   swarm:stacks:
