@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -18,18 +19,27 @@ _MANAGER_MEMORY, _MIN_MEMORY, _MAX_MEMORY = 4, 2, 16
 _MEMORY_SHARE = 0.75
 #: The default size of a boot disk, in GiB.
 _DISK_SIZE = int(schema.Pool.model_fields["boot"].default)
+#: The range of proposed data disks, in GiB. A disk can grow later, but cannot shrink.
+_MIN_DATA, _MAX_DATA = 10, 50
+#: The fraction of a storage's free space that larger data disks may fill. Snapshots need the rest.
+_SPACE_SHARE = 0.75
 _FILES = frozenset({"import", "snippets"})
 
 
 @dataclass(frozen=True)
 class Place:
-    """A Proxmox VE host that can run nodes: its storages, its memory for nodes in GiB, and the number of disks that fit."""
+    """A Proxmox VE host that can run nodes: its storages, and its memory and disk space for nodes in GiB."""
 
     host: Host
     datastore: str
     files: str
     memory: float
-    disks: int
+    space: float
+
+    @property
+    def disks(self) -> int:
+        """The number of nodes whose disks fit, at their smallest size."""
+        return int(self.space // _DISK_SIZE)
 
 
 @dataclass(frozen=True)
@@ -55,8 +65,8 @@ def places(hosts: Sequence[Host]) -> tuple[list[Place], dict[str, str]]:
         elif isinstance(files, str):
             skipped[host.name] = files
         else:
-            disks = int(_free_space(datastore, len(hosts)) // _DISK_SIZE)
-            found.append(Place(host, datastore.name, files.name, host.free * _MEMORY_SHARE, disks))
+            space = _free_space(datastore, len(hosts))
+            found.append(Place(host, datastore.name, files.name, host.free * _MEMORY_SHARE, space))
     if sufficient := [place for place in found if place.memory >= _MIN_MEMORY]:
         for place in found:
             if place not in sufficient:
@@ -146,6 +156,18 @@ def layout(found: Sequence[Place]) -> Layout:
 def worker_memory(chosen: Layout, workers: int) -> int:
     """Return the GiB per worker that every host can provide, but at least the minimum for a node."""
     return max(_MIN_MEMORY, min([_MAX_MEMORY, *(int(free / count) for _, free, count in _shares(chosen, workers))]))
+
+
+def disk_sizes(chosen: Layout, workers: int) -> dict[str, int]:
+    """Return the disk settings of every node. Managers get a data disk too, because they also run applications.
+
+    Where space is short, the data disk takes a part of the default boot disk, so it never reduces the number of nodes.
+    """
+    nodes = Counter(chosen.managers) + Counter({place: count for place, _, count in _shares(chosen, workers)})
+    spare = int(min(place.space / count for place, count in nodes.items()) * _SPACE_SHARE) - _DISK_SIZE
+    if spare < _MIN_DATA:
+        return {"boot": _DISK_SIZE - _MIN_DATA, "data": _MIN_DATA}
+    return {"data": min(spare, _MAX_DATA)}
 
 
 def overcommitted(chosen: Layout, workers: int, memory: float) -> list[str]:

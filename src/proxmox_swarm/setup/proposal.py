@@ -17,7 +17,7 @@ from proxmox_swarm.settings.derive import HOLDER_OFFSET
 from proxmox_swarm.setup.address_pool import free_pool
 from proxmox_swarm.setup.network import Network
 from proxmox_swarm.setup.new_stack import closing_lines
-from proxmox_swarm.setup.placement import Layout, Place, worker_hosts
+from proxmox_swarm.setup.placement import Layout, Place, disk_sizes, worker_hosts
 
 #: The account for new stacks. The default of the setting stays `ansible`, because existing stacks rely on it to log in.
 _USER = "swarm"
@@ -65,17 +65,22 @@ def settings_text(
     managers = len(chosen.managers)
     prefix = _prefix(survey, {"manager": managers, "worker": workers})
     first_id = _free_id(survey.ids, 4100, managers)
+    holders = {first_id + HOLDER_OFFSET + number for number in range(managers)}
+    disks = disk_sizes(chosen, workers)
+    if not isinstance(size := image.get("size"), int) or size > disks.get("boot", 0):  # The image must fit.
+        disks.pop("boot", None)
     manager = {
         "role": "manager",
         "count": managers,
         "memory": chosen.manager_memory,
+        **disks,
         "id": first_id,
         "ip": network.first,
     }
     pools = {f"{prefix}manager": {**manager, "hosts": [place.host.name for place in chosen.managers]}}
     if workers:
-        worker = {"count": workers, "memory": memory, "id": _free_id(survey.ids, first_id + 100, workers)}
-        worker |= {"ip": network.first + managers}
+        worker = {"count": workers, "memory": memory, **disks}
+        worker |= {"id": _free_id(survey.ids | holders, first_id + 100, workers), "ip": network.first + managers}
         pools[f"{prefix}worker"] = {**worker, "hosts": [place.host.name for place in worker_hosts(chosen)]}
     pool = _address_pool(survey, network)
     dns = {"dns": {"servers": list(network.name_servers)}}
@@ -97,6 +102,7 @@ def settings_text(
             f"    main: {_flow(net)}",
             f"  swarm:pools: # nodes {prefix}manager-1, …; `id` (VM ID) and `ip` (last octet) count up from the first "
             "node",
+            "    # `data` is a disk (GiB) that keeps Docker's volumes and /var/lib/data when a node is rebuilt; it can grow",
             *(f"    {name}: {_flow(keys)}" for name, keys in pools.items()),
             *own_dns,
             *docker,

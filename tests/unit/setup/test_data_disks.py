@@ -1,0 +1,41 @@
+"""With the settings that `setup` proposes, a rebuild deletes no volume."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import pytest
+
+from proxmox_swarm.lab.pve.storage.storages import Definition
+from proxmox_swarm.setup import wizard
+from tests.unit.lab.pve.support import Site
+from tests.unit.setup.test_setup_clusters import LOCAL, LVM, ONE, OWN, full, stores
+
+
+@pytest.mark.parametrize(
+    ("free", "nodes", "boot", "data"), [(900, 2, 30, 50), (140, 2, 30, 22), (64, 2, 20, 10), (31, 1, 20, 10)]
+)
+def test_every_node_gets_a_data_disk_that_fits(beside, free, nodes, boot, data):
+    async def scenario(machine):
+        done = await machine.setup(**OWN)
+        assert done.exit_code == 0, done.output
+        settings = machine.settings()
+        assert [(node.boot, node.data_size) for node in settings.vms.values()] == [(boot, data)] * nodes
+        assert not settings.guards.volume_loss
+        assert await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"]) == {}
+
+    thin = Definition("local-lvm", *LVM, tuple(ONE), full("pve1", but=free))
+    beside(scenario, Site(ONE, [*stores(ONE, local=LOCAL), thin]))
+
+
+def test_workers_do_not_get_the_ids_of_the_managers_holder_vms(beside, monkeypatch):
+    taken, survey = frozenset({4200, 4300, 4400, 4500}), wizard.survey_cluster
+    monkeypatch.setattr(wizard, "survey_cluster", lambda ask: dataclasses.replace(survey(ask), ids=taken))
+
+    async def scenario(machine):
+        done = await machine.setup()
+        assert done.exit_code == 0, done.exception
+        ids = {number for node in machine.settings().vms.values() for number in (node.vm_id, node.data.holder_id)}
+        assert len(ids - taken) == 12
+
+    beside(scenario)
