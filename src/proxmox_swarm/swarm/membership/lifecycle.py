@@ -23,6 +23,7 @@ from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.membership.removal import drop_node, remove
 from proxmox_swarm.swarm.membership.verdict import observe
 from proxmox_swarm.swarm.quorum.roles import demote, is_half_demoted, is_worker, promote
+from proxmox_swarm.swarm.services import homing
 
 __all__ = ["observe", "reconcile", "remove"]
 
@@ -77,6 +78,8 @@ def reconcile(
                 hostname.restore(swarm.access, spec, local)
                 manager = _reconcile_role(swarm, spec, manager, node, local, role_timeout, former_id, retiring)
                 limit = swarm.deadline(role_timeout)
+                if spec.availability == "drain":
+                    homing.hold(swarm, manager.engine, node, spec.target, limit)
                 labels.apply(manager.engine, local.node_id, spec, limit)
                 if hostname.differs(spec, local.hostname) or hostname.differs(spec, nodes.hostname_of(node)):
                     hostname.await_listed(swarm.access, spec, manager.engine, local.node_id)

@@ -28,6 +28,8 @@ from proxmox_swarm.swarm.objects import swarm_labels
 #: The start of a home's label, both in the swarm's spec and on its node.
 PREFIX = "proxmox-swarm.data."
 _VALUE = "home"
+#: The service label that contains the constraint which a job got for its data.
+_JOB_LABEL = "proxmox-swarm.follows-data"
 _CONSTRAINT = re.compile(rf"node\.labels\.({re.escape(PREFIX)}[\w.-]+)=={_VALUE}")
 
 
@@ -41,8 +43,11 @@ class Home:
     service: str = ""
     #: The target of an unfinished move. No node has the label meanwhile, so the data's services cannot run.
     moving_to: str = ""
-    #: The node that the last move left its source on.
-    moved_from: str = ""
+    #: The nodes on which a move may have left an outdated copy.
+    copies: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "copies", tuple(self.copies))  # JSON has a list
 
     @property
     def label(self) -> str:
@@ -109,9 +114,8 @@ def rename_node(engine: EngineApi, old: str, new: str, limit: Deadline) -> None:
     """Replace a node's name in all records. Raises EngineError, NoManager."""
 
     def renamed(home: Home) -> Home:
-        return replace(
-            home, **{name: new for name in ("node", "moving_to", "moved_from") if getattr(home, name) == old}
-        )
+        node, moving_to, *copies = (new if name == old else name for name in (home.node, home.moving_to, *home.copies))
+        return replace(home, node=node, moving_to=moving_to, copies=tuple(copies))
 
     _record(engine, [renamed(home) for home in read(engine, limit)], limit)
 
@@ -148,9 +152,19 @@ def is_constrained(spec: Json) -> bool:
 
 
 def with_constraints(spec: Json, held: Iterable[Home] = ()) -> Json:
-    """Return a copy of a service spec with its own constraints and those of exactly these homes."""
+    """Return a copy of a service spec with its own constraints and those of exactly these homes.
+
+    A job is bound to the node's name instead. A move takes the home's label away, and the engine then rejects even a
+    completed task, which runs the job again (swarmkit manager/orchestrator/constraintenforcer).
+    """
+    result, held = copy.deepcopy(spec), list(held)
     own = [constraint for constraint in _constraints(spec) if not _CONSTRAINT.fullmatch(constraint)]
-    wanted, result = [*own, *sorted({home.constraint for home in held})], copy.deepcopy(spec)
+    if (added := (result.get("Labels") or {}).pop(_JOB_LABEL, None)) in own:
+        own.remove(added)
+    wanted = [*own, *sorted({home.constraint for home in held})]
+    if held and "ReplicatedJob" in (spec.get("Mode") or {}):
+        wanted = [*own, f"node.labels.{nodes.NAME_LABEL}=={held[0].node}"]
+        result["Labels"] = {**(result.get("Labels") or {}), _JOB_LABEL: wanted[-1]}
     if wanted != _constraints(spec):
         template = result.setdefault("TaskTemplate", {})
         placement = {**(template.get("Placement") or {}), "Constraints": wanted}

@@ -48,12 +48,26 @@ class Survey:
     access: Access = SSH
     #: The mounts to include in the first question to a node, which saves further round trips.
     expected: Sequence[Mount] = ()
+    #: The names of the networks by ID, if the caller needs them.
+    networks: Mapping[str, str] = field(default_factory=dict)
     _answers: dict[str, dict[Mount, Location]] = field(default_factory=dict)
 
     @staticmethod
     def read(engine: EngineApi, hosts: Sequence[Target], access: Access, limit: Deadline) -> Survey:
         """Read the swarm from a manager. Nodes are asked later, and only if needed. Raises SwarmError."""
         services, listed, tasks = retry_until(lambda: (engine.services(), engine.nodes(), engine.tasks({})), limit)
+        return Survey.of(services, listed, tasks, records.read(engine, limit), hosts, access)
+
+    @staticmethod
+    def of(
+        services: Sequence[Json],
+        listed: Sequence[Json],
+        tasks: Sequence[Json],
+        homes: Sequence[Home],
+        hosts: Sequence[Target],
+        access: Access,
+    ) -> Survey:
+        """Return the survey for a manager's lists of services, nodes and tasks."""
         service_names = {service["ID"]: service["Spec"]["Name"] for service in services}
         node_names = {node["ID"]: swarm_nodes.name_of(node, hosts) for node in listed}
         found = []
@@ -67,9 +81,7 @@ class Survey:
         named = swarm_nodes.by_name(listed, hosts)
         down = {name for name, node in named.items() if swarm_nodes.state_of(node) == "down"}
         specs = {service["Spec"]["Name"]: service["Spec"] for service in services}
-        return Survey(
-            specs, found, named, records.read(engine, limit), [h for h in hosts if h.node not in down], access
-        )
+        return Survey(specs, found, named, homes, [h for h in hosts if h.node not in down], access)
 
     def locate(self, mount: Mount, on: Iterable[str] | None = None) -> dict[str, Location]:
         """Return the mount's data on these nodes, or on all nodes. Nodes that do not respond are omitted."""

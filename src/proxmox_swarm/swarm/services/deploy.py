@@ -278,7 +278,7 @@ def _reuse_live_parts(engine: EngineApi, spec: Json, live: Json) -> Json:
     and vice versa.
     """
     template, running = spec["TaskTemplate"], live["TaskTemplate"]
-    same = {
+    same: Json = {
         key: live.get(key)
         for key in ("TaskTemplate", "EndpointSpec")
         if _is_equivalent(engine, {key: spec.get(key)}, {key: live.get(key)})

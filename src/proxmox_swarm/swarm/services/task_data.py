@@ -1,0 +1,71 @@
+"""Find the data that a service loses when its tasks are replaced, which no home can prevent.
+
+Each task gets new anonymous volumes (moby#25446), and one of several replicas may start on any node that it is allowed on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from proxmox_swarm.common.effects import Effect, Impact
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.objects import locations, mounts
+from proxmox_swarm.swarm.objects.locations import Location
+from proxmox_swarm.swarm.objects.mounts import Mount
+from proxmox_swarm.swarm.services.data_survey import Survey
+from proxmox_swarm.swarm.services.home_choice import is_anywhere, is_job, is_single, lasting_data
+from proxmox_swarm.swarm.services.labels import ANYWHERE, VOLUMES
+from proxmox_swarm.swarm.services.placement import is_schedulable, placement_of
+from proxmox_swarm.swarm.services.rollout.health import mode_of
+
+
+def roaming(spec: Json, shared: Collection[str] = ()) -> list[Mount]:
+    """Return the node-local data of a service with several replicas, which has no home.
+
+    A service with at most one replica on each node is assumed to replicate its own data.
+    """
+    is_spread = mode_of({"Spec": spec}) != "replicated" or placement_of(spec).get("MaxReplicas") == 1
+    return [] if is_single(spec) or is_spread or is_anywhere(spec) else lasting_data(spec, shared)
+
+
+def per_task(spec: Json, survey: Survey) -> dict[Mount, dict[str, Location]]:
+    """Return the volumes that belong to the service's tasks, each with its nodes. Only nodes know the image's volumes."""
+    if is_anywhere(spec) or is_job(spec):
+        return {}
+    running = {task.node for task in survey.tasks if task.current and task.service == spec["Name"]} - {""}
+    found = {mount: dict.fromkeys(running, Location()) for mount in mounts.data_of(spec) if mount.per_task}
+    hosts = [host for host in survey.hosts if host.node in running]
+    for node, uses in locations.ask_each(
+        hosts, lambda host: locations.in_use(host, [spec], access=survey.access)
+    ).items():
+        for use in sorted(uses, key=lambda use: not use.location.empty):
+            if use.service == spec["Name"] and use.mount.kind == "image":
+                found.setdefault(Mount("image", "", use.mount.target), {})[node] = use.location
+    return found
+
+
+def warning(mount: Mount) -> str:
+    """Return the warning about a volume that belongs to a task."""
+    return (
+        f"{mount} starts empty whenever a task is replaced, also after a crash or a restart of its node. Mount a named "
+        f"volume at {mount.target}. If the data may be lost, set the deploy label {VOLUMES}: {ANYWHERE}"
+    )
+
+
+def losses(spec: Json, survey: Survey, *, removed: bool = False) -> Iterator[Effect]:
+    """Yield the effects of replacing or removing a live service's tasks. Sources may be secret, so name the targets."""
+    name = spec["Name"]
+    for mount, located in per_task(spec, survey).items():
+        if (on := sorted(node for node, found in located.items() if not found.empty)) or mount.kind != "image":
+            where = f" on {', '.join(on)}" if on else ""
+            origin = "the image's VOLUME" if mount.kind == "image" else "an anonymous volume"
+            text = f"{'deleted' if removed else 'starts empty'}{where}: {origin} lasts only as long as its task"
+            yield Effect("volume", f"{name}:{mount.target}", Impact.DATA, text)
+    allowed = {node for node, listed in survey.nodes.items() if is_schedulable(spec, listed)}
+    for mount in () if removed or len(allowed) < 2 else roaming(spec):
+        used_on = sorted({*survey.nodes_using(mount.key, name)})
+        answers = survey.locate(mount, used_on)
+        is_local = any(answers.get(node, Location()).place.may_be_local for node in used_on)
+        if is_local and (others := sorted(allowed if "{{" in mount.key else allowed.difference(used_on))):
+            text = f"may start empty on {', '.join(others)}: its replicas have their data on {', '.join(used_on)}"
+            yield Effect(mounts.kind_of(mount.key), f"{name}:{mount.target}", Impact.DATA, text)
