@@ -17,6 +17,8 @@ PARALLEL := --dist loadfile --no-loadscope-reorder --numprocesses
 PYTEST := $(BIN)/pytest
 # A shell script starts background jobs with SIGINT ignored, and Pulumi then waits seconds for its plugins to exit.
 RUN := env --default-signal=INT $(BIN)/python -m
+COMMIT := HEAD
+TIER = exec $(SUDO) $(BIN)/python -m tests.tiers --labs $(LABS) --only "$(ONLY)" $(if $(LIST),--list)
 WITHOUT_LAB := $(PARALLEL) $$(($$(nproc) + 1)) tests/contract tests/unit
 
 # With this variable set, every command recompiles the program, which takes a quarter of its startup time.
@@ -25,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PROXMOX_SWARM_STACK
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up down preview test test-quick test-changed test-all test-python coverage golden test-long test-transitions test-upgrade lint format bench chaos toolchain venv lock clean
+.PHONY: help setup up down preview test test-quick test-changed test-lab test-vms test-all test-python coverage golden test-long test-transitions test-upgrade lint format bench chaos toolchain venv lock clean
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /@/' | tr @ '\t' | expand -t 18
@@ -66,10 +68,16 @@ test-quick: lint ## Run lint, unit tests and the quick contract tests, without a
 	@$(SUDO) $(PYTEST) $(WITHOUT_LAB) -m "not slow and not end_to_end"
 
 test-changed: $(READY) ## Run the slow tests for the files changed since BASE (default: upstream, otherwise HEAD; LIST=1: only list them)
-	@$(SUDO) $(BIN)/python -m tests.tiers changed --base "$(BASE)" --labs $(LABS) $(if $(LIST),--list)
+	@$(TIER) changed --base "$(BASE)"
 
-test-all: $(READY) ## Run every test, including upgrade, chaos and real VMs (takes hours; run it again to resume)
-	@$(SUDO) $(BIN)/python -m tests.tiers all --labs $(LABS) $(if $(LIST),--list)
+test-lab: $(READY) ## Run every test that needs no emulated CPU, in a copy of COMMIT (default: HEAD; run it again to resume; ONLY="upgrade chaos": only these parts)
+	@$(TIER) lab --commit "$(COMMIT)"
+
+test-vms: $(READY) ## Run the tests with emulated nodes and real VMs, in the same way (takes hours without KVM)
+	@$(TIER) vms --commit "$(COMMIT)"
+
+test-all: $(READY) ## Run test-lab and test-vms
+	@$(TIER) all --commit "$(COMMIT)"
 
 test-long: $(READY) ## Run the lab tests that take many minutes: recovery, rebuilds, previews, routing mesh
 	@$(SUDO) $(BIN)/proxmox-swarm prepare --build-engine

@@ -1,20 +1,20 @@
 """Which parts of the suite passed with exactly this source, so that a run of hours can resume.
 
-As a pytest plugin (``--record-passed``) it records each module as soon as all of its tests have passed.
+As a pytest plugin (``--fail-on-skip``) it keeps a module with a skipped test from counting as passed.
 """
 
 from __future__ import annotations
 
 import hashlib
 import subprocess
-from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 ROOT = Path(__file__).parents[2]
-FOLDER = ROOT / ".test-results"
+#: In a frozen copy this is a link to the checkout's folder, which outlives the copy.
+FOLDER = (ROOT / ".test-results").resolve()
 
 
 def git(*words, root=ROOT):
@@ -59,35 +59,27 @@ def add(record, part):
         print(part, file=file)
 
 
+def log_file(record, part):
+    return record.with_name(record.stem.replace("passed", "logs")) / f"{part.replace('/', '-')}.log"
+
+
+def timings(record):
+    """Return the seconds that each part took when it last passed, at any commit."""
+    file = record.with_name("timings.txt")
+    lines = file.read_text().splitlines() if file.exists() else []
+    return {part: int(seconds) for seconds, part in map(str.split, lines)}
+
+
+def add_timing(record, part, seconds):
+    add(record.with_name("timings.txt"), f"{seconds:.0f} {part}")
+
+
 def pytest_addoption(parser):
-    parser.addoption("--record-passed", type=Path, metavar="FILE", help="append each module that passed to this file")
+    parser.addoption("--fail-on-skip", action="store_true", help="exit with a failure if a test was skipped")
 
 
-def pytest_configure(config):
-    if (record := config.getoption("record_passed")) and not hasattr(config, "workerinput"):
-        config.pluginmanager.register(Recorder(record))
-
-
-class Recorder:
-    """A module counts when every test of it ran and passed: a skipped test proves nothing."""
-
-    def __init__(self, record):
-        self._record = record
-        self._remaining = Counter()
-        self._incomplete = set()
-
-    def pytest_collection_finish(self, session):
-        self.pytest_xdist_node_collection_finished([item.nodeid for item in session.items])
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_xdist_node_collection_finished(self, ids):
-        self._remaining = Counter(nodeid.partition("::")[0] for nodeid in ids)
-
-    def pytest_runtest_logreport(self, report):
-        module = report.nodeid.partition("::")[0]
-        if not report.passed:
-            self._incomplete.add(module)
-        if report.when == "teardown":
-            self._remaining[module] -= 1
-            if self._remaining[module] == 0 and module not in self._incomplete:
-                add(self._record, module)
+def pytest_sessionfinish(session):
+    if session.config.getoption("fail_on_skip") and session.exitstatus == pytest.ExitCode.OK:
+        outcomes = session.config.pluginmanager.get_plugin("terminalreporter").stats
+        if outcomes.keys() & {"skipped", "xfailed"}:
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED

@@ -1,4 +1,4 @@
-"""Selecting tests by name, and the record that lets a long run resume."""
+"""Selecting tests by name, and what counts as passed."""
 
 import pytest
 
@@ -42,7 +42,10 @@ def test_a_test_outside_a_scenario_runs_alone(run):
 
 
 @pytest.mark.parametrize("processes", ["0", "1"])
-def test_a_failed_step_ends_its_scenario_and_is_not_recorded(run, tmp_path, processes):
-    record = tmp_path / "passed.txt"
-    run(f"--record-passed={record}", "-n", processes, passes=False).assert_outcomes(passed=3, failed=1, skipped=1)
-    assert record.read_text().split() == ["test_alone.py"]
+def test_a_failed_step_ends_its_scenario(run, processes):
+    run("-n", processes, passes=False).assert_outcomes(passed=3, failed=1, skipped=1)
+
+
+@pytest.mark.parametrize(("passes", "status"), [(True, 0), ("pytest.skip()", 1)])
+def test_a_module_with_a_skipped_test_does_not_pass_in_a_slow_tier(run, passes, status):
+    assert run("--fail-on-skip", passes=passes).ret == status

@@ -1,10 +1,11 @@
 """The table of `make test-changed` is complete, and a record of passed tests holds for one state of the source."""
 
+import re
 from pathlib import PurePath
 
 import pytest
 
-from tests.tiers import areas, results
+from tests.tiers import areas, frozen, parts, results, schedule
 from tests.tiers.results import ROOT
 
 PACKAGE = ROOT / areas.PACKAGE
@@ -80,3 +81,63 @@ def test_a_result_holds_until_a_change_concerns_it(tmp_path):
     results.add(results.record_file(tmp_path), "test_of_uncommitted_code.py")
 
     assert results.still_passed(lambda path: {f"test_{path}"}, tmp_path) == {"test_b.py"}
+
+
+def test_no_slow_module_skips_a_test():
+    """A module with a skipped test never passes, so its tier could not pass on such a host."""
+    modules = parts.of_tier("all") - set(parts.TARGETS)
+    assert [name for name in modules if re.search(r"pytest\.(mark\.|importor)?skip", (ROOT / name).read_text())] == []
+
+
+def test_only_the_vms_tier_has_emulated_nodes():
+    assert parts.of_tier("vms") == areas.vm_modules() | {"tests/lab/stacks/test_full_kernel.py"}
+    assert parts.of_tier("lab") >= {"quick", "chaos", "upgrade-eb5a9b3", "tests/lab/nodes/test_hooks.py"}
+    assert parts.of_tier("lab") & parts.of_tier("vms") == set()
+
+
+def test_a_change_selects_the_upgrade_from_each_release():
+    assert parts.concerning("tests/upgrade/compare.py") >= {"upgrade-7ecccf1", "upgrade-eb5a9b3"}
+
+
+def test_parts_are_selected_by_words_and_a_typo_is_an_error():
+    assert parts.named({"chaos", "quick", "upgrade-1"}, ["upgrade", "chaos"]) == {"chaos", "upgrade-1"}
+    with pytest.raises(LookupError, match="qiuck"):
+        parts.named({"chaos", "quick"}, ["chaos", "qiuck"])
+
+
+def test_the_longest_lab_starts_first():
+    hooks, emulated = "tests/lab/nodes/test_hooks.py", "tests/lab/stacks/test_full_kernel.py"
+    timings = {"quick": 1, hooks: 30, "chaos": 20, emulated: 99}
+    order = parts.in_order({*timings, "upgrade-eb5a9b3"}, timings)
+    assert order == ["quick", "upgrade-eb5a9b3", hooks, "chaos", emulated]
+
+
+def test_the_queue_continues_after_a_failure_and_records_only_passes(tmp_path):
+    record = tmp_path / "passed-1.txt"
+    schedule.run({"bad": ["sh", "-c", "echo reason; exit 1"], "good": ["sleep", "0.6"]}, record, 1)
+    assert results.passed(record) == set(results.timings(record)) == {"good"}
+    assert results.timings(tmp_path / "passed-2.txt")["good"] >= 1
+    assert results.log_file(record, "bad").read_text() == "reason\n"
+
+
+@pytest.mark.parametrize(
+    ("slots", "exclusive", "second_event"),
+    [(2, set(), "started b"), (1, set(), "passed  a"), (2, {"a"}, "passed  a"), (2, {"b"}, "passed  a")],
+)
+def test_parts_run_in_parallel_unless_one_needs_all_processors(tmp_path, capsys, slots, exclusive, second_event):
+    schedule.run({"a": ["true"], "b": ["true"]}, tmp_path / "passed-1.txt", slots, exclusive)
+    assert second_event in capsys.readouterr().out.splitlines()[1]
+
+
+def test_a_frozen_copy_ignores_edits_and_shares_the_record(tmp_path):
+    results.git("init", "--quiet", root=tmp_path)
+    (tmp_path / "a.py").write_text("committed")
+    results.git("add", ".", root=tmp_path)
+    results.git("-c", "user.name=a", "-c", "user.email=a@example.org", "commit", "-m", "a", root=tmp_path)
+    record = results.record_file(tmp_path)
+    (tmp_path / "a.py").write_text("edited")
+    with frozen.copy_of(results.git("rev-parse", "HEAD", root=tmp_path).strip(), tmp_path) as copy:
+        assert (copy / "a.py").read_text() == "committed"
+        results.add(results.record_file(copy), "test_a.py")
+    assert results.passed(record) == {"test_a.py"}
+    assert not copy.exists()

@@ -38,7 +38,7 @@ def unpack(folder: Path, revision: str = REVISION) -> Path:
 def environment(project: Path, lab: Path | None = None) -> dict[str, str]:
     """What commands of a project are started with: nothing of this one's own shell, but for what this machine lacks."""
     ours = ("PULUMI", "PROXMOX", "DOCKER", "SSL_", "REQUESTS_", "PYTHON", "VIRTUAL_ENV", "MAKE", "MFLAGS")
-    lacking = ("PROXMOX_SWARM_DEBIAN_", "PROXMOX_SWARM_DOCKER_CLI")
+    lacking = ("PROXMOX_SWARM_DEBIAN_", "PROXMOX_SWARM_DOCKER_CLI", "PROXMOX_SWARM_LAB_ENGINE")
     kept: Mapping[str, str] = {
         name: value for name, value in os.environ.items() if name.startswith(lacking) or not name.startswith(ours)
     }
