@@ -20,7 +20,7 @@ _MEMORY_SHARE = 0.75
 #: The default size of a boot disk, in GiB.
 _DISK_SIZE = int(schema.Pool.model_fields["boot"].default)
 #: The range of proposed data disks, in GiB. A disk can grow later, but cannot shrink.
-_MIN_DATA, _MAX_DATA = 10, 50
+_MIN_DATA, _MAX_DATA = 5, 50
 #: The fraction of a storage's free space that larger data disks may fill. Snapshots need the rest.
 _SPACE_SHARE = 0.75
 _FILES = frozenset({"import", "snippets"})

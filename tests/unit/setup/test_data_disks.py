@@ -13,7 +13,7 @@ from tests.unit.setup.test_setup_clusters import LOCAL, LVM, ONE, OWN, full, sto
 
 
 @pytest.mark.parametrize(
-    ("free", "nodes", "boot", "data"), [(900, 2, 30, 50), (140, 2, 30, 22), (64, 2, 20, 10), (31, 1, 20, 10)]
+    ("free", "nodes", "boot", "data"), [(900, 2, 20, 50), (140, 2, 20, 32), (44, 2, 15, 5), (21, 1, 15, 5)]
 )
 def test_every_node_gets_a_data_disk_that_fits(beside, free, nodes, boot, data):
     async def scenario(machine):
