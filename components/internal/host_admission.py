@@ -12,6 +12,7 @@ from collections.abc import Container, Iterator
 import pulumi
 
 from proxmox_swarm.common import manual
+from proxmox_swarm.common.effects import Effect, record
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.components.internal.recorded import Outputs, Recorded
 from proxmox_swarm.host.target import Target
@@ -49,8 +50,9 @@ async def problems(settings: Settings, recorded: Recorded, excluded: Container[s
         elif plain(states.get(name, {}).get("declared", {}).get("daemon") or {}) != plain(settings.docker.daemon):
             checks.append(asyncio.to_thread(_check, settings, node, None))
     results = await asyncio.gather(*checks)
-    for message in (message for _, warnings in results for message in warnings):
-        pulumi.log.warn(message)
+    for effect in (effect for _, effects in results for effect in effects):
+        record(effect)
+        pulumi.log.warn(str(effect))
     return [message for refusals, _ in results for message in refusals]
 
 
@@ -73,8 +75,8 @@ def _changed_identities(settings: Settings, recorded: Recorded) -> Iterator[str]
         yield f"{name} is an existing host, and cannot become a VM. Use another name, or remove {name} {in_two_runs}"
 
 
-def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> tuple[list[str], list[str]]:
-    """Return the refusals and the warnings for one host. ``swarms`` is None for a host that was admitted before."""
+def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> tuple[list[str], list[Effect]]:
+    """Return the refusals and the effects for one host. ``swarms`` is None for a host that was admitted before."""
     from proxmox_swarm.host.claim import HostRefused
     from proxmox_swarm.host.ssh.connection import connect
     from proxmox_swarm.swarm.membership import admission
@@ -91,7 +93,7 @@ def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> tupl
         return [], []
 
 
-def _check_former(claim: Outputs) -> tuple[list[str], list[str]]:
+def _check_former(claim: Outputs) -> tuple[list[str], list[Effect]]:
     """Return a refusal if the old host key still responds: the new key then belongs to a second computer."""
     from proxmox_swarm.host.ssh.connection import connect
 

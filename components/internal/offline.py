@@ -14,6 +14,7 @@ from typing import Any, cast
 import pulumi
 import pulumi.runtime
 
+from proxmox_swarm.common.effects import Effect, Impact, Topic, record
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.components.features import FEATURES
@@ -67,6 +68,7 @@ async def find(settings: Settings, recorded: Recorded) -> dict[str, Records]:
         )
         return {}
     for name, error in offline.items():
+        record(Effect("node", name, Impact.CHANGE, "offline, skipped", Topic.SKIPPED))
         if presence.is_other_machine(error):
             pulumi.log.warn(
                 f"{name} counts as offline: the machine at {settings.nodes[name].address} has a different host key. "

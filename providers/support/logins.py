@@ -60,11 +60,14 @@ def wrap_diff(owner: type, diff: Callable[..., DiffResult]) -> Callable[..., Dif
 
 
 def wrap_update(update: Callable[..., UpdateResult]) -> Callable[..., UpdateResult]:
-    """Wrap a provider's ``update``, so that it is skipped if only a login has changed."""
+    """Wrap a provider's ``update``, so that it is skipped if only a login has changed.
+
+    Pulumi also updates a service with recorded ``trouble``, whatever its diff says. That update must run.
+    """
 
     @functools.wraps(update)
     def call(self: Any, id_: str, olds: Props, news: Props) -> UpdateResult:
-        if (keys := changed(olds, news)) and _digest(self, id_, news) in _only_logins:
+        if (keys := changed(olds, news)) and _digest(self, id_, news) in _only_logins and not olds.get("trouble"):
             return UpdateResult({**olds, **{key: news.get(key) for key in keys}})
         return update(self, id_, olds, news)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Any, Protocol
 
 from proxmox_swarm.providers.support.base import Props
 
@@ -19,6 +19,9 @@ class MachineControl(Protocol):
 
     def has_pending_changes(self) -> bool:
         """Return whether hardware changes are waiting for the next start, or True if that is unknown."""
+
+    def running_hardware(self) -> dict[str, Any]:
+        """Return the ``cpu``, ``cpu_type`` and ``memory`` (GiB) in effect, without the values that are unknown."""
 
     def require_removable(self) -> None:
         """Raise if the machine or one of its disks must not be deleted."""
@@ -38,3 +41,10 @@ def control_of(props: Props) -> MachineControl | None:
     from proxmox_swarm.providers.support.vm_control import VmControl
 
     return VmControl(props)
+
+
+def has_vm_credentials() -> bool:
+    """Return whether this run has credentials for Proxmox VE. A preview without them contacts no VM."""
+    from proxmox_swarm.providers.support.vm_control import has_credentials
+
+    return has_credentials()

@@ -8,6 +8,7 @@ from typing import Any
 from proxmox_swarm.common.errors import HostError, OperationError
 from proxmox_swarm.host import label_facts
 from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, Props, say, swarm_of, target
+from proxmox_swarm.providers.support.machine_control import control_of
 
 
 def labels(props: Props, *, must_answer: bool) -> dict[str, str]:
@@ -49,3 +50,29 @@ def with_last_labels(olds: Props, news: Props) -> dict[str, Any]:
     rules, last = news.get("label_rules") or {}, olds["declared"].get("labels") or {}
     kept = {label: value for label, value in last.items() if label in rules}
     return {**news, "labels": kept | dict(news["labels"])} if kept else dict(news)
+
+
+def hardware(props: Props) -> dict[str, Any]:
+    """Return the recorded ``hardware`` with the values that the machine really runs with.
+
+    Undoing a manual change in Proxmox VE then includes the power cycle, without which the change would stay pending.
+    """
+    from proxmox_swarm.settings import schema
+
+    recorded = dict(props["hardware"])
+    running = machine.running_hardware() if recorded and (machine := control_of(props)) else {}
+    if round(running.get("memory", 0) * 1024) == round(recorded.get("memory", 0) * 1024):
+        running.pop("memory", None)  # Proxmox VE stores whole MiB.
+    found = recorded | running
+    # The program declares no CPU type for an imported VM, and omits the default.
+    if props.get("adopted") or found.get("cpu_type") == schema.Node.model_fields["cpu_type"].default:
+        found.pop("cpu_type", None)
+    return found
+
+
+def is_node(props: Props, node_id: str) -> bool | None:
+    """Return whether a machine's engine is the node with this ID, or None if it cannot be asked."""
+    from proxmox_swarm.swarm.cluster import quick_look
+
+    local = quick_look.local_state(target(props))
+    return local.node_id == node_id if local is not None and local.state in ("active", "inactive") else None

@@ -9,9 +9,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host import public_keys
 from proxmox_swarm.host.public_keys import PREFIX, KeyChange, fingerprints
+from proxmox_swarm.providers.support import base
 from proxmox_swarm.providers.support.base import Props, say
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
@@ -51,8 +53,9 @@ def announce(olds: Props, news: Props, *, rebuilt: bool = False) -> bool:
     change = pending(olds, news)
     if rebuilt:  # All keys are deleted with the boot disk.
         change = KeyChange(change.added, [*change.revoked, *change.kept])
-    for line in change.lines():
+    for line in KeyChange(change.added, change.revoked).lines():
         say(news["node"], line)
+    _report(news["node"], KeyChange(kept=change.kept))
     return bool(change) or fingerprints(olds.get("keys") or _first_keys(news)) != fingerprints(news["keys"])
 
 
@@ -77,9 +80,13 @@ def apply(ssh: Connection, props: Props) -> dict[str, Any]:
     before, now = authorized_keys.apply(
         ssh, props["keys"], ours=_first_keys(props), cloud_init=not props.get("adopted"), only_here=shared
     )
-    for line in public_keys.change(props["keys"], found=fingerprints(before.found), ours=now.ours).lines(done=True):
-        say(props["node"], line)
+    _report(props["node"], public_keys.change(props["keys"], found=fingerprints(before.found), ours=now.ours))
     return _outputs(now)
+
+
+def _report(node: str, change: KeyChange) -> None:
+    for line in change.lines(done=True):
+        base.announce(Effect("node", node, Impact.CHANGE, line, Topic.NOTABLE))
 
 
 def _first_keys(props: Props) -> list[str]:

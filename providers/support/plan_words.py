@@ -1,18 +1,22 @@
-"""Describe the change of a member for ``pulumi preview``.
-
-``plan/nodes.py`` derives a change's impact from these texts: a leading verdict, and steps that start with "drain".
-"""
+"""The effects of a change to a member."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from functools import partial
 from typing import Any, Protocol
 
+from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.providers.support.unreachable_actions import REFUSED, START_IF_OFF, START_WITH_QUORUM
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
 from proxmox_swarm.swarm.quorum.majority import Quorum, can_pause, can_remove
 
+REFUSED = "refused until it is reachable"
+#: The actions for a VM. A member's properties do not show whether its VM is powered off. With several managers, ``up``
+#: reads the swarm before it starts a VM, and fails there without a quorum.
+START_IF_OFF = f"its VM is started if it is powered off; otherwise {REFUSED}"
+START_WITH_QUORUM = f"its VM is started if it is powered off and the swarm has a quorum; otherwise {REFUSED}"
 #: The action that ``up`` takes for each verdict.
 VERDICTS = {
     "left": "rejoins",
@@ -46,21 +50,31 @@ class Rule(Protocol):
         """See :mod:`proxmox_swarm.swarm.quorum.majority`."""
 
 
-def describe_member_change(olds: Mapping[str, Any], news: Mapping[str, Any], offline: Collection[str] = ()) -> str:
-    """Return the steps that take a member from the properties ``olds`` to ``news``, or "" if there are none.
+def member_effects(
+    olds: Mapping[str, Any], news: Mapping[str, Any], offline: Collection[str] = (), *, same_node: bool | None = None
+) -> Iterator[Effect]:
+    """Yield the effects of taking a member from the properties ``olds`` to ``news``.
 
-    ``offline`` names the managers that the last refresh found unreachable.
+    ``offline`` names the managers that the last refresh found unreachable. ``same_node`` is whether a host with a new
+    key is still the recorded node, or None if that is unknown.
     """
+    effect = partial(Effect, "node", news["node"])
     if is_unknown(news.get("machine")) or olds.get("machine") != news.get("machine"):
-        return _replacement_steps(olds, news, offline)
+        yield effect(Impact.DOWN, _replacement_steps(olds, news, offline))
+        return
     verdict = str(olds.get("verdict") or "ok")
-    steps = []
-    if verdict != "ok":
-        steps.append(f"{verdict} ({olds.get('detail') or 'no detail'}): {_action(verdict, olds, news)}")
+    if is_rekeyed(olds, news):
+        joins = f"joins as a new {news['role']}, and its old node is removed"
+        outcome = {True: "stays the same node", False: joins, None: f"if it was reinstalled, it {joins}"}[same_node]
+        yield effect(Impact.CHANGE if same_node else Impact.DOWN, f"has a new host key; {outcome}", Topic.REKEYED)
+    elif verdict != "ok":
+        text = f"{verdict} ({olds.get('detail') or 'no detail'}): {_action(verdict, olds, news)}"
+        topic = {"drifted": Topic.DRIFT, "unreachable": Topic.UNREACHABLE}.get(verdict, Topic.OTHER)
+        yield effect(Impact.CHANGE if verdict == "drifted" else Impact.DOWN, text, topic)
     if changed := _hardware(olds.get("hardware"), news.get("hardware")):
-        steps.append(
-            f"drain, power cycle ({', '.join(changed)}), activate{_quorum_note(olds, news, offline, can_pause)}"
-        )
+        quorum = _quorum_note(olds, news, offline, can_pause)
+        yield effect(Impact.RESTART, f"drain, power cycle ({', '.join(changed)}), activate{quorum}")
+    steps = []
     # Compare with the last declared values, so that drift does not hide what this plan changes.
     before = {**olds, **(olds.get("declared") or {})} if verdict != "ok" else olds
     if before.get("role") != news.get("role"):
@@ -69,7 +83,16 @@ def describe_member_change(olds: Mapping[str, Any], news: Mapping[str, Any], off
         steps.append(AVAILABILITY.get(str(news.get("availability")), "set availability"))
     steps += _labels(before.get("labels"), news.get("labels"))
     steps += _rules(olds.get("label_rules"), news.get("label_rules"))
-    return "; ".join(steps)
+    if steps:
+        drains = before.get("availability") != news.get("availability") == "drain"
+        yield effect(Impact.CHANGE, "; ".join(steps), Topic.DRAIN if drains else Topic.OTHER)
+    if news.get("name_label") and not olds.get("name_label"):
+        yield effect(Impact.CHANGE, f"gets the label {NAME_LABEL}; nothing restarts", Topic.UPDATE)
+
+
+def is_rekeyed(olds: Mapping[str, Any], news: Mapping[str, Any]) -> bool:
+    """Return whether an existing host is declared with a new key, as it is after a reinstallation."""
+    return bool(news.get("shared")) and olds.get("host_key") != news["host_key"]
 
 
 def _action(verdict: str, olds: Mapping[str, Any], news: Mapping[str, Any]) -> str:

@@ -5,16 +5,20 @@ Pulumi creates the new version, updates the services, and then deletes the old v
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, cast
 
-from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, UpdateResult
+from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, ReadResult, UpdateResult
 
-from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, say, swarm_of
+from proxmox_swarm.common.effects import Effect, Impact, Topic
+from proxmox_swarm.providers.support import takeover
+from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, announce, say, swarm_of
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 from proxmox_swarm.swarm.objects.versioned_names import engine_name
 
 if TYPE_CHECKING:
+    from proxmox_swarm.swarm.engine.managers import Swarm
     from proxmox_swarm.swarm.objects.secrets_configs import Kind
 
 
@@ -46,15 +50,22 @@ class SecretOrConfigProvider(Provider[State]):
         """Return the content in base64."""
         raise NotImplementedError
 
-    def check(self, _olds: State, news: State) -> CheckResult:
+    def check(self, olds: State, news: State) -> CheckResult:
         """Refuse in the preview a size that Docker Engine would reject, and record that this version is declared."""
         if not is_unknown(news.get("version")):
-            self._declare_version(news)
+            version = self._declare_version(news)
+            if takeover.is_new(self.kind, self._name(news), olds):
+                takeover.look_up(news, partial(self._announce_takeover, self._name(news), version))
         content = news.get(self.content)
         if is_unknown(content):
             return CheckResult({**news}, [])
         size = len(self.encoded(str(content or "")).rstrip("=")) * 3 // 4
         return CheckResult({**news}, [CheckFailure("", reason) for reason in self.objections(self._name(news), size)])
+
+    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+        """Compare, and record that the object is in the state."""
+        declared_now.run.compared.add((self.kind, self._name(olds)))
+        return super().diff(_id, olds, news)
 
     @classmethod
     def objections(cls, name: str, size: int) -> list[str]:
@@ -85,6 +96,13 @@ class SecretOrConfigProvider(Provider[State]):
     def delete(self, _id: str, props: State) -> None:
         """Remove undeclared versions beyond ``keep``. If no version is declared, remove all."""
         self._remove_old_versions(props)
+
+    def _announce_takeover(self, name: str, version: str, swarm: Swarm) -> None:
+        from proxmox_swarm.swarm.objects import secrets_configs
+
+        if secrets_configs.exists(swarm, self.kind, version):
+            text = "taken over: the swarm already has this version"
+            announce(Effect(self.kind.removesuffix("s"), name, Impact.CHANGE, text, Topic.TAKEOVER))
 
     def _name(self, props: Props) -> str:
         return str(props[self.name])

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 from proxmox_swarm.providers.support.base import Props, say, target
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power, removal
+from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
+from proxmox_swarm.proxmox.endpoint import has_credentials as has_credentials
 from proxmox_swarm.swarm.engine.errors import MachineOff
 
 
@@ -33,6 +36,23 @@ class VmControl:
     def has_pending_changes(self) -> bool:
         """Return whether Proxmox VE lists pending configuration changes for the VM."""
         return power.is_pending(self._id, self._endpoints, insecure=self._insecure)
+
+    def running_hardware(self) -> dict[str, Any]:
+        """Return the values that the VM was started with. Its configuration also includes pending changes."""
+        try:
+            client = Client(self._endpoints, insecure=self._insecure)
+            guest = next((guest for guest in client.guests() if guest.vm_id == self._id), None)
+            options = client.read(f"nodes/{guest.host}/qemu/{self._id}/pending") if guest else []
+        except ProxmoxError:
+            return {}
+        values = {option["key"]: str(option.get("value", "")) for option in options}
+        cores, memory = values.get("cores"), _main_value(values.get("memory", ""), "current")
+        found = {
+            "cpu": cores and int(cores),
+            "cpu_type": _main_value(values.get("cpu", ""), "cputype"),
+            "memory": memory and int(memory) / 1024,
+        }
+        return {key: value for key, value in found.items() if value}
 
     def require_removable(self) -> None:
         """Raise VmNotFree if the VM must not be deleted. Otherwise print the command that restores its manual settings."""
@@ -63,3 +83,9 @@ class VmControl:
         except power.NotStarted as error:
             hint = "The VM is off. Fix the cause or undo the change, then run `proxmox-swarm up`, which starts it."
             raise MachineOff("power cycle", target=str(target(self._props)), cause=str(error), hint=hint) from error
+
+
+def _main_value(option: str, key: str) -> str:
+    """Return the value of an option's default key, which may be omitted: ``host,flags=+aes`` or ``cputype=host``."""
+    parts = (part.removeprefix(f"{key}=") for part in option.split(","))
+    return next((part for part in parts if "=" not in part), "")

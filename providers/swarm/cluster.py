@@ -6,11 +6,13 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, Unpack
 
 import pulumi
-from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
+from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
+from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.providers.nodes import lost_mount
-from proxmox_swarm.providers.support import logins
-from proxmox_swarm.providers.support.base import Address, InSwarm, Provider, say, swarm_of, targets
+from proxmox_swarm.providers.support import logins, takeover
+from proxmox_swarm.providers.support.base import Address, InSwarm, Provider, announce, say, swarm_of, targets
+from proxmox_swarm.providers.workarounds import declared_now
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import bootstrap
@@ -39,6 +41,13 @@ class ClusterProvider(Provider[State]):
 
     watched = ("managers", "verdict")
 
+    def check(self, olds: State, news: State) -> CheckResult:
+        """Announce the takeover of a swarm that is not in the state."""
+        if not olds and (swarm := takeover.find_swarm(news)):
+            text = f"taken over: the managers are already in swarm {swarm.id[:4]}"
+            announce(Effect("swarm", "", Impact.CHANGE, text, Topic.TAKEOVER))
+        return CheckResult({**news}, [])
+
     def create(self, props: State) -> CreateResult:
         """Probe every declared manager. Adopt the swarm that they agree on, or initialize a swarm on the first manager."""
         from proxmox_swarm.swarm.cluster import bootstrap
@@ -46,6 +55,8 @@ class ClusterProvider(Provider[State]):
         facts = bootstrap.find_or_init(targets(props["managers"]), _init_options(props), deadline=props["join_timeout"])
         say(facts.init_node, f"swarm {facts.cluster_id[:4]} {'initialised' if facts.created else 'adopted'}")
         outputs = _outputs(props, facts.cluster_id, "ok")
+        if facts.created:
+            declared_now.run.swarms[facts.cluster_id] = None
         if facts.created and any(
             manager["node"] == facts.init_node and manager.get(logins.PORT) for manager in props["managers"]
         ):

@@ -6,14 +6,21 @@ Undeclared fields are not changed. Members depend on this resource, so a refused
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, ClassVar, Generic, Unpack
+from functools import partial
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, swarm_of
+from proxmox_swarm.common.effects import Effect, Impact, Topic
+from proxmox_swarm.common.fields import changed
+from proxmox_swarm.providers.support import takeover
+from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, announce, swarm_of
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+
+if TYPE_CHECKING:
+    from proxmox_swarm.swarm.engine.managers import Swarm
 
 #: The options that only ``swarm init`` or a node's join can set, each with its settings key under ``cluster``.
 INIT_ONLY = {
@@ -53,6 +60,8 @@ class ClusterSettingsProvider(Provider[State]):
 
         if managers := _addresses(news):
             declared_now.run.managers, declared_now.run.offline_managers = managers, set(olds["away"])
+        if not olds and (fields := plain(news.get("fields"))):
+            takeover.look_up(news, partial(_announce_takeover, fields))
         reasons = [
             *_init_only_changes(plain(olds["init"]), plain(news.get("init"))),
             *plan_guard.objections(_addresses(olds), managers, fewer=news["guards"].get("fewer_managers", False)),
@@ -83,6 +92,14 @@ class ClusterSettingsProvider(Provider[State]):
     def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Apply the declared fields."""
         return UpdateResult(_apply(news))
+
+
+def _announce_takeover(declared: Props, swarm: Swarm) -> None:
+    from proxmox_swarm.swarm.cluster import cluster_settings
+
+    actual = cluster_settings.observe(swarm, declared)
+    if actual is not None and (fields := tuple(changed(actual, declared, "fields"))):
+        announce(Effect("swarm settings", "", Impact.CHANGE, "taken over and changed in place", Topic.TAKEOVER, fields))
 
 
 def _init_only_changes(old: dict[str, Any], new: Any) -> Iterator[str]:

@@ -3,14 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, ClassVar, Generic, NotRequired, Unpack
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, Unpack, cast
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.common.steps import LEAVING, POWER_CYCLE
-from proxmox_swarm.providers.support import member_facts, only_manager, plan_words
-from proxmox_swarm.providers.support.base import InSwarm, OnNode, Props, Provider, S, inputs_of, say, swarm_of, target
+from proxmox_swarm.common.effects import Effect, Impact, Topic
+from proxmox_swarm.common.fields import changed
+from proxmox_swarm.common.steps import LEAVING
+from proxmox_swarm.providers.support import member_facts, only_manager, plan_words, takeover
+from proxmox_swarm.providers.support.base import (
+    InSwarm,
+    OnNode,
+    Props,
+    Provider,
+    S,
+    announce,
+    inputs_of,
+    say,
+    swarm_of,
+    target,
+)
 from proxmox_swarm.providers.support.power_cycle import (
     is_pending,
     power_cycle,
@@ -20,7 +35,11 @@ from proxmox_swarm.providers.support.power_cycle import (
 )
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.membership.member import Availability, MemberSpec, MemberState, Role, Verdict
+
+if TYPE_CHECKING:
+    from proxmox_swarm.swarm.engine.managers import Swarm
 
 #: The fields that can drift. Outputs keep the declared and the actual value, so a second refresh still detects drift.
 DECLARED = ("role", "availability", "labels")
@@ -65,9 +84,20 @@ class MemberProvider(Provider[State]):
 
     ``machine`` is the VM's ID. It is unknown exactly when the VM is replaced, which also replaces the member.
     ``hardware`` contains the settings that need a power cycle. This provider drains the node and performs that cycle.
+    ``name_label`` is the value of the label ``proxmox-swarm.node``. A state without it gets one update that adds the label.
     """
 
-    watched = ("role", "availability", "labels", "label_rules", "verdict", "machine", "hardware", "managers")
+    watched = (
+        "role",
+        "availability",
+        "labels",
+        "label_rules",
+        "verdict",
+        "machine",
+        "hardware",
+        "managers",
+        "name_label",
+    )
     replacing = ("machine",)
     recorded_offline = ("managers",)  # The removal of an offline worker needs the current managers.
     defaults: ClassVar[Props] = {
@@ -99,8 +129,9 @@ class MemberProvider(Provider[State]):
     def check(self, olds: State, news: State) -> CheckResult:
         """Record that the node is still declared, and whether it may join as a new, rebuilt or unhealthy member."""
         declared_now.run.members.add(news["node"])
-        rekeyed = news.get("shared") and olds.get("host_key") != news["host_key"]
-        if rekeyed or olds.get("verdict") not in ("ok", "drifted"):
+        if takeover.is_new("node", news["node"], olds) and not is_unknown([news.get("host_key"), news.get("labels")]):
+            takeover.look_up(news, partial(_announce_takeover, news))
+        if plan_words.is_rekeyed(olds, news) or olds.get("verdict") not in ("ok", "drifted"):
             unknown_outputs.expect_change("node_id", news["node"])
         return CheckResult({**news}, [])
 
@@ -111,13 +142,16 @@ class MemberProvider(Provider[State]):
         RebuildRefused if the swarm would be lost with that VM.
         """
         news = self.load(member_facts.with_last_labels(olds, news))
+        declared_now.run.compared.add(("node", news["node"]))
         found = super().diff(_id, olds, news)
         if is_unknown(news.get("machine")) and only_manager.is_only_manager(olds):
-            say(news["node"], only_manager.require_saved(olds))
+            announce(Effect("node", news["node"], Impact.DOWN, only_manager.require_saved(olds)))
             return found
         if found.changes:
-            if steps := plan_words.describe_member_change(olds, news, declared_now.run.offline_managers.copy()):
-                say(news["node"], steps)
+            same_node = member_facts.is_node(news, olds["node_id"]) if plan_words.is_rekeyed(olds, news) else None
+            offline = declared_now.run.offline_managers.copy()
+            for effect in plan_words.member_effects(olds, news, offline, same_node=same_node):
+                announce(effect)
             declared_now.run.offline_managers.discard(news["node"])
         return found
 
@@ -144,26 +178,33 @@ class MemberProvider(Provider[State]):
         spec = _spec(self.load({**props, **props["declared"]}))
         state = lifecycle.observe(swarm_of(props), spec, props["node_id"], last=_state(props))
         outputs = _outputs(props, state) | member_facts.description(props, state.verdict, props)
-        return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "verdict"))
+        if props["hardware"] and state.verdict in ("ok", "drifted"):
+            outputs["hardware"] = member_facts.hardware(props)
+        return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "verdict", "name_label"))
 
     def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Bring the member to its declared state in place, whatever its current state is.
 
-        If only the list of managers has changed, record the list without contacting the node, which may be offline.
+        A new list of managers and a missing name label do not involve the node itself, which may be offline.
         """
         from proxmox_swarm.swarm.membership import lifecycle, maintenance
 
         news = self.load(member_facts.with_last_labels(olds, news))
         if news["adopted"] and olds["imported_as"]:
             news = self.load({**news, "imported_as": olds["imported_as"]})
-        if [key for key in self.watching(olds, news) if self._differs(key, olds, news)] == ["managers"]:
+        differing = {key for key in self.watching(olds, news) if self._differs(key, olds, news)}
+        if differing and differing <= ({"managers"} if olds.get("name_label") else {"managers", "name_label"}):
+            if "name_label" in differing:
+                _add_name_label(news, olds["node_id"])
             return UpdateResult(_outputs_with_declared(news, _state(olds)) | member_facts.last_description(olds))
         leaving = declared_now.run.leaving(olds["managers"])
         if olds["verdict"] == "unreachable":  # This run may have started the VM.
             wait_for_boot(news)
         if _needs_power_cycle(olds, news):
             wait_until_free(news)
-            say(news["node"], POWER_CYCLE)
+            announce(
+                Effect("node", news["node"], Impact.RESTART, "power cycle: drain, off, on, activate", Topic.RESTARTED)
+            )
             maintenance.with_node_drained(
                 swarm_of(news),
                 target(news),
@@ -208,11 +249,41 @@ class MemberProvider(Provider[State]):
         )
 
 
+def _announce_takeover(props: State, swarm: Swarm) -> None:
+    """Announce what changes on a new member's node, if the swarm has that node already."""
+    from proxmox_swarm.swarm.membership import labels
+
+    spec = _spec(props)
+    for node in swarm.manager(swarm.deadline(takeover.TIMEOUT)).engine.nodes():
+        if nodes.is_ready(node) and nodes.belongs_to(node, spec.target):
+            actual = dict(zip(DECLARED, (nodes.role_of(node), *labels.observed(node, spec)), strict=True))
+            fields = tuple(changed(actual, {key: props.get(key) for key in DECLARED}))
+            drains = actual["availability"] != spec.availability == "drain"
+            text = f"taken over as a {spec.role}{'; the drain stops its tasks' if drains else ''}"
+            announce(
+                Effect("node", props["node"], Impact.RESTART if drains else Impact.CHANGE, text, Topic.TAKEOVER, fields)
+            )
+
+
+def _add_name_label(props: State, node_id: str) -> None:
+    """Label a node through a manager. Keep its manual changes, which a run without a refresh has not shown."""
+    from proxmox_swarm.swarm.membership import labels
+
+    swarm, spec = swarm_of(props), _spec(props)
+    limit = swarm.deadline(props["deadlines"]["role"])
+    engine = swarm.manager(limit).engine
+    if (node := nodes.get(engine, node_id, limit)) is not None:  # Otherwise it is labeled when it joins again.
+        availability, actual = labels.observed(node, spec)
+        labels.apply(
+            engine, node_id, replace(spec, availability=cast(Availability, availability), labels=actual), limit
+        )
+
+
 def _needs_power_cycle(olds: State, news: State) -> bool:
     """Return whether changed hardware is not in effect yet. The VM may have been restarted since it was changed."""
     old, new = plain(olds["hardware"]), plain(news["hardware"])
-    changed = {key for key in {*old, *new} if old.get(key) != new.get(key)}
-    return bool(changed) and (not changed <= SHOWN_AS_PENDING or is_pending(news))
+    keys = {key for key in {*old, *new} if old.get(key) != new.get(key)}
+    return bool(keys) and (not keys <= SHOWN_AS_PENDING or is_pending(news))
 
 
 def _spec(props: State, *, former_labels: Props | None = None) -> MemberSpec:
@@ -280,4 +351,5 @@ class Member(Resource, module="swarm", name="Member"):
         self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs[pulumi.Input[str]]]
     ) -> None:
         outputs = {"verdict": "ok", "detail": None, "node_id": None, "engine_id": None, "description": None}
-        super().__init__(MemberProvider(), name, {**inputs, "adopted": inputs.get("adopted") or None, **outputs}, opts)
+        own = {"adopted": inputs.get("adopted") or None, "name_label": inputs["node"]}
+        super().__init__(MemberProvider(), name, {**inputs, **own, **outputs}, opts)

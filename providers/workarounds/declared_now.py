@@ -11,9 +11,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support.base import Props, targets
+
+if TYPE_CHECKING:
+    from proxmox_swarm.swarm.engine.managers import Swarm
 
 
 @dataclass
@@ -42,6 +46,11 @@ class Declarations:
     versions: dict[tuple[str, str], dict[str, int]] = field(default_factory=dict)
     #: The volumes that each stack owns or mounts, by the stack's volume prefix.
     volumes: dict[str, set[str]] = field(default_factory=dict)
+    #: The kind and name of each member, network, secret and config that had a diff, and is therefore in the state.
+    compared: set[tuple[str, str]] = field(default_factory=set)
+    #: The swarms that may have objects to take over, by ID, or None for a swarm that is new or does not respond. The key
+    #: "" stands for the ID that the first preview does not know.
+    swarms: dict[str, Swarm | None] = field(default_factory=dict)
 
     def is_whole_run(self) -> bool:
         """Return whether Pulumi checks every resource. ``ClusterSettings`` is checked early, and records the managers."""

@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Generic, NotRequired, Unpack
+from functools import partial
+from typing import TYPE_CHECKING, Any, Generic, NotRequired, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support import predecessors
-from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, say, swarm_of
+from proxmox_swarm.common.effects import Effect, Impact, Topic
+from proxmox_swarm.common.fields import changed
+from proxmox_swarm.providers.support import predecessors, takeover
+from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, announce, say, swarm_of
 from proxmox_swarm.providers.workarounds import declared_now
-from proxmox_swarm.providers.workarounds.wire_values import plain
+from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, network_fields
+from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
 from proxmox_swarm.swarm.services.labels import STACK
+
+if TYPE_CHECKING:
+    from proxmox_swarm.swarm.engine.managers import Swarm
 
 
 class Inputs(Workload[S], Generic[S]):
@@ -37,13 +44,16 @@ class NetworkProvider(Provider[State]):
     watched = ("network_name", *FIELDS, "cluster_id")
     replacing = ("network_name", *FIELDS)
 
-    def check(self, _olds: State, news: State) -> CheckResult:
-        """Refuse to take over a subnet in a run with ``--target``."""
+    def check(self, olds: State, news: State) -> CheckResult:
+        """Announce the takeover of a live network. Refuse to take over a subnet in a run with ``--target``."""
+        if takeover.is_new("network", news["network_name"], olds) and not is_unknown([news.get(key) for key in FIELDS]):
+            takeover.look_up(news, partial(_announce_takeover, news))
         declared_now.run.networks.add(news["network_name"])
         return CheckResult({**news}, predecessors.objections(news["network_name"], news.get("predecessors") or {}))
 
     def diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, and record an unchanged network for the diffs of its services."""
+        declared_now.run.compared.add(("network", olds["network_name"]))
         found = super().diff(_id, olds, news)
         if found.changes:  # A refresh may already have recorded it as unchanged, based on the old inputs.
             declared_now.run.kept_networks.pop(news["network_name"], None)
@@ -101,6 +111,24 @@ class NetworkProvider(Provider[State]):
 
 def _fields(props: Props) -> dict[str, Any]:
     return network_fields({key: plain(props.get(key)) for key in FIELDS})
+
+
+def _announce_takeover(props: State, swarm: Swarm) -> None:
+    from proxmox_swarm.swarm.objects import network_spec
+
+    name, declared = props["network_name"], _fields(props)
+    for live in swarm.manager(swarm.deadline(takeover.TIMEOUT)).engine.listing("networks"):
+        if live["Scope"] != "swarm" or not (live["Name"] == name or (declared["ingress"] and live["Ingress"])):
+            continue
+        actual = network_spec.as_declared(declared, network_spec.read(live))
+        fields = tuple(changed({**actual, "name": live["Name"]}, {**declared, "name": name}))
+        if not fields:
+            impact, text = Impact.CHANGE, "taken over unchanged"
+        elif declared["ingress"] or NAME_LABEL in (live.get("Labels") or {}):
+            impact, text = Impact.DOWN, "taken over and recreated; `up` fails if the network is in use"
+        else:
+            impact, text = Impact.CHANGE, "exists with other options; `up` fails unless the declaration matches them"
+        announce(Effect("network", name, impact, text, Topic.TAKEOVER, fields))
 
 
 def _create(props: State) -> dict[str, Any]:

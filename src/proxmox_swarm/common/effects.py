@@ -40,6 +40,24 @@ class Topic(StrEnum):
     UPDATE = "update"
     #: The reason why a node is rebuilt.
     REBUILD = "rebuild"
+    #: A node cannot be reached.
+    UNREACHABLE = "unreachable"
+    #: A node's settings could not be read. The plan omits this for a node that is unreachable or rekeyed.
+    UNREAD = "unread"
+    #: A host has a new key, so a refresh with the old key says nothing about it.
+    REKEYED = "rekeyed"
+    #: A node differs from its last declaration.
+    DRIFT = "drift"
+    #: A node's tasks move away, although the node does not restart.
+    DRAIN = "drain"
+    #: A node's engine is not restarted, although daemon.json changes.
+    NO_RESTART = "no-restart"
+    #: The run skips a worker that is offline. This is not a change.
+    SKIPPED = "skipped"
+    #: `up` has restarted a node.
+    RESTARTED = "restarted"
+    #: Something that `up` prints even without a plan, such as a revoked SSH key.
+    NOTABLE = "notable"
 
 
 @dataclass(frozen=True)
@@ -70,10 +88,15 @@ class Effect:
 def record(effect: Effect) -> None:
     """Append an effect to the run's file, if it has one. A single write keeps the lines of several processes apart."""
     if path := os.environ.get(VARIABLE):
-        with open(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "wb", buffering=0) as file:
+        with os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "wb", buffering=0) as file:
             file.write(f"{json.dumps(asdict(effect))}\n".encode())
 
 
+def records(lines: str) -> list[dict[str, Any]]:
+    """Return each record in the text of a file once. Pulumi may compare a resource several times in one run."""
+    return [json.loads(line) for line in dict.fromkeys(lines.splitlines())]
+
+
 def recorded(lines: str) -> list[Effect]:
-    """Return each effect in the text of a file once. Pulumi may compare a resource several times in one run."""
-    return list(dict.fromkeys(Effect.of(json.loads(line)) for line in lines.splitlines()))
+    """Return each effect in the text of a file once."""
+    return [Effect.of(found) for found in records(lines)]

@@ -15,8 +15,9 @@ from typing import Protocol
 
 #: A provider's progress message for a node that leaves the swarm. Deleting a Member resource does not always do that.
 LEAVING = "drain, leave"
-#: A provider's progress message for a node whose VM is restarted.
-POWER_CYCLE = "power cycle: drain, off, on, activate"
+#: The tags of a service's progress lines that `up` always prints. The lines may quote a container, so they are not
+#: recorded as effects: Pulumi must mask the secrets in them.
+OUTPUT, RESTARTING, UPDATE_FAILED = "| ", "restarting: ", "update failed: "
 
 
 @dataclass

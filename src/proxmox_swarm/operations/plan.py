@@ -10,9 +10,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import effects, hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.context import enter_stack
+from proxmox_swarm.plan import pinned
 from proxmox_swarm.plan.model import Plan
 from proxmox_swarm.plan.read import OPTIONS, read
 from proxmox_swarm.plan.render import NO_STATE, as_text
@@ -38,6 +39,7 @@ def preview_stack(
     *,
     say: Say,
     say_stderr: Say,
+    effects_file: str = "",
 ) -> int:
     """Preview a stack, even one without a state, and return Pulumi's exit status. ``output`` receives its output."""
     enter_stack(name)
@@ -45,7 +47,7 @@ def preview_stack(
     require_virtualenv(Path.cwd())
     require_optional(Path.cwd(), name)
     tools = use_tools(os.environ, say_stderr, to_run=name)
-    stack = Stack(name, Path.cwd(), os.environ)
+    stack = Stack(name, Path.cwd(), {**os.environ, effects.VARIABLE: effects_file})
     if not has_state(stack):
         if exclude:
             raise CommandError(f"{', '.join(exclude)} cannot be excluded: stack {name} has no nodes yet")
@@ -58,7 +60,7 @@ def preview_stack(
 
 def describe(name: str, preview: Json, state: Json) -> str:
     """Return the plan that `up` shows before it asks for confirmation."""
-    return as_text(read(name, preview, state))
+    return as_text(read(name, preview, state, find_pinned=pinned.in_swarm))
 
 
 #: The option that makes a preview refresh the state first.
@@ -68,7 +70,7 @@ REFRESH = "--refresh"
 def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
     """Build a stack's plan. ``options`` are passed to `pulumi preview`. Raises CommandError if the preview fails."""
     refresh = Refresh()
-    with tempfile.TemporaryFile() as output:
+    with tempfile.TemporaryFile() as output, tempfile.NamedTemporaryFile("r") as recorded:
         status = preview_stack(
             name,
             exclude,
@@ -77,9 +79,10 @@ def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
             None if REFRESH in options else refresh,
             say=say,
             say_stderr=say,
+            effects_file=recorded.name,
         )
         output.seek(0)
-        preview = output.read().decode()
+        preview, records = output.read().decode(), effects.records(recorded.read())
     stack = Stack(name, Path.cwd(), os.environ)
     state_exists = has_state(stack)
     state = stack.deployment() if state_exists else {}
@@ -89,9 +92,10 @@ def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
             "PULUMI_BACKEND_URL to the backend that has its state"
         )
     try:
-        found = read(name, json.loads(preview), state, refresh.renamed)
+        parsed = {**json.loads(preview), "effects": records}
     except ValueError:
         raise CommandError(f"`pulumi preview` failed on stack {name} before it planned anything", preview) from None
+    found = read(name, parsed, state, refresh.renamed, pinned.in_state if refresh.obstacle else pinned.in_swarm)
     if status != 0 and not found.refused:
         raise CommandError(f"`pulumi preview` failed on stack {name}", preview)
     if refresh.obstacle and state.get("resources"):

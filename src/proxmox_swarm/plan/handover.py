@@ -6,8 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from proxmox_swarm.plan.model import Change, Impact
-from proxmox_swarm.plan.nodes import Step
+from proxmox_swarm.plan.model import Change, Impact, Step
 from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
 
 SERVICE, NETWORK = f"{MANAGED_TYPE_PREFIX}Service", f"{MANAGED_TYPE_PREFIX}Network"

@@ -2,10 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
+from proxmox_swarm.common.effects import Effect
 from proxmox_swarm.common.effects import Impact as Impact
 from proxmox_swarm.common.fields import Field as Field
+
+
+@dataclass(frozen=True)
+class Step:
+    """One step of a preview."""
+
+    operation: str
+    kind: str
+    name: str
+    old: Mapping[str, Any]
+    new: Mapping[str, Any]
+    #: The inputs that the provider reports as changed, including those whose values Pulumi hides.
+    keys: tuple[str, ...] = ()
+    #: The old and the new replacement trigger.
+    triggers: tuple[str, str] = ("", "")
+    #: Whether an earlier run deleted the resource, and did not create its replacement.
+    unfinished: bool = False
 
 
 @dataclass(frozen=True)
@@ -17,6 +37,11 @@ class Change:
     names: tuple[str, ...]
     words: str
     fields: tuple[Field, ...] = ()
+
+    @staticmethod
+    def of(effect: Effect) -> Change:
+        """Return the change that shows an effect on a line of its own."""
+        return Change(effect.impact, effect.kind, (effect.name,) if effect.name else (), effect.text, effect.fields)
 
 
 @dataclass(frozen=True)

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
+from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.common.fields import changed
 from proxmox_swarm.components.features import BY_TYPE, FEATURES
-from proxmox_swarm.host.public_keys import PREFIX
 from proxmox_swarm.host.state import RELOADABLE
-from proxmox_swarm.plan.model import Change, Field, Impact
-from proxmox_swarm.providers.support.unreachable_actions import START_IF_OFF, START_WITH_QUORUM
+from proxmox_swarm.plan import machines
+from proxmox_swarm.plan.model import Change, Field, Impact, Step
 from proxmox_swarm.runner.resource_steps import is_existing_host
 from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, MEMBER, VM
 
@@ -31,123 +30,117 @@ DESCRIPTIONS = {
 }
 #: The display names of a node's resource types.
 PARTS = {VM: "VM", HOST_STATE: "host settings", **{kind: feature.title for kind, feature in BY_TYPE.items()}}
-#: Inputs whose update changes only Pulumi's state.
-STATE_ONLY_INPUTS = {"deleteUnreferencedDisksOnDestroy", "purgeOnDestroy"}
-#: The prefixes of the provider's messages about a node that cannot run tasks.
-UNHEALTHY_PREFIXES = (
-    "unreachable (",
-    "not_ready (",
-    "pending (",
-    "locked (",
-    "left (",
-    "removed (",
-    "rebuilt (",
-    "foreign (",
-    "error (",
-)
 #: The inputs of a Member that users declare. The other inputs are derived from other nodes.
 DECLARED = ("role", "availability", "labels", "hardware", "address")
-#: The providers' messages about a restart: a sequence of steps that starts with a drain, or an upgrade of the engine.
-_RESTART = re.compile(r"(?:^|; )drain, |^engine \S+ -> ")
-#: The step that sets ``availability: drain``. The node's tasks move, but the node does not restart.
-DRAIN = "drain"
-#: The program's warning that dockerd on an existing host is not restarted.
-_NOT_RESTARTED = re.compile(r"(\S+): docker\.daemon's .* at the next restart of dockerd\b")
-
-
-@dataclass(frozen=True)
-class Step:
-    """One step of a preview."""
-
-    operation: str
-    kind: str
-    name: str
-    old: Mapping[str, Any]
-    new: Mapping[str, Any]
-    #: The inputs that the provider reports as changed, including those whose values Pulumi hides.
-    keys: tuple[str, ...] = ()
 
 
 def of_node(
     name: str,
     steps: Sequence[Step],
-    messages: Sequence[str],
-    pinned: Sequence[str],
-    warnings: Sequence[str] = (),
+    effects: Sequence[Effect],
+    pinned: Callable[[], Sequence[str]] = tuple,
     *,
     has_quorum: bool = True,
 ) -> Change | None:
-    """Return the change to a node, or None if nothing changes.
+    """Return the change to a node, or None if nothing changes. Its impact is the worst of its steps and ``effects``.
 
-    ``messages`` are the providers' messages about the node, and ``pinned`` lists the services that can run only on it.
-    ``warnings`` are the warnings of the whole preview.
+    ``pinned`` lists the services that can run only on the node.
     """
-    operation = {(step.kind, step.name): step.operation for step in steps}
-    machine, member = operation.get((VM, name)), operation.get((MEMBER, name))
+    own = {step.kind: step for step in steps if step.name == name}
+    machine, member = own.get(VM), own.get(MEMBER)
+    effects = _current(effects, machine, member, has_quorum=has_quorum)
     fields = tuple(_fields(steps))
-    if any(words.startswith("unreachable (") for words in messages):
-        # Unread host settings have the same cause, so one message is enough.
-        messages = [words for words in messages if not words.startswith("host settings not read")]
-    if any((step.kind, step.name) == (VM, name) and "started" in step.keys for step in steps):
-        messages = [_as_start(words, has_quorum=has_quorum) for words in messages]
-    # An SSH key's comment is free text, so it must not affect the impact.
-    impact_messages = [words for words in messages if not words.startswith(PREFIX)]
-    lost = any("LOST" in words for words in impact_messages)
-    if machine == "delete":
-        disk = " and its data disk" if operation.get((VM, f"{name}-data")) == "delete" else ""
+    if machine and machine.operation == "delete":
+        disk = " and its data disk" if any(s.kind == VM and s.name != name for s in steps) else ""
         words = f"leaves the swarm; its VM{disk} {'are' if disk else 'is'} deleted, with all volumes"
-        return Change(Impact.DATA, "node", (name,), words + _pinned_note(pinned))
-    if machine == "create" and member == "create":
-        role = next(step.new.get("role") for step in steps if step.kind == MEMBER)
-        return Change(Impact.NEW, "node", (name,), f"created; joins as {role}")
-    membership = next((step for step in steps if step.kind == MEMBER), None)
-    if membership is not None and is_existing_host(membership.new or membership.old):
-        if member == "create":
-            words = f"existing host {membership.new.get('address')}; joins as {membership.new.get('role')}"
-            return Change(Impact.NEW, "node", (name,), "; ".join([words, *messages]))
-        if member == "delete":
-            words = "is drained and leaves the swarm; the host keeps its data"
-            return Change(Impact.DOWN, "node", (name,), words + _pinned_note(pinned))
-    if machine is not None and machine.endswith(("replace", "replacement", "replaced")):
-        words = "; ".join(messages) or "its machine is replaced"
-        return Change(Impact.DATA if lost else Impact.DOWN, "node", (name,), words + _pinned_note(pinned), fields)
-    restarts, details = _engine_restart(name, steps, fields, warnings)
-    details += dict.fromkeys(_features(steps))
-    details += [words for (kind, step), words in DESCRIPTIONS.items() if operation.get((kind, name)) == step]
-    words = "; ".join([*messages, *details])
-    if lost:
-        return Change(Impact.DATA, "node", (name,), words, fields)
-    if any(message.startswith(UNHEALTHY_PREFIXES) for message in messages):
-        return Change(Impact.DOWN, "node", (name,), words + _pinned_note(pinned), fields)
-    if restarts or any(_RESTART.search(message) for message in impact_messages):
-        return Change(Impact.RESTART, "node", (name,), words + _pinned_note(pinned), fields)
-    if any(DRAIN in message.split("; ") for message in impact_messages):
-        words += _pinned_note(pinned)
-    if not words and not fields:
-        words = "; ".join(_updates(steps))
-    return Change(Impact.CHANGE, "node", (name,), words or "changed in place", fields) if words or fields else None
+        effects, fields = [Effect("node", name, Impact.DATA, words)], ()
+    elif member and member.operation == "delete" and is_existing_host(member.old):
+        effects = [Effect("node", name, Impact.DOWN, "is drained and leaves the swarm; the host keeps its data")]
+    elif machine and machine.operation == "replace":
+        if not _about(effects, Topic.REBUILD):
+            effects.insert(0, Effect("node", name, Impact.DOWN, f"rebuilt because {machines.rebuild_reason(machine)}"))
+    elif member and member.operation == "create":
+        return _joining(member, machine, effects)
+    else:
+        if machine and machine.operation == "create" and not _about(effects, Topic.REBUILD):
+            effects = [effect for effect in effects if effect.topic is not Topic.UNREACHABLE]
+            effects.insert(0, Effect("node", name, Impact.DOWN, "rebuilt because its VM no longer exists"))
+        if not _about(effects, Topic.NO_RESTART):
+            effects += _engine_restart(name, steps, fields)
+        details = [*dict.fromkeys(_features(steps))]
+        details += [text for (kind, op), text in DESCRIPTIONS.items() if kind in own and own[kind].operation == op]
+        if not effects and not details and not fields:
+            details += _updates(steps)
+        effects += [Effect("node", name, Impact.CHANGE, text) for text in details]
+        shown = {field.path for field in fields}
+        updated = (step for step in steps if (step.kind, step.operation) == (VM, "update"))
+        fields += tuple(field for step in updated for field in machines.fields_of(step, name, shown))
+    if not effects and not fields:
+        return None
+    change = _combined(name, effects, fields)
+    if (change.impact <= Impact.RESTART or _about(effects, Topic.DRAIN)) and (services := pinned()):
+        note = f"Services that are down meanwhile, because they can run only here: {', '.join(services)}"
+        return replace(change, words=f"{change.words}. {note}")
+    return change
 
 
-def _as_start(message: str, *, has_quorum: bool) -> str:
-    """Rewrite the message about an unreachable node whose VM is powered off, if ``up`` can start that VM."""
-    for action in (START_IF_OFF, START_WITH_QUORUM) if has_quorum else (START_IF_OFF,):
-        _, found, later_steps = message.partition(action)
-        if found:
-            return f"its VM is powered off, and is started{later_steps}"
-    return message
+def _about(effects: Iterable[Effect], topic: Topic) -> list[Effect]:
+    return [effect for effect in effects if effect.topic is topic]
 
 
-def _engine_restart(
-    name: str, steps: Sequence[Step], fields: Sequence[Field], warnings: Sequence[str]
-) -> tuple[bool, list[str]]:
-    """Return whether a change of daemon.json restarts the node's engine, and the text that describes the restart."""
+def _combined(name: str, effects: Sequence[Effect], fields: Sequence[Field] = ()) -> Change:
+    return Change(
+        min((effect.impact for effect in effects), default=Impact.CHANGE),
+        "node",
+        (name,),
+        "; ".join(dict.fromkeys(effect.text for effect in effects)) or "changed in place",
+        tuple(dict.fromkeys([*fields, *(field for effect in effects for field in effect.fields)])),
+    )
+
+
+def _current(effects: Sequence[Effect], machine: Step | None, member: Step | None, *, has_quorum: bool) -> list[Effect]:
+    """Return the effects without those that another effect or a step explains."""
+    outdated = {Topic.UNREAD} if _about(effects, Topic.UNREACHABLE) else set()
+    if _about(effects, Topic.REKEYED) or (machine and machine.operation == "replace"):
+        outdated |= {Topic.UNREAD, Topic.UNREACHABLE}
+    if not member or member.operation != "create":
+        outdated.add(Topic.TAKEOVER)
+    found = [effect for effect in effects if effect.topic not in outdated]
+    # With several managers, `up` reads the swarm before it starts a VM, and fails there without a quorum.
+    if machine and member and "started" in machine.keys and (has_quorum or len(member.new.get("managers", ())) == 1):
+        started = Effect("node", machine.name, Impact.CHANGE, "its VM is powered off, and is started")
+        return [started if effect.topic is Topic.UNREACHABLE else effect for effect in found]
+    return found
+
+
+def _joining(member: Step, machine: Step | None, effects: Sequence[Effect]) -> Change:
+    """Return the change to a node whose membership is not in the state."""
+    taken = _about(effects, Topic.TAKEOVER)
+    others = [effect for effect in effects if effect not in taken]
+    impact, joins = Impact.NEW, f"joins as {member.new.get('role')}"
+    if is_existing_host(member.new):
+        words = [f"existing host {member.new.get('address')}", *([] if taken else [joins])]
+    elif machine and member.new.get("adopted"):
+        impact = Impact.CHANGE
+        words = [f"taken over with its existing VM {machine.new.get('vmId')}", f"{joins} unless it is in the swarm"]
+        words = [f"its existing VM {machine.new.get('vmId')} is imported"] if taken else words
+    elif machine and machine.operation == "create":
+        words, others = ["created", joins], [effect for effect in others if effect.impact < Impact.CHANGE]
+    else:
+        words = [] if taken else [joins]
+    # What a new node gets, such as SSH keys and a firewall, is not a change in place.
+    others = [replace(effect, impact=impact) if effect.impact is Impact.CHANGE else effect for effect in others]
+    return _combined(member.name, [*taken, *(Effect("node", member.name, impact, text) for text in words), *others])
+
+
+def _engine_restart(name: str, steps: Sequence[Step], fields: Sequence[Field]) -> list[Effect]:
+    """Return the restart of the node's engine, if a change of daemon.json needs one."""
     if all(key in RELOADABLE for key in _daemon(fields)):
-        return False, []
-    if any((found := _NOT_RESTARTED.match(warning)) and found[1] == name for warning in warnings):
-        return False, ["daemon.json changes, and its engine is not restarted"]
+        return []
+    words = "its engine and all its containers restart, in rolling order"
     if any(is_existing_host(step.new) for step in steps):  # the preview may have been unable to check the host
-        return True, ["its engine restarts in rolling order, unless the host runs containers outside the swarm"]
-    return True, ["its engine and all its containers restart, in rolling order"]
+        words = "its engine restarts in rolling order, unless the host runs containers outside the swarm"
+    return [Effect("node", name, Impact.RESTART, words)]
 
 
 def _features(steps: Sequence[Step]) -> Iterable[str]:
@@ -161,7 +154,7 @@ def _features(steps: Sequence[Step]) -> Iterable[str]:
 def _updates(steps: Iterable[Step]) -> Iterable[str]:
     """Yield a generic description of each update, with the names of the changed inputs."""
     for step in sorted(steps, key=lambda step: (step.kind, step.name)):
-        keys = sorted({*step.keys} - STATE_ONLY_INPUTS)
+        keys = sorted({*step.keys} - machines.STATE_ONLY_INPUTS)
         if step.operation == "update" and step.kind in PARTS and keys:
             yield f"{PARTS[step.kind]} will be updated ({', '.join(keys)})"
 
@@ -172,11 +165,6 @@ def _fields(steps: Iterable[Step]) -> Iterable[Field]:
             continue
         if step.kind == MEMBER:
             yield from (f for f in changed(step.old, step.new) if f.path.partition(".")[0] in DECLARED)
-        elif step.kind == VM:
-            if step.new.get("startup"):
-                yield from changed(_startup(step.old), _startup(step.new))
-            if "usbs" in step.keys:
-                yield from changed(_usb(step.old), _usb(step.new))
         elif feature := BY_TYPE.get(step.kind):
             shown = (f for f in changed(step.old, step.new) if f.path.startswith(feature.shown))
             yield from (replace(f, path=feature.shown_as.format_map(step.new) + f.path) for f in shown)
@@ -191,21 +179,6 @@ def _disk(host: Mapping[str, Any]) -> dict[str, Any]:
     return {"data": disk.get("size"), "dataMount": disk.get("mount")}
 
 
-def _startup(machine: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a VM's startup options under their settings keys. The provider uses -1 for an option that is not set."""
-    found, names = machine.get("startup") or {}, {"order": "order", "upDelay": "up", "downDelay": "down"}
-    return {"startup": {key: found[option] for option, key in names.items() if found.get(option, -1) != -1}}
-
-
-def _usb(machine: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a VM's USB devices by mapping name. A device that was added manually is listed by its address."""
-    return {"usb": [device.get("mapping") or device.get("host") for device in machine.get("usbs") or []]}
-
-
 def _daemon(fields: Iterable[Field]) -> Iterable[str]:
     """Return the keys of daemon.json that change."""
     return [field.path.split(".")[1] for field in fields if field.path.startswith("daemon.")]
-
-
-def _pinned_note(pinned: Sequence[str]) -> str:
-    return f". Services that are down meanwhile, because they can run only here: {', '.join(pinned)}" if pinned else ""

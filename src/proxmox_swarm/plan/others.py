@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.common.fields import changed
-from proxmox_swarm.plan.model import Change, Impact
-from proxmox_swarm.plan.nodes import Step
+from proxmox_swarm.plan.model import Change, Impact, Step
 from proxmox_swarm.runner.state import CLUSTER, MANAGED_TYPE_PREFIX, PROXMOX
 
 #: The display name of each swarm-wide resource type, and its inputs that users declare.
@@ -24,16 +24,24 @@ VOLUMES = {
 #: The impact and description of each operation on any other resource.
 OPERATIONS = {
     "create": (Impact.NEW, "created"),
+    "import": (Impact.CHANGE, "taken over"),
     "delete": (Impact.DOWN, "removed"),
     "update": (Impact.CHANGE, "changed in place"),
 }
 
 
-def of_others(steps: Sequence[Step]) -> Iterator[Change]:
-    """Yield the changes for the steps that affect neither a node nor a service."""
+def of_others(steps: Sequence[Step], effects: Sequence[Effect] = (), *, imports: bool = False) -> Iterator[Change]:
+    """Yield the changes for the steps that affect neither a node nor a service.
+
+    ``imports`` is true if a manager's VM is imported.
+    """
     for step in steps:
         if step.kind == CLUSTER:
-            if step.operation in OPERATIONS and step.operation != "update":
+            if step.operation == "create" and (taken := _takeovers(effects, "swarm")):
+                yield from taken
+            elif step.operation == "create" and imports:
+                yield Change(Impact.CHANGE, "swarm", (), "taken over if its managers are in one; otherwise created")
+            elif step.operation in OPERATIONS and step.operation != "update":
                 impact, words = OPERATIONS[step.operation]
                 yield Change(impact, "swarm", (), words)
         elif step.kind == VOLUME:
@@ -45,7 +53,13 @@ def of_others(steps: Sequence[Step]) -> Iterator[Change]:
             fields = tuple(f for f in changed(step.old, step.new) if f.path.partition(".")[0] in declared)
             if step.operation == "update" and fields:
                 yield Change(Impact.CHANGE, name, (), "changed in place", fields)
+            elif step.operation == "create":
+                yield from _takeovers(effects, name)
         elif not step.kind.startswith((MANAGED_TYPE_PREFIX, PROXMOX, "pulumi:")):
             impact, words = OPERATIONS.get(step.operation, (Impact.DOWN, "recreated"))
             fields = tuple(changed(step.old, step.new)) if step.operation == "update" else ()
             yield Change(impact, step.kind, (step.name,), words, fields)
+
+
+def _takeovers(effects: Sequence[Effect], kind: str) -> list[Change]:
+    return [Change.of(effect) for effect in effects if (effect.kind, effect.topic) == (kind, Topic.TAKEOVER)]

@@ -1,19 +1,22 @@
-"""Build a plan from the output of ``pulumi preview --json``."""
+"""Build a plan from the output of ``pulumi preview --json``, with the recorded effects under the key ``effects``."""
 
 from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
 
+from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.plan.handover import with_handovers
-from proxmox_swarm.plan.model import Change, Impact, Plan
-from proxmox_swarm.plan.nodes import Step, of_node
+from proxmox_swarm.plan.model import Change, Impact, Plan, Step
+from proxmox_swarm.plan.nodes import of_node
 from proxmox_swarm.plan.others import of_others
-from proxmox_swarm.plan.services import of_services, pinned
-from proxmox_swarm.plan.volumes import is_notice, of_volumes
+from proxmox_swarm.plan.pinned import Pinned, in_state
+from proxmox_swarm.plan.services import of_services
+from proxmox_swarm.plan.volumes import of_removed_stacks
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise
 from proxmox_swarm.runner.state import (
     CLUSTER,
@@ -44,49 +47,83 @@ _EXCEPTION = re.compile(r"[\w.]*(Error|Exception)")
 SWARM = "swarm"
 MANAGER = "manager"
 #: The order of the kinds within one impact. Other kinds follow alphabetically.
-KIND_ORDER = ("node", SWARM, "service", "volume", "network", "secret", "config")
+KIND_ORDER = ("node", SWARM, "service", "volume", "path", "network", "secret", "config")
 
 
-def read(stack: str, preview: Json, state: Json, renamed: Mapping[str, str] | None = None) -> Plan:
-    """Build the plan of a stack. ``renamed`` maps the old names of nodes, which ``state`` still has, to the new names."""
+def read(
+    stack: str,
+    preview: Json,
+    state: Json,
+    renamed: Mapping[str, str] | None = None,
+    find_pinned: Callable[[Json], Pinned] = in_state,
+) -> Plan:
+    """Build the plan of a stack. ``renamed`` maps the old names of nodes, which ``state`` still has, to the new names.
+
+    ``find_pinned`` is called with the state, and only if a node goes out of service.
+    """
     listed = list(_changing(preview.get("steps") or []))
-    by_node: dict[str, list[Step]] = defaultdict(list)
+    by_node, others = _steps(listed, state)
+    effects = list(dict.fromkeys(Effect.of(found) for found in preview.get("effects") or []))
+    messages, refused, warnings = _diagnostics(preview, {str(effect) for effect in effects})
+    effects = [effect for effect in effects if effect.topic is not Topic.SKIPPED]
+    for name, lines in messages.items():  # a message that is not an effect never raises an impact
+        subject = ("node", name) if name in by_node else (SWARM, "") if name == SWARM else ("note", name)
+        effects += [Effect(*subject, Impact.CHANGE, line) for line in lines]
+    former = {node: before for before, node in (renamed or {}).items()}
+    for node, before in former.items():
+        # A refresh finds the old host name, and reports it as drift.
+        kept = [effect for effect in effects if (effect.name, effect.topic) != (node, Topic.DRIFT)]
+        words = f"renamed from {before}; keeps its machine, data disk and volumes"
+        effects = [Effect("node", node, Impact.CHANGE, words), *kept]
+    olds = (entry.get("oldState") or {} for entry in listed)
+    has_quorum = not any(
+        old.get("type") == CLUSTER and (old.get("outputs") or {}).get("verdict") == "unreachable" for old in olds
+    )
+    pinned = cache(partial(find_pinned, state))
+
+    def pinned_to(node: str) -> Sequence[str]:
+        return pinned().get(former.get(node, node), ())
+
+    of_nodes = [e for e in effects if e.kind == "node" and e.name in by_node and e.topic is not Topic.UPDATE]
+    changes = [
+        of_node(node, steps, [e for e in of_nodes if e.name == node], partial(pinned_to, node), has_quorum=has_quorum)
+        for node, steps in by_node.items()
+    ]
+    members = [step for steps in by_node.values() for step in steps if step.kind == MEMBER]
+    imports = any(m.new.get("adopted") and m.new.get("proxmox") and m.new["role"] == MANAGER for m in members)
+    changes += [*of_others(others, effects, imports=imports), *with_handovers(of_services(others, effects), others)]
+    changes += [Change.of(e) for e in effects if e not in of_nodes and e.topic is not Topic.TAKEOVER]
+    changes += _managers(state, members, renamed or {})
+    changes += _protection(preview.get("steps") or [])
+    changes += of_removed_stacks(listed, state)
+    return Plan(stack, tuple(_grouped(dict.fromkeys(filter(None, changes)))), refused, warnings)
+
+
+def _steps(listed: Iterable[Json], state: Json) -> tuple[dict[str, list[Step]], list[Step]]:
+    """Return the steps of each node, and the other steps."""
+    by_node: dict[str, list[Step]] = {}
     others: list[Step] = []
+    unfinished = {resource["urn"] for resource in resources_of(state) if resource.get("pendingReplacement")}
     for entry in listed:
         resource = entry.get("newState") or entry["oldState"]
         if not resource.get("custom"):
             continue
         old, new = (entry.get(side) or {} for side in ("oldState", "newState"))
-        inputs = (old.get("inputs") or {}, new.get("inputs") or {})
-        step = Step(entry["op"], resource["type"], name_of(resource), *inputs, tuple(entry.get("diffReasons") or ()))
-        node = node_of(resource)
-        if node is not None:
-            by_node[node].append(step)
-        elif not _records_login(step):
+        step = Step(
+            entry["op"],
+            resource["type"],
+            name_of(resource),
+            old.get("inputs") or {},
+            new.get("inputs") or {},
+            keys=tuple(entry.get("diffReasons") or ()),
+            triggers=(str(old.get("replacementTrigger") or ""), str(new.get("replacementTrigger") or "")),
+            unfinished=resource["urn"] in unfinished,
+        )
+        if (node := node_of(resource)) is not None:
+            by_node.setdefault(node, []).append(step)
+        elif not _records_login(step) or old.get("initErrors"):
             others.append(step)
-    messages, refused, warnings = _diagnostics(preview)
-    for before, node in (renamed or {}).items():
-        # A refresh finds the old host name, and reports it as drift.
-        other_messages = [words for words in messages[node] if f"host name {before}," not in words]
-        messages[node] = [f"renamed from {before}; keeps its machine, data disk and volumes", *other_messages]
-    pinned_to = pinned(state)
-    olds = (entry.get("oldState") or {} for entry in listed)
-    has_quorum = not any(
-        old.get("type") == CLUSTER and (old.get("outputs") or {}).get("verdict") == "unreachable" for old in olds
-    )
-    changes = [
-        of_node(node, steps, messages.pop(node, ()), pinned_to(node), warnings, has_quorum=has_quorum)
-        for node, steps in by_node.items()
-    ]
-    changes += [Change(Impact.CHANGE, SWARM, (), words) for words in messages.pop(SWARM, ())]
-    members = [step for steps in by_node.values() for step in steps if step.kind == MEMBER]
-    changes += _managers(state, members, renamed or {})
-    changes += [*of_others(others), *with_handovers(of_services(others), others)]
-    changes += _protection(preview.get("steps") or [])
-    changes += of_volumes({**preview, "steps": listed}, state)
-    warnings = tuple(warning for warning in warnings if not is_notice(warning))
-    changes += [Change(Impact.CHANGE, "note", (name,), words) for name, lines in messages.items() for words in lines]
-    return Plan(stack, tuple(_grouped(change for change in changes if change is not None)), refused, warnings)
+    return by_node, others
 
 
 def _records_login(step: Step) -> bool:
@@ -145,8 +182,13 @@ def _managers(state: Json, members: Iterable[Step], renamed: Mapping[str, str]) 
         yield Change(Impact.CHANGE, SWARM, (), words)
 
 
-def _diagnostics(preview: Json) -> tuple[dict[str, list[str]], tuple[str, ...], tuple[str, ...]]:
-    """Return the providers' messages by resource name, the errors that would stop `up`, and the warnings."""
+def _diagnostics(
+    preview: Json, announced: Collection[str]
+) -> tuple[dict[str, list[str]], tuple[str, ...], tuple[str, ...]]:
+    """Return the providers' messages by resource name, the errors that would stop `up`, and the warnings.
+
+    ``announced`` has the sentences of the effects, which are left out.
+    """
     messages: dict[str, list[str]] = defaultdict(list)
     refused, warnings = [], []
     for entry in preview.get("diagnostics") or []:
@@ -157,9 +199,11 @@ def _diagnostics(preview: Json) -> tuple[dict[str, list[str]], tuple[str, ...], 
                 text = text.partition(PROBLEM)[2] or text
                 refused += [text] if "urn" in entry else _reasons(text)
         elif entry["severity"] == "warning":
-            warnings.append(text.removeprefix("warning: "))
+            warnings += {text.removeprefix("warning: ")}.difference(announced)
         elif entry["severity"] == "info#err":
             for line in text.splitlines():
+                if line.removeprefix("warning: ") in announced:
+                    continue
                 name, colon, words = line.partition(": ")
                 if colon and _EXCEPTION.fullmatch(name):  # the last line of a traceback from a thread
                     warnings.append(line)

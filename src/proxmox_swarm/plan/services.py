@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from proxmox_swarm.common.fields import KNOWN_AFTER_UP, changed
-from proxmox_swarm.plan.model import Change, Field, Impact
-from proxmox_swarm.plan.nodes import Step
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, MEMBER, Json, name_of, resources_of
+from proxmox_swarm.common.effects import Effect, Topic
+from proxmox_swarm.common.fields import HIDDEN, KNOWN_AFTER_UP, changed
+from proxmox_swarm.plan.model import Change, Field, Impact, Step
+from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, Json, name_of, resources_of
 from proxmox_swarm.swarm.services.labels import has_external_replicas
 
 SERVICE, NETWORK = f"{MANAGED_TYPE_PREFIX}Service", f"{MANAGED_TYPE_PREFIX}Network"
 OBJECT_KINDS = {f"{MANAGED_TYPE_PREFIX}Secret": "secret", f"{MANAGED_TYPE_PREFIX}Config": "config", NETWORK: "network"}
 #: Inputs that control how the provider reaches and manages a service. They are not part of the service's spec.
-PLUMBING_INPUTS = {"cluster_id", "managers", "nodes", "network_ids", "timeout", "volumes", "predecessors"}
+PLUMBING_INPUTS = {
+    "cluster_id",
+    "managers",
+    "nodes",
+    "network_ids",
+    "timeout",
+    "volumes",
+    "predecessors",
+    "data",
+    "homes",
+}
 #: Inputs that can change without restarting tasks.
 NO_RESTART_INPUTS = {
     "replicas",
@@ -25,23 +35,26 @@ NO_RESTART_INPUTS = {
     "preferences",
     "max_replicas_per_node",
 }
-#: Pulumi's placeholder for a secret value.
-HIDDEN = "[secret]"
-HOSTNAME = "node.hostname=="
 
 
-def of_services(steps: Sequence[Step]) -> Iterator[Change]:
+def of_services(steps: Sequence[Step], effects: Sequence[Effect] = ()) -> Iterator[Change]:
     """Yield the changes to services, secrets, configs and networks, in the order of the preview."""
     for step in steps:
-        if step.kind == SERVICE:
-            if change := _service(step):
+        kind = "service" if step.kind == SERVICE else OBJECT_KINDS.get(step.kind)
+        if kind is None:
+            continue
+        name = step.new.get("name") or step.new.get(f"{kind}_name") or step.name
+        own = {effect.topic: effect for effect in effects if (effect.kind, effect.name) == (kind, name)}
+        if step.operation == "create" and (taken := own.get(Topic.TAKEOVER)):
+            secret = {key for key, value in step.new.items() if HIDDEN in str(value)}
+            fields = tuple(f.hidden() if f.path.partition(".")[0] in secret else f for f in taken.fields)
+            yield Change(taken.impact, kind, (step.name,), taken.text, fields)
+        elif step.kind == SERVICE:
+            if change := _service(step, is_explained=Topic.UPDATE in own):
                 yield change
-        elif step.kind in OBJECT_KINDS:
-            kind = OBJECT_KINDS[step.kind]
+        else:
             listed = changed(_with_subnets_listed(step.old), _with_subnets_listed(step.new))
-            fields = tuple(
-                f for f in listed if f.path.partition(".")[0] not in {*PLUMBING_INPUTS, "value", "data", "version"}
-            )
+            fields = tuple(f for f in listed if f.path.partition(".")[0] not in {*PLUMBING_INPUTS, "value", "version"})
             if step.operation == "create":
                 yield Change(Impact.NEW, kind, (step.name,), "created")
             elif step.operation == "delete":
@@ -51,21 +64,6 @@ def of_services(steps: Sequence[Step]) -> Iterator[Change]:
                 yield Change(Impact.DOWN, kind, (step.name,), words, fields)
             else:
                 yield Change(Impact.CHANGE, kind, (step.name,), "gets a new value", fields)
-
-
-def pinned(state: Json) -> Callable[[str], list[str]]:
-    """Return a function that lists the services that a hostname constraint pins to a given node."""
-    found: dict[str, list[str]] = {}
-    for resource in resources_of(state):
-        if resource["type"] == SERVICE:
-            for constraint in _texts(resource["inputs"].get("constraints")):
-                compact = constraint.replace(" ", "")
-                if compact.startswith(HOSTNAME):
-                    found.setdefault(compact.removeprefix(HOSTNAME).lower(), []).append(name_of(resource))
-    imported_names = {
-        name_of(r): (r.get("outputs") or {}).get("imported_as") for r in resources_of(state) if r["type"] == MEMBER
-    }
-    return lambda node: sorted(found.get((imported_names.get(node) or node).lower(), []))
 
 
 def unfinished_update_warnings(state: Json) -> Iterator[str]:
@@ -84,7 +82,7 @@ def _with_subnets_listed(inputs: Mapping[str, Any]) -> Mapping[str, Any]:
     return {**inputs, "subnets": ", ".join(listed) or None}
 
 
-def _service(step: Step) -> Change | None:
+def _service(step: Step, *, is_explained: bool) -> Change | None:
     fields = tuple(f for f in changed(step.old, step.new) if f.path.partition(".")[0] not in PLUMBING_INPUTS)
     subject = ("service", (step.name,))
     if step.operation == "create":
@@ -96,6 +94,8 @@ def _service(step: Step) -> Change | None:
     shown = {field.path.partition(".")[0] for field in fields}
     # Pulumi shows the same placeholder for the old and the new secret. Other keys without a visible change are ignored.
     hidden = {key for key in {*step.keys} - PLUMBING_INPUTS - shown if HIDDEN in str(step.new.get(key))}
+    if is_explained and not shown | hidden:
+        return None
     if str(step.new.get("mode")).endswith("-job"):
         if (shown | hidden) - {"auth"}:
             return Change(Impact.RESTART, *subject, "the job runs again", fields)
@@ -129,7 +129,3 @@ def _restart(name: str, service: Mapping[str, Any], reason: str, fields: tuple[F
     elif all_at_once:
         words += "; down for as long as it takes to stop and start"
     return Change(Impact.RESTART, "service", (name,), words, fields)
-
-
-def _texts(value: Any) -> list[str]:
-    return [str(entry) for entry in value] if isinstance(value, list) else []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 import subprocess
 import sys
@@ -12,11 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Protocol
 
-from proxmox_swarm.common import interrupts
+from proxmox_swarm.common import effects, interrupts
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.runner import sessions, temp_folder
 from proxmox_swarm.runner.lock import locked_error, locks_in
 from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.state import Json
 
 POLL_INTERVAL = 0.1
 
@@ -25,16 +27,17 @@ class Listener(Protocol):
     """Receives the events of an operation while it runs."""
 
     def feed(self, line: bytes) -> None:
-        """Process one line of the event log."""
+        """Process one line of the event log. A recorded effect arrives as an event with the key ``effect``."""
 
 
 @dataclass(frozen=True)
 class PulumiResult:
-    """The result of a Pulumi run: exit status, all output, and standard output alone."""
+    """The result of a Pulumi run: exit status, all output, standard output alone, and the recorded effects."""
 
     code: int
     output: str
     stdout: str = ""
+    effects: Sequence[Json] = ()
 
 
 def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> PulumiResult:
@@ -44,12 +47,19 @@ def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> 
     """
     with temp_folder.run_temp_folder(record) as folder:
         events, output, errors = folder / "events", folder / "output", folder / "errors"
+        recorded = folder / "effects"
         events.touch()
+        recorded.touch(mode=0o600)
         environment = {**stack.environment, "PULUMI_DEBUG_COMMANDS": "1"}  # enables --event-log
-        environment["TMPDIR"] = str(folder)
+        environment |= {"TMPDIR": str(folder), effects.VARIABLE: str(recorded)}
         command = stack.command(*args, "--event-log", str(events))
-        with output.open("wb") as stdout, errors.open("wb") as stderr, events.open("rb") as file:
-            log = _EventLog(file, listener)
+        with (
+            output.open("wb") as stdout,
+            errors.open("wb") as stderr,
+            events.open("rb") as file,
+            recorded.open("rb") as records,
+        ):
+            log = _EventLog(file, records, listener)
             try:
                 with sessions.session(record, command, stack, env=environment, stdout=stdout, stderr=stderr) as process:
                     interrupted = _follow(process, log, is_preview=args[0] == "preview" or "--preview-only" in args)
@@ -57,7 +67,7 @@ def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> 
                 log.read()  # steps that ended while Pulumi was being stopped
                 raise
         printed = output.read_text(errors="replace")
-        result = PulumiResult(process.returncode, printed + errors.read_text(errors="replace"), printed)
+        result = PulumiResult(process.returncode, printed + errors.read_text(errors="replace"), printed, log.effects)
     if interrupted:
         raise KeyboardInterrupt
     if result.code != 0 and (locks := locks_in(result.output)):  # another run took the lock after our check
@@ -66,16 +76,26 @@ def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> 
 
 
 class _EventLog:
-    """A reader that passes the complete lines of a growing file to a listener."""
+    """A reader that passes the complete lines of two growing files to a listener: Pulumi's events, and the effects."""
 
-    def __init__(self, file: IO[bytes], listener: Listener) -> None:
-        self._file, self._listener, self._rest = file, listener, b""
+    def __init__(self, events: IO[bytes], records: IO[bytes], listener: Listener) -> None:
+        self._events, self._records, self._listener = events, records, listener
+        self._rest = {events: b"", records: b""}
+        self.effects: list[Json] = []
 
     def read(self) -> None:
         with interrupts.deferred():  # an interrupt here would lose events
-            *lines, self._rest = (self._rest + self._file.read()).split(b"\n")
-            for line in lines:
+            # An effect is recorded before it is printed. In this order, the listener also gets the record first.
+            events = self._new_lines(self._events)
+            for line in self._new_lines(self._records):
+                self.effects.append(json.loads(line))
+                self._listener.feed(b'{"effect": %b}' % line)
+            for line in events:
                 self._listener.feed(line)
+
+    def _new_lines(self, file: IO[bytes]) -> list[bytes]:
+        *lines, self._rest[file] = (self._rest[file] + file.read()).split(b"\n")
+        return lines
 
     def follow(self, process: subprocess.Popen[bytes]) -> None:
         while process.poll() is None:

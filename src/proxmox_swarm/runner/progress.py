@@ -9,10 +9,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from proxmox_swarm.common.steps import POWER_CYCLE, printable
+from proxmox_swarm.common.effects import Effect, Impact, Topic
+from proxmox_swarm.common.steps import OUTPUT, RESTARTING, UPDATE_FAILED, printable
 from proxmox_swarm.common.steps import progress_line as progress_line
-from proxmox_swarm.host.presence import SKIPPED
-from proxmox_swarm.host.public_keys import ADDED, KEPT, REVOKED
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise, reason
 from proxmox_swarm.runner.machines import advice
 from proxmox_swarm.runner.resource_steps import ResourceSteps
@@ -31,8 +30,8 @@ UNFINISHED = {"delete", "delete-replaced", "discard", "replace"}
 #: The subjects of provider messages that are printed as progress lines: the swarm as a whole, and hook output.
 SHOWN = ("swarm", "hook")
 WARNING = "warning: "
-#: The prefixes of provider messages that are always printed: container output, warnings, restarts and rollbacks.
-NOTABLE = ("| ", WARNING, "restarting: ", "update failed: ")
+#: The tags of provider messages that are always printed: container output, warnings, restarts and rollbacks.
+NOTABLE = (OUTPUT, WARNING, RESTARTING, UPDATE_FAILED)
 ALL_NEW = {"machines": "booted", "workers": "joined, labeled, active"}
 #: Replaces "booted" for an existing host.
 PREPARED = "prepared"
@@ -68,6 +67,8 @@ class Progress:
     _outcomes: dict[str, str] = field(default_factory=dict)
     #: the start and end times of the steps that change a resource, by its type and name
     _times: dict[tuple[str, str], list[float]] = field(default_factory=dict)
+    #: the sentences of the effects that are printed from their records
+    _announced: set[str] = field(default_factory=set)
     _restarted: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
@@ -93,6 +94,18 @@ class Progress:
             self.failed[failure["metadata"]["urn"].rpartition("::")[2]] = failure["metadata"]["op"]
         elif diagnostic := event.get("diagnosticEvent"):
             self._diagnostic(diagnostic)
+        elif found := event.get("effect"):
+            self._effect(Effect.of(found))
+
+    def _effect(self, effect: Effect) -> None:
+        if effect.topic is Topic.SKIPPED:
+            self._skip(effect.name)
+        elif effect.topic is Topic.RESTARTED:
+            self._restarted.add(effect.name)
+        elif effect.impact is Impact.DATA or effect.topic in (Topic.TAKEOVER, Topic.NOTABLE):
+            self._announced.add(str(effect))
+            if self._is_new(str(effect)):
+                self._say(f"{WARNING if effect.impact is Impact.DATA else ''}{effect}")
 
     def _say(self, text: str) -> None:
         self.say(printable(text))
@@ -111,9 +124,10 @@ class Progress:
         if not kind.startswith(DYNAMIC) or operation in UNFINISHED:
             return
         if kind == DYNAMIC + SERVICE:
-            written = ((metadata.get("new") or {}).get("outputs") or {}).get("written")
-            deployed = written.get("deployed") if isinstance(written, Mapping) else None
-            self._outcomes[name] = (deployed or {}).get("outcome") or "running"
+            old, new = (_deployment(metadata.get(side)) for side in ("old", "new"))
+            if operation == "update" and new is not None and new == old:
+                return  # the step deployed nothing, so the recorded outcome is that of an earlier run
+            self._outcomes[name] = (new or {}).get("outcome") or "applied"
         self._done.setdefault(kind.removeprefix(DYNAMIC), {})[name] = operation
         while self._waiting and self._report_next_group():
             self._waiting.pop(0)
@@ -168,18 +182,16 @@ class Progress:
     def _diagnostic(self, diagnostic: Mapping[str, Any]) -> None:
         severity = diagnostic.get("severity")
         text = reason(COLOUR.sub("", diagnostic["message"]))
+        if text.removeprefix(WARNING) in self._announced:
+            return
         subject, _, detail = text.partition(": ")
         if severity in {"info", "info#err"} and subject in SHOWN:
             self._say(progress_line(subject, detail, time.monotonic() - self.started))
-        elif severity in {"info", "info#err"} and detail.startswith((ADDED, REVOKED, KEPT, *NOTABLE)):
+        elif severity in {"info", "info#err"} and detail.startswith(NOTABLE):
             if not detail.startswith(WARNING) or self._is_new(text):
                 self._say(text)
         elif severity in {"info", "info#err"} and detail:
             self._steps.note(subject, detail)
-            if detail == POWER_CYCLE:
-                self._restarted.add(subject)
-        if severity == "warning" and text.startswith(SKIPPED):
-            self._skip(text.removeprefix(SKIPPED).partition(". ")[0].split(", "))
         if severity == "error" and not is_noise(text):
             self.failed_urns.add(diagnostic.get("urn", ""))
         if severity not in {"error", "warning"} or text in self.errors or is_noise(text):
@@ -197,12 +209,18 @@ class Progress:
             self._advised.append(hint)
             self._say(f"→ {hint}")
 
-    def _skip(self, offline: list[str]) -> None:
-        """Stop waiting for offline workers. A worker that was never online has no steps, and would block its line."""
-        self._waiting = [(phase, kind, [n for n in names if n not in offline]) for phase, kind, names in self._waiting]
+    def _skip(self, offline: str) -> None:
+        """Stop waiting for an offline worker. A worker that was never online has no steps, and would block its line."""
+        self._waiting = [(phase, kind, [n for n in names if n != offline]) for phase, kind, names in self._waiting]
 
     def _is_new(self, warning: str) -> bool:
         """Record a warning and return whether it is new. The program repeats warnings in the preview and each run."""
         new = warning not in self.warned
         self.warned.add(warning)
         return new
+
+
+def _deployment(service: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
+    """Return what a service's outputs record about its last deployment, or None if Pulumi hides it."""
+    written = ((service or {}).get("outputs") or {}).get("written")
+    return written.get("deployed") if isinstance(written, Mapping) else None

@@ -6,7 +6,8 @@ from dataclasses import replace
 from proxmox_swarm.components.machines.kinds import declared_nodes
 from proxmox_swarm.compose.capacity.constraints import explain_no_match, matching_nodes
 from proxmox_swarm.compose.volume_changes import EMPTY, LEFT, Declaration, StackVolumes, notices
-from proxmox_swarm.plan.services import SERVICE, pinned
+from proxmox_swarm.plan.pinned import in_state
+from proxmox_swarm.plan.services import SERVICE
 from proxmox_swarm.runner.state import MEMBER
 from tests.unit.settings.test_existing_hosts import host, only_hosts
 
@@ -40,9 +41,10 @@ def test_a_volume_template_is_filled_with_the_host_name():
 def test_the_plan_finds_the_services_that_are_pinned_to_a_host():
     resources = [
         {"type": MEMBER, "urn": "::ida", "outputs": {"imported_as": "RaspberryPi"}},
+        {"type": MEMBER, "urn": "::otto", "outputs": {}},
         {"type": SERVICE, "urn": "::camera", "inputs": {"constraints": ["node.hostname == raspberrypi"]}},
     ]
-    assert pinned({"resources": resources})("ida") == ["camera"]
+    assert in_state({"resources": resources}) == {"ida": ["camera"]}
 
 
 def volume_notices(before, after):

@@ -18,6 +18,8 @@ from typing import Any
 import yaml
 
 from proxmox_swarm import toolchain
+from proxmox_swarm.common import effects
+from proxmox_swarm.runner.state import VM
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[2]
@@ -90,9 +92,11 @@ def record() -> dict[str, Any]:
         tools = toolchain.ensure(print)
         tools.link_plugins(Path(name) / "home")
         (Path(name) / "state").mkdir()
+        records = Path(name) / "effects"
         environment = {
             **os.environ,
             **tools.env(),
+            effects.VARIABLE: str(records),
             "PULUMI_HOME": str(Path(name) / "home"),
             "PULUMI_BACKEND_URL": f"file://{name}/state",
             "PULUMI_CONFIG_PASSPHRASE": "only for this",
@@ -123,7 +127,9 @@ def record() -> dict[str, Any]:
             for change in changes:
                 change(changed["config"])
             (project / "Pulumi.lab.yaml").write_text(yaml.safe_dump(changed))
+            records.write_text("")
             found[scenario] = _without_noise(json.loads(pulumi("preview", "--json")))
+            found[scenario]["effects"] = effects.records(records.read_text())
             print(scenario, found[scenario]["changeSummary"], flush=True)
         return {scenario: _without_upgrade(preview, found["nothing"]) for scenario, preview in found.items()}
 
@@ -132,16 +138,17 @@ def _without_upgrade(preview: dict[str, Any], unchanged: dict[str, Any]) -> dict
     """The state is a release's, so each preview also has the steps of the upgrade."""
     steps = [step for step in preview["steps"] if step["op"] == "same" or step not in unchanged["steps"]]
     said = [entry for entry in preview.get("diagnostics", []) if entry not in unchanged.get("diagnostics", [])]
-    return {"steps": steps, "diagnostics": said}
+    caused = [effect for effect in preview["effects"] if effect not in unchanged["effects"]]
+    return {"steps": steps, "diagnostics": said, "effects": caused}
 
 
 def _without_noise(preview: dict[str, Any]) -> dict[str, Any]:
     """What is another one each time, or read by nobody, would only make the file longer."""
     for step in preview["steps"]:
         for side in ("oldState", "newState"):
-            kept = ("urn", "custom", "type", "inputs", "parent")
+            kept = ("urn", "custom", "type", "inputs", "parent", "replacementTrigger")
             step[side] = {key: value for key, value in (step.get(side) or {}).items() if key in kept}
-            if step[side].get("type", "").startswith("proxmoxve:"):
+            if step[side].get("type", "").startswith("proxmoxve:") and step[side]["type"] != VM:
                 step[side]["inputs"] = {}
     return {key: preview[key] for key in ("steps", "diagnostics", "changeSummary") if key in preview}
 

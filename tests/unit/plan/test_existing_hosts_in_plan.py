@@ -2,12 +2,14 @@
 
 import pytest
 
+from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.host import claim
 from proxmox_swarm.plan.model import Impact
 from proxmox_swarm.plan.read import read
 from proxmox_swarm.runner.state import HOST_STATE, MANAGED_TYPE_PREFIX, MEMBER
 from proxmox_swarm.swarm.membership.admission import check_daemon
 from tests.unit.components.test_host_admission import PLAIN, SSH
+from tests.unit.plan.support import preview_of
 
 DAEMON = {"log-driver": "local"}
 
@@ -25,11 +27,11 @@ def new_daemon(node):
 @pytest.fixture
 def warned_of_ida(monkeypatch):
     monkeypatch.setattr(claim, "inspect", lambda _: PLAIN)
-    return [{"severity": "warning", "message": f"warning: {text}"} for text in check_daemon(SSH, DAEMON)]
+    return check_daemon(SSH, DAEMON)
 
 
 def test_a_host_whose_containers_keep_dockerd_running_is_not_listed_as_restarting(warned_of_ida):
-    plan = read("prod", {"steps": [new_daemon("anton"), new_daemon("ida")], "diagnostics": warned_of_ida}, {})
+    plan = read("prod", preview_of([new_daemon("anton"), new_daemon("ida")], warned_of_ida), {})
     assert [(change.names, change.impact) for change in plan.changes] == [
         (("anton",), Impact.RESTART),
         (("ida",), Impact.CHANGE),
@@ -43,9 +45,12 @@ def test_new_hosts_are_listed_by_name():
 
 
 def test_a_host_that_does_not_answer_is_explained_once():
-    said = "ida: host settings not read: timeout-1\nida: unreachable (timeout-2)"
+    effects = [
+        Effect("node", "ida", Impact.CHANGE, "timeout-1", Topic.UNREAD),
+        Effect("node", "ida", Impact.DOWN, "timeout-2", Topic.UNREACHABLE),
+    ]
     step = {"op": "update", "oldState": resource(MEMBER, "ida"), "newState": resource(MEMBER, "ida")}
-    [change] = read("prod", {"steps": [step], "diagnostics": [{"severity": "info#err", "message": said}]}, {}).changes
+    [change] = read("prod", preview_of([step], effects), {}).changes
     assert "timeout-2" in change.words and "timeout-1" not in change.words
 
 

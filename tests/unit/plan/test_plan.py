@@ -11,6 +11,7 @@ import pytest
 from markdown_it import MarkdownIt
 from pulumi.runtime import rpc
 
+from proxmox_swarm.common.effects import Effect
 from proxmox_swarm.common.fields import UNKNOWN
 from proxmox_swarm.plan.model import Change, Field, Impact, Plan
 from proxmox_swarm.plan.nodes import (
@@ -27,6 +28,7 @@ from proxmox_swarm.plan.services import OBJECT_KINDS, SERVICE
 from proxmox_swarm.runner.state import CLUSTER, MANAGED_TYPE_PREFIX, MEMBER, VM
 from tests import golden
 from tests.unit.plan.record import GOLDEN, PREVIEWS, ROOT, SCENARIOS, state
+from tests.unit.plan.support import preview_of
 
 MOUNT, FIREWALL, FILE_SERVER, LDAP, VIRTUAL_IP = (
     f"{MANAGED_TYPE_PREFIX}{kind}" for kind in ("Mount", "Firewall", "GlusterServer", "Ldap", "VirtualIp")
@@ -111,17 +113,17 @@ def test_an_update_without_words_of_its_own_names_the_input(kind: str) -> None:
 
 def test_a_node_that_does_not_answer_is_down_and_told_once() -> None:
     member = {"urn": "urn::a::b::app-1", "type": MEMBER, "custom": True, "inputs": {"node": "app-1"}}
-    said = {"severity": "info#err", "message": "app-1: unreachable (no route to host): refused until it answers\n"}
+    said = Effect("node", "app-1", Impact.DOWN, "unreachable (no route to host): refused until it answers")
     steps = [{"op": "update", "oldState": member, "newState": member}]
-    text = as_text(read("lab", {"steps": steps, "diagnostics": [said, said]}, {}))
+    text = as_text(read("lab", preview_of(steps, [said, said]), {}))
     assert text.count("no route to host") == 1
     golden.check(text, "lab", "down", "app-1")
 
 
 def test_an_engine_upgrade_is_a_restart_in_words() -> None:
     host = {"urn": "urn::a::b::app-1", "type": HOST_STATE, "custom": True, "inputs": {"node": "app-1"}}
-    said = {"severity": "info#err", "message": "app-1: engine 29.8.2 -> 29.9.0, drained for it\n"}
-    preview = {"steps": [{"op": "update", "oldState": host, "newState": host}], "diagnostics": [said]}
+    said = Effect("node", "app-1", Impact.RESTART, "engine 29.8.2 -> 29.9.0, drained for it")
+    preview = preview_of([{"op": "update", "oldState": host, "newState": host}], [said])
     [change] = read("lab", preview, {}).changes
     assert (change.impact, change.words) == (Impact.RESTART, "engine 29.8.2 -> 29.9.0, drained for it")
 
@@ -213,7 +215,7 @@ def test_what_the_program_refuses_is_told_one_by_one() -> None:
 
 def test_a_start_order_is_told_as_it_is_declared() -> None:
     step = Step("update", VM, "app-1", {}, {"startup": {"order": 2, "upDelay": 30, "downDelay": -1}})
-    change = of_node("app-1", [step], (), ())
+    change = of_node("app-1", [step], ())
     assert change is not None and [field.path for field in change.fields] == ["startup.order", "startup.up"]
 
 

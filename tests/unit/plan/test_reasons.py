@@ -7,9 +7,10 @@ from proxmox_swarm.plan.model import Field, Impact
 from proxmox_swarm.plan.nodes import of_node
 from proxmox_swarm.plan.read import read
 from proxmox_swarm.plan.services import NETWORK, SERVICE
-from proxmox_swarm.providers.support.plan_words import describe_member_change
+from proxmox_swarm.providers.support.plan_words import member_effects
 from proxmox_swarm.runner.state import CLUSTER, MEMBER, VM
 from tests import golden
+from tests.unit.plan.support import preview_of
 from tests.unit.plan.test_plan import updated
 
 WEB = {"image": "nginx", "mode": "replicated", "replicas": 2, "env": {"A": "1"}}
@@ -104,7 +105,7 @@ def test_a_node_restarts_only_if_its_machine_or_engine_does(new, impact):
         "verdict": new.get("verdict"),
         "detail": new.get("detail"),
     }
-    change = of_node("a", [], [describe_member_change(old, {**old, **new})], ["shop_db"])
+    change = of_node("a", [], [*member_effects(old, {**old, **new})], lambda: ["shop_db"])
     assert change.impact == impact
     assert ("shop_db" in change.words) == (impact == Impact.RESTART or "availability" in new)
 
@@ -121,15 +122,15 @@ def test_a_node_restarts_only_if_its_machine_or_engine_does(new, impact):
 )
 def test_an_unreachable_node_is_refused_unless_up_starts_its_vm(is_vm, stopped, managers, swarm, impact):
     def update(kind, name, keys, **outputs):
-        resource = {"urn": f"urn::a::b::{name}", "type": kind, "custom": True, "inputs": {"node": name}}
+        resource = {"urn": f"urn::a::b::{name}", "type": kind, "custom": True, "inputs": {**news, "node": name}}
         return {"op": "update", "oldState": {**resource, "outputs": outputs}, "newState": resource, "diffReasons": keys}
 
     news = {"node": "m-1", "managers": [{"node": f"m-{n}"} for n in range(managers)], "proxmox": is_vm and {"id": 1}}
-    words = describe_member_change({**news, "verdict": "unreachable", "detail": "no route (port 22); down"}, news)
+    effects = member_effects({**news, "verdict": "unreachable", "detail": "no route (port 22); down"}, news)
     steps = [update(MEMBER, "m-1", ["verdict"]), *[update(VM, "m-1", ["started"])] * stopped]
     cluster = update(CLUSTER, "swarm", ["verdict"], verdict=swarm)
     steps += [cluster] if swarm != "ok" else []
-    preview = {"steps": steps, "diagnostics": [{"severity": "info#err", "message": f"m-1: {words}"}]}
+    preview = preview_of(steps, effects)
     [change] = [change for change in read("prod", preview, {}).changes if change.kind == "node"]
     assert (change.impact, "refused" in change.words, "VM" in change.words) == (impact, impact is Impact.DOWN, is_vm)
     golden.check(change.words)

@@ -2,14 +2,13 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from proxmox_swarm.common.steps import POWER_CYCLE
-from proxmox_swarm.host.presence import SKIPPED
+from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.runner.progress import Progress, progress_line
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests import golden
@@ -61,6 +60,10 @@ def done(operation: str, kind: str, name: str) -> str:
 def replaced(kind: str, name: str) -> list[str]:
     """The steps of a replacement that deletes first, in the order the CLI tells them."""
     return [done(operation, kind, name) for operation in ("delete-replaced", "replace", "create-replacement")]
+
+
+def recorded(effect: Effect) -> str:
+    return json.dumps({"effect": asdict(effect)})
 
 
 def diagnostic(severity: str, message: str, **more: Any) -> str:
@@ -288,11 +291,11 @@ def test_a_job_that_has_ended_is_not_called_running(settings):
     job = json.loads(done("create", "Service", "shop_migrate"))
     job["resOutputsEvent"]["metadata"]["new"] = {"outputs": {"written": {"deployed": {"outcome": "completed"}}}}
     events = json.dumps(job), done("create", "Service", "shop_web"), done("create", "swarm:index:Stack", "shop")
-    golden.check(Watcher(settings).feed(*events), "migrate completed", "web running")
+    golden.check(Watcher(settings).feed(*events), "migrate completed", "web applied")
 
 
 def test_an_offline_worker_without_steps_holds_back_no_line(watcher: Watcher) -> None:
-    watcher.feed(diagnostic("warning", f"{SKIPPED}{', '.join(WORKERS[-2:])}. Changes wait"))
+    watcher.feed(*(recorded(Effect("node", name, Impact.CHANGE, "", Topic.SKIPPED)) for name in WORKERS[-2:]))
     (line,) = watcher.feed(*(done("create", "HostState", node) for node in NODES[:-2]))
     assert "5 of 5" in line
 
@@ -306,7 +309,7 @@ def test_a_manager_that_restarts_while_a_worker_boots_gets_its_own_duration(sett
         1: [done("same", "HostState", node) for node in NODES[:-1]]
         + [done("same", "Member", n) for n in MANAGERS[:-1]],
         5: [done("update", "Member", manager).replace("resOutputsEvent", "resourcePreEvent")],
-        6: [diagnostic("info#err", f"{manager}: {POWER_CYCLE}")],
+        6: [recorded(Effect("node", manager, Impact.RESTART, "", Topic.RESTARTED))],
         35: [done("update", "Member", manager)],
         48: [done("create", "HostState", worker)],
     }.items():
@@ -317,3 +320,17 @@ def test_a_manager_that_restarts_while_a_worker_boots_gets_its_own_duration(sett
         ["machines", worker, "booted", "48", "s"],
         ["managers", manager, "restarted", "30", "s"],
     ]
+
+
+@pytest.mark.parametrize(("severity", "prefix"), [("warning", ""), ("info#err", "warning: ")])
+def test_a_loss_of_data_is_printed_once(watcher, severity, prefix):
+    lost = Effect("path", "/srv", Impact.DATA, "deleted on w1")
+    events = [recorded(lost), diagnostic(severity, f"{prefix}{lost}\n")] * 2
+    assert watcher.feed(*events) == ["warning: path /srv: deleted on w1"]
+
+
+def test_an_update_that_deploys_nothing_does_not_repeat_the_last_outcome(watcher):
+    event = json.loads(done("update", "Service", "shop_db"))
+    service = {"outputs": {"written": {"deployed": {"at": "yesterday", "outcome": "running"}}}}
+    event["resOutputsEvent"]["metadata"] |= {"old": service, "new": service}
+    assert watcher.feed(json.dumps(event), done("same", "swarm:index:Stack", "shop")) == []

@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from proxmox_swarm.common.effects import Effect
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.runner import engine
@@ -25,7 +26,7 @@ Runner = Callable[[Stack, Path, Sequence[str], engine.Listener], engine.PulumiRe
 
 
 def run_silent_preview(run: Run, settings: Settings, options: Sequence[str], runner: Runner = engine.run) -> Json:
-    """Run a silent preview and return Pulumi's JSON. If it fails, print its errors and raise CommandError."""
+    """Run a silent preview and return Pulumi's JSON with the effects. On failure, print errors and raise CommandError."""
     args = [
         "preview",
         "--json",
@@ -40,7 +41,7 @@ def run_silent_preview(run: Run, settings: Settings, options: Sequence[str], run
     except ValueError:
         raise CommandError("the preview failed. No node was changed", result.output) from None
     if result.code == 0:
-        return preview
+        return {**preview, "effects": result.effects}
     for diagnostic in preview.get("diagnostics") or []:
         if diagnostic["severity"] == "error":
             message = diagnostic["message"].removeprefix("error: ")
@@ -64,8 +65,8 @@ def _is_change(step: Json) -> bool:
 
 
 def _warnings(preview: Json) -> list[str]:
-    """Return the warnings of a preview, in the form in which :class:`Progress` records them."""
-    warnings = []
+    """Return the effects and warnings of a preview, in the form in which :class:`Progress` records them."""
+    warnings = [str(Effect.of(found)) for found in preview.get("effects") or []]
     for entry in preview.get("diagnostics") or []:
         text = entry["message"].strip()
         if entry["severity"] == "warning":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
+from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.host import claim
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.swarm.engine.access import SSH, Access
@@ -12,8 +13,8 @@ from proxmox_swarm.swarm.engine.local import local_swarm
 
 def admit(
     conn: Connection, daemon: Mapping[str, object], swarms: Collection[str], stack: str, access: Access = SSH
-) -> list[str]:
-    """Check a new existing host, and return warnings about its join. Raises HostRefused, HostError.
+) -> list[Effect]:
+    """Check a new existing host, and return the effects on its engine. Raises HostRefused, HostError.
 
     ``daemon`` contains the declared daemon.json keys. ``swarms`` are the ids of the swarms that the host is allowed to
     be in already. ``stack`` is the ownership marker of the Pulumi stack.
@@ -32,10 +33,14 @@ def admit(
                 )
             cause = f"the host belongs to another swarm, {actual_swarm or 'whose id is unknown'}{at}"
             raise claim.refusal_error(conn, cause, fix)
+        if not found.containers and (keys := found.restart_keys(daemon)):
+            claim.require_same_storage(conn, found, daemon)
+            text = f"its engine and all its tasks restart, to apply docker.daemon's {', '.join(keys)}"
+            return [Effect("node", conn.target.node, Impact.RESTART, text)]
     return _check_daemon(conn, found, daemon)
 
 
-def check_daemon(conn: Connection, daemon: Mapping[str, object]) -> list[str]:
+def check_daemon(conn: Connection, daemon: Mapping[str, object]) -> list[Effect]:
     """Check changed daemon.json keys for a member, as :func:`admit` does.
 
     The engine does not have to be running, because the change may be what fixes it.
@@ -43,11 +48,12 @@ def check_daemon(conn: Connection, daemon: Mapping[str, object]) -> list[str]:
     return _check_daemon(conn, claim.inspect(conn), daemon)
 
 
-def _check_daemon(conn: Connection, found: claim.Inspection, daemon: Mapping[str, object]) -> list[str]:
+def _check_daemon(conn: Connection, found: claim.Inspection, daemon: Mapping[str, object]) -> list[Effect]:
     claim.require_same_storage(conn, found, daemon)
     if found.containers and (keys := found.restart_keys(daemon)):
-        return [
-            f"{conn.target.node}: docker.daemon's {', '.join(keys)} will take effect at the next restart of dockerd. `up` "
+        text = (
+            f"docker.daemon's {', '.join(keys)} will take effect at the next restart of dockerd. `up` "
             f"does not restart dockerd, because the host has its own containers: {', '.join(found.containers)}"
-        ]
+        )
+        return [Effect("node", conn.target.node, Impact.CHANGE, text, Topic.NO_RESTART)]
     return []

@@ -21,6 +21,10 @@ def found(**changes: Any) -> dict[str, Any]:
     return {**member(), "node_id": "n2", "engine_id": "e2", "detail": "", "declared": declared, **changes}
 
 
+def describe(*args: Any) -> str:
+    return "; ".join(effect.text for effect in plan_words.member_effects(*args))
+
+
 WORDS = [
     ("label", found(), member(labels={"zone": "b", "disk": "ssd"}), ["disk=ssd, zone=b"]),
     ("label gone", found(), member(labels={}), ["zone"]),
@@ -90,11 +94,11 @@ WORDS = [
 
 @pytest.mark.parametrize(("olds", "news", "names"), [w[1:] for w in WORDS], ids=[w[0] for w in WORDS])
 def test_a_change_in_words(olds: dict[str, Any], news: dict[str, Any], names: list[str]) -> None:
-    golden.check(plan_words.describe_member_change(olds, news), *names)
+    golden.check(describe(olds, news), *names)
 
 
 def test_no_change_has_no_words() -> None:
-    assert plan_words.describe_member_change(found(), member()) == ""
+    assert describe(found(), member()) == ""
 
 
 CYCLE = {"hardware": {"cpu": 8.0, "memory": 8.0}}
@@ -119,7 +123,7 @@ FIVE = [*MANAGERS, manager(4), manager(5)]
 )
 def test_the_margin_counts_managers_that_are_away(change: dict[str, Any], away: list[str], margin: Quorum) -> None:
     blocking = away if margin.reachable <= margin.managers // 2 else []
-    words = plan_words.describe_member_change(found(), member(**change), away)
+    words = describe(found(), member(**change), away)
     golden.check(words, str(margin), *blocking, without=set(away) - set(blocking))
 
 

@@ -1,0 +1,67 @@
+"""Find the live object that a create step would take over.
+
+A preview calls only ``check`` for a resource that is not in the state, so providers look there. A swarm that cannot be
+reached is tried once in a run, and never fails the check.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, TypeVar
+
+from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.support import logins
+from proxmox_swarm.providers.support.base import Props, say, targets
+from proxmox_swarm.providers.support.machine_control import has_vm_credentials
+from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.workarounds.wire_values import is_unknown
+
+if TYPE_CHECKING:
+    from proxmox_swarm.swarm.engine.managers import Swarm
+
+T = TypeVar("T")
+#: The seconds to wait for a leader.
+TIMEOUT = 3.0
+
+
+def find_swarm(props: Props) -> Swarm | None:
+    """Return the swarm that the declared managers are in already. Remember it, because a preview hides its ID."""
+    is_vm = any(not manager.get(logins.PORT) for manager in _known_managers(props))
+    found = None if is_vm and not has_vm_credentials() else _reach(props)
+    declared_now.run.swarms[""] = found
+    return found
+
+
+def look_up(props: Props, read: Callable[[Swarm], T]) -> T | None:
+    """Return what ``read`` finds in a resource's swarm, or None if that swarm is new or does not respond."""
+    swarms = declared_now.run.swarms
+    key = "" if is_unknown(props.get("cluster_id")) else props.get("cluster_id") or ""
+    if key and key not in swarms:
+        swarms[key] = _reach(props, key)
+        if swarms[key] is None:
+            say("warning", "no manager responded, so an object that is listed as new may exist and be taken over")
+    with suppress(OperationError):
+        return read(swarm) if (swarm := swarms.get(key)) else None
+    return None
+
+
+def is_new(kind: str, name: str, olds: Props) -> bool:
+    """Return whether a resource is not in the state. A replacement is checked without ``olds`` too, after its diff."""
+    return not olds and (kind, name) not in declared_now.run.compared
+
+
+def _known_managers(props: Props) -> list[Props]:
+    listed = props.get("managers")
+    return [manager for manager in listed if not is_unknown(manager)] if isinstance(listed, list) else []
+
+
+def _reach(props: Props, cluster_id: str = "") -> Swarm | None:
+    from proxmox_swarm.host.ssh.own_keys import has_key
+
+    if not (managers := _known_managers(props)) or not has_key(os.environ):
+        return None
+    from proxmox_swarm.swarm.cluster import quick_look
+
+    return quick_look.find(targets(managers), cluster_id)
