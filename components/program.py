@@ -68,7 +68,7 @@ async def declare() -> SwarmCluster:
     taken_over = handover.find(settings, planned, recorded, run.stacks)
     await preflight.check(settings, recorded, run, endpoint, planned, taken_over)
     change = StackChange.of(settings, planned, recorded, run.stacks)
-    await change.check(settings, recorded, run)
+    homes = await change.check(settings, recorded, run)
     if not pulumi.runtime.is_dry_run():
         stale_uploads.remove(recorded)
     last = await last_up(run.established)
@@ -95,7 +95,9 @@ async def declare() -> SwarmCluster:
         folders=glusterfs.folders(settings, planned.services),
         engines=await engine_upgrade.find(settings, recorded) if last.established else None,
     )
-    workloads = Workloads(settings, cluster, only=run.stacks, planned=planned, change=change, handover=taken_over)
+    workloads = Workloads(
+        settings, cluster, only=run.stacks, planned=planned, change=change, handover=taken_over, homes=homes
+    )
     for name, value in outputs(cluster, workloads).items():
         pulumi.export(name, value)
     return cluster

@@ -15,7 +15,7 @@ import pulumi
 from pulumi.runtime.stack import ResourceRegistrationFailed
 
 from proxmox_swarm.components import login
-from proxmox_swarm.components.internal.workloads import service_fields
+from proxmox_swarm.components.internal.workloads import own_stack, service_fields
 from proxmox_swarm.components.internal.workloads.contents import Value, make_configs, make_secrets
 from proxmox_swarm.components.internal.workloads.shared_objects import Shared, SharedNetwork
 from proxmox_swarm.components.service import Service
@@ -25,6 +25,7 @@ from proxmox_swarm.compose.compose import BUILT_IN, StackSpec, read_stack
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.providers.workloads import service as deployed
 from proxmox_swarm.providers.workloads.external import External
+from proxmox_swarm.providers.workloads.service_data import HOMES
 from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.objects import network_spec, volume_names
@@ -136,6 +137,7 @@ class Stack(pulumi.ComponentResource):
         if args.swarm.declared and (objections := capacity.objections(self._placement, args.swarm.declared)):
             raise pulumi.RunError("\n".join(objections))
 
+        self._homes = None if shared else own_stack.plan(replace(spec, name=name), services, args.swarm)
         self._volumes = volumes or self._own_volumes()
         self._swarm = self._with_external({**own, "secrets": {*spec.secrets, *args.secrets}})
         self._networks = {network: self._network(network, body) for network, body in networks.items()}
@@ -252,6 +254,14 @@ class Stack(pulumi.ComponentResource):
         accept = fields.get("labels", {}).get(ACCEPT)
         handover = self._shared.handover
         predecessors = handover.services.get(name)
+        homes = (
+            self._shared.homes.get(name) if self._homes is None else self._homes.apply(lambda found: found.get(name))
+        )
+        opts = self._swarm.child_options(
+            self, self._volumes, *self._args.after, *handover.before(name), *before, *after, *schedulable
+        )
+        if self._spec.hides(fields.get("mounts")):
+            homes, opts.additional_secret_outputs = pulumi.Output.secret(homes), [HOMES]
         return deployed.Service(
             name,
             managers=self._swarm.managers,
@@ -265,9 +275,8 @@ class Stack(pulumi.ComponentResource):
             predecessors=pulumi.Output.secret(predecessors)
             if predecessors and self._spec.hides(fields.get("ports"))
             else predecessors,
-            opts=self._swarm.child_options(
-                self, self._volumes, *self._args.after, *handover.before(name), *before, *after, *schedulable
-            ),
+            proposed_homes=homes,
+            opts=opts,
         )
 
 

@@ -11,6 +11,7 @@ import pulumi
 from proxmox_swarm.components.internal import command_secrets
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads.contents import Value, make_secrets
+from proxmox_swarm.components.internal.workloads.data_plan import Proposals
 from proxmox_swarm.components.internal.workloads.handover import Handover
 from proxmox_swarm.components.internal.workloads.planned import Planned, plan
 from proxmox_swarm.components.internal.workloads.shared_objects import Shared
@@ -42,6 +43,7 @@ class Workloads(pulumi.ComponentResource):
             stack stops the run before any resource changes. By default, the constructor plans them.
         change: The comparison of the stacks' volumes with the Pulumi state. By default, the state counts as empty.
         handover: The services and networks that take over from those in the Pulumi state. By default there are none.
+        homes: The homes that ``change`` proposes for each service's data. By default, each service decides for itself.
 
     Attributes:
         stacks: The deployed Docker stacks, by name.
@@ -57,6 +59,7 @@ class Workloads(pulumi.ComponentResource):
         planned: Planned | None = None,
         change: StackChange | None = None,
         handover: Handover | None = None,
+        homes: Proposals | None = None,
     ) -> None:
         super().__init__("swarm:index:Workloads", "workloads", None, opts)
         self._settings = settings
@@ -79,7 +82,7 @@ class Workloads(pulumi.ComponentResource):
         swarm = replace(base, networks={name: net.network_id for name, net in networks.items()}, secrets=secrets)
         logins = {host: Login(r.username, values[r.password]) for host, r in settings.registries.items()}
         selected = [name for name in settings.stacks_in_order if only is None or name in only]
-        shared = replace(Shared.by(specs[name] for name in selected), handover=handover)
+        shared = replace(Shared.by(specs[name] for name in selected), handover=handover, homes=homes or {})
         volumes = (change or StackChange.of(settings, planned, Recorded(), only)).register(base, self)
         self.stacks: dict[str, Stack] = {}
         for name in selected:

@@ -17,12 +17,16 @@ from proxmox_swarm.providers.support import predecessors
 from proxmox_swarm.providers.support.base import Addresses, Props, Provider, S, Workload, say, swarm_of, targets
 from proxmox_swarm.providers.workarounds import declared_now, init_failed
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
-from proxmox_swarm.swarm.services import labels
+from proxmox_swarm.providers.workloads import service_data
+from proxmox_swarm.providers.workloads.service_data import HOMES, PROPOSED
+from proxmox_swarm.swarm.services import labels, service_spec
 
 #: The inputs that are not fields of the service spec. Only older states have ``volumes``.
 NON_SPEC_INPUTS = ("managers", "cluster_id", "network_ids", "timeout", "accept", "auth", "volumes", "nodes")
 #: The output-only properties: see :data:`proxmox_swarm.swarm.services.deploy.Written`, and the convergence problems.
-OUTPUT_ONLY = ("written", "trouble", "warning")
+OUTPUT_ONLY = ("written", "trouble", "warning", HOMES)
+#: The inputs that describe one run. They are neither compared nor recorded in the outputs.
+OF_ONE_RUN = (predecessors.KEY, PROPOSED)
 #: An input that marks a preview, because Pulumi does not tell a dynamic provider about previews. ``check`` removes it.
 PREVIEW = "preview"
 #: The key of ``written`` that describes the deployment. Its ``change`` records which run last changed a field, and when.
@@ -79,26 +83,44 @@ class ServiceProvider(Provider[State]):
         return CheckResult({**inputs}, failures)
 
     def diff(self, _id: str, olds: State, news: State) -> DiffResult:
-        """Compare, and print the warning that the last refresh recorded."""
+        """Compare, print the warning that the last refresh recorded, and announce lost data and a changed digest."""
         if warning := olds.get("warning"):
             say(_id, f"warning: {warning}")
+        changed = self._changed(olds, news)
+        stops_tasks = (
+            "replicas" in changed and not is_unknown(news.get("replicas")) and _replicas(news) < _replicas(olds)
+        )
+        replaces_tasks = stops_tasks or bool(
+            changed - service_spec.IN_PLACE - {"auth", "managers", "cluster_id", HOMES}
+        )
+        if replaces_tasks or "constraints" in changed or _may_renew(olds):
+            may_ask = olds["cluster_id"] not in _unreachable
+            if not service_data.announce_change(
+                olds, news, replaces_tasks=replaces_tasks, repair=_may_renew(olds), may_ask=may_ask
+            ):
+                _unreachable.add(olds["cluster_id"])
         return super().diff(_id, olds, news)
+
+    def _changed(self, olds: State, news: State) -> set[str]:
+        return {key for key in self.watching(olds, news) if self._differs(key, olds, news)}
 
     def watching(self, olds: State, news: State) -> Iterable[str]:
         """Return the watched inputs: every spec field, plus ``managers`` if none of the recorded managers remains."""
         ignored = {"replicas"} if labels.has_external_replicas(news) else set()
-        fields = sorted({*olds, *news} - {*NON_SPEC_INPUTS, *OUTPUT_ONLY, predecessors.KEY, "__provider"} - ignored)
+        fields = sorted({*olds, *news} - {*NON_SPEC_INPUTS, *OUTPUT_ONLY, *OF_ONE_RUN, "__provider"} - ignored)
         all_managers_changed = _manager_names(olds).isdisjoint(_manager_names(news))
         # A new registry login is applied without restarting tasks. Jobs are skipped, because they would run again.
         login = ["auth"] if news.get("auth") and not str(news.get("mode")).endswith("-job") else []
-        return [*fields, "cluster_id", "network_ids", *login, *(["managers"] if all_managers_changed else [])]
+        return [*fields, "cluster_id", "network_ids", HOMES, *login, *(["managers"] if all_managers_changed else [])]
 
     def _differs(self, key: str, olds: State, news: State) -> bool:
+        if key == HOMES:
+            return service_data.lacks_home(olds, news)
         return _is_network_replaced(olds, news) if key == "network_ids" else super()._differs(key, olds, news)
 
     def create(self, props: State) -> CreateResult:
-        """Create the service, or update an existing service of that name. A running service keeps its image digest."""
-        return CreateResult(props["name"], _apply(props, renew=False, repair=True))
+        """Create the service, or update an existing service of that name. A known service keeps its image digest."""
+        return CreateResult(props["name"], _apply(props, renew=False))
 
     def read(self, id_: str, props: State) -> ReadResult:
         """Read the actual service field by field, or keep the recorded outputs if no manager responds."""
@@ -118,7 +140,7 @@ class ServiceProvider(Provider[State]):
             return ReadResult(None, {})
         other = {key: value for key, value in props.items() if key in (*NON_SPEC_INPUTS, "__provider")}
         inputs = {**found.fields, **other}
-        outputs = {**inputs, "written": props.get("written")}
+        outputs = {**inputs, "written": props.get("written"), **service_data.refreshed(props, found.homes)}
         if found.warning:
             outputs["warning"] = found.warning
         if found.trouble:
@@ -128,12 +150,14 @@ class ServiceProvider(Provider[State]):
 
     def update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Write the whole spec. Resolve the image tag again if it changed, or if its previous digest never ran."""
+        only_homes = self._changed(olds, news) == {HOMES} and not olds.get("trouble")
+        if only_homes and (homes := service_data.apply_homes(news)) is not None:
+            # This is no deployment, so nothing waits for the service and no hook runs.
+            return UpdateResult({**_recorded_inputs(news), "written": olds["written"], **homes})
         renew = olds.get("image") != news.get("image")
         same = all(olds.get(key) == news.get(key) for key in ("entrypoint", "command"))
         long_running = same and not renew and _was_running(olds)
-        return UpdateResult(
-            _apply(news, olds, renew=renew, repair=bool(olds.get("trouble")), long_running=long_running)
-        )
+        return UpdateResult(_apply(news, olds, renew=renew, repair=_may_renew(olds), long_running=long_running))
 
     def delete(self, _id: str, props: State) -> None:
         """Remove the service. Keep its volumes: they belong to the Docker stack, and a replacement also calls delete."""
@@ -144,10 +168,22 @@ class ServiceProvider(Provider[State]):
 
 def _fields(props: State) -> dict[str, Any]:
     return {
-        key: value
-        for key, value in plain(props).items()
-        if key not in (*NON_SPEC_INPUTS, *OUTPUT_ONLY, predecessors.KEY)
+        key: value for key, value in plain(props).items() if key not in (*NON_SPEC_INPUTS, *OUTPUT_ONLY, *OF_ONE_RUN)
     }
+
+
+def _recorded_inputs(props: State) -> dict[str, Any]:
+    return {key: value for key, value in props.items() if key not in OF_ONE_RUN}
+
+
+def _replicas(props: Props) -> int:
+    return int(props.get("replicas", 1))
+
+
+def _may_renew(olds: State) -> bool:
+    """Return whether the last deployment failed, so that a corrected image under the same tag may repair the service."""
+    last = _last_deployment(olds)
+    return bool(olds.get("trouble")) and not (last.get("outcome") or last.get("running"))
 
 
 def _manager_names(props: Props) -> set[str]:
@@ -226,7 +262,8 @@ def _apply(
     props: State, olds: State | None = None, *, renew: bool, repair: bool = False, long_running: bool = False
 ) -> dict[str, Any]:
     """Deploy the service, and return its outputs. A service that fails to converge is reported, and also recorded."""
-    from proxmox_swarm.swarm.services import deploy
+    from proxmox_swarm.swarm.objects import homes
+    from proxmox_swarm.swarm.services import deploy, digests
 
     _take_over(props)
     written, waiting = deploy.write(
@@ -238,11 +275,15 @@ def _apply(
         renew=renew,
         repair=repair,
         hosts=targets(props["nodes"]),
+        proposed=service_data.proposed(props),
+        former_names=sorted((plain(props.get(predecessors.KEY)) or {}).get("removed") or ()),
     )
+    spec = (waiting.deployed or {})["Spec"]
+    held = homes.holding(spec, homes.read(waiting.engine, waiting.limit)) if homes.is_constrained(spec) else []
     # The timestamp makes `written` differ after every change, so that `hooks.afterUp` runs each time.
     now = datetime.now(UTC).isoformat()
     deployed = {"at": now, "running": long_running, **_history(props, olds, waiting.deployed or {}, now)}
-    outputs = {**predecessors.without_predecessors(props), "written": {**written, DEPLOYED: deployed}}
+    outputs = {**_recorded_inputs(props), "written": {**written, DEPLOYED: deployed}}
     waiting.long_running = long_running
     waiting.report = partial(say, props["name"])
     try:
@@ -252,11 +293,16 @@ def _apply(
         reason, *output = str(error).splitlines()
         for line in output:
             say(props["name"], line.strip())
+        # Without a home, the next run must look again: the service may have failed for a missing folder.
+        outputs |= service_data.outputs(props, held) if held else {}
         init_failed.report(props["name"], {**outputs, "trouble": error.cause.partition("\n")[0]}, reason)
         raise
     deployed.update(running=long_running or status.running > 0, outcome=deploy.outcome_of(status))
+    digests.remember(waiting.engine, spec, Deadline.after(props["timeout"]))
+    if olds is None or renew:
+        service_data.warn_of_image_volumes(waiting.engine, props)
     say(props["name"], status.progress)
-    return outputs
+    return outputs | service_data.outputs(props, held)
 
 
 class Service(Resource, module="swarm", name="Service"):
@@ -274,10 +320,11 @@ class Service(Resource, module="swarm", name="Service"):
         fields: dict[str, Any],
         nodes: Addresses | None = None,
         predecessors: pulumi.Input[Mapping[str, Any]] | None = None,
+        proposed_homes: pulumi.Input[Any] = None,
         opts: pulumi.ResourceOptions | None = None,
         **inputs: Unpack[Inputs[pulumi.Input[str]]],
     ) -> None:
         """Declare a service. ``nodes`` are the SSH logins of the nodes on which volumes and images are checked."""
         preview = {PREVIEW: True} if pulumi.runtime.is_dry_run() else {}
         props = {**fields, **inputs, "nodes": nodes, "predecessors": predecessors, "written": None, **preview}
-        super().__init__(ServiceProvider(), name, props, opts)
+        super().__init__(ServiceProvider(), name, {**props, PROPOSED: proposed_homes}, opts)

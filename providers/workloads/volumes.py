@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import ClassVar, Generic, Unpack, cast
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, S, Workload, say, swarm_of, targets
+from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.support.base import (
+    CONNECT_TIMEOUT,
+    Addresses,
+    Props,
+    Provider,
+    S,
+    Workload,
+    say,
+    swarm_of,
+    targets,
+)
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
@@ -73,9 +85,17 @@ class VolumesProvider(Provider[State]):
         return UpdateResult({**news, "owned": {**earlier, **news["owned"]}})
 
     def delete(self, _id: str, props: State) -> None:
-        """Delete the volumes if ``remove`` is set, unless the stack was only renamed."""
-        if props["remove"] and props["prefix"] not in declared_now.run.volumes:
+        """Delete the volumes if ``remove`` is set, and forget the stack's digests, unless the stack was only renamed."""
+        from proxmox_swarm.swarm.services import digests
+
+        if props["prefix"] in declared_now.run.volumes:
+            return
+        if props["remove"]:
             _remove(props, set().union(*declared_now.run.volumes.copy().values()))
+        with suppress(OperationError):  # The recorded managers may be outdated, and a leftover record loses nothing.
+            swarm = swarm_of(props)
+            limit = swarm.deadline(CONNECT_TIMEOUT)
+            digests.forget(swarm.manager(limit).engine, props["stack"], limit)
 
 
 def _remove(props: State, kept: Iterable[str]) -> None:

@@ -18,6 +18,7 @@ from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 from proxmox_swarm.swarm.services import service_spec
+from proxmox_swarm.swarm.services.home_choice import needing_home
 
 #: The seconds that all nodes have to respond. A slower node is skipped.
 TIMEOUT = 5.0
@@ -32,6 +33,7 @@ def warnings(settings: Settings, planned: Planned, recorded: Recorded, only: Col
     declared = {*_SOCKETS, *(mount.path for mount in settings.mounts)}
     # The services that need each path, by node.
     needed: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    homed = {spec["Name"] for spec in planned.services if any(not m.read_only for m in needing_home(spec, declared))}
     for stack in (spec for name, spec in planned.specs.items() if only is None or name in only):
         for name, spec in stack.services.items():
             old = deployed.get(name, {})
@@ -62,8 +64,11 @@ def warnings(settings: Settings, planned: Planned, recorded: Recorded, only: Col
                 missing_on[service, path].append(member.node)
     return [
         f"{service}: {path} does not exist on {', '.join(sorted(nodes))}, so a task there will fail unless this `up` "
-        "creates the path. Create the path, constrain the service to nodes that have it, or use a named volume"
+        "creates the path. Constrain the service to the nodes that have its data, create the path if there is no data "
+        "yet, or use a named volume"
         for (service, path), nodes in sorted(missing_on.items())
+        # A service that gets a home runs on a node that has the path.
+        if service not in homed or len(nodes) == sum(service in paths.get(path, ()) for paths in needed.values())
     ]
 
 

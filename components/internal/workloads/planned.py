@@ -19,6 +19,7 @@ from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.kinds import declared_nodes
 from proxmox_swarm.components.stack_config import encrypted_env
 from proxmox_swarm.compose import capacity, policy
+from proxmox_swarm.compose.capacity.constraints import accept_host_names
 from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
@@ -63,6 +64,8 @@ def plan(
     ]
     specs = _read(settings, nodes)
     services = {name: body for spec in specs.values() for name, body in spec.services.items()}
+    for body in services.values():
+        accept_host_names(body, nodes)
     refused, advised = policy.judge(settings, specs)
     if not RunOptions.of(os.environ).rules_refuse:
         refused, advised = [], [*refused, *advised]
@@ -70,7 +73,12 @@ def plan(
         raise pulumi.RunError("\n".join(objections))
     _require_encryption(settings, specs)
     warnings = [
-        *capacity.risks(specs.values(), [node.with_last_labels() for node in nodes], settings.docker.version),
+        *capacity.risks(
+            specs.values(),
+            [node.with_last_labels() for node in nodes],
+            settings.docker.version,
+            [mount.path for mount in settings.mounts],
+        ),
         *advised,
     ]
     if settings.os.firewall is not None:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pulumi
 
+from proxmox_swarm.components.internal.workloads.data_plan import Proposals
 from proxmox_swarm.components.internal.workloads.handover import Handover
 from proxmox_swarm.components.swarm_ref import VersionedObject
 from proxmox_swarm.compose.compose import StackSpec
@@ -35,6 +36,7 @@ class Shared:
     networks: dict[str, SharedNetwork] = field(default_factory=dict)
     contents: Mapping[str, dict[str, VersionedObject]] = field(default_factory=lambda: {"secrets": {}, "configs": {}})
     handover: Handover = field(default_factory=Handover)
+    homes: Proposals = field(default_factory=dict)
 
     @staticmethod
     def by(specs: Iterable[StackSpec]) -> Shared:

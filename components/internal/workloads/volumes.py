@@ -5,33 +5,29 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from functools import reduce
+from typing import Any
 
 import pulumi
 
 from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Outputs, Recorded
+from proxmox_swarm.components.internal.workloads import data_plan
+from proxmox_swarm.components.internal.workloads.data_plan import DataPlan, Proposals
+from proxmox_swarm.components.internal.workloads.planned import Planned
+from proxmox_swarm.components.internal.workloads.workload_checks import takes_over_swarm
+from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity import DeclaredNode
-from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, notices, removed_stacks
-from proxmox_swarm.providers.support.base import target
-from proxmox_swarm.providers.workarounds.wire_values import plain
+from proxmox_swarm.compose.capacity.constraints import allowed_nodes, likely_nodes
+from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, removed_stacks
 from proxmox_swarm.providers.workloads.volumes import Volumes
-from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.objects import volume_names, volumes
-from proxmox_swarm.swarm.services import service_spec
-from proxmox_swarm.swarm.services.labels import STACK
-
-if TYPE_CHECKING:  # Commands import this module, and they do not need the Proxmox VE SDK.
-    from proxmox_swarm.components.internal.workloads.planned import Planned
+from proxmox_swarm.swarm.objects import volume_names
+from proxmox_swarm.swarm.services.data_survey import Survey
 
 _WORKLOADS = "::swarm:index:Workloads$"
-#: The service fields that determine which volumes it mounts, and on which nodes.
-_FIELDS = ("name", "labels", "mounts", "constraints", "mode", "replicas")
-#: The key that marks a secret in an exported state (sdk/go/common/resource/sig).
-_SIGNATURE = "4dabf18193072939515e22adb298388d"
 
 
 @dataclass(frozen=True)
@@ -56,22 +52,37 @@ class StackChange:
             owned |= volume_names.owned_by(services)
             down = only is not None and name not in only
             stacks[name] = StackVolumes(prefix, declared.remove_volumes, owned, services, down)
-        return StackChange(
-            before, Declaration(stacks, planned.nodes_as_read), _outputs_by_name(recorded, "Volumes"), planned
-        )
+        after = replace(_declaration(stacks, planned.nodes_as_read), shared=[mount.path for mount in settings.mounts])
+        return StackChange(replace(before, shared=after.shared), after, _outputs_by_name(recorded, "Volumes"), planned)
 
-    async def check(self, settings: Settings, recorded: Recorded, run: RunOptions) -> None:
-        """Log what happens to volumes. Raises RunError for a rename that would separate a stack from its data."""
+    async def check(self, settings: Settings, recorded: Recorded, run: RunOptions) -> Proposals:
+        """Announce what happens to data, and return the proposed homes.
+
+        Raises RunError for a change that would separate a service from its data.
+        """
         problems = list(self._wrong_renames(settings))
         if problems and run.rules_refuse:
             raise pulumi.RunError("\n".join(f"{problem}. Nothing was changed" for problem in problems))
-        hosts = [target(h) for name, h in recorded.of("HostState").items() if name not in run.excluded]
-        wiped = dict(_nodes_losing_volumes(settings, recorded))
-        for notice in await asyncio.to_thread(notices, self.before, self.after, wiped, lambda: volumes.listings(hosts)):
-            text = str(notice)
-            for spec in self.planned.specs.values():
-                text = spec.without_hidden(text)
-            (pulumi.log.warn if notice.warning else pulumi.log.info)(text)
+        plan = DataPlan(self.before, self.after, data_plan.recorded_services(recorded))
+        if plan.is_routine:
+            return {}
+        live, nodes = await asyncio.to_thread(_survey, settings, recorded, run.excluded), self.planned.nodes_as_read
+        await asyncio.to_thread(
+            plan.make,
+            live,
+            {node.name: node.as_listed() for node in nodes},
+            {
+                name: allowed_nodes(spec, nodes, live.nodes if live else {})
+                for name, spec in self.after.services.items()
+            },
+            data_disks=[name for name, node in settings.vms.items() if node.data],
+            stack=settings.stack,
+        )
+        plan.report(self._without_secrets, refuse=run.rules_refuse)
+        return plan.proposals
+
+    def _without_secrets(self, text: str) -> str:
+        return reduce(lambda rest, spec: spec.without_hidden(rest), self.planned.specs.values(), text)
 
     def register(self, swarm: SwarmRef, parent: pulumi.Resource) -> dict[str, Volumes]:
         """Declare a ``Volumes`` resource for each declared Docker stack, including the stacks that are down."""
@@ -138,10 +149,9 @@ def as_recorded(recorded: Recorded, adopted: Collection[str] = ()) -> Declaratio
     # An older state has no ``Volumes`` resources, and stores this setting in each service.
     removing = set()
     for outputs in _outputs_by_name(recorded, "Service").values():
-        fields = {key: value for key in _FIELDS if (value := plain(outputs.get(key))) is not None}
-        fields = {key: value for key, value in fields.items() if not (isinstance(value, dict) and _SIGNATURE in value)}
-        if "name" in fields and (stack := fields.get("labels", {}).get(STACK)):
-            services.setdefault(stack, []).append(service_spec.spec_of(fields))
+        spec = data_plan.recorded_spec(outputs)
+        if "Name" in spec and (stack := data_plan.stack_of(spec)):
+            services.setdefault(stack, []).append(spec)
             removing |= {stack} if outputs.get("volumes") == "remove" else set()
     stacks = {
         name: StackVolumes(name, name in removing, volume_names.owned_by(specs), specs)
@@ -166,7 +176,13 @@ def as_recorded(recorded: Recorded, adopted: Collection[str] = ()) -> Declaratio
         )
         for name, m in members.items()
     ]
-    return Declaration(stacks, nodes)
+    return _declaration(stacks, nodes)
+
+
+def _declaration(stacks: Mapping[str, StackVolumes], nodes: Sequence[DeclaredNode]) -> Declaration:
+    specs = Declaration(stacks).services
+    places = {name: [node.name for node in likely_nodes(spec, nodes)] for name, spec in specs.items()}
+    return Declaration(stacks, places, [node.name for node in nodes if node.availability != "active"])
 
 
 def _outputs_by_name(recorded: Recorded, kind: str) -> dict[str, Outputs]:
@@ -179,13 +195,19 @@ def _outputs_by_name(recorded: Recorded, kind: str) -> dict[str, Outputs]:
     }
 
 
-def _nodes_losing_volumes(settings: Settings, recorded: Recorded) -> Iterator[tuple[str, str]]:
-    """Yield each node that loses its volumes, with the reason. ``HostState`` reports a rebuild without a data disk."""
-    vms = recorded.vms
-    for name, host in recorded.of("HostState").items():
-        if host.get("shared"):  # An existing host keeps its volumes.
-            continue
-        if (node := settings.nodes.get(name)) is None:
-            yield name, "the node is removed"
-        elif node.data is None and holder_name(name) in vms and (host.get("disk") or {}).get("volumes"):
-            yield name, "its data disk is deleted"
+def _survey(settings: Settings, recorded: Recorded, excluded: Collection[str]) -> Survey | None:
+    """Read the swarm, also one that this run imports. Return None if there is none, or if it cannot be reached."""
+    logins = {name: member for name, member in recorded.of("Member").items() if member.get("host_key")}
+    for name, node in settings.nodes.items():
+        # A host's login may change in this run, and an imported VM is not in the state yet.
+        if name in settings.hosts or (node.adopted and not recorded.swarm_id):
+            login = {"node": name, "address": node.address, "user": node.user, "host_key": node.host_key}
+            logins[name] = {"role": node.role, **logins.get(name, {}), **login, "ssh_port": node.port}
+    nodes = [login for name, login in logins.items() if name not in excluded]
+    managers = [login for login in nodes if login["role"] == "manager"]
+    has_swarm = recorded.swarm_id or takes_over_swarm(settings)
+    return (
+        data_plan.survey_of(managers, recorded.swarm_id, nodes)
+        if has_swarm and managers and has_credentials(settings)
+        else None
+    )

@@ -85,11 +85,12 @@ def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Coll
             if reasons and _replaces_tasks(spec, old, stack, settings, recorded):
                 found.append((_blocked_update_message(name, reasons), True))
     # An imported swarm already runs these workloads, although the state does not contain them yet.
-    importing = not recorded.of("Cluster") and _takes_over_swarm(settings)
+    importing = not recorded.of("Cluster") and takes_over_swarm(settings)
     return [(message, is_new and not importing) for message, is_new in found]
 
 
-def _takes_over_swarm(settings: Settings) -> bool:
+def takes_over_swarm(settings: Settings) -> bool:
+    """Return whether the first ``up`` finds a swarm that is already running."""
     return bool(settings.cluster.adopt) or any(node.adopted for node in settings.vms.values())
 
 
@@ -103,7 +104,7 @@ def _subnets(
     taken, new_ranges = _host_ranges(settings, recorded)
     may_query = any(networks[name]["subnets"] for name in new) and has_credentials(settings)
     live_ranges = _live_ranges(recorded, networks, before) if may_query else None
-    if live_ranges is None and INGRESS not in {*networks, *before} and not _takes_over_swarm(settings):
+    if live_ranges is None and INGRESS not in {*networks, *before} and not takes_over_swarm(settings):
         live_ranges = [Range(next(min(pools).subnets(new_prefix=size)), "the swarm's ingress network")]
     for involved, other, message in subnets.overlaps(networks, [*taken, *(live_ranges or ())]):
         yield message, bool(new.intersection(involved)) or other in new_ranges

@@ -119,6 +119,17 @@ def test_a_tag_pushed_anew_is_rolled_out_when_asked_for_and_kept_by_the_next_up(
     assert app.digest() == old
 
 
+def test_a_recreated_service_keeps_its_digest(app: App) -> None:
+    running = app.digest()
+    assert app.push("3") != running
+    app.swarm.exec("proxmox-swarm", "stacks", "down", "app", "--yes")
+    app.swarm.up()
+    assert app.digest() == running
+    app.ask("docker service rm app_web")
+    app.swarm.up("--refresh")
+    assert app.digest() == running
+
+
 def test_replicas_stay_as_somebody_else_has_scaled_them(app: App) -> None:
     app.ask("docker service scale app_web=3")
     app.swarm.refresh()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -62,10 +63,10 @@ def test_data_outlives_changes_of_services_and_a_rename_of_the_stack(swarm: Proj
     after = {"mode": service("mode", mode="global"), "new": service("named"), "moves": service("moves", SECOND)}
     after["fresh"] = service("fresh")
     declare(swarm, app=(after, {}), site=SITE)
+    advised = re.search("`(proxmox-swarm volumes move app_moves .*?)`", swarm.refused())[1]
+    swarm.exec(*advised.split(), "--empty")
     assert planned(swarm) == {
         ("app_gone", "change", "left"),
-        ("app_moves", "change", "left"),
-        ("app_moves", "data", "starts"),
         ("app_fresh", "new", "starts"),
     }
     swarm.up()

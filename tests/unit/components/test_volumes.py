@@ -5,20 +5,22 @@ import json
 import pulumi
 import pytest
 
+from proxmox_swarm.common import effects
 from proxmox_swarm.components import program
 from proxmox_swarm.components.internal.recorded import Recorded
-from proxmox_swarm.plan import render
-from proxmox_swarm.plan.read import read
-from proxmox_swarm.swarm.objects import volumes
+from proxmox_swarm.components.internal.workloads import data_plan, volumes
+from proxmox_swarm.swarm.objects import homes
+from proxmox_swarm.swarm.services.data_survey import Survey
 from tests.unit.components.graph import run_main, stack_config
+from tests.unit.swarm.fake.world import World
 
-ONE, TWO, SPARE = "docker-app-1", "docker-app-2", "swarmpit-mgmt"
+ONE, TWO = "docker-app-1", "docker-app-2"
 
 
 def compose(node=ONE, service="db", volume="data", declared=None, **deploy):
     deploy |= {"placement": {"constraints": [f"node.hostname == {node}"]}} if node else {}
     body = {"image": "db:1", "volumes": [f"{volume}:/data"], "deploy": deploy}
-    return {"services": {service: body}, "volumes": {volume: declared or {}}}
+    return {"services": {service: body}, "volumes": {} if "/" in volume else {volume: declared or {}}}
 
 
 def stack(content=None, **keys):
@@ -34,35 +36,50 @@ class Runs:
         self.disks = {name: [] for name in json.loads(stack_config()["swarm:nodes"])}
         monkeypatch.setattr("proxmox_swarm.proxmox.endpoint.first_answering", lambda endpoints: endpoints[0])
         monkeypatch.setattr(program, "read", self._recorded)
-        monkeypatch.setattr(volumes, "listings", self._listings, raising=False)
+        monkeypatch.setattr(volumes, "_survey", self._survey)
+        self.effects = folder / "effects"
+        monkeypatch.setenv(effects.VARIABLE, str(self.effects))
         for function, severity in (("warn", "warning"), ("info", "info")):
             monkeypatch.setattr(pulumi.log, function, lambda text, *_, s=severity: self.logged.append((s, text)))
 
     async def _recorded(self):
         return Recorded(self.state)
 
-    def _listings(self, _nodes):
+    def _survey(self, *_):
         self.asked += 1
-        return {node: [{"Name": name, "Driver": "local"} for name in names] for node, names in self.disks.items()}
+        if not self.disks:
+            return None
+        world, known, services = World(list(self.disks)), [], {}
+        for node, names in self.disks.items():
+            world[node].volumes = {name: {"Driver": "local"} for name in names if name[0] != "/"}
+            world[node].folders = {name: True for name in names if name[0] == "/"}
+        for name, outputs in data_plan.recorded_services(Recorded(self.state)).items():
+            known += (held := [homes.Home(key, node) for key, node in outputs["homes"].items()])
+            services[name] = homes.with_constraints(data_plan.recorded_spec(outputs), held)
+        nodes = {name: {"Spec": {}, "Status": {"State": "ready"}} for name in self.disks}
+        return Survey(services, [], nodes, known, world.targets(*self.disks), world)
 
-    def __call__(self, without=None, **stacks):
+    def __call__(self, **stacks):
         """The plan's entries for volumes: name, impact and outcome."""
         for name, declared in stacks.items():
             (file := self.folder / f"{name}.json").write_text(json.dumps(declared["file"]))
             stacks[name] = {**declared, "file": str(file)}
         config = stack_config() | {"swarm:stacks": json.dumps(stacks)}
-        nodes, proxmox = json.loads(config["swarm:nodes"]), json.loads(config["swarm:proxmox"])
-        nodes.pop(without, None)
-        config |= {"swarm:nodes": json.dumps(nodes), "swarm:proxmox": json.dumps({**proxmox, "protect": False})}
+        self.effects.write_text("")
         self.logged.clear()
         self.asked = 0
         self.graph = run_main(config)
         kinds = ("Service", "Volumes", "Member", "HostState")
+        earlier = self.state
         self.state = {r.urn: {"outputs": dict(r.inputs)} for r in self.graph.resources.values() if r.kind in kinds}
-        plan = read("prod", {"diagnostics": [{"severity": s, "message": text} for s, text in self.logged]}, {})
-        self.text = render.as_text(plan)
-        found = (c for c in plan.changes if c.kind == "volume")
-        return {(name, c.impact.name.lower(), c.words.split()[0]) for c in found for name in c.names}
+        for service in self.graph.of("Service"):
+            proposed = {home["key"]: home["node"] for home in service.inputs.get("data") or ()}
+            self.state[service.urn]["outputs"]["homes"] = (
+                proposed if self.asked else earlier[service.urn]["outputs"]["homes"]
+            )
+        found = effects.recorded(self.effects.read_text())
+        self.text = "\n".join(map(str, found))
+        return {(e.name, e.impact.name.lower(), e.text.split()[0]) for e in found if e.kind in ("volume", "path")}
 
     def as_released(self):
         """A release had no record of volumes, and the setting in each service."""
@@ -98,13 +115,25 @@ def test_a_new_volume_is_named_once_and_no_node_is_asked_without_a_change(up):
     [
         (compose(mode="global"), set()),
         (compose(service="sql"), set()),
-        (compose(node=TWO), {LEFT, ("blog_data", "data", "starts")}),
-        (compose(node=None), {("blog_data", "data", "may")}),
+        (compose(node=TWO, replicas=2), {LEFT, ("blog_data", "data", "starts")}),
+        (compose(node=None), set()),
+        (compose(volume="/srv/db"), {LEFT, ("/srv/db", "data", "starts")}),
+        (compose(node=None, replicas=2), {("blog_data", "data", "may")}),
         (compose(node=None, mode="global"), {("blog_data", "new", "starts")}),
         (compose(volume="files"), {LEFT, ("blog_files", "data", "starts")}),
         ({"services": {"web": {"image": "web:1"}}}, {LEFT}),
     ],
-    ids=["mode", "service renamed", "moved", "unpinned", "everywhere", "volume renamed", "service removed"],
+    ids=[
+        "mode",
+        "service renamed",
+        "replicas moved",
+        "unpinned",
+        "bind mount",
+        "unpinned replicas",
+        "everywhere",
+        "volume renamed",
+        "service removed",
+    ],
 )
 def test_a_change_inside_a_stack(up, changed, expected):
     assert up(blog=stack(changed, removeVolumes=True)) == expected
@@ -127,12 +156,27 @@ def test_another_stack_takes_a_volume_over_by_its_name(up):
 
 def test_the_declaration_stands_in_for_nodes_that_do_not_answer(up):
     up.disks.clear()
-    assert up(blog=stack(compose(node=TWO))) == {LEFT, ("blog_data", "data", "starts")}
+    assert up(blog=stack(compose(node=TWO, replicas=2))) == {LEFT, ("blog_data", "data", "starts")}
 
 
-def test_a_removed_node_takes_all_its_volumes(up):
-    up.disks[SPARE] = ["by_hand"]
-    assert up(without=SPARE, blog=stack()) == {("by_hand", "data", "deleted")}
+@pytest.mark.parametrize("reachable", [True, False])
+def test_a_constraint_that_excludes_the_home_is_refused(up, reachable):
+    if not reachable:
+        up.disks.clear()
+    with pytest.raises(pulumi.RunError, match=f"volumes move blog_data --to {TWO} --stack prod"):
+        up(blog=stack(compose(node=TWO)))
+
+
+def test_new_data_is_proposed_for_a_node_with_a_data_disk(up):
+    up(blog=stack(), shop=stack(compose(node=None)))
+    (home,) = up.graph["Service shop_db"].inputs["data"]
+    assert up.graph[f"HostState {home['node']}"].inputs["disk"]
+    assert f"starts empty on {home['node']} for" in up.text
+
+
+def test_replicas_on_a_bind_mount_get_a_warning(up):
+    up(blog=stack(), shop=stack(compose(node=None, volume="/srv/pg", replicas=2)))
+    assert any(level == "warning" and text.startswith("shop_db") and "/srv/pg" in text for level, text in up.logged)
 
 
 def test_a_stack_renamed_without_the_key_is_told_of_it(up):
@@ -171,15 +215,3 @@ def test_a_stack_that_a_release_recorded_is_removed_with_its_volumes_once(up):
     assert (inputs["removed_services"], list(inputs["owned"])) == (["blog_db"], ["blog_data"])
     assert up() == set()
     assert up.graph["Volumes blog"].inputs["removed_services"] == ["blog_db"]
-
-
-@pytest.mark.parametrize("answers", [True, False])
-def test_a_rebuild_without_a_data_disk_names_the_volumes(up, answers):
-    resources = [
-        {"urn": urn, "type": urn.split("::")[2].split("$")[-1], "inputs": {}, **r} for urn, r in up.state.items()
-    ]
-    (host,) = [r for r in resources if r["urn"].endswith(f":HostState::{ONE}")]
-    said = [{"severity": "info#err", "message": f"{ONE}: LOST with its disk: volumes blog_data, by_hand\n"}]
-    preview = {"steps": [{"op": "replace", "urn": host["urn"], "oldState": host}], "diagnostics": said * answers}
-    (change,) = [c for c in read("prod", preview, {"resources": resources}).changes if c.kind == "volume"]
-    assert (change.impact.name, change.names) == ("DATA", ("blog_data", "by_hand")[: 1 + answers])

@@ -123,6 +123,29 @@ def likely_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode
     return [node for node in matching if all(satisfies(one, replace(node, adopted=False)) for one in decided)]
 
 
+def allowed_nodes(spec: Json, nodes: Sequence[DeclaredNode], live: Mapping[str, Json]) -> list[str]:
+    """Return the names of the matching nodes. A ``live`` node decides the constraints that the settings cannot."""
+
+    def allows(node: DeclaredNode) -> bool:
+        unknown = [constraint for constraint in constraints_of(spec) if not is_known(constraint, node)]
+        rest = {"TaskTemplate": {"Placement": {"Constraints": unknown}}}
+        return node.name not in live or placement.may_run(rest, live[node.name])
+
+    return [node.name for node in matching_nodes(spec, nodes) if allows(node)]
+
+
+def accept_host_names(spec: Json, nodes: Sequence[DeclaredNode]) -> None:
+    """Change a constraint on the node's name, in place, to one on the host name if only a host has that name.
+
+    Settings may give a host name for the node variables of the shipped stacks.
+    """
+    host_names = {node.hostname.casefold() for node in nodes} - {node.name.casefold() for node in nodes}
+    for index, constraint in enumerate(constraints_of(spec)):
+        found = _CONSTRAINT.fullmatch(constraint)
+        if found and found["label"] == NAME_LABEL and found["value"].casefold() in host_names:
+            placement.placement_of(spec)["Constraints"][index] = constraint.replace(found["key"], "node.hostname")
+
+
 def is_valid_constraint(constraint: str) -> bool:
     """Return whether the engine accepts the constraint's syntax."""
     key, _, value = constraint.partition("==" if "==" in constraint else "!=")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.compose.capacity.constraints import (
@@ -17,8 +17,11 @@ from proxmox_swarm.compose.capacity.demand import waits_for_a_node
 from proxmox_swarm.compose.capacity.start_first import starts_first, without_room
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
+from proxmox_swarm.swarm.services import task_data
+from proxmox_swarm.swarm.services.data_survey import Survey
+from proxmox_swarm.swarm.services.home_choice import is_job, needing_home
 from proxmox_swarm.swarm.services.labels import ANYWHERE, VOLUMES
-from proxmox_swarm.swarm.services.local_volumes import left_behind
 from proxmox_swarm.swarm.services.placement import placement_of
 from proxmox_swarm.swarm.services.rollout.health import mode_of
 
@@ -30,8 +33,13 @@ _SNAPSHOT_CHUNK_SIZE = 4 * _MIB
 _AFFECTED_VERSIONS = ((29, 1, 0), (29, 5, 0))
 
 
-def risks(stacks: Iterable[StackSpec], nodes: Sequence[DeclaredNode], engine: str | None) -> list[str]:
-    """Return the warnings for stacks that can run. ``engine`` is the declared Docker Engine version, such as 29.8.2."""
+def risks(
+    stacks: Iterable[StackSpec], nodes: Sequence[DeclaredNode], engine: str | None, shared: Collection[str] = ()
+) -> list[str]:
+    """Return the warnings for stacks that can run. ``engine`` is the declared Docker Engine version, such as 29.8.2.
+
+    ``shared`` lists the mount points of the declared network file systems.
+    """
     stacks = list(stacks)
     services = [(name, spec) for stack in stacks for name, spec in stack.services.items()]
     found = [
@@ -41,7 +49,8 @@ def risks(stacks: Iterable[StackSpec], nodes: Sequence[DeclaredNode], engine: st
             *_blocked_start_first(spec, nodes),
             *_without_effect(spec),
             *_without_tasks(spec, nodes),
-            *_unpinned_volumes(spec, nodes),
+            *_replicas_on_local_data(spec, nodes, shared),
+            *of_data(spec, shared),
         )
     ]
     return [*found, *_large_snapshot(stacks, engine)]
@@ -71,20 +80,30 @@ def _without_tasks(spec: Json, nodes: Sequence[DeclaredNode]) -> Iterator[str]:
         yield f"the service has no tasks until a node matches its constraints: {reason}"
 
 
-def _unpinned_volumes(spec: Json, nodes: Sequence[DeclaredNode]) -> Iterator[str]:
-    """Warn about local volumes of a service that is not pinned to a node: after a drain, it starts without its data."""
+def of_data(spec: Json, shared: Collection[str] = ()) -> Iterator[str]:
+    """Yield the warnings about a service's data that do not depend on the nodes."""
+    yield from map(task_data.warning, task_data.per_task(spec, Survey()))
+    written = [str(mount) for mount in needing_home(spec, shared) if not mount.read_only]
+    if written and starts_first(spec) and not is_job(spec):
+        yield (
+            f"deploy.update_config.order is start-first, so during an update two tasks write to {', '.join(written)} at "
+            "the same time. Unless the application supports that, use order: stop-first, which restarts no tasks"
+        )
+
+
+def _replicas_on_local_data(spec: Json, nodes: Sequence[DeclaredNode], shared: Collection[str]) -> Iterator[str]:
+    """Warn about node-local data of several replicas: after a drain, a task starts without its data."""
     possible = schedulable_nodes(spec, nodes)
-    if volumes := left_behind(spec, possible):
+    if len(possible) > 1 and (data := task_data.roaming(spec, shared)):
         pins = [c for c in constraints_of(spec) if "==" in c and not c.strip().lower().startswith("node.platform.")]
         if all(
             is_known(pin, node) for pin in pins for node in possible
         ):  # An undecided constraint may pin the service.
             yield (
-                f"{form(volumes, 'volume')} {', '.join(volumes)} {form(volumes, 'exists', 'exist')} only on the node where "
-                f"the service runs, but the service may run on {names(possible)}. After a drain it would start on another "
-                "node without its data. Set deploy.placement.constraints: [node.hostname == NODE] to the node that has the "
-                "data (`stacks status` shows it), or to any node for a new service. If the data may be lost, set the deploy "
-                f"label {VOLUMES}: {ANYWHERE}"
+                f"its replicas may run on {names(possible)}, and each node has its own {', '.join(map(str, data))}, unless "
+                f"{form(data, 'that is', 'those are')} on a file server. After a drain, a task would start on another node "
+                f"without its data. Use one replica, or set deploy.placement.constraints: [node.labels.{NAME_LABEL} == "
+                f"NODE]. If the data is shared or may be lost, set the deploy label {VOLUMES}: {ANYWHERE}"
             )
 
 

@@ -1,0 +1,77 @@
+"""Plan the data of a ``Stack`` that a user's program declares, whose swarm is known only through outputs."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Mapping
+from typing import Any
+
+import pulumi
+
+from proxmox_swarm.common.fields import UNKNOWN
+from proxmox_swarm.components.internal import recorded as state
+from proxmox_swarm.components.internal.workloads import data_plan
+from proxmox_swarm.components.internal.workloads.data_plan import DataPlan, Proposals
+from proxmox_swarm.components.swarm_ref import SwarmRef
+from proxmox_swarm.compose.capacity.constraints import allowed_nodes, is_valid_constraint
+from proxmox_swarm.compose.capacity.risks import of_data
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
+from proxmox_swarm.host.ssh.own_keys import has_key
+from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.services import service_spec
+from proxmox_swarm.swarm.services.placement import may_run
+
+
+def plan(stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: SwarmRef) -> pulumi.Output[Proposals]:
+    """Announce the effects on the stack's data, and return the proposed homes. The output fails if the run is refused."""
+    specs = [_known_spec(fields) for fields in services.values()]
+    for spec in specs:
+        for warning in of_data(spec):
+            pulumi.log.warn(stack.without_hidden(f"{spec['Name']}: {warning}"))
+
+    async def make(access: list[Any]) -> Proposals:
+        if not has_key(os.environ):
+            return {}
+        recorded = data_plan.recorded_services(await state.read())
+        old = [
+            spec
+            for outputs in recorded.values()
+            if data_plan.stack_of(spec := data_plan.recorded_spec(outputs)) == stack.name
+        ]
+        before, after = (Declaration({stack.name: StackVolumes(stack.name, False, {}, side)}) for side in (old, specs))
+        found = DataPlan(before, after, recorded)
+        if found.is_routine or (live := await asyncio.to_thread(data_plan.survey_of, *access)) is None:
+            return {}
+        nodes = {node.name: node.as_listed() for node in swarm.declared} or live.nodes
+        allowed = {
+            spec["Name"]: allowed_nodes(spec, swarm.declared, live.nodes)
+            if swarm.declared
+            else [name for name, node in nodes.items() if may_run(spec, node)]
+            for spec in specs
+        }
+        await asyncio.to_thread(found.make, live, nodes, allowed)
+        found.report(stack.without_hidden, refuse=RunOptions.of(os.environ).rules_refuse)
+        return found.proposals
+
+    return pulumi.Output.unsecret(pulumi.Output.all(swarm.managers, swarm.cluster_id, swarm.nodes).apply(make))
+
+
+def _known_spec(fields: Mapping[str, Any]) -> Json:
+    """Return a service's spec without waiting for outputs. The provider checks the mounts and constraints that have any."""
+
+    def known(value: Any) -> Any:
+        if isinstance(value, Mapping):
+            return {key: known(entry) for key, entry in value.items()}
+        if isinstance(value, list | tuple):
+            return [known(entry) for entry in value]
+        return value if isinstance(value, str | int | float | None) else UNKNOWN
+
+    found = known(fields)
+    if "mounts" in found:
+        found["mounts"] = {target: mount for target, mount in found["mounts"].items() if UNKNOWN not in str(mount)}
+    if isinstance(constraints := found.pop("constraints", None), list):
+        found["constraints"] = [constraint for constraint in constraints if is_valid_constraint(constraint)]
+    return service_spec.spec_of({key: value for key, value in found.items() if value != UNKNOWN or key == "image"})

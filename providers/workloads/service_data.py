@@ -1,0 +1,147 @@
+"""The part of ``Service`` that concerns data: its homes, and what a change of its tasks or digest means for a preview."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.effects import Effect, Impact, Topic
+from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.fields import Field
+from proxmox_swarm.host.ssh.own_keys import has_key
+from proxmox_swarm.providers.support.base import Props, announce, say, swarm_of, targets
+from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.swarm.services import service_spec
+
+if TYPE_CHECKING:
+    from proxmox_swarm.swarm.engine.api import EngineApi, Json
+    from proxmox_swarm.swarm.objects.homes import Home
+
+#: The input with the homes that the program proposes. It describes one run, so it is not recorded in the outputs.
+PROPOSED = "data"
+#: The output with the home node of each datum. It is missing if the homes were never applied, or are no longer in force.
+HOMES = "homes"
+#: The seconds that a manager has to respond. A preview may run where the swarm is unreachable.
+TIMEOUT = 10.0
+
+
+def proposed(props: Props) -> list[Home]:
+    """Return the homes that the program proposes for the service."""
+    from proxmox_swarm.swarm.objects.homes import Home
+
+    entries = plain(props.get(PROPOSED))
+    return [] if is_unknown(entries) else [Home(**entry) for entry in entries or ()]
+
+
+def lacks_home(olds: Props, news: Props) -> bool:
+    """Return whether the service must be updated to give it a home. A job is not, because it would run again."""
+    if not olds.get("mounts") or str(olds.get("mode")).endswith("-job"):
+        return False
+    if olds.get(HOMES) is not None:
+        return bool(news.get(PROPOSED)) and any(olds[HOMES].get(home.key) is None for home in proposed(news))
+    from proxmox_swarm.swarm.services.home_choice import needing_home
+
+    return bool(proposed(news)) or any(not mount.read_only for mount in needing_home(_spec(olds)))
+
+
+def outputs(props: Props, held: Sequence[Home]) -> dict[str, Any]:
+    """Return the output for these homes. A service without mounts has none."""
+    return {HOMES: {home.key: home.node for home in held}} if props.get("mounts") else {}
+
+
+def refreshed(props: Props, held: Sequence[Home]) -> dict[str, Any]:
+    """Return the output after a refresh. It is missing if a constraint or a node's label was removed."""
+    recorded = props.get(HOMES)
+    return outputs(props, held) if recorded is not None and {*recorded} <= {home.key for home in held} else {}
+
+
+def apply_homes(props: Props) -> dict[str, Any] | None:
+    """Give a live service its homes, and return the output. Return None if its task must now move back to them."""
+    from proxmox_swarm.swarm.services import homing
+    from proxmox_swarm.swarm.services.data_survey import Survey
+
+    swarm, hosts = swarm_of(props), targets(props["nodes"])
+    limit = swarm.deadline(props["timeout"])
+    engine = swarm.manager(limit).engine
+    before = Survey.read(engine, hosts, swarm.access, limit)
+    held = homing.settle(swarm, engine, _spec(props), hosts, proposed(props), limit)
+    moves = any({*before.nodes_using(home.key, props["name"])} - {home.node} for home in held)
+    return None if moves else outputs(props, held)
+
+
+def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: bool, may_ask: bool) -> bool:
+    """Announce the data that is lost with the tasks, and a changed digest. Return false if no manager responded."""
+    from proxmox_swarm.swarm.engine.parallel import map_with_timeout
+    from proxmox_swarm.swarm.services import task_data
+    from proxmox_swarm.swarm.services.data_survey import Survey
+    from proxmox_swarm.swarm.services.placement import may_run
+
+    def read(_: None) -> tuple[EngineApi, Survey] | None:
+        with suppress(OperationError):
+            swarm = swarm_of(olds)
+            limit = swarm.deadline(TIMEOUT)
+            engine = swarm.manager(limit).engine
+            logins = {entry["node"]: entry for entry in (*olds["nodes"], *_known(news["nodes"]))}
+            return engine, Survey.read(engine, targets(logins.values()), swarm.access, limit)
+        return None
+
+    asks = may_ask and has_key(os.environ)
+    found = map_with_timeout(read, [None], 2 * TIMEOUT)[0] if asks else None
+    if found and (digest := _new_digest(found[0], olds, news, repair=repair)):
+        announce(digest)
+        replaces_tasks = True
+    survey = found[1] if found else Survey()
+    if not is_unknown(constraints := news.get("constraints")):
+        running = {task.node for task in survey.tasks if task.current and task.service == olds["name"]} - {""}
+        replaces_tasks |= any(not may_run(_spec({"constraints": constraints}), survey.nodes[node]) for node in running)
+    for effect in task_data.losses(_spec(olds), survey) if replaces_tasks else ():
+        announce(effect)
+    return found is not None or not asks
+
+
+def warn_of_image_volumes(engine: EngineApi, props: Props) -> None:
+    """Warn about the volumes that a deployed service's image declares, and that the service does not mount."""
+    from proxmox_swarm.swarm.services import task_data
+    from proxmox_swarm.swarm.services.data_survey import Survey
+    from proxmox_swarm.swarm.services.home_choice import lasting_data
+
+    if props["nodes"]:
+        with suppress(OperationError):
+            survey = Survey.read(engine, targets(props["nodes"]), swarm_of(props).access, Deadline.after(TIMEOUT))
+            for mount, located in task_data.per_task(_spec(props), survey).items():
+                # A client of a database often has the server's image, and keeps its own data elsewhere.
+                is_unused = bool(lasting_data(_spec(props))) and all(found.empty for found in located.values())
+                if mount.kind == "image" and not is_unused:
+                    say(props["name"], f"warning: {task_data.warning(mount)}")
+
+
+def _new_digest(engine: EngineApi, olds: Props, news: Props, *, repair: bool) -> Effect | None:
+    from proxmox_swarm.swarm.services import deploy
+
+    if olds["image"] != news["image"]:
+        return None
+    known = {key: olds.get(key) if is_unknown(value) else value for key, value in news.items()}
+    with suppress(OperationError):
+        limit = Deadline.after(TIMEOUT)
+        if pair := deploy.next_image(engine, _fields(known), limit, auth=known.get("auth") or "", repair=repair):
+            old, new = (image.partition("@")[2] or None for image in pair)
+            text = (
+                f"gets the image that its tag has now, because {'its digest never ran' if old else 'it has no digest'}"
+            )
+            return Effect("service", olds["name"], Impact.RESTART, text, Topic.UPDATE, (Field("digest", old, new),))
+    return None
+
+
+def _known(logins: Any) -> list[Props]:
+    return [entry for entry in logins if not is_unknown(entry)] if isinstance(logins, list) else []
+
+
+def _fields(props: Props) -> dict[str, Any]:
+    return {key: value for key, value in plain(props).items() if service_spec.is_field(key)}
+
+
+def _spec(props: Props) -> Json:
+    return service_spec.spec_of(_fields(props))
