@@ -7,16 +7,14 @@ from collections.abc import Collection
 
 import pulumi.runtime
 
-from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.compose.capacity.constraints import matching_nodes
-from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.swarm.engine.parallel import map_with_timeout
+from proxmox_swarm.swarm.objects.locations import ask_each
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.home_choice import needing_home
 
@@ -51,24 +49,19 @@ def warnings(settings: Settings, planned: Planned, recorded: Recorded, only: Col
         return []
     from proxmox_swarm.host import paths as host  # loads the SSH library
 
-    def missing_paths(member: Target) -> list[str]:
-        try:
-            return host.missing_paths(member, sorted(needed[member.node]), TIMEOUT)
-        except OperationError:
-            return []
-
+    answers = ask_each(members, lambda node: host.missing_paths(node, sorted(needed[node.node]), TIMEOUT), TIMEOUT)
     missing_on: dict[tuple[str, str], list[str]] = defaultdict(list)
-    for member, missing in zip(members, map_with_timeout(missing_paths, members, TIMEOUT), strict=True):
-        for path in missing or ():
-            for service in needed[member.node][path]:
-                missing_on[service, path].append(member.node)
+    for member, missing in answers.items():
+        for path in missing:
+            for service in needed[member][path]:
+                missing_on[service, path].append(member)
     return [
         f"{service}: {path} does not exist on {', '.join(sorted(nodes))}, so a task there will fail unless this `up` "
         "creates the path. Constrain the service to the nodes that have its data, create the path if there is no data "
         "yet, or use a named volume"
         for (service, path), nodes in sorted(missing_on.items())
         # A service that gets a home runs on a node that has the path.
-        if service not in homed or len(nodes) == sum(service in paths.get(path, ()) for paths in needed.values())
+        if service not in homed or not any(service in needed[node].get(path, ()) for node in answers.keys() - {*nodes})
     ]
 
 

@@ -345,29 +345,30 @@ def with_volume(spec: dict[str, Any], mount: dict[str, Any] = LOCAL, label: str 
     return {**spec, "Labels": labels, "TaskTemplate": {**spec["TaskTemplate"], **container}}
 
 
-def test_a_service_that_may_start_away_from_its_volume_is_a_warning_with_the_line_to_write() -> None:
-    (found,) = risks([stack(shop_db=with_volume(service("node.labels.storage == ssd")))], CLUSTER, None)
+def test_replicas_on_a_local_volume_get_a_warning_with_the_constraint_to_add() -> None:
+    (found,) = risks([stack(shop_db=with_volume(service("node.labels.storage == ssd", replicas=2)))], CLUSTER, None)
     golden.check(found, "shop_db", "shop_data", "docker-infra-1, docker-infra-2, docker-infra-3")
-    assert "deploy.placement.constraints: [node.hostname == NODE]" in found
+    assert "deploy.placement.constraints: [node.labels.proxmox-swarm.node == NODE]" in found
     golden.check(found, "proxmox-swarm.volumes: anywhere")
-    for spec in (service(), service(replicas=2), service("node.platform.arch == x86_64"), service(f"{ON_1[:13]} != x")):
-        assert len(risks([stack(a=with_volume(spec))], CLUSTER, None)) == 1, spec
+    for constraints in ([], ["node.platform.arch == x86_64"], [f"{ON_1[:13]} != x"]):
+        assert len(risks([stack(a=with_volume(service(*constraints, replicas=2)))], CLUSTER, None)) == 1, constraints
+    assert len(risks([stack(a=with_volume(service(replicas=2), MADE_BY_HAND))], CLUSTER, None)) == 1
 
 
 @pytest.mark.parametrize(
     "spec",
     [
-        with_volume(service(ON_1)),
-        with_volume(service("node.labels.portainer.data == true")),
+        with_volume(service()),
+        with_volume(service(ON_1, replicas=2)),
+        with_volume(service("node.labels.portainer.data == true", replicas=2)),
         with_volume(everywhere()),
         with_volume(job(1)),
         with_volume(service(replicas=3, most=1)),
-        with_volume(service(), NFS),
-        with_volume(service(), MADE_BY_HAND),
-        with_volume(service(), label="anywhere"),
-        # nobody knows yet which node these mean
-        with_volume(service("node.id == x")),
-        with_volume(service("engine.labels.disk == nvme")),
+        with_volume(service(replicas=2), NFS),
+        with_volume(service(replicas=2), label="anywhere"),
+        # It is not known yet which node these select.
+        with_volume(service("node.id == x", replicas=2)),
+        with_volume(service("engine.labels.disk == nvme", replicas=2)),
     ],
 )
 def test_a_service_that_stays_with_its_data_or_can_do_without_is_no_risk(spec: dict[str, Any]) -> None:
@@ -376,8 +377,8 @@ def test_a_service_that_stays_with_its_data_or_can_do_without_is_no_risk(spec: d
 
 def test_a_label_that_an_adopted_node_may_have_may_be_a_pin() -> None:
     nodes = [replace(one, adopted=True) for one in CLUSTER]
-    assert risks([stack(a=with_volume(service("node.labels.db == true")))], nodes, None) == []
-    assert len(risks([stack(a=with_volume(service("node.role == worker")))], nodes, None)) == 1
+    assert risks([stack(a=with_volume(service("node.labels.db == true", replicas=2)))], nodes, None) == []
+    assert len(risks([stack(a=with_volume(service("node.role == worker", replicas=2)))], nodes, None)) == 1
 
 
 @pytest.mark.parametrize(

@@ -4,11 +4,12 @@ import re
 from dataclasses import replace
 
 from proxmox_swarm.components.machines.kinds import declared_nodes
-from proxmox_swarm.compose.capacity.constraints import explain_no_match, matching_nodes
-from proxmox_swarm.compose.volume_changes import EMPTY, LEFT, Declaration, StackVolumes, notices
 from proxmox_swarm.plan.pinned import in_state
 from proxmox_swarm.plan.services import SERVICE
+from proxmox_swarm.compose.capacity.constraints import accept_host_names, explain_no_match, likely_nodes, matching_nodes
+from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, effects
 from proxmox_swarm.runner.state import MEMBER
+from proxmox_swarm.swarm.services.data_survey import Survey
 from tests.unit.settings.test_existing_hosts import host, only_hosts
 
 SETTINGS = only_hosts(nodes={"berta": host("192.168.1.11"), "ida": host("192.168.1.12")})
@@ -34,8 +35,17 @@ def test_a_host_that_has_not_joined_may_have_any_name_that_no_other_node_has():
     assert matching("node.hostname == ida", {}) == ["ida"]
 
 
-def test_a_volume_template_is_filled_with_the_host_name():
-    assert Declaration({}, declared_nodes(SETTINGS, JOINED)).hostname("ida") == "raspberrypi"
+def test_the_name_label_selects_a_node_and_no_other_computer_is_suggested():
+    assert matching("node.labels.proxmox-swarm.node == ida", JOINED) == ["ida"]
+    assert "Did you mean" not in explain_no_match(
+        ["node.hostname == ida"], declared_nodes(SETTINGS, {**JOINED, "berta": "ida2"})
+    )
+
+
+def test_a_host_name_in_place_of_a_node_name_keeps_working():
+    constraints = [f"node.labels.proxmox-swarm.node == {name}" for name in ("raspberrypi", "anton")]
+    accept_host_names({"TaskTemplate": {"Placement": {"Constraints": constraints}}}, declared_nodes(SETTINGS, JOINED))
+    assert constraints == ["node.hostname == raspberrypi", "node.labels.proxmox-swarm.node == anton"]
 
 
 def test_the_plan_finds_the_services_that_are_pinned_to_a_host():
@@ -59,15 +69,18 @@ def volume_notices(before, after):
 
     def declared(labelled):
         nodes = [replace(n, labels={"disk": "ssd"}) if n.name == labelled else n for n in declared_nodes(SETTINGS)]
-        return Declaration({"shop": StackVolumes("shop", False, {}, [spec])} if labelled else {}, nodes)
+        return Declaration(
+            {"shop": StackVolumes("shop", False, {}, [spec])} if labelled else {},
+            {"shop_db": [node.name for node in likely_nodes(spec, nodes)]},
+        )
 
-    found = notices(declared(before), declared(after), {}, dict)
-    return [(notice.outcome, re.findall(r"anton|berta|ida", notice.detail), notice.warning) for notice in found]
+    found = effects(declared(before), declared(after), Survey())
+    return [(e.text.split()[0], re.findall(r"anton|berta|ida", e.text), e.impact.name) for e in found]
 
 
 def test_a_new_volume_starts_only_on_the_host_that_has_the_label():
-    assert volume_notices(None, "ida") == [(EMPTY, ["ida"], False)]
+    assert volume_notices(None, "ida") == [("starts", ["ida"], "NEW")]
 
 
 def test_a_label_that_moves_to_another_host_leaves_the_data_behind():
-    assert volume_notices("ida", "berta") == [(LEFT, ["ida"], True), (EMPTY, ["berta", "ida"], True)]
+    assert volume_notices("ida", "berta") == [("left", ["ida"], "CHANGE"), ("starts", ["berta", "ida"], "DATA")]

@@ -187,10 +187,11 @@ class Choice:
         if running:
             return replace(new, node=pick(running))
         own, any_service = (survey.nodes_using(key, service, or_last=True) for service in (name, None))
-        used_on = own or [node for node in any_service if node in allowed]
+        used_on = own or [node for node in any_service if node in self.allowed[name]]
         if used_on := [node for node in used_on if node and self._at(mount, node).exists]:
             return replace(new, node=pick(used_on))
-        copies = [node for node in survey.copies(mount) if node in allowed]
+        copies = [node for node in survey.copies(mount) if node in self.allowed[name]]
+        copies = [node for node in copies if node in allowed] or copies
         # Hooks often create the same folder on every node, but only a task fills a volume.
         if len(copies) > 1 and proposal is None and not mount.path:
             self.conflicts.append(Conflict(name, key, tuple(copies), ""))

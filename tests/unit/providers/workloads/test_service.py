@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -206,9 +207,9 @@ def test_a_tag_updated_or_rolled_back_in_the_swarm_is_no_change(swarm: FakeSwarm
         assert live["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == f"web:1@sha256:{digest}"
 
 
-@pytest.mark.parametrize(("why", "kept"), [("node away", True), ("rolled back", True), ("crashes", False)])
-def test_a_moved_tag_is_taken_for_a_service_in_trouble_only_where_its_image_never_ran(
-    swarm: FakeSwarm, world: World, reported: list[dict[str, Any]], why: str, kept: bool
+@pytest.mark.parametrize("why", ["node away", "rolled back", "crashes"])
+def test_a_service_that_has_run_keeps_its_digest_in_a_repair(
+    swarm: FakeSwarm, world: World, reported, why: str
 ) -> None:
     inputs = service(swarm, mode="global", replicas=None)
     outs = SERVICE.create(inputs).outs or {}
@@ -224,8 +225,9 @@ def test_a_moved_tag_is_taken_for_a_service_in_trouble_only_where_its_image_neve
             for task in node.tasks:
                 task["Status"] = {"State": "failed", "Err": "task: non-zero exit (1)"}
     world.digests = {"web:1": "d2"}
-    SERVICE.update("lemp_web", {**outs, "trouble": "2 of 3 running"}, {**inputs, "labels": {"a": "b"}})
-    assert live["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].endswith("d1") is kept
+    with pytest.raises(ServiceNotConverged) if why == "crashes" else nullcontext():
+        SERVICE.update("lemp_web", {**outs, "trouble": "2 of 3 running"}, {**inputs, "labels": {"a": "b"}})
+    assert live["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].endswith("d1")
 
 
 def test_replicas_that_others_scale_are_left_as_they_are(swarm: FakeSwarm) -> None:
