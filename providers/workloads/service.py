@@ -94,11 +94,7 @@ class ServiceProvider(Provider[State]):
             changed - service_spec.IN_PLACE - {"auth", "managers", "cluster_id", HOMES}
         )
         if replaces_tasks or "constraints" in changed or _may_renew(olds):
-            may_ask = olds["cluster_id"] not in _unreachable
-            if not service_data.announce_change(
-                olds, news, replaces_tasks=replaces_tasks, repair=_may_renew(olds), may_ask=may_ask
-            ):
-                _unreachable.add(olds["cluster_id"])
+            service_data.announce_change(olds, news, replaces_tasks=replaces_tasks, repair=_may_renew(olds))
         return super().diff(_id, olds, news)
 
     def _changed(self, olds: State, news: State) -> set[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -11,13 +10,14 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.fields import Field
-from proxmox_swarm.host.ssh.own_keys import has_key
+from proxmox_swarm.providers.support import takeover
 from proxmox_swarm.providers.support.base import Props, announce, say, swarm_of, targets
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.services import service_spec
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.engine.api import EngineApi, Json
+    from proxmox_swarm.swarm.engine.managers import Swarm
     from proxmox_swarm.swarm.objects.homes import Home
 
 #: The input with the homes that the program proposes. It describes one run, so it is not recorded in the outputs.
@@ -72,24 +72,19 @@ def apply_homes(props: Props) -> dict[str, Any] | None:
     return None if moves else outputs(props, held)
 
 
-def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: bool, may_ask: bool) -> bool:
-    """Announce the data that is lost with the tasks, and a changed digest. Return false if no manager responded."""
-    from proxmox_swarm.swarm.engine.parallel import map_with_timeout
+def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: bool) -> None:
+    """Announce the data that is lost with the tasks, and a changed digest."""
     from proxmox_swarm.swarm.services import task_data
     from proxmox_swarm.swarm.services.data_survey import Survey
     from proxmox_swarm.swarm.services.placement import may_run
 
-    def read(_: None) -> tuple[EngineApi, Survey] | None:
-        with suppress(OperationError):
-            swarm = swarm_of(olds)
-            limit = swarm.deadline(TIMEOUT)
-            engine = swarm.manager(limit).engine
-            logins = {entry["node"]: entry for entry in (*olds["nodes"], *_known(news["nodes"]))}
-            return engine, Survey.read(engine, targets(logins.values()), swarm.access, limit)
-        return None
+    def read(swarm: Swarm) -> tuple[EngineApi, Survey]:
+        limit = swarm.deadline(TIMEOUT)
+        engine = swarm.manager(limit).engine
+        logins = {entry["node"]: entry for entry in (*olds["nodes"], *_known(news["nodes"]))}
+        return engine, Survey.read(engine, targets(logins.values()), swarm.access, limit)
 
-    asks = may_ask and has_key(os.environ)
-    found = map_with_timeout(read, [None], 2 * TIMEOUT)[0] if asks else None
+    found = takeover.look_up({**olds, "managers": _known(news["managers"]) or olds["managers"]}, read)
     if found and (digest := _new_digest(found[0], olds, news, repair=repair)):
         announce(digest)
         replaces_tasks = True
@@ -99,7 +94,6 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
         replaces_tasks |= any(not may_run(_spec({"constraints": constraints}), survey.nodes[node]) for node in running)
     for effect in task_data.losses(_spec(olds), survey) if replaces_tasks else ():
         announce(effect)
-    return found is not None or not asks
 
 
 def warn_of_image_volumes(engine: EngineApi, props: Props) -> None:

@@ -12,8 +12,10 @@ JOURNEYS = ["lab/journeys/*"]
 MEMBERS = ["lab/nodes/test_node_*", "lab/quorum/test_promotion_demotion", "lab/quorum/test_robots"]
 QUORUM = ["lab/quorum/*", "lab/nodes/test_node_*", "lab/nodes/test_engine_upgrade", "lab/lab/test_chaos"]
 COMPOSE = ["lab/stacks/test_same_as_docker", "lab/stacks/test_stack_deployment", "lab/stacks/shipped/test_lemp"]
-TRANSITIONS = "lab/stacks/transitions/test_transitions"
+TRANSITIONS = "lab/stacks/transitions/*"
+HOMES = "lab/stacks/test_data_homes"
 SERVICES = [
+    HOMES,
     TRANSITIONS,
     "lab/stacks/test_service_convergence",
     "lab/stacks/test_bad_deployments",
@@ -22,7 +24,7 @@ SERVICES = [
     "lab/stacks/test_image_updates",
     "lab/stacks/test_example_app",
 ]
-OBJECTS = ["lab/stacks/test_networks_*", "lab/stacks/test_external_objects", "lab/stacks/test_volume_*"]
+OBJECTS = [HOMES, "lab/stacks/test_networks_*", "lab/stacks/test_external_objects", "lab/stacks/test_volume_*"]
 SECRETS = ["lab/stacks/test_secret_sources", "contract/test_secret_set"]
 VMS = [
     "lab/nodes/test_done_in_proxmox",
@@ -195,7 +197,7 @@ AREAS = {
     "lab/image/": [*LAB, *JOURNEYS],
     "lab/machines/": [*LAB, *JOURNEYS],
     "lab/pve/": [*LAB, *SETUP, "lab/nodes/test_done_in_proxmox"],
-    "lab/qemu/": [],  # only `make test-all` has time for real VMs
+    "lab/qemu/": [],  # only `make test-vms` has time for real VMs
     "lab/registry/": ["lab/stacks/shipped/*"],
     "lab/vm/": MOUNTS,
     "providers/": [*RUNS, UPGRADE],

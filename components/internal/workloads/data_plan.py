@@ -18,11 +18,8 @@ from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.providers.support.base import Props, targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.service_data import HOMES, TIMEOUT, lacks_home
-from proxmox_swarm.swarm.engine.access import SSH
+from proxmox_swarm.swarm.cluster import quick_look
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.local import local_swarm
-from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services import images, service_spec, task_data
@@ -58,19 +55,16 @@ def stack_of(spec: Json) -> str:
 
 
 def survey_of(managers: Sequence[Props], cluster_id: str, nodes: Sequence[Props]) -> Survey | None:
-    """Read the live swarm, or return None if no manager responds. Without an ID, the first manager names its swarm."""
+    """Read the live swarm, or return None if no manager responds. Without an ID, find the managers' swarm."""
 
-    def read(_: None) -> Survey | None:
-        with suppress(OperationError):
-            logins = targets(managers)
-            swarm = Swarm(logins, cluster_id or local_swarm(SSH.engine(logins[0]).info()).cluster_id)
-            limit = swarm.deadline(TIMEOUT)
-            engine = swarm.manager(limit).engine
-            survey = Survey.read(engine, targets(nodes), swarm.access, limit)
-            return replace(survey, networks={network["Id"]: network["Name"] for network in engine.listing("networks")})
+    if (swarm := quick_look.find(targets(managers), cluster_id)) is None:
         return None
-
-    return map_with_timeout(read, [None], 2 * TIMEOUT)[0]
+    with suppress(OperationError):
+        limit = swarm.deadline(TIMEOUT)
+        engine = swarm.manager(limit).engine
+        survey = Survey.read(engine, targets(nodes), swarm.access, limit)
+        return replace(survey, networks={network["Id"]: network["Name"] for network in engine.listing("networks")})
+    return None
 
 
 @dataclass

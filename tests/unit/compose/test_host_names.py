@@ -4,10 +4,10 @@ import re
 from dataclasses import replace
 
 from proxmox_swarm.components.machines.kinds import declared_nodes
-from proxmox_swarm.plan.pinned import in_state
-from proxmox_swarm.plan.services import SERVICE
 from proxmox_swarm.compose.capacity.constraints import accept_host_names, explain_no_match, likely_nodes, matching_nodes
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, effects
+from proxmox_swarm.plan.pinned import in_state
+from proxmox_swarm.plan.services import SERVICE
 from proxmox_swarm.runner.state import MEMBER
 from proxmox_swarm.swarm.services.data_survey import Survey
 from tests.unit.settings.test_existing_hosts import host, only_hosts
