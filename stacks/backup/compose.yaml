@@ -27,9 +27,11 @@ services:
 
   volumes: # runs on every node and backs up that node's volumes
     <<: *restic
+    hostname: "{{.Node.ID}}" # unique, because restic removes a lock with its own host name unless it sees the lock's process
     entrypoint: [sh, /usr/local/bin/daily.sh, "${BACKUP_AT:-02:30}", sh, /usr/local/bin/backup.sh]
     environment:
       <<: *environment
+      NODE_HOSTNAME: "{{.Node.Hostname}}"
       BACKUP_VOLUMES: "${BACKUP_VOLUMES:-*_dumps portainer_data}"
       # Without --keep-within, a backup after a data loss would replace the good backup of the same day.
       BACKUP_KEEP: "${BACKUP_KEEP:---keep-within 7d --keep-daily 7 --keep-weekly 5 --keep-monthly 12}"
@@ -66,7 +68,7 @@ services:
       mode: replicated-job
       replicas: ${RESTORE:-0}
       placement:
-        constraints: ["node.hostname == ${RESTORE_NODE:-docker-infra-1}"]
+        constraints: ["node.labels.proxmox-swarm.node == ${RESTORE_NODE:-docker-infra-1}"]
       resources: *resources
       restart_policy: {condition: on-failure, delay: 10s, max_attempts: 1}
 

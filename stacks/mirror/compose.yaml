@@ -25,6 +25,7 @@ services:
     deploy:
       endpoint_mode: dnsrr
       placement: {constraints: [node.labels.mirror.data == true]} # the node with the volume; the other nodes use its address as their mirror
+      labels: {proxmox-swarm.volumes: anywhere} # a cache, which may start empty if you give the label to another node
       resources:
         limits: {cpus: "0.5", memory: 256M}
         reservations: {memory: 32M}

@@ -1,6 +1,6 @@
 # Prometheus, alerts and Grafana. How to deploy it: docs/shipped-stacks.md#monitoring
 x-place: &place # the node that has the volumes of Prometheus, Alertmanager and Grafana
-  constraints: ["node.hostname == ${MONITORING_NODE:-swarmpit-mgmt}"]
+  constraints: ["node.labels.proxmox-swarm.node == ${MONITORING_NODE:-swarmpit-mgmt}"]
 
 services:
   prometheus:

@@ -32,31 +32,32 @@ services:
   etcd-1: # three services, because each needs its own address, and the image has no shell to look it up
     <<: *etcd
     environment: [*peers, "NODE=${NODE_1:-docker-infra-1}", "ADDRESS=${ADDRESS_1:-192.168.12.40}"]
-    deploy: {<<: *deploy, placement: {constraints: ["node.hostname == ${NODE_1:-docker-infra-1}"]}}
+    deploy: {<<: *deploy, placement: {constraints: ["node.labels.proxmox-swarm.node == ${NODE_1:-docker-infra-1}"]}}
   etcd-2:
     <<: *etcd
     environment: [*peers, "NODE=${NODE_2:-docker-infra-2}", "ADDRESS=${ADDRESS_2:-192.168.12.41}"]
-    deploy: {<<: *deploy, placement: {constraints: ["node.hostname == ${NODE_2:-docker-infra-2}"]}}
+    deploy: {<<: *deploy, placement: {constraints: ["node.labels.proxmox-swarm.node == ${NODE_2:-docker-infra-2}"]}}
   etcd-3:
     <<: *etcd
     environment: [*peers, "NODE=${NODE_3:-docker-infra-3}", "ADDRESS=${ADDRESS_3:-192.168.12.42}"]
-    deploy: {<<: *deploy, placement: {constraints: ["node.hostname == ${NODE_3:-docker-infra-3}"]}}
+    deploy: {<<: *deploy, placement: {constraints: ["node.labels.proxmox-swarm.node == ${NODE_3:-docker-infra-3}"]}}
 
   server:
     image: timescale/timescaledb-ha:pg17.12-ts2.32.1
     user: root # to create its directory on the disk
     entrypoint: [bash, /usr/local/bin/start.sh]
     environment:
-      - "NODE={{.Node.Hostname}}"
+      - "NODE_HOSTNAME={{.Node.Hostname}}"
+      - "NODES=${NODE_1:-docker-infra-1}=${ADDRESS_1:-192.168.12.40}
+        ${NODE_2:-docker-infra-2}=${ADDRESS_2:-192.168.12.41}
+        ${NODE_3:-docker-infra-3}=${ADDRESS_3:-192.168.12.42}"
       - "ETCD=${ADDRESS_1:-192.168.12.40}:2379,${ADDRESS_2:-192.168.12.41}:2379,${ADDRESS_3:-192.168.12.42}:2379"
-      - "${NODE_1:-docker-infra-1}=${ADDRESS_1:-192.168.12.40}" # start.sh looks up the node's address by its name
-      - "${NODE_2:-docker-infra-2}=${ADDRESS_2:-192.168.12.41}"
-      - "${NODE_3:-docker-infra-3}=${ADDRESS_3:-192.168.12.42}"
     configs: [{source: patroni, target: /etc/patroni.yaml}]
     secrets: [postgres_password, postgres_replication_password]
     volumes:
       - "${DATA_PATH:-/var/lib/data}:/disk"
       - ./start.sh:/usr/local/bin/start.sh:ro
+      - ../common/node.sh:/usr/local/bin/node.sh:ro
       - {type: tmpfs, target: /dev/shm, tmpfs: {size: 268435456}} # parallel queries need more than Docker's 64 MiB
     networks: [host]
     healthcheck: # healthy if PostgreSQL accepts connections or is still copying data from the leader
@@ -123,7 +124,7 @@ services:
       start_period: 30s
     deploy:
       endpoint_mode: dnsrr
-      placement: {constraints: ["node.hostname == ${NODE_3:-docker-infra-3}"]}
+      placement: {constraints: ["node.labels.proxmox-swarm.node == ${NODE_3:-docker-infra-3}"]}
       resources:
         limits: {cpus: "0.25", memory: 256M}
         reservations: {memory: 32M}

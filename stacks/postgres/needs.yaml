@@ -1,5 +1,5 @@
 summary: PostgreSQL on three nodes, with automatic failover
-files: [common/daily.sh]
+files: [common/daily.sh, common/node.sh]
 overlays: {database: {}}
 nodes:
   NODE_1: {ask: The first of three nodes with a data disk, labels: {storage: ssd}, address: ADDRESS_1, dataPath: DATA_PATH}

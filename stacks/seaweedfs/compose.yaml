@@ -7,15 +7,16 @@ services:
     image: chrislusf/seaweedfs:4.53
     entrypoint: [sh, /usr/local/bin/start.sh]
     environment:
-      - "NODE={{.Node.Hostname}}"
-      - "${NODE_1:-docker-infra-1}=${ADDRESS_1:-192.168.12.40}" # start.sh looks up the node's address by its name
-      - "${NODE_2:-docker-infra-2}=${ADDRESS_2:-192.168.12.41}"
-      - "${NODE_3:-docker-infra-3}=${ADDRESS_3:-192.168.12.42}"
+      - "NODE_HOSTNAME={{.Node.Hostname}}"
+      - "NODES=${NODE_1:-docker-infra-1}=${ADDRESS_1:-192.168.12.40}
+        ${NODE_2:-docker-infra-2}=${ADDRESS_2:-192.168.12.41}
+        ${NODE_3:-docker-infra-3}=${ADDRESS_3:-192.168.12.42}"
       - "MASTERS=${ADDRESS_1:-192.168.12.40}:9333,${ADDRESS_2:-192.168.12.41}:9333,${ADDRESS_3:-192.168.12.42}:9333"
       - WEED_LEVELDB2_DIR=/disk/seaweedfs/filer # file metadata; every filer has a full copy
     volumes:
       - "${DATA_PATH:-/var/lib/data}:/disk" # the node's data disk, which is kept when the machine is rebuilt
       - ./start.sh:/usr/local/bin/start.sh:ro
+      - ../common/node.sh:/usr/local/bin/node.sh:ro
     networks: [host]
     healthcheck:
       test: [CMD, sh, /usr/local/bin/start.sh, check]
@@ -57,6 +58,7 @@ services:
       replicas: 2
       endpoint_mode: dnsrr
       placement: {max_replicas_per_node: 1}
+      labels: {proxmox-swarm.volumes: anywhere} # the gateway keeps no data in its image's volume
       resources:
         limits: {cpus: "0.5", memory: 512M}
         reservations: {memory: 64M}

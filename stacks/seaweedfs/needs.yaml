@@ -1,4 +1,5 @@
 summary: S3 storage on the data disks of three nodes
+files: [common/node.sh]
 overlays: {objects: {}}
 nodes:
   NODE_1: {ask: The first of three nodes with a data disk, labels: {storage: ssd}, address: ADDRESS_1, dataPath: DATA_PATH}

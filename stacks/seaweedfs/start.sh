@@ -1,9 +1,8 @@
 #!/bin/sh
 # Starts SeaweedFS at this node's address on the storage network; `start.sh check` asks whether it is well.
 set -eu
-# Not printenv: BusyBox 1.37's shell does not pass on a variable with a hyphen in its name.
-address=$(tr '\0' '\n' </proc/$$/environ | sed -n "s/^$NODE=//p")
-: "${address:?no address for node $NODE: set NODE_1 to NODE_3 and ADDRESS_1 to ADDRESS_3}"
+entry=$(sh /usr/local/bin/node.sh)
+address=${entry#*=}
 
 if [ "${1:-}" = check ]; then
   exec curl -fsS -o /dev/null "http://$address:9333/healthz" -o /dev/null "http://$address:8888/healthz"

@@ -28,7 +28,7 @@ services:
       replicas: 1 # two replicas would be two independent databases
       endpoint_mode: dnsrr
       placement:
-        constraints: ["node.hostname == ${DB_NODE:-docker-infra-1}"] # the node with the volume; on another node the database would start empty
+        constraints: ["node.labels.proxmox-swarm.node == ${DB_NODE:-docker-infra-1}"] # the node with the volume
       resources:
         limits: {cpus: "1.0", memory: 1G}
         reservations: {cpus: "0.1", memory: 256M}
@@ -58,7 +58,7 @@ services:
     deploy:
       endpoint_mode: dnsrr
       placement:
-        constraints: ["node.hostname == ${DB_NODE:-docker-infra-1}"]
+        constraints: ["node.labels.proxmox-swarm.node == ${DB_NODE:-docker-infra-1}"]
       resources:
         limits: {cpus: "0.25", memory: 256M}
         reservations: {memory: 32M}

@@ -79,7 +79,7 @@ services:
       endpoint_mode: dnsrr
       # Not pinned to the node with its volume: if that node is lost, the issuer obtains a new certificate on another manager
       placement: {constraints: [node.role == manager]}
-      labels: {proxmox-swarm.volumes: anywhere} # suppresses the preview's warning about the unpinned volume
+      labels: {proxmox-swarm.volumes: anywhere} # without this label, the issuer would wait for that node
       resources:
         limits: {cpus: "0.5", memory: 256M}
         reservations: {memory: 64M}
