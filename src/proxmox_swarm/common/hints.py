@@ -30,7 +30,8 @@ _RETRY = "PROXMOX_SWARM_HINT_RETRY"
 _STACK = "PROXMOX_SWARM_HINT_STACK"
 #: A quoted command that works on one Pulumi stack, and does not name it.
 _WITHOUT_STACK = re.compile(
-    rf"`{PROGRAM} (?![^`]*--stack)((?:forget-host|recover|restore|secret|setup|stacks|start|status|unlock|up)\b[^`]*)`"
+    rf"`{PROGRAM} (?![^`]*--stack)"
+    r"((?:forget-host|recover|restore|secret|setup|stacks|start|status|undrain|unlock|up|volumes)\b[^`]*)`"
 )
 #: How messages suggest a retry. The code that raises an error does not know which command is running.
 _UP_AGAIN = "`up` again"

@@ -76,7 +76,7 @@ def settled_status(declared: Declaration, say: Say, clock: Clock) -> Status:
             clock.sleep(1.0)
             continue
         services = compare(found.services, deployed.services)
-        pending = [s for s in services if not (s.whole or s.stopped or s.stuck or s.needs_up)]
+        pending = [s for s in services if not (s.whole or s.stopped or s.stuck or s.needs_up or s.data)]
         nodes_ok = all(node.verdict in ("ok", "offline") for node in found.nodes if node.declared is not None)
         timeout = (
             STARTING_TIMEOUT if any(s.starting for s in pending) else PLACING_TIMEOUT if pending and nodes_ok else 0.0

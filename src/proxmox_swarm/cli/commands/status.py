@@ -15,7 +15,7 @@ from rich.text import Text
 from proxmox_swarm.cli.options import DEFAULT_STACK, StackOption, say, say_stderr
 from proxmox_swarm.cli.output import watch
 from proxmox_swarm.cli.output.network_table import print_network
-from proxmox_swarm.cli.output.next_step import next_step
+from proxmox_swarm.cli.output.next_step import choice_lines, data_as_json, next_step
 from proxmox_swarm.cli.output.nodes_table import console, nodes_table, verdict_line
 from proxmox_swarm.cli.output.streaming import until_stopped
 from proxmox_swarm.common import manual
@@ -48,7 +48,7 @@ def print_status(stack: str, project: Path, *, as_json: bool) -> int:
     out.print()
     out.print(nodes_table(found.nodes, hosts=True))
     out.print()
-    for line in footer_lines(found, step):
+    for line in footer_lines(found, stack, step):
         out.print(line)
     return EXIT[found.verdict]
 
@@ -63,7 +63,7 @@ def watch_status(stack: str, project: Path, *, as_json: bool, interval: float) -
             found, step = _status_and_next_step(declared.get(), stack)
         except ReportedError as error:
             return watch.Frame(str(error), _json_line(_unknown(error)) if as_json else Text(f"UNKNOWN  {error}"))
-        lines = [*(f"warning: {warning}" for warning in found.warnings), *footer_lines(found, step)]
+        lines = [*(f"warning: {warning}" for warning in found.warnings), *footer_lines(found, stack, step)]
         key = _change_key(found)
         if as_json:
             return watch.Frame(key, _json_line(as_data(found, stack, step)))
@@ -99,9 +99,10 @@ def _json_line(data: dict[str, Any]) -> str:
     return json.dumps({"time": datetime.now(UTC).isoformat(timespec="seconds"), **data})
 
 
-def footer_lines(status: Status, step: str) -> list[str]:
-    """Return the lines below the table: problems, notes and the next ``step``."""
-    return [*map(str, status.problems), *(f"{'note':<12}{note}" for note in status.notes), f"next: {step}"]
+def footer_lines(status: Status, stack: str, step: str) -> list[str]:
+    """Return the lines below the table: problems, choices, notes and the next ``step``."""
+    choices = choice_lines(status.services or (), stack, status)
+    return [*map(str, status.problems), *choices, *(f"{'note':<12}{note}" for note in status.notes), f"next: {step}"]
 
 
 def as_data(status: Status, stack: str, step: str) -> dict[str, Any]:
@@ -126,7 +127,7 @@ def as_data(status: Status, stack: str, step: str) -> dict[str, Any]:
         },
         "caRotation": status.ca_rotation,
         "nodes": [_node(node) for node in status.nodes],
-        "services": None if status.services is None else [_service(service) for service in status.services],
+        "services": None if status.services is None else [_service(one, stack, status) for one in status.services],
         "uneven": list(status.uneven),
         "problems": [{"kind": p.kind, "subject": p.subject, "text": p.text} for p in status.problems],
         "notes": list(status.notes),
@@ -166,7 +167,7 @@ def _node(node: NodeStatus) -> dict[str, Any]:
     }
 
 
-def _service(service: ServiceStatus) -> dict[str, Any]:
+def _service(service: ServiceStatus, stack: str, status: Status) -> dict[str, Any]:
     return {
         "name": service.name,
         "id": service.service_id or None,
@@ -178,6 +179,7 @@ def _service(service: ServiceStatus) -> dict[str, Any]:
         "reason": service.reason,
         "note": service.note,
         "rolledBack": service.rolled_back,
+        "data": data_as_json(service.data, stack, status),
     }
 
 

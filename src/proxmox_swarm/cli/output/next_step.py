@@ -1,12 +1,15 @@
-"""Suggest one command for the most urgent problem in a swarm's status."""
+"""Suggest one command for the most urgent problem in a swarm's status, and the choices for problems with data."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.common.steps import printable
 from proxmox_swarm.swarm.quorum.majority import majority
+from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
+from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.status.report import NodeStatus, Problem, Status
 
 #: The advice for verdicts that `up` cannot fix: what to check on the node, and the page that explains the fix.
@@ -47,6 +50,41 @@ def next_step(status: Status, stack: str, *, undeclared: str = "report") -> str:
     return "no action needed"
 
 
+def choices(data: DataProblem, stack: str, status: Status | None = None) -> list[tuple[str, str]]:
+    """Return the command and the effect of each remedy for a data problem. A ``status`` tells how to repair the home."""
+    found = [
+        (hints.up(stack) if remedy.arguments == "up" else hints.command(stack, remedy.arguments), remedy.effect)
+        for remedy in data.remedies
+    ]
+    if status is not None and data.cause == "down":
+        if repair := _Commands(status, stack, "report").bring_back(data.node):
+            found[0] = (repair, f"brings {data.node} back, and the service starts with its data")
+        else:
+            found[0] = (found[0][0], f"again when {data.node} is back: the service then starts with its data")
+    return found
+
+
+def choice_lines(services: Iterable[ServiceStatus], stack: str, status: Status | None = None) -> list[str]:
+    """Return the lines that list the choices for the unhealthy services with a data problem."""
+    affected: dict[DataProblem, list[str]] = {}
+    for service in services:
+        if service.data and not service.whole:
+            affected.setdefault(service.data, []).append(service.name)
+    lines = []
+    for data, names in affected.items():
+        lines.append(f"{'choices':<12}for {', '.join(names)}:")
+        lines += [printable(f"{'':<12}{command}    {effect}") for command, effect in choices(data, stack, status)]
+    return lines
+
+
+def data_as_json(data: DataProblem | None, stack: str, status: Status | None = None) -> dict[str, object] | None:
+    """Return a service's data problem and its choices as JSON data."""
+    if data is None:
+        return None
+    listed = [{"command": command, "effect": effect} for command, effect in choices(data, stack, status)]
+    return {"cause": data.cause, "sources": list(data.keys), "node": data.node, "choices": listed}
+
+
 class _Commands:
     """The suggested command for each kind of problem."""
 
@@ -77,12 +115,25 @@ class _Commands:
         """Return the ``connect`` command that runs ``command`` on a node."""
         return f"{self.command('connect', node)} -- {command}"
 
+    def bring_back(self, name: str) -> str:
+        """Return the command that brings back a node that is down, or "" if no single command is known to do that."""
+        node = next((node for node in self.status.nodes if node.name == name and node.declared is not None), None)
+        if node is None or self._data_disk(node):
+            return ""
+        if node.power == "stopped":
+            return self.command("start", name)
+        if node.verdict == "unreachable" and node.answers and node.unit != "failed" and not node.dockerd_said:
+            return self._engine(node)
+        return self.command("unlock") if node.verdict == "locked" else ""
+
     def _drifted(self, problem: Problem) -> str:
         return f"{self.up}    restores {problem.subject} to its declared settings"
 
     def _service(self, _: Problem) -> str:
         """Suggest `up` if it repairs a service, as others may depend on that. Else inspect the least available service."""
         unhealthy = [service for service in self.status.services or () if not service.whole]
+        if data := next((service.data for service in unhealthy if service.data), None):
+            return "    ".join(choices(data, self.stack, self.status)[0])
         if rolled_back := [service.name for service in unhealthy if service.needs_up and service.rolled_back]:
             return f"{self.command('plan')}    first: `up` may undo the rollback of {', '.join(rolled_back)}"
         if names := [service.name for service in unhealthy if service.needs_up]:
@@ -134,6 +185,8 @@ class _Commands:
 
     def _engine(self, node: NodeStatus) -> str:
         """Return the command for an unresponsive dockerd. A restart is not suggested if dockerd crashes at startup."""
+        if repair := self._data_disk(node):
+            return repair
         if node.unit != "failed" and not node.dockerd_said:
             return self.on_node(node.name, "sudo systemctl restart docker")
         # The only manager's settings are applied before anything that needs a quorum.
@@ -144,6 +197,14 @@ class _Commands:
         journal = self.on_node(node.name, "sudo journalctl --no-pager -n 40 -u docker")
         hint = f"; {self.up} restores a daemon.json that was edited manually"
         return f"{journal}    shows why dockerd does not start{hint if up_works else ''}"
+
+    def _data_disk(self, node: NodeStatus) -> str:
+        """Return the command for a data disk that is not mounted, or "". dockerd does not start without that disk."""
+        if all(disk.mounted for disk in node.disks):
+            return ""
+        if node.declared is None or node.declared.vm_id is None or node.engine:
+            return self.on_node(node.name, "systemctl --failed --type mount")
+        return f"{self.command('repair', '--node', node.name)}    attaches a detached or restored data disk"
 
     def _machine(self, nodes: Sequence[NodeStatus]) -> str:
         """Return the command for unreachable machines. `start` is preferred to `up`, because it needs no quorum."""
@@ -173,9 +234,7 @@ class _Commands:
 
     def _disk(self, problem: Problem) -> str:
         node = next(n for n in self.status.nodes if n.name == problem.subject)
-        if any(not disk.mounted for disk in node.disks):
-            return self.on_node(problem.subject, "systemctl --failed --type mount")
-        return self.on_node(problem.subject, "docker system df")
+        return self._data_disk(node) or self.on_node(problem.subject, "docker system df")
 
     def _enrolled(self, problem: Problem) -> str:
         entries = (n.entry for n in self.status.nodes if n.name == problem.subject and n.verdict == "enrolled")

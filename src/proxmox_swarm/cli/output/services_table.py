@@ -11,6 +11,7 @@ from typing import Any
 from rich.table import Table
 
 from proxmox_swarm.cli.options import say, say_stderr
+from proxmox_swarm.cli.output.next_step import choice_lines, data_as_json
 from proxmox_swarm.cli.output.nodes_table import console
 from proxmox_swarm.common import hints
 from proxmox_swarm.operations.stacks.status import stacks_status
@@ -33,11 +34,13 @@ def print_services(stack: str, project: Path, names: Sequence[str], *, as_json: 
     if not code and status.unconfirmed:
         code = EXIT_UNKNOWN
     if as_json:
-        data = {"exit": code, "absent": absent, "services": [_as_data(s) for s in found], "warnings": warnings}
+        data = {"exit": code, "absent": absent, "services": [_as_data(s, stack) for s in found], "warnings": warnings}
         say(json.dumps(data, indent=2))
         return code
     if found:
         console().print(_table(found, datetime.now(UTC)))
+    for line in choice_lines((service.status for service in found), stack):
+        say(line)
     for name in absent:
         say(f"{name}: not deployed; `{hints.command(stack, 'stacks', 'up', name)}` deploys it")
     if not found and not absent:
@@ -90,7 +93,7 @@ def _image(service: ServiceOverview) -> tuple[str, str]:
     return image, digest.rpartition(":")[2]
 
 
-def _as_data(service: ServiceOverview) -> dict[str, Any]:
+def _as_data(service: ServiceOverview, stack: str) -> dict[str, Any]:
     status, last = service.status, service.failure
     return {
         "stack": service.stack or None,
@@ -104,6 +107,7 @@ def _as_data(service: ServiceOverview) -> dict[str, Any]:
         "reason": status.reason,
         "note": status.note,
         "rolledBack": status.rolled_back,
+        "data": data_as_json(status.data, stack),
         "image": _image(service)[0],
         "digest": _image(service)[1] or None,
         "since": service.since or None,

@@ -6,13 +6,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.common.plural import form
 from proxmox_swarm.project.stack_nodes import stack_nodes
 from proxmox_swarm.swarm.membership import manual_drain
 
 
 def drain(stack: str, project: Path, node: str, reason: str, say: Callable[[str], None]) -> None:
-    """Drain a node and wait for its tasks to move. First warn about services whose data stays on the node.
+    """Drain a node and wait for its tasks to move. First name the services that will wait or lose data.
 
     Raises CommandError, OperationError.
     """
@@ -20,12 +19,7 @@ def drain(stack: str, project: Path, node: str, reason: str, say: Callable[[str]
         raise CommandError("--reason must not be empty. For example: --reason 'new power supply'")
     nodes = stack_nodes(stack, project)
     target, timeout = nodes.target(node), nodes.settings.deadlines.drain
-    for service, volumes in manual_drain.volumes_left_behind(nodes.swarm, target).items():
-        say(
-            f"{service} will start on another node, with {form(volumes, 'an empty volume', 'empty volumes')} "
-            f"{', '.join(volumes)}: its data stays on {node}"
-        )
-    manual_drain.drain(nodes.swarm, target, reason.strip(), timeout=timeout)
+    manual_drain.drain(nodes.swarm, target, reason.strip(), timeout=timeout, report=lambda one: say(str(one)))
 
 
 def undrain(stack: str, project: Path, node: str) -> str | None:

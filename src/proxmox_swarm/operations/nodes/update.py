@@ -67,7 +67,7 @@ def update(
         say(f"{target.node}: {done}")
         if found.reboot and not dry_run:
             _wait_for_gluster(nodes, target, say)
-            _reboot(nodes, target)
+            _reboot(nodes, target, say)
             say(f"{target.node}: rebooted, ready")
 
 
@@ -86,7 +86,7 @@ def _wait_for_gluster(nodes: StackNodes, target: Target, say: Callable[[str], No
         glusterfs.wait_for_healing(target, limit, lambda reason: say(f"{target.node} waits: {reason}"))
 
 
-def _reboot(nodes: StackNodes, target: Target) -> None:
+def _reboot(nodes: StackNodes, target: Target, say: Callable[[str], None]) -> None:
     limits = nodes.settings.deadlines
     maintenance.restart_engine(
         target,
@@ -94,4 +94,5 @@ def _reboot(nodes: StackNodes, target: Target) -> None:
         lambda: system_update.reboot(target, limits.boot),
         drain_timeout=limits.drain,
         back_timeout=limits.boot,
+        report=lambda affected: say(str(affected)),
     )

@@ -28,7 +28,7 @@ from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.runner.state import name_of, resources_of
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.objects import volume_names
-from proxmox_swarm.swarm.services import own_volumes
+from proxmox_swarm.swarm.services import local_data, own_volumes
 from proxmox_swarm.swarm.services import restart as domain
 from proxmox_swarm.swarm.services.of_stack import services_of
 
@@ -97,6 +97,11 @@ def restart(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
         services = services_of(nodes.swarm, name)
         if not services:
             say(f"{name}: not deployed; `{hints.command(stack, 'stacks', 'up', name)}` deploys it")
+            continue
+        restarted = [service.name for service in services if not service.is_job]
+        for losing, data in local_data.prepare_restart(nodes.swarm, restarted, list(nodes.targets.values())).items():
+            for mount in data:
+                say(f"{losing} {'will' if mount.per_task else 'may'} restart WITHOUT the data in {mount}")
         for service in services:
             if service.is_job:
                 say(f"{service.name}: a job, not run again")

@@ -21,7 +21,7 @@ def rebalance(
 ) -> None:
     """Rebalance the named services, or all uneven services, and report skipped ones. Raises CommandError, OperationError."""
     nodes = stack_nodes(stack, project)
-    plans = domain.plan(nodes.swarm, services)
+    plans = domain.plan(nodes.swarm, services, list(nodes.targets.values()))
     touched = 0
     for plan in plans:
         if plan.untouched:

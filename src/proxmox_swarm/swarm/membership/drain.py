@@ -11,22 +11,37 @@ from collections.abc import Callable
 from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import DrainTimeout, OperationError
 from proxmox_swarm.swarm.engine.lock import cluster_lock
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
+from proxmox_swarm.swarm.membership.drain_forecast import Affected, forecast
+from proxmox_swarm.swarm.services import homing
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
 #: Seconds for the scheduler to assign pending tasks to a node that has just come back.
 SCHEDULING_DELAY = 3.0
+PREPARE_TIMEOUT = 60.0
 
 
 def _set_drain(spec: dict[str, Any]) -> None:
     spec["Availability"] = "drain"
+
+
+def prepare(
+    swarm: Swarm, engine: EngineApi, node: Json, target: Target, report: Callable[[Affected], None] | None = None
+) -> None:
+    """Make the node's services wait for their data during a drain, and ``report`` its effects. Raises SwarmError."""
+    homing.hold(swarm, engine, node, target, swarm.deadline(PREPARE_TIMEOUT))
+    if report is not None:
+        for affected in forecast(swarm.access, engine, node, target, swarm.deadline(PREPARE_TIMEOUT)):
+            report(affected)
 
 
 def drain(

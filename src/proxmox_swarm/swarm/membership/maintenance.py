@@ -20,7 +20,8 @@ from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership import labels
-from proxmox_swarm.swarm.membership.drain import drain
+from proxmox_swarm.swarm.membership.drain import drain, prepare
+from proxmox_swarm.swarm.membership.drain_forecast import Affected
 from proxmox_swarm.swarm.quorum import leadership, reachability
 from proxmox_swarm.swarm.quorum.majority import can_pause, quorum_of
 from proxmox_swarm.swarm.quorum.roles import recovery_hint, retire_dead
@@ -37,6 +38,7 @@ def with_node_drained(
     drain_timeout: float,
     back_timeout: float,
     retiring: Sequence[Target] = (),
+    report: Callable[[Affected], None] | None = None,
 ) -> None:
     """Drain the node, run ``action``, wait until the node is ready again, and restore its availability.
 
@@ -46,7 +48,7 @@ def with_node_drained(
 
     If ``action`` fails or is interrupted, the node is still awaited and restored before the error is raised; only
     MachineOff is raised immediately. An interrupted drain is undone. A node that this call did not drain keeps its
-    availability.
+    availability. ``report`` receives each service that will wait for the node, or will start without its data.
 
     Raises QuorumAtRisk, DrainTimeout, NoManager, RoleTimeout, EngineError, LockBusy, SwarmLocked, and SwarmError if the
     node does not come back.
@@ -67,6 +69,7 @@ def with_node_drained(
             known = [*swarm.managers, *retiring]
             retire_dead(swarm.through(known), node["ID"], back_timeout, str(target), retiring)
             maintenance.guard(manager)
+        prepare(swarm, manager.engine, node, target, report)
         # A single-node swarm is not drained, because its tasks have nowhere to go.
         drains = nodes.availability_of(node) != "drain" and nodes.is_ready(node) and len(all_nodes) > 1
         leader = maintenance.drain(manager, drain_timeout if drains else None)
@@ -84,6 +87,7 @@ def restart_engine(
     drain_timeout: float,
     back_timeout: float,
     retiring: Sequence[Target] = (),
+    report: Callable[[Affected], None] | None = None,
     access: Access = SSH,
 ) -> None:
     """Run ``restart``, which restarts dockerd. A swarm member is drained first: see :func:`with_node_drained`."""
@@ -106,6 +110,7 @@ def restart_engine(
         drain_timeout=drain_timeout,
         back_timeout=back_timeout,
         retiring=retiring,
+        report=report,
     )
 
 

@@ -5,7 +5,7 @@ The reason is stored in a node label, so every operator and every ``up`` sees it
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from proxmox_swarm.host.target import Target
@@ -14,13 +14,12 @@ from proxmox_swarm.swarm.engine.access import get_local_swarm_info
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
-from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership.drain import drain as drain_node
-from proxmox_swarm.swarm.services.local_volumes import left_behind
-from proxmox_swarm.swarm.services.placement import is_schedulable
+from proxmox_swarm.swarm.membership.drain import prepare
+from proxmox_swarm.swarm.membership.drain_forecast import Affected
+from proxmox_swarm.swarm.services.rollout.data_health import MANUAL_DRAIN
 
-LABEL = "proxmox-swarm.drained"
+LABEL = MANUAL_DRAIN
 TIMEOUT = 30.0
 
 
@@ -29,29 +28,16 @@ def reason_of(node: Json) -> str | None:
     return nodes.labels_of(node).get(LABEL)
 
 
-def volumes_left_behind(swarm: Swarm, target: Target) -> dict[str, list[str]]:
-    """Return the local volumes that a drain would leave behind, by the name of the service that would lose them.
-
-    Raises the same errors as :func:`drain`, and EngineError.
-    """
-    manager, node = _find_node(swarm, target)
-    limit = swarm.deadline(TIMEOUT)
-    local_services = {task.get("ServiceID") for task in unfinished_tasks(manager.engine, node["ID"], limit)}
-    others = [other for other in nodes.list_nodes(manager.engine, limit) if other["ID"] != node["ID"]]
-    found = {}
-    for service in retry_until(manager.engine.services, limit):
-        spec = service["Spec"]
-        if service["ID"] in local_services:
-            found[spec["Name"]] = left_behind(spec, [node, *(other for other in others if is_schedulable(spec, other))])
-    return {name: volumes for name, volumes in sorted(found.items()) if volumes}
-
-
-def drain(swarm: Swarm, target: Target, reason: str, *, timeout: float) -> None:
+def drain(
+    swarm: Swarm, target: Target, reason: str, *, timeout: float, report: Callable[[Affected], None] | None = None
+) -> None:
     """Drain the node at ``target`` immediately, record the reason, and wait until its tasks have stopped.
 
+    ``report`` first receives each service that will wait for the node, or will start without its data.
     Raises DrainTimeout, NoManager, and SwarmError if the node cannot be identified.
     """
     manager, node = _find_node(swarm, target)
+    prepare(swarm, manager.engine, node, target, report)
 
     def mark(node_spec: dict[str, Any]) -> None:
         node_spec["Labels"] = {**(node_spec.get("Labels") or {}), LABEL: reason}

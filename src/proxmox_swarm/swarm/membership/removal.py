@@ -15,7 +15,7 @@ from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, Quoru
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
-from proxmox_swarm.swarm.membership.drain import drain
+from proxmox_swarm.swarm.membership.drain import drain, prepare
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.quorum import reachability
 from proxmox_swarm.swarm.quorum.roles import demote, guard, other_manager, retire_dead
@@ -111,6 +111,7 @@ def _drain(swarm: Swarm, manager: Manager, node: Json, target: Target, timeout: 
     # The swarm itself reschedules the tasks of a node that is down.
     if current is None or not nodes.is_ready(current):
         return
+    prepare(swarm, manager.engine, current, target)  # a rebuilt node returns, and may still have its data disk
     drain(swarm.access, manager.engine, current, target, swarm.id, timeout)
 
 

@@ -22,6 +22,7 @@ from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import RebuildRefused, SwarmError
 from proxmox_swarm.swarm.engine.local import LocalSwarm
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership import drain
@@ -90,6 +91,8 @@ def save(
         return None
     if disk.recovering or not disk.attached:
         raise _refused(target, "a recovery on this node has not finished", "Run `proxmox-swarm recover` again first.")
+    if mark:
+        _hold_services(access, target)
     # Read the swarm before copying the files. A change in between then makes `stop` refuse, instead of being lost.
     running = _read_running(access, target) or LiveSwarm(unlock_key=earlier.running.unlock_key if earlier else "")
     archive = files.copy(target, disk.root, mark=mark).data
@@ -184,6 +187,15 @@ def await_workload(target: Target, copy: Copy, *, timeout: float, access: Access
     if limit.poll(is_recovered, 0.5) is None:
         raise SwarmError("waiting for the swarm", target=str(target), cause="; ".join(missing))
     drain.await_services(engine, set(copy.running.services), target, limit)
+
+
+def _hold_services(access: Access, target: Target) -> None:
+    """Keep the only manager's services with their data. The restored swarm would otherwise start them on any node."""
+    local = get_local_swarm_info(access, target)
+    if local is not None and local.manages and len(local.managers) == 1:
+        swarm, engine = Swarm([target], local.cluster_id, access), access.engine(target)
+        if node := nodes.get(engine, local.node_id, swarm.deadline(REQUEST_TIMEOUT)):
+            drain.prepare(swarm, engine, node, target)
 
 
 def _read_running(access: Access, target: Target) -> LiveSwarm | None:

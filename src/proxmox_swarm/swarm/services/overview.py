@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
+from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.tasks import state_of, time_of
+from proxmox_swarm.swarm.objects import homes
+from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.expected import ExpectedService, compare, with_history
 from proxmox_swarm.swarm.services.images import image_of
 from proxmox_swarm.swarm.services.labels import STACK
-from proxmox_swarm.swarm.services.rollout import health
+from proxmox_swarm.swarm.services.rollout import data_health, health
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
@@ -45,11 +48,15 @@ class ServiceOverview:
 
 
 def list_overviews(
-    swarm: Swarm, expected: Sequence[ExpectedService] = (), names: Mapping[str, str] | None = None
+    swarm: Swarm,
+    expected: Sequence[ExpectedService] = (),
+    names: Mapping[str, str] | None = None,
+    hosts: Sequence[Target] = (),
 ) -> list[ServiceOverview]:
     """Return the live services and the missing ``expected`` ones, sorted by stack and name.
 
-    ``names`` maps node ids to the node names in the settings. Raises NoManager, EngineError.
+    ``names`` maps node ids to the node names in the settings. ``hosts`` are the nodes to ask about data that a service
+    may have left behind. Raises NoManager, EngineError.
     """
     limit = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(limit).engine
@@ -58,13 +65,15 @@ def list_overviews(
     names = {**node_names.by_id(all_nodes), **(names or {})}
     down = {node["ID"] for node in all_nodes if nodes.state_of(node) == "down"}
     stacks = {service.name: service.stack for service in expected}
+    survey = Survey.of(services, all_nodes, tasks, homes.read(engine, limit), hosts, swarm.access)
+    statuses = health.compute_statuses(with_history(services, expected), tasks, all_nodes)
     found = [
         _overview(
             by_id[status.service_id], status, [t for t in tasks if t.get("ServiceID") == status.service_id], names, down
         )
         if status.service_id
         else ServiceOverview(stacks[status.name], status, "", "", (), None)
-        for status in compare(health.compute_statuses(with_history(services, expected), tasks, all_nodes), expected)
+        for status in compare(data_health.with_data(statuses, survey), expected)
     ]
     return sorted(found, key=lambda service: (not service.stack, service.stack, service.status.name))
 

@@ -8,18 +8,21 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import node_names, nodes
+from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.tasks import is_on_node
 from proxmox_swarm.swarm.services import placement
-from proxmox_swarm.swarm.services.local_volumes import local_volumes
+from proxmox_swarm.swarm.services.home_choice import is_anywhere
+from proxmox_swarm.swarm.services.local_data import LocalData
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.stuck_update import force_update
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT, Snapshot
@@ -59,9 +62,10 @@ class Outcome:
     even: bool
 
 
-def plan(swarm: Swarm, names: Sequence[str] = ()) -> tuple[Plan, ...]:
+def plan(swarm: Swarm, names: Sequence[str] = (), hosts: Sequence[Target] = ()) -> tuple[Plan, ...]:
     """Plan the rebalance of the named services, or of all services. The result is sorted by name.
 
+    ``hosts`` are the nodes to ask where the data is.
     Raises NoManager, EngineError, and SwarmError for an unknown service name.
     """
     limit = swarm.deadline(MANAGER_TIMEOUT)
@@ -76,14 +80,12 @@ def plan(swarm: Swarm, names: Sequence[str] = ()) -> tuple[Plan, ...]:
             f"existing services: {', '.join(sorted(by_name)) or 'none'}",
             hint="Use the full name, as `docker service ls` on a manager shows it.",
         )
-    return tuple(_plan(snapshot, by_name[name], named=name in names) for name in sorted(names or by_name))
+    return tuple(_plans(snapshot, [by_name[name] for name in names or by_name], hosts, swarm.access))
 
 
-def uneven(services: Sequence[Json], tasks: Sequence[Json], all_nodes: Sequence[Json]) -> tuple[Plan, ...]:
-    """Return the plans for the services that need rebalancing, by name, given all services, tasks and nodes."""
-    snapshot = Snapshot(services, tasks, all_nodes)
-    plans = [_plan(snapshot, service, named=False) for service in services]
-    return tuple(sorted((plan for plan in plans if not plan.untouched), key=lambda plan: plan.name))
+def uneven(snapshot: Snapshot, hosts: Sequence[Target], access: Access) -> tuple[Plan, ...]:
+    """Return the plans for the services that need rebalancing, sorted by name."""
+    return tuple(plan for plan in _plans(snapshot, snapshot.services, hosts, access) if not plan.untouched)
 
 
 def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
@@ -96,7 +98,7 @@ def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
     engine = swarm.manager(limit).engine
     snapshot = retry_until(lambda: _take_snapshot(engine), limit)
     service = _find(snapshot, chosen)
-    before = _plan(snapshot, service, named=True)
+    before = _plan(snapshot, service)
     if before.untouched:  # The service was rebalanced or has failed since the plan was made.
         return Outcome(before.spread, before.spread, 0, before.untouched == EVEN)
     placed = {task.get("Slot"): task["NodeID"] for task in _running(snapshot, service)}
@@ -128,7 +130,7 @@ def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
             hint=f"The swarm continues the update; `docker service ps {chosen.name}` on a manager shows its progress.",
         )
     service = _find(finished, chosen)
-    after = _plan(finished, service, named=True)
+    after = _plan(finished, service)
     moved = sum(placed.get(task.get("Slot")) not in (None, task["NodeID"]) for task in _running(finished, service))
     return Outcome(before.spread, after.spread, moved, after.untouched == EVEN)
 
@@ -150,7 +152,28 @@ def _running(snapshot: Snapshot, service: Json) -> list[Json]:
     return [task for task in snapshot.tasks_of(service) if health.is_task_running(task, down)]
 
 
-def _plan(snapshot: Snapshot, service: Json, *, named: bool) -> Plan:
+def _plans(snapshot: Snapshot, services: Sequence[Json], hosts: Sequence[Target], access: Access) -> list[Plan]:
+    """Return the plans, sorted by name. A service is skipped unless the nodes confirm that it has no node-local data."""
+    plans = {service["ID"]: _plan(snapshot, service) for service in services}
+    names = {node["ID"]: nodes.name_of(node, hosts) or nodes.hostname_of(node) for node in snapshot.nodes}
+    moving = [one for one in services if not plans[one["ID"]].untouched and not is_anywhere(one["Spec"])]
+    ready = {names[node["ID"]] for node in snapshot.nodes if nodes.is_ready(node)}
+    data = LocalData([one["Spec"] for one in moving], [host for host in hosts if host.node in ready], access)
+    for service in moving:
+        spec, sources = service["Spec"], {names.get(task["NodeID"], "") for task in _running(snapshot, service)}
+        # A path that is shared on the tasks' nodes may be a plain folder on the node that a task moves to.
+        targets = {names[node["ID"]] for node in snapshot.nodes if placement.is_schedulable(spec, node)}
+        if local := data.local(spec, sources | targets):
+            reason = f"uneven, but a moved task may start without the data in {', '.join(map(str, local))}"
+        elif silent := data.silent(sources):
+            reason = f"uneven, but {', '.join(silent)} could not be asked whether its tasks have data there"
+        else:
+            continue
+        plans[service["ID"]] = replace(plans[service["ID"]], untouched=reason)
+    return sorted(plans.values(), key=lambda plan: plan.name)
+
+
+def _plan(snapshot: Snapshot, service: Json) -> Plan:
     spec = service["Spec"]
     mode = health.mode_of(service)
     if mode != "replicated":
@@ -163,11 +186,11 @@ def _plan(snapshot: Snapshot, service: Json, *, named: bool) -> Plan:
     spread = {
         names[node["ID"]]: counts[node["ID"]] for node in snapshot.nodes if node in eligible or counts.get(node["ID"])
     }
-    reason = _skip_reason(snapshot, service, eligible, placement.is_even(spec, counts, rooms, eligible), named)
+    reason = _skip_reason(snapshot, service, eligible, placement.is_even(spec, counts, rooms, eligible))
     return Plan(service["ID"], spec["Name"], dict(sorted(spread.items())), _describe_policy(spec), reason)
 
 
-def _skip_reason(snapshot: Snapshot, service: Json, eligible: Sequence[Json], even: bool, named: bool) -> str:
+def _skip_reason(snapshot: Snapshot, service: Json, eligible: Sequence[Json], even: bool) -> str:
     (status,) = health.compute_statuses([service], snapshot.tasks, snapshot.nodes)
     if health.update_of(service) in _UPDATING:
         return "an update is in progress"
@@ -177,15 +200,7 @@ def _skip_reason(snapshot: Snapshot, service: Json, eligible: Sequence[Json], ev
         return "no node can run its tasks at the moment"
     if len(eligible) == 1:
         return f"only {nodes.hostname_of(eligible[0])} can run it"
-    if even:
-        return EVEN
-    data = local_volumes(service["Spec"])
-    if data and not named:
-        return (
-            f"uneven, but {form(data, 'volume')} {', '.join(data)} {form(data, 'is', 'are')} local to a node, so a moved "
-            f"task would start without its data; to rebalance it anyway, add --service {service['Spec']['Name']}"
-        )
-    return ""
+    return EVEN if even else ""
 
 
 def _other_tasks(snapshot: Snapshot, service: Json, node: Json) -> list[Json]:

@@ -25,9 +25,12 @@ from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership import addresses, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.verdict import compare, judge, taken_identity, with_stale_address
+from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.services import rebalance
+from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.expected import ExpectedService, with_history
-from proxmox_swarm.swarm.services.rollout import health
+from proxmox_swarm.swarm.services.rollout import data_health, health
+from proxmox_swarm.swarm.services.rollout.watch import Snapshot
 from proxmox_swarm.swarm.status.inventory import Inventory, NodeEntry, inventory_of
 from proxmox_swarm.swarm.status.report import DeclaredNode, NodeCertificate, NodeStatus, Status
 
@@ -79,7 +82,7 @@ def look(
 ) -> Status:
     """Return the status of a swarm within ``limit`` seconds. Host and engine errors become part of the status.
 
-    If ``hosts`` is false, only a manager is queried, and the nodes' own data stays unknown. ``managers`` replaces the
+    If ``hosts`` is false, the nodes' own state and the spread of tasks stay unknown. ``managers`` replaces the
     declared managers. ``deployed`` are the services that `up` recorded.
     """
     started = access.clock.now()
@@ -89,13 +92,14 @@ def look(
         queries += [_Query(kind, node) for node in known for kind in ("engine", "host")]
     managers = managers or [node.target for node in known if node.role == "manager" and node.target is not None]
 
+    targets = [node.target for node in known if node.target is not None]
     stale_addresses: dict[str, str] = {}
 
     def run_query(query: _Query) -> _Lists | LocalSwarm | HostFacts | OperationError:
         node = query.node
         try:
             if node is None or node.target is None:
-                return _read_lists(Swarm(managers, cluster_id, access), deployed)
+                return _read_lists(Swarm(managers, cluster_id, access), deployed, targets, spread=hosts)
             target = locate(node.target, leads_from(managers, access))
             if query.kind == "host":
                 return access.host_facts(target, node.mounts)
@@ -150,18 +154,22 @@ def _other_managers(declared: Sequence[DeclaredNode], answers: Mapping[tuple[str
     return tuple(sorted({address for local in states for address in local.managers} - known))
 
 
-def _read_lists(swarm: Swarm, deployed: Sequence[ExpectedService]) -> _Lists:
+def _read_lists(swarm: Swarm, deployed: Sequence[ExpectedService], hosts: Sequence[Target], *, spread: bool) -> _Lists:
     limit = swarm.deadline(ELECTION_TIMEOUT)
     engine = swarm.manager(limit).engine
 
     def attempt() -> _Lists:
         all_nodes = engine.nodes()
-        rotating = bool(engine.swarm_inspect().get("RootRotationInProgress"))
+        inspected = engine.swarm_inspect()
+        rotating = bool(inspected.get("RootRotationInProgress"))
         # List services first. Tasks of a service that is created in between are then ignored, not seen as orphans.
         listed = engine.services()
         tasks = engine.tasks({}) if listed else []
         statuses = health.compute_statuses(with_history(listed, deployed), tasks, all_nodes)
-        uneven = tuple(plan.name for plan in rebalance.uneven(listed, tasks, all_nodes))
+        survey = Survey.of(listed, all_nodes, tasks, homes.of_swarm(inspected), hosts, swarm.access)
+        statuses = data_health.with_data(statuses, survey)
+        plans = rebalance.uneven(Snapshot(listed, tasks, all_nodes), hosts, swarm.access) if spread else ()
+        uneven = tuple(plan.name for plan in plans)
         inventory = inventory_of(swarm.id, all_nodes)
         return _Lists(all_nodes, inventory, statuses, uneven, rotating, heartbeat.missed_after(engine))
 

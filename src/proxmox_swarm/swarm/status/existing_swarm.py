@@ -14,6 +14,7 @@ from proxmox_swarm.swarm.engine.local import local_swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.membership.enrolled import engine_labels
+from proxmox_swarm.swarm.objects import homes
 
 READ_TIMEOUT = 30.0
 
@@ -63,7 +64,11 @@ def read_swarm(manager: Target, *, access: Access = SSH) -> FoundSwarm:
             address=nodes.address_of(node),
             role=nodes.role_of(node),
             availability=nodes.availability_of(node),
-            labels={key: value for key, value in sorted(nodes.labels_of(node).items()) if key != manual_drain.LABEL},
+            labels={
+                key: value
+                for key, value in sorted(homes.without_own_labels(nodes.labels_of(node)).items())
+                if key != manual_drain.LABEL
+            },
             state=nodes.state_of(node),
             engine_labels=engine_labels(node),
             drained_manually=manual_drain.reason_of(node) is not None,

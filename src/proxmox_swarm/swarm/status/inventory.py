@@ -10,6 +10,7 @@ from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.enrolled import is_enrolled
+from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.quorum.majority import Quorum, quorum_of
 
 
@@ -71,7 +72,7 @@ def inventory_of(cluster_id: str, found: Sequence[Json]) -> Inventory:
             reachability=(node.get("ManagerStatus") or {}).get("Reachability") or "",
             leader=bool((node.get("ManagerStatus") or {}).get("Leader")),
             engine_version=nodes.sanitize(((node.get("Description") or {}).get("Engine") or {}).get("EngineVersion")),
-            labels=nodes.labels_of(node),
+            labels=homes.without_own_labels(nodes.labels_of(node)),
             enrolled=is_enrolled(node),
             architecture=nodes.sanitize(((node.get("Description") or {}).get("Platform") or {}).get("Architecture")),
         )

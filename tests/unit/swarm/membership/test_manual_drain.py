@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import manual_drain
@@ -55,29 +53,6 @@ def test_undrain_ends_it_and_says_why_it_was(world: World) -> None:
     after = world.node_of(world["d"]).spec
     assert (after["Availability"], after["Labels"]) == ("active", {"storage": "ssd"})
     assert manual_drain.undrain(Swarm(managers, cluster, world), world.target("d"), "active") is None
-
-
-def test_services_that_will_start_elsewhere_without_their_data_are_known_before(world: World) -> None:
-    swarm = world.build(["a"], ["d", "e"])
-
-    def data(name: str) -> dict[str, Any]:
-        labels = {"com.docker.stack.namespace": "shop"}
-        mounts = [{"Type": "volume", "Source": name, "VolumeOptions": {"Labels": labels}}]
-        return {"ContainerSpec": {"Image": "web", "Mounts": mounts}}
-
-    world.add_service(swarm, "shop_db", {"d": 1}, **data("shop_data"))
-    world.add_service(swarm, "shop_away", {"e": 1}, **data("shop_other"))
-    world.add_service(swarm, "shop_web", {"d": 2})
-    world.add_service(swarm, "shop_cache", {"d": 1}, **data("shop_cache"))["Spec"]["Labels"] = {
-        "proxmox-swarm.volumes": "anywhere"
-    }
-    pin = {"Placement": {"Constraints": ["node.hostname == d"]}}
-    world.add_service(swarm, "shop_pinned", {"d": 1}, **data("shop_pinned"), **pin)
-    left = manual_drain.volumes_left_behind(Swarm(world.targets("a"), swarm.id, world), world.target("d"))
-    assert left == {"shop_db": ["shop_data"]}
-    world.node_of(world["a"]).spec["Availability"] = "drain"
-    world.node_of(world["e"]).spec["Availability"] = "pause"
-    assert manual_drain.volumes_left_behind(Swarm(world.targets("a"), swarm.id, world), world.target("d")) == {}
 
 
 # -- which node it is --------------------------------------------------------------------------------------------------

@@ -10,6 +10,7 @@ from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import rebalance
 from proxmox_swarm.swarm.services.rebalance import Outcome, Plan
+from proxmox_swarm.swarm.services.rollout.watch import Snapshot
 from tests import golden
 from tests.unit.swarm.fake.world import FakeSwarm, World
 
@@ -20,7 +21,10 @@ def swarm(world: World) -> FakeSwarm:
 
 
 def planned(world: World, swarm: FakeSwarm, *names: str) -> dict[str, Plan]:
-    return {plan.name: plan for plan in rebalance.plan(Swarm(world.targets("a", "b"), swarm.id, world), names)}
+    return {
+        plan.name: plan
+        for plan in rebalance.plan(Swarm(world.targets("a", "b"), swarm.id, world), names, world.targets(*"abcde"))
+    }
 
 
 def rebalanced(world: World, swarm: FakeSwarm, plan: Plan, timeout: float = 60) -> Outcome:
@@ -70,22 +74,20 @@ def test_what_is_skipped_and_why(world: World, swarm: FakeSwarm) -> None:
     volume = {"Type": "volume", "Source": "data"}
     world.add_service(swarm, "db", {"d": 2}, ContainerSpec={"Mounts": [volume]})
     shared = {**volume, "VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {"type": "nfs"}}}}
-    world.add_service(swarm, "files", {"d": 2}, ContainerSpec={"Mounts": [shared, {"Type": "volume"}]})
+    world.add_service(swarm, "files", {"d": 2}, ContainerSpec={"Mounts": [shared]})
     short = world.add_service(swarm, "short", {"d": 2})
     short["Spec"]["Mode"]["Replicated"]["Replicas"] = 3
     world.add_service(swarm, "busy", {"d": 2})["UpdateStatus"] = {"State": "updating"}
     for name, mode in (("agent", "Global"), ("once", "ReplicatedJob"), ("sweep", "GlobalJob")):
         world.add_service(swarm, name, {})["Spec"]["Mode"] = {mode: {}}
     found = {name: plan.untouched for name, plan in planned(world, swarm).items()}
-    local = found.pop("db")
-    assert "--service db" in local
-    golden.check(local, "data", "--service db")
+    golden.check(found.pop("db"), "volume data")
     assert found.pop("files") == ""
     assert {name for name, why in found.items() if why} == {"agent", "busy", "even", "once", "pinned", "short", "sweep"}
     golden.check(found.pop("pinned"), "d")
     golden.check(found.pop("short"), "2 of 3")
     golden.check(found)
-    assert planned(world, swarm, "db")["db"].untouched == ""
+    assert planned(world, swarm, "db")["db"].untouched
     assert updates(world) == []
 
 
@@ -101,7 +103,8 @@ def test_a_task_that_was_never_assigned_takes_no_room(world: World, swarm: FakeS
     nodes = engine.nodes()
     for node in nodes:
         node["Description"]["Resources"] = {"NanoCPUs": 4 * 10**9}
-    assert [plan.name for plan in rebalance.uneven(engine.services(), engine.tasks({}), nodes)] == ["web"]
+    snapshot = Snapshot(engine.services(), engine.tasks({}), nodes)
+    assert [plan.name for plan in rebalance.uneven(snapshot, world.targets(*"abcde"), world)] == ["web"]
 
 
 def test_a_drained_node_gets_no_tasks(world: World, swarm: FakeSwarm) -> None:

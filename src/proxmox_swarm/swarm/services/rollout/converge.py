@@ -166,7 +166,7 @@ class Convergence:
         if status.is_job or update in _UPDATING or not has_converged(status, self.accept):
             self._steady_since = None
             self._watch_blocked(snapshot, service, status)
-            self._report_waiting(snapshot, status)
+            self._report_waiting(snapshot, service, status)
             return None
         # The engine has already monitored a completed update, and tasks from before the deployment need no monitoring.
         if update == "completed" or self._ran_before(snapshot.tasks_of(service), service):
@@ -241,12 +241,13 @@ class Convergence:
         if not blocked.may_clear(snapshot, service, all_tasks):
             raise _Ended("blocked")
 
-    def _report_waiting(self, snapshot: Snapshot, status: ServiceStatus) -> None:
+    def _report_waiting(self, snapshot: Snapshot, service: Json, status: ServiceStatus) -> None:
         last, at = self._reported
         if snapshot.at - at < REPORT:
             return
         progress = failure.progress_of(status, failure.count_serving(self.engine, self.service_id))
-        text = f"{progress}: {status.reason or 'waiting for its tasks'}"
+        reason = failure.awaited_home(self.engine, service, status) or status.reason
+        text = f"{progress}: {reason or 'waiting for its tasks'}"
         self._reported = text, snapshot.at
         if text != last:
             self.report(text)

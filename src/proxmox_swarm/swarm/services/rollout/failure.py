@@ -12,9 +12,11 @@ from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.tasks import matches_spec, state_of, time_of
+from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.services import images
 from proxmox_swarm.swarm.services.placement import BUILT_FOR, wrong_architecture
-from proxmox_swarm.swarm.services.rollout import blocked, health
+from proxmox_swarm.swarm.services.rollout import blocked, data_health, health
+from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
 #: A task's error if its image could not be pulled. Engines before 29 give the reason only in the node's dockerd log.
@@ -69,6 +71,7 @@ class Failure:
     node: str = ""
     reason: str = ""
     output: str = ""
+    data: DataProblem | None = None
 
 
 @dataclass(frozen=True)
@@ -103,6 +106,8 @@ def find(
     from resolving the image's tag, if any.
     """
     image = images.image_of(service["Spec"]).partition("@")[0]
+    if waits := awaited_home(engine, service, status):
+        return Failure(reason=str(waits), data=waits)
     node, reason, output = "", status.reason, ""
     try:
         tasks = engine.tasks({"service": [service["ID"]]})
@@ -129,6 +134,17 @@ def find(
     if registry_error and NO_IMAGE in reason:
         reason += f"; the registry responded: {registry_error}"
     return Failure(image, node, reason, output)
+
+
+def awaited_home(engine: EngineApi, service: Json, status: ServiceStatus) -> DataProblem | None:
+    """Return why the service waits for the home of its data, or None if it does not or no manager responds."""
+    if status.running or not homes.is_constrained(service["Spec"]):
+        return None
+    try:
+        known, by_name = homes.of_swarm(engine.swarm_inspect()), nodes.by_name(engine.nodes())
+    except OperationError:
+        return None
+    return data_health.waiting(service["Spec"], known, by_name)
 
 
 def count_serving(engine: EngineApi, service_id: str, crashing: Collection[object] = ()) -> Serving | None:
@@ -165,6 +181,9 @@ def explain(
         )
     if ending == "late" and reason.startswith("still "):
         hint = "The service may still converge."
+    if failure.data:
+        choices = (f"`proxmox-swarm {remedy.arguments}` {remedy.effect}." for remedy in failure.data.remedies)
+        hint, advice = " Or ".join(choices), ""
     if failure.image and failure.image not in reason:
         reason = f"{reason} (image {failure.image})".strip()
     serving_text = "" if ending == "removed" or (status and status.is_job) else _describe_serving(serving)

@@ -18,9 +18,10 @@ from proxmox_swarm.common.redact import redact
 from proxmox_swarm.common.steps import printable
 from proxmox_swarm.swarm.engine import node_names, nodes, offline_label
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, matches_spec, state_of
+from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, matches_spec, state_of, time_of
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
+from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
 from proxmox_swarm.swarm.services.service_spec import MODES, Mode
 
 _FAILED = ("failed", "rejected")
@@ -42,7 +43,7 @@ class ServiceStatus:
     - ``wanted``: the number of tasks that should run, or the number of completions that a job requires.
     - ``completed``: the number of a job's completions; 0 for other services.
     - ``whole``: all tasks are running. For a job: no task has failed without being completed later.
-    - ``no_place``: all missing tasks are waiting for a suitable node.
+    - ``unschedulable``: all missing tasks are waiting for a suitable node.
     - ``starting``: the ids of nodes on which a missing task is starting, unless that task keeps failing.
     - ``stopped``: a task is missing, and the restart policy will not replace it.
     - ``stuck``: an update is waiting for a task that cannot start.
@@ -50,6 +51,8 @@ class ServiceStatus:
     - ``exited``: the service stopped with exit status 0.
     - ``needs_up``: the service differs from its declaration in a way that `up` repairs.
     - ``awaits``: the offline workers that the service's only missing tasks are waiting for.
+    - ``queued``: a missing task waits for a node or for its restart delay, and the task before it did not fail.
+    - ``data``: why the service does not run with its node-local data. Only :mod:`data_health` sets this field.
     """
 
     service_id: str
@@ -70,6 +73,8 @@ class ServiceStatus:
     needs_up: bool = False
     rolled_back: bool = False
     awaits: tuple[str, ...] = ()
+    queued: bool = False
+    data: DataProblem | None = None
 
     @property
     def is_job(self) -> bool:
@@ -194,6 +199,7 @@ def _judge(service: Json, tasks: list[Json], by_id: Mapping[str, Json], now: flo
         ),
         rolled_back=is_rolled_back(service),
         awaits=awaits if whole else (),
+        queued=any(_is_queued(history) for history in missing),
     )
 
 
@@ -245,6 +251,16 @@ def _is_starting(history: Sequence[Json]) -> bool:
     newest, before = history[0], [state_of(task) in _FAILED for task in history[1:3]]
     soon = newest.get("DesiredState") == "running" and is_task_starting(newest) and newest.get("NodeID")
     return bool(soon) and not error_of(newest) and not (before and all(before))
+
+
+def _is_queued(history: Sequence[Json]) -> bool:
+    """Return whether a slot's newest task has yet to start. The failure of a task that the swarm gave up does not count.
+
+    After an outage, the node reports its old task as failed, which is later than the creation of the new task.
+    """
+    newest = history[0]
+    failed = any(state_of(task) in _FAILED and time_of(task) <= newest.get("CreatedAt", "") for task in history[1:2])
+    return newest.get("DesiredState") not in _STOPPED and state_of(newest) in ("pending", *_STARTING) and not failed
 
 
 def _is_between_runs(service: Json, history: Sequence[Json], down: Collection[str]) -> bool:
