@@ -43,7 +43,7 @@ def test_bringing_the_node_to_its_declaration_keeps_it(world: World) -> None:
     reconcile(Swarm(world.targets("a"), cluster, world), changed, state, **TIMES)
     after = world.node_of(world["d"]).spec
     assert after["Availability"] == "drain"
-    assert after["Labels"] == {"storage": "tape", manual_drain.LABEL: "new fan"}
+    assert after["Labels"] == {"storage": "tape", "proxmox-swarm.node": "d", manual_drain.LABEL: "new fan"}
 
 
 def test_undrain_ends_it_and_says_why_it_was(world: World) -> None:

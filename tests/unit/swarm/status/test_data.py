@@ -34,6 +34,7 @@ IMAGE: Json = {}
 LOCAL = pytest.mark.parametrize("mount", [NAMED, BIND, DEVICE, PLUGIN, ANONYMOUS, IMAGE])
 STACK = {"com.docker.stack.namespace": "shop"}
 ANYWHERE = {"proxmox-swarm.volumes": "anywhere"}
+PENDING = {"State": "pending", "Err": "no suitable node"}
 HOME = Home("data", "d")
 
 
@@ -65,7 +66,7 @@ class Cluster:
     def pending(self, *constraints: str, home: Home = HOME) -> Json:
         self.record(home)
         service = self.run(NAMED, "", home.constraint, *constraints)
-        self.world.add_task(service, None, 1, Status={"State": "pending", "Err": "no suitable node"})
+        self.world.add_task(service, None, 1, Status=PENDING)
         return service
 
     def ran_on(self, service: Json, node: str, state: str = "shutdown") -> None:
@@ -88,9 +89,20 @@ class Cluster:
         commands = [choice["command"].split()[1:-2] for choice in service["data"]["choices"]]
         return [service["data"]["cause"], *map(" ".join, commands)]
 
+    def stop_tasks_soon(self) -> None:
+        """Replace the tasks of d with pending ones after ten seconds. The fake swarm does not react to a drain."""
+
+        def stop() -> None:
+            for task in self.nodes["d"].tasks:
+                task.update(DesiredState="shutdown", Status={"State": "shutdown"})
+                self.world.add_task(self.fake.services[task["ServiceID"]], None, task["Slot"], Status=PENDING)
+
+        self.world.events.append((self.world.now + 10, stop))
+
     def drain(self) -> list[tuple[bool, int]]:
         """Drain d. Return whether each reported service waits, and the number of mounts whose data it loses."""
         found: list[Any] = []
+        self.stop_tasks_soon()
         manual_drain.drain(self.swarm, self.hosts[1], "new fan", timeout=30, report=found.append)
         return [(affected.waits, len(affected.lost)) for affected in found]
 
@@ -224,6 +236,7 @@ def test_a_drain_names_a_service_that_waits(cluster: Cluster, mount: Json, lost:
 def test_a_service_of_an_earlier_release_gets_its_home_first(cluster: Cluster, event: str) -> None:
     cluster.run(NAMED, "d", labels=STACK)
     swarm, target = cluster.swarm, cluster.hosts[1]
+    cluster.stop_tasks_soon()
     if event == "drain":
         manual_drain.drain(swarm, target, "new fan", timeout=30)
     elif event == "maintenance":
