@@ -34,6 +34,7 @@ def services(monkeypatch: pytest.MonkeyPatch) -> list[ServiceOverview]:
     settings = SimpleNamespace(stack="prod", stacks={"shop": None, "core": None}, stacks_in_order=["core", "shop"])
     declared = SimpleNamespace(
         managers=["a"],
+        nodes=[],
         deployed=SimpleNamespace(cluster_id="id", nodes=()),
         settings=settings,
         warnings=(),

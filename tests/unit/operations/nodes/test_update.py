@@ -40,7 +40,7 @@ def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         done.append(f"{'update' if install else 'look at'} {conn.node}")
         return Updated({"openssl": ("1", "2")}, reboot=True)
 
-    def reboot(_: object, target: Target) -> None:
+    def reboot(_: object, target: Target, _say: object) -> None:
         done.append(f"reboot {target.node}")
         if target.node == "infra-2":
             raise Unreachable("rebooting", target=target.node)

@@ -174,7 +174,8 @@ def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
         return ServiceStatus(name, name, "replicated", running=1, wanted=1, completed=0, whole=True, reason="")
 
     settings = stacks.read_settings(stack.project, "prod")
-    nodes = SimpleNamespace(swarm=None, settings=settings)
+    nodes = SimpleNamespace(swarm=None, settings=settings, targets={})
+    monkeypatch.setattr(stacks.local_data, "prepare_restart", lambda *_: {})
     monkeypatch.setattr(stacks, "stack_nodes", lambda *_: nodes)
     monkeypatch.setattr(stacks, "services_of", lambda _swarm, name: services.get(name, []))
     monkeypatch.setattr(stacks.domain, "restart", restart)
