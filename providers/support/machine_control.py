@@ -23,8 +23,8 @@ class MachineControl(Protocol):
     def running_hardware(self) -> dict[str, Any]:
         """Return the ``cpu``, ``cpu_type`` and ``memory`` (GiB) in effect, without the values that are unknown."""
 
-    def require_removable(self) -> None:
-        """Raise if the machine or one of its disks must not be deleted."""
+    def require_removable(self, *, quiet: bool = False) -> None:
+        """Raise if the machine or one of its disks must not be deleted. With ``quiet``, print no advice."""
 
     def wait_until_free(self, on_wait: Callable[[str], None]) -> None:
         """Wait until nothing, such as a backup, prevents a power cycle or deletion. ``on_wait`` gets each reason."""

@@ -41,10 +41,10 @@ def power_of(props: Props) -> str:
     return machine.power() if (machine := control_of(props)) else "no power control"
 
 
-def require_removable(props: Props) -> None:
+def require_removable(props: Props, *, quiet: bool = False) -> None:
     """Raise if the node's machine must not be deleted. Call this before the node leaves the swarm."""
     if machine := control_of(props):
-        machine.require_removable()
+        machine.require_removable(quiet=quiet)
 
 
 def wait_until_free(props: Props) -> None:

@@ -54,7 +54,7 @@ class VmControl:
         }
         return {key: value for key, value in found.items() if value}
 
-    def require_removable(self) -> None:
+    def require_removable(self, *, quiet: bool = False) -> None:
         """Raise VmNotFree if the VM must not be deleted. Otherwise print the command that restores its manual settings."""
         command = removal.require_removable(
             self._id,
@@ -65,7 +65,7 @@ class VmControl:
             purge=self._node not in declared_now.run.without_purge,
             devices=declared_now.run.devices.get(self._node, ()),
         )
-        if command:
+        if command and not quiet:
             text = (
                 f"{self._node} had manual VM settings that a new VM will not have. To restore them, run this as root on "
                 f"its Proxmox VE host: `{command}`"

@@ -26,6 +26,7 @@ from proxmox_swarm.providers.support.base import (
     swarm_of,
     target,
 )
+from proxmox_swarm.providers.support.machine_control import has_vm_credentials
 from proxmox_swarm.providers.support.power_cycle import (
     is_pending,
     power_cycle,
@@ -139,11 +140,13 @@ class MemberProvider(Provider[State]):
         """Compare, and describe the node's steps for the preview.
 
         Before Pulumi deletes a VM, it calls this method with an unknown ``machine``, in a preview and in `up`. Raises
-        RebuildRefused if the swarm would be lost with that VM.
+        RebuildRefused if the swarm would be lost with that VM, and VmNotFree if the VM must not be deleted.
         """
         news = self.load(member_facts.with_last_labels(olds, news))
         declared_now.run.compared.add(("node", news["node"]))
         found = super().diff(_id, olds, news)
+        if is_unknown(news.get("machine")) and has_vm_credentials():
+            require_removable(olds, quiet=True)
         if is_unknown(news.get("machine")) and only_manager.is_only_manager(olds):
             announce(Effect("node", news["node"], Impact.DOWN, only_manager.require_saved(olds)))
             return found
