@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from proxmox_swarm.common.effects import Effect
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.kinds import machine_for
+from proxmox_swarm.components.machines.proxmox import disks
 from proxmox_swarm.proxmox import devices, failover, ownership
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.proxmox.api.connection import user
@@ -16,8 +18,8 @@ from proxmox_swarm.settings.model import Node, Settings
 
 def examine(
     settings: Settings, recorded: Recorded, excluded: Collection[str], endpoint: str, *, preview: bool
-) -> tuple[list[str], list[str]]:
-    """Return the reasons to refuse the run, and the warnings. The run does not change the ``excluded`` nodes."""
+) -> tuple[list[str], list[str], list[disks.Drift | Effect]]:
+    """Return the reasons to refuse the run, the warnings, and the results for the disks of nodes not ``excluded``."""
     homes = _home_hosts(settings, recorded)
     try:
         endpoints = list(dict.fromkeys([endpoint, *settings.proxmox.endpoints]))
@@ -26,10 +28,13 @@ def examine(
         used = {node.host for node in settings.vms.values()} | {vm["nodeName"] for vm in recorded.vms.values()}
         offline = unavailable_hosts(client, {*used, *homes.values(), *located.values()})
         problems = list(_offline_host_problems(settings, recorded, excluded, offline, located))
-        problems += [*_failover_problems(settings, client), *_start_order_problems(settings, client)]
+        warnings: list[str] = []
+        for found in failover.check_ha(settings, client.version, client.read):
+            if found.problem:  # HA would move a VM even to a host where it cannot start.
+                (problems if found.blocks else warnings).append(f"{found.what}: {found.problem} → {found.fix}")
+        problems += _start_order_problems(settings, client)
         if preview and not offline:  # In `up`, the Claim resources run this check.
             problems += _id_conflicts(settings, recorded, client)
-        warnings: list[str] = []
         for node in settings.vms.values():
             if node.devices and node.name not in excluded and node.host not in offline:
                 for text, blocks in _device_problems(settings, node, recorded, client):
@@ -43,9 +48,16 @@ def examine(
         # Services can be deployed without Proxmox VE. But without it, a moved node and a renamed host look the same.
         moving = [name for name, node in settings.vms.items() if homes.get(name, node.host) != node.host]
         if moving and not preview:
-            return [f"the host of {', '.join(moving)} has changed, and the request to Proxmox VE failed: {error}"], []
-        return [], [f"could not check the Proxmox VE hosts, HA and privileges: {error}"]
-    return problems, warnings
+            return (
+                [f"the host of {', '.join(moving)} has changed, and the request to Proxmox VE failed: {error}"],
+                [],
+                [],
+            )
+        return [], [f"could not check the Proxmox VE hosts, HA and privileges: {error}"], []
+    try:
+        return problems, warnings, list(disks.examine(settings, recorded, excluded, client, offline))
+    except ProxmoxError as error:
+        return problems, [*warnings, f"could not check the disks of the VMs: {error}"], []
 
 
 def _home_hosts(settings: Settings, recorded: Recorded) -> dict[str, str]:
@@ -113,13 +125,6 @@ def _id_conflicts(settings: Settings, recorded: Recorded, client: Client) -> Ite
             ownership.check_free(ownership.inventory(client), marker, ids, addresses, held=held)
         except ownership.TakenError as error:
             yield str(error).replace(" Nothing was changed.", "").removesuffix(".")
-
-
-def _failover_problems(settings: Settings, client: Client) -> Iterator[str]:
-    """Yield the obstacles to a failover. HA would move a VM even to a host where it cannot start."""
-    for found in failover.check_ha(settings, client.version, client.read):
-        if found.problem:
-            yield f"{found.what}: {found.problem} → {found.fix}"
 
 
 def _device_problems(settings: Settings, node: Node, recorded: Recorded, client: Client) -> Iterator[tuple[str, bool]]:

@@ -3,36 +3,61 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import re
 from collections.abc import Collection, Iterator
 
 import pulumi
 import pulumi.runtime
 
+from proxmox_swarm.common.effects import Effect, Impact
+from proxmox_swarm.components.internal.effects import announce
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.proxmox import identities, rebuild
 from proxmox_swarm.proxmox.endpoint import has_credentials
 from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.settings.run_options import RunOptions
 
 
 async def names_and_hosts(
     settings: Settings, recorded: Recorded, excluded: Collection[str], endpoint: str
 ) -> list[str]:
-    """Return the problems of renamed nodes and Proxmox VE hosts. The API is queried only if the run has credentials."""
+    """Return the problems of the VMs' names, generations, hosts and disks. Without credentials, the API is not asked."""
     # A renamed node looks like a removed node and a new node, so that problem is reported alone.
-    if (problems := list(_renamed_nodes(settings, recorded))) or not has_credentials():
+    problems = list(_renamed_nodes(settings, recorded)) or list(_lowered_generations(settings, recorded, excluded))
+    if problems or not has_credentials():
         return problems
     if not (settings.vms or recorded.vms):  # The credentials belong to another stack.
         return []
     from proxmox_swarm.components.machines.proxmox import host_checks  # loads the HTTP libraries
 
-    problems, warnings = await asyncio.to_thread(
+    problems, warnings, of_disks = await asyncio.to_thread(
         host_checks.examine, settings, recorded, excluded, endpoint, preview=pulumi.runtime.is_dry_run()
     )
+    for found in of_disks:
+        if isinstance(found, Effect):
+            announce(found)
+            continue
+        text = f"{found.finding.what}: {found.finding.problem} → {found.finding.fix}"
+        if RunOptions.of(os.environ).rules_refuse:
+            (problems if found.finding.blocks else warnings).append(text)
+        else:  # `drift` must count it, although Pulumi may have no step for it.
+            announce(Effect("node", found.node, Impact.CHANGE, text))
     for warning in warnings:
         pulumi.log.warn(warning)
     return problems
+
+
+def _lowered_generations(settings: Settings, recorded: Recorded, excluded: Collection[str]) -> Iterator[str]:
+    """Yield a problem for each generation below that of the existing VM, as in a reverted commit or an old checkout."""
+    for name, node in settings.vms.items():
+        built = rebuild.built_generation(name, recorded)
+        if built is not None and node.generation < built and name not in excluded:
+            yield (
+                f"{name} is declared with generation {node.generation}, but its VM has generation {built}. A lower "
+                f"number cannot bring back an earlier VM, and would delete this one. Set `generation: {built}` for {name}"
+            )
 
 
 def _renamed_nodes(settings: Settings, recorded: Recorded) -> Iterator[str]:

@@ -31,6 +31,14 @@ def built_for(text: str) -> tuple[int, str] | None:
     return (int(found[1]), found[2]) if found else None
 
 
+def built_generation(node: str, recorded: Recorded) -> int | None:
+    """Return the generation of a node's VM, or None if it has no VM or a rebuild has not replaced it yet."""
+    first_boot = recorded.of("FirstBoot").get(node)
+    if first_boot is None or first_boot["digest"] != digest_in(file_of(recorded.vms.get(node, {}))):
+        return None
+    return int(first_boot["generation"])
+
+
 def file_of(vm: Outputs) -> str:
     """Return the ID of the first-boot file that a recorded VM uses, or "" if it uses none."""
     return str((vm.get("initialization") or {}).get("userDataFileId") or "")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.proxmox import replication
 from proxmox_swarm.proxmox.adoption import boot_disk
 from proxmox_swarm.proxmox.api.client import Ask, ProxmoxError
 from proxmox_swarm.proxmox.drives import DISK
@@ -19,7 +20,10 @@ def check_ha(settings: Settings, version: str, ask: Ask) -> Iterator[Finding]:
     if not nodes:
         return
     shared = _shared_storages(ask)
-    replicated = {int(job["guest"]) for job in ask("cluster/replication")}
+    zfs = {
+        entry["storage"] for entry in ask("cluster/resources", type="storage") if entry.get("plugintype") == "zfspool"
+    }
+    replicated = {job.vm_id for job in replication.jobs(ask)}
     before_v9 = int(version.partition(".")[0]) < 9
     groups = _groups(ask) if before_v9 and any(node.ha and node.ha.group for node in nodes) else None
     for node in nodes:
@@ -27,6 +31,13 @@ def check_ha(settings: Settings, version: str, ask: Ask) -> Iterator[Finding]:
         storages = _actual_storages(node, ask) if node.adopted else _declared_storages(settings, node)
         if node.vm_id in replicated:
             storages.pop(BOOT, None)
+        elif storages.get(BOOT) in zfs - shared:  # A job needs an existing VM, and a rebuild needs a VM without a job.
+            yield Finding(
+                f"HA of {node.name}",
+                f"cannot start on another host until its boot disk on {storages.pop(BOOT)} is replicated",
+                f"once the VM exists, run `{replication.Job(node.vm_id, 0, 'OTHER_HOST').create}` on {node.host}",
+                warning=True,
+            )
         lacking = [f"its {item} is on {name}" for item, name in storages.items() if name not in shared]
         yield Finding(
             f"HA of {node.name}",

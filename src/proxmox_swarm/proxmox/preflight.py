@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.proxmox import guest_checks, host_checks
+from proxmox_swarm.proxmox import disk_checks, guest_checks, host_checks
 from proxmox_swarm.proxmox.api.client import Ask, Client, ProxmoxError
 from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.proxmox.api.contact import check_endpoint
@@ -56,6 +56,7 @@ def checks(settings: Settings, renew: str = "proxmox-swarm setup") -> Iterator[F
     try:
         yield from examine(settings, client.version, client.read, user())
         yield from guest_checks.examine(settings, client.read)
+        yield from disk_checks.examine(settings, client, offline)
     except ProxmoxError as error:
         yield Finding(_API, str(error), manual.page("install"))
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.proxmox import replication
 from proxmox_swarm.proxmox.adoption import own_disks
 from proxmox_swarm.proxmox.api.client import Client, Guest, ProxmoxError, VmNotFree, tags_of
+from proxmox_swarm.proxmox.data_disk import ActualDisk, Condition, holder_named_in
 from proxmox_swarm.proxmox.ownership import Marker
 
 #: VM options that users set manually in Proxmox VE. A rebuilt VM has only its declared options, so it loses these.
@@ -25,14 +27,15 @@ def require_removable(
     adopted: bool,
     own_startup: bool = True,
     purge: bool = True,
+    rebuilt: bool = False,
     devices: Collection[str] = (),
 ) -> str:
     """Verify that a VM can be deleted, and return the command that restores its manual options on a rebuilt VM, or "".
 
-    Raises VmNotFree if the VM is protected or has undeclared disks, which would be deleted with it. The disks of an
-    ``adopted`` VM are not checked here, because its claim has checked them. Without ``purge``, a VM that is replicated
-    or under HA is also rejected, because Proxmox VE would refuse to delete it. If Proxmox VE is unreachable or the VM
-    is missing, this returns "", and the next operation reports it.
+    Raises VmNotFree if the VM is protected, or owns its data disk or undeclared disks. The disks of an
+    ``adopted`` VM are not checked here, because its claim has checked them. A VM that is ``rebuilt`` must have
+    no snapshots or replication jobs and, without ``purge``, must not be under HA. If Proxmox VE is unreachable or the
+    VM is missing, this returns "", and the next operation reports it.
 
     The command includes the start order only with ``own_startup``, which means that the user manages it. It omits the
     declared ``devices``, such as ``usb/zigbee``.
@@ -41,7 +44,6 @@ def require_removable(
         client = Client(endpoints, insecure=insecure)
         guest = next((g for g in client.guests() if g.vm_id == vm_id), None)
         config = client.config(guest) if guest else {}
-        needs_purge = _needs_purge(client, guest) if guest and not purge else []
     except ProxmoxError:
         return ""
     if guest is None:
@@ -51,18 +53,25 @@ def require_removable(
             f"{guest} has protection enabled in Proxmox VE. Nothing was changed. "
             f"To allow its deletion, run `qm set {vm_id} --protection 0` on {guest.host}, then retry"
         )
+    notes = str(config.get("description", ""))
+    marker = Marker.find(notes)
+    if marker and not adopted and (holder_id := holder_named_in(config)):
+        disk = ActualDisk.of(vm_id, holder_id, {vm_id: config})
+        if disk.condition is Condition.RESTORED:
+            found = disk.finding(marker.node, marker.stack)
+            raise VmNotFree(
+                f"{found.what}: {found.problem}. Nothing was changed. With the node and its `data` in the settings, "
+                f"{found.fix}"
+            )
     if disks := {} if adopted else own_disks(guest, config):
         listed = ", ".join(f"{key} ({text.partition(',')[0]})" for key, text in disks.items())
         raise VmNotFree(
             f"deleting {guest} would also delete {form(disks, 'a disk that was', 'disks that were')} added manually in "
-            f"Proxmox VE: {listed}. Nothing was changed. Back up the data you need, remove the {form(disks, 'disk')} "
-            "(Hardware, Detach, Remove), then retry"
+            f"Proxmox VE: {listed}. Nothing was changed. Give the {form(disks, 'disk')} to another VM "
+            "(Hardware, Detach, then Disk Action, Reassign Owner), then retry"
         )
-    if needs_purge:
-        raise VmNotFree(
-            f"{guest} cannot be rebuilt, because it has replication or HA that the settings do not declare. Nothing was "
-            f"changed. Run `{' && '.join(needs_purge)}` on {guest.host} and retry. After the rebuild, set it up again"
-        )
+    if rebuilt and (obstacles := list(_rebuild_obstacles(client, guest, purge=purge))):
+        raise VmNotFree(f"{guest} cannot be rebuilt. Nothing was changed. {'. '.join(obstacles)}")
     manual = {
         key: value
         for key, value in config.items()
@@ -70,8 +79,6 @@ def require_removable(
     }
     if not own_startup:
         manual.pop("startup", None)
-    notes = str(config.get("description", ""))
-    marker = Marker.find(notes)
     if marker and {*tags_of(config)} - {marker.tag}:
         manual["tags"] = config["tags"]
     if marker and re.sub(f"{re.escape(str(marker))}.*", "", notes).strip():
@@ -80,14 +87,23 @@ def require_removable(
     return f"qm set {vm_id} {' '.join(arguments)}" if arguments else ""
 
 
-def _needs_purge(client: Client, guest: Guest) -> list[str]:
-    """Return the commands that let Proxmox VE delete the VM without purge (qemu-server, destroy_vm)."""
-    try:
-        jobs = [job["id"] for job in client.read("cluster/replication") if int(job["guest"]) == guest.vm_id]
-        under_ha = (client.status(guest).get("ha") or {}).get("managed")
-    except ProxmoxError:
-        return []  # the other checks still apply, and the delete reports this case itself
-    return [*(f"pvesr delete {job}" for job in jobs), *([f"ha-manager remove vm:{guest.vm_id}"] if under_ha else [])]
+def _rebuild_obstacles(client: Client, guest: Guest, *, purge: bool) -> Iterator[str]:
+    """Yield each obstacle to a rebuild with its remedy. Raises ProxmoxError."""
+    # Deleting the VM would leave its snapshots on the data disk, where nothing lists them (qemu-server, destroy_vm).
+    if names := client.snapshots(guest):
+        delete = " && ".join(f"qm delsnapshot {guest.vm_id} {name}" for name in names)
+        yield (
+            "Its snapshots would not survive the rebuild; a backup would. When you no longer need them, "
+            f"run `{delete}` on {guest.host}"
+        )
+    # A purge would drop the job but keep the replica, which HA could start and which makes a new job fail.
+    if jobs := [job for job in replication.jobs(client.read) if job.vm_id == guest.vm_id]:
+        yield (
+            f"It is replicated: run `{' && '.join(job.delete for job in jobs)}` on {guest.host}, and retry when "
+            f"`pvesr list` no longer shows the VM. After the rebuild, run `{' && '.join(job.create for job in jobs)}`"
+        )
+    if not purge and (client.status(guest).get("ha") or {}).get("managed"):
+        yield f"It is under HA, which the settings do not declare: run `ha-manager remove vm:{guest.vm_id}` on {guest.host}"
 
 
 def _is_declared(option: str, value: object, devices: Collection[str]) -> bool:

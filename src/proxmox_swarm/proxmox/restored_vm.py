@@ -50,7 +50,7 @@ class RestoredVm:
     def disk(self, data: DataDisk) -> ActualDisk:
         """Read the data disk's condition, after the tasks of a killed repair have ended."""
         ids = (self.guest.vm_id, data.holder_id)
-        self.client.wait_for_tasks([self.guest.host], ids, timeout=self.timeout)
+        self._wait_for_tasks()
         return ActualDisk.of(*ids, {g.vm_id: self.client.config(g) for g in self.client.guests() if g.vm_id in ids})
 
     def require_repairable(self, data: DataDisk) -> ActualDisk:
@@ -97,10 +97,15 @@ class RestoredVm:
             self.say(f"{self.node}: holder VM {holder.vm_id} has the data disk {disk.used.volume}")
         return self.disk(data)
 
+    def move_to_declared_storage(self, data: DataDisk) -> None:
+        """Move a data disk that was restored to another storage."""
+        disk = self.disk(data)
+        if disk.condition is Condition.RESTORED and disk.used and disk.used.storage != data.datastore:
+            self._move(disk.used, data.datastore)
+
     def _hand_over(self, used: Drive, holder: Guest, data: DataDisk, *, occupied: bool) -> None:
         self._shut_down()
-        if used.storage != data.datastore:
-            self._move(used, data.datastore)
+        self.move_to_declared_storage(data)
         if used.gib < data.size:  # `data` was raised after the backup
             self.client.resize_disk(self.guest, used.slot, data.size, timeout=self.timeout)
         if occupied:  # This only detaches the volume, which becomes an unused disk.
@@ -117,21 +122,25 @@ class RestoredVm:
         self._set(self.guest, {DATA_DISK: f"{volume},discard=on,iothread=1,serial={disk.serial}"})
         self.say(f"{self.node}: attached the data disk {volume}")
 
-    def repair_boot(self, datastore: str, recorded_file: str) -> None:
+    def repair_boot(self, datastore: str, recorded_file: str | None) -> None:
         """Move the boot disk to ``datastore`` if a refresh could not read it, and replace a deleted first-boot file."""
+        self._wait_for_tasks()
         config = self.client.config(self.guest)
         boot = drives_of(config).get(BOOT_DISK)
         if boot and boot.storage != datastore and not self._may(boot.storage, "Datastore.Audit"):
-            self._shut_down()
             self._move(boot, datastore)
-        if predates_rebuild(self.client, self.guest, config, recorded_file):
+        if recorded_file and predates_rebuild(self.client, self.guest, config, recorded_file):
             self._set(self.guest, {"cicustom": f"user={recorded_file}"})
             self.say(f"{self.node}: the backup is older than the last rebuild, so the VM now uses {recorded_file}")
 
     def _move(self, drive: Drive, storage: str) -> None:
         """Move a disk. Proxmox VE frees the source only after a complete copy, and needs no privilege on its storage."""
+        self._shut_down()
         self.say(f"{self.node}: moving {drive.volume} to the declared storage {storage}")
         self.client.move_disk(self.guest, drive.slot, {"storage": storage, "delete": 1}, timeout=COPY_TIMEOUT)
+
+    def _wait_for_tasks(self) -> None:
+        self.client.wait_for_tasks([self.guest.host], [self.guest.vm_id], timeout=self.timeout)
 
     def _shut_down(self) -> None:
         self.client.shut_down(self.guest, timeout=self.timeout)

@@ -97,13 +97,14 @@ def test_the_service_in_the_manual_can_open_a_device(swarm):
 
 def test_a_replicated_vm_is_refused_before_it_leaves_the_swarm(swarm):
     job = f"{VM_ID[WORKER]}-0"
-    swarm.api("POST", f"cluster/replication?id={job}&target=pve02&type=local")
+    swarm.api("POST", f"cluster/replication?id={job}&target=pve03&type=local")
     before = boot(swarm)
     declare(swarm, {**DEVICES, "generation": 2})
     done = swarm.up(check=False)
     assert done.returncode != 0 and f"pvesr delete {job}" in done.stdout
     assert boot(swarm) == before and [row[1:3] for row in swarm.summary()] == [("Ready", "Active")] * 2
     swarm.api("DELETE", f"cluster/replication/{job}")
+    until(lambda: job not in swarm.api("GET", "cluster/replication"), 30, "the removal of the job")
 
 
 def test_a_rebuilt_vm_has_its_devices_and_is_still_backed_up(swarm):

@@ -307,7 +307,8 @@ def test_a_file_on_a_data_disk_survives_the_rebuild_of_its_node(cluster: Site, t
     assert cluster.nodes()["docker-infra-1"]["ID"] != old
     assert cluster.ssh("192.168.4.40", f"cat {mount}/file").strip() == "kept"
     assert cluster.ssh("192.168.4.40", "test -e /root/gone || echo new").strip() == "new"
-    up(cluster)  # generation 1 again: one more rebuild
+    reverted = cluster.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", check=False)
+    assert reverted.returncode != 0 and "`generation: 2`" in reverted.stdout
     assert cluster.ssh("192.168.4.40", f"cat {mount}/file").strip() == "kept"
 
 
@@ -315,7 +316,11 @@ def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine
     machines = {n["Description"]["Hostname"]: n["ID"] for n in cluster.nodes().values()}
     daemon = {"default-shm-size": "128M", "log-opts": {"max-size": "7m"}}
     system = {"dns": {"servers": ["192.168.4.6"]}, "sysctl": {"net.core.somaxconn": 8192}}
-    changed = stack_file({"docker": {"daemon": daemon}, "os": system}, tmp_path / "changed.yaml", workloads=True)
+    built = (r["outputs"] for r in cluster.state()["resources"] if r["type"].endswith(":FirstBoot"))
+    nodes = {outputs["node"]: {"generation": int(outputs["generation"])} for outputs in built}
+    changed = stack_file(
+        {"docker": {"daemon": daemon}, "os": system, "nodes": nodes}, tmp_path / "changed.yaml", workloads=True
+    )
     addresses = [node["address"] for node in cluster.outputs()["nodes"]]
     running = {address: _engine_moments(cluster, address)[1] for address in addresses}
     swarm = Project(cluster.folder, tmp_path / "project")

@@ -61,7 +61,7 @@ class Requests:
         return Requests(self._send, f"{self._path}/{name}")
 
     def __call__(self, name):
-        return getattr(self, name)
+        return getattr(self, str(name))
 
     def get(self, **parameters):
         return self._send(self._path[1:], parameters)
@@ -93,7 +93,7 @@ class Site:
                 if answer.status != 200:
                     raise ResourceException(answer.status, answer.reason, "")
                 for right in self.lacking if path == "access/permissions" else ():
-                    del answer.data["/"][right]
+                    answer.data.get("/", {}).pop(right, None)
                 return answer.data
 
             self.monkeypatch.setattr(client, "log_in", lambda *_: Requests(send))
@@ -192,7 +192,7 @@ def test_a_start_order_needs_the_right(site):
 
 
 def test_ha_needs_shared_storage(site):
-    names(site.check(declared({PLAIN: {"ha": {}}})), PLAIN, "tank")
+    names(site.check(declared({PLAIN: {"ha": {}}})), PLAIN, "first-boot file")
 
 
 @pytest.mark.parametrize("token", [None, endpoint.PLACEHOLDER_TOKEN])

@@ -60,16 +60,13 @@ def test_what_somebody_wants_to_keep_keeps_the_machine(config: dict[str, Any], k
         look()
 
 
-@pytest.mark.parametrize(
-    ("jobs", "ha", "command"),
-    [([{"id": "4100-0", "guest": 4100}], 0, "pvesr delete 4100-0"), ([], 1, "ha-manager remove vm:4100")],
-)
-def test_a_vm_that_needs_purge_is_refused_only_without_it(config, jobs, ha, command):
+def test_a_vm_under_undeclared_ha_is_not_rebuilt(config):
     client = removal.Client([])
-    client.read, client.status = lambda _: [*jobs, {"id": "7-0", "guest": 7}], lambda _: {"ha": {"managed": ha}}
+    client.read = client.snapshots = lambda _: []
+    client.status = lambda _: {"ha": {"managed": 1}}
     assert look() == ""
-    with pytest.raises(VmNotFree, match=f"`{command}`"):
-        removal.require_removable(4100, [], insecure=False, adopted=False, purge=False)
+    with pytest.raises(VmNotFree, match="`ha-manager remove vm:4100`"):
+        removal.require_removable(4100, [], insecure=False, adopted=False, purge=False, rebuilt=True)
 
 
 def test_declared_devices_are_not_reported_as_set_by_hand(config):

@@ -15,6 +15,7 @@ from proxmox_swarm.cli.options import (
     KeyOption,
     YesOption,
     ask,
+    confirmation,
     key_from_stdin,
     say,
     say_stderr,
@@ -215,10 +216,39 @@ def repair_command(
         bool,
         typer.Option("--cancelled", help="Confirm that you ran `pulumi cancel` and that no other run is in progress."),
     ] = False,
+    node: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--node",
+            metavar="NODE",
+            help="Repair this node after a VM restore, a snapshot rollback or a detached data disk. Repeatable.",
+        ),
+    ] = None,
+    yes: YesOption = False,
 ) -> None:
-    """Clean up after a plain `pulumi up` that was killed.
+    """Clean up after a plain `pulumi up` that was killed, or bring a restored node back under management.
 
-    Releases the lock, removes unfinished VMs and clears pending operations. `proxmox-swarm up` does this automatically.
+    Without --node, releases the lock, removes unfinished VMs and clears pending operations. `proxmox-swarm up` does
+    this automatically.
+
+    With --node, makes the node's restored disk its data disk, keeps the previous disk, starts the VM, and runs `up`.
     """
-    with showing("repair", f"stack {stack}", lambda: hints.command(stack, "repair", *["--cancelled"] * cancelled)):
-        repair(prepare_run(stack, say), say, cancelled=cancelled)
+    words = [*(f"--node {name}" for name in node or ()), *["--cancelled"] * cancelled]
+    with showing("repair", f"stack {stack}", lambda: hints.command(stack, "repair", *words)):
+        if node:
+            _repair_nodes(stack, node, yes=yes, cancelled=cancelled)
+        else:
+            repair(prepare_run(stack, say), say, cancelled=cancelled)
+
+
+def _repair_nodes(stack: str, names: list[str], *, yes: bool, cancelled: bool) -> None:
+    # The other commands of this module do not need these slow imports.
+    from proxmox_swarm.cli.output.nodes_table import print_cluster
+    from proxmox_swarm.operations.plan import describe
+    from proxmox_swarm.operations.recovery.repair_node import repair_nodes
+    from proxmox_swarm.runner.operations.up import up
+
+    confirm = confirmation(stack, yes=yes)
+    opened = prepare_run(stack, say)
+    repair_nodes(opened, names, say, confirm, cancelled=cancelled)
+    up(opened, say, confirm=confirm, describe=describe, report=print_cluster)

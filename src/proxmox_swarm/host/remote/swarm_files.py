@@ -11,6 +11,7 @@
   new cluster whenever its swarm component restarts (noderunner.go).
 - ``undo``: for a node whose swarm recovered without ForceNewCluster. The node rejoins with its own state. State from a
   backup is moved aside, because a node ID must exist only once. Result: ``aside``.
+- ``aside``: move the directory aside, so that the node is in no swarm. Result: ``aside``.
 - ``stop`` or ``start``: only stop or start dockerd, so that another step can run in between.
 
 The rebuild of a swarm's only manager uses these operations:
@@ -274,6 +275,8 @@ def run_while_stopped(args: dict[str, Any], swarm: Path, data: bytes) -> tuple[d
             detach(swarm)
         elif args.get("undo"):
             result["aside"] = undo(swarm)
+        elif args.get("aside"):
+            result["aside"] = set_aside(swarm)
     finally:
         start(timeout)
         stop_guard()

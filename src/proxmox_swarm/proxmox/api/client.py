@@ -320,7 +320,7 @@ class Client:
 
     def _active_tasks(self, host: str) -> list[Mapping[str, Any]]:
         listed = self._call(f"list the tasks of {host}", lambda: self._api.nodes(host).tasks.get(source="active"))
-        return [task for task in listed if "endtime" not in task]
+        return [task for task in listed if "endtime" not in task and task.get("type") != "vncproxy"]  # an open console
 
     def _wait_for_task(self, host: str, action: str, upid: str, timeout: float) -> None:
         deadline = time.monotonic() + timeout

@@ -108,6 +108,9 @@ class StateFiles(Protocol):
     def undo(self, target: Target, root: str) -> str | None:
         """Undo an unfinished recovery by reattaching the node's own state. Return where restored state was moved."""
 
+    def set_aside(self, target: Target, root: str) -> str | None:
+        """Restart dockerd without its swarm directory. Return where the directory was moved."""
+
     def finish(self, target: Target, root: str) -> None:
         """Restart dockerd to clear the force flag from memory, and mark the recovery as finished."""
 
@@ -174,6 +177,11 @@ class SshStateFiles:
             target, {"root": root, "undo": True, "timeout": DOCKERD_TIMEOUT}, b"", "restoring the node's own Raft state"
         )
         moved_to: str | None = result["aside"]
+        return moved_to
+
+    def set_aside(self, target: Target, root: str) -> str | None:  # noqa: D102
+        args = {"root": root, "aside": True, "timeout": DOCKERD_TIMEOUT}
+        moved_to: str | None = _run_swarm_files(target, args, b"", "moving the Raft state aside")[0]["aside"]
         return moved_to
 
     def finish(self, target: Target, root: str) -> None:  # noqa: D102

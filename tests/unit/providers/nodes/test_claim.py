@@ -196,11 +196,11 @@ def test_deleting_a_claim_touches_nothing(proxmox: Proxmox) -> None:
 @pytest.mark.parametrize(
     ("drive", "status", "grown"),
     [
-        ("local:4601/vm-4601-disk-0.qcow2,discard=on,serial=data-4601,size=2G", "running", True),
-        ("tank:vm-4601-disk-0,size=2560M,ssd=0", "running", True),
-        ("tank:vm-4601-disk-0,size=2G", "stopped", False),  # its owner can resize it then
-        ("tank:vm-4601-disk-0,size=3G", "running", False),
-        ("tank:vm-4601-disk-0,size=1T", "running", False),
+        ("local:4601/vm-4601-disk-0.qcow2,discard=on,serial=data-4601,serial=data-4601,size=2G", "running", True),
+        ("tank:vm-4601-disk-0,serial=data-4601,size=2560M,ssd=0", "running", True),
+        ("tank:vm-4601-disk-0,serial=data-4601,size=2G", "stopped", False),  # its owner can resize it then
+        ("tank:vm-4601-disk-0,serial=data-4601,size=3G", "running", False),
+        ("tank:vm-4601-disk-0,serial=data-4601,size=1T", "running", False),
         ("tank:vm-46011-disk-0,size=2G", "running", False),
     ],
 )

@@ -1,0 +1,85 @@
+"""Preflight checks of the nodes' actual disks. Pulumi would attach a stale or empty disk, or fail midway."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.effects import Effect, Impact
+from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.machines.proxmox import rebuild
+from proxmox_swarm.proxmox import disk_checks, restored_vm
+from proxmox_swarm.proxmox.api.client import Client
+from proxmox_swarm.proxmox.data_disk import ActualDisk, Condition, repair_command
+from proxmox_swarm.settings.model import Settings
+
+
+@dataclass(frozen=True)
+class Drift:
+    """A difference between a node and its settings that `up` does not remove."""
+
+    node: str
+    finding: Finding
+
+
+def examine(
+    settings: Settings, recorded: Recorded, excluded: Collection[str], client: Client, offline: Collection[str]
+) -> Iterator[Drift | Effect]:
+    """Yield the drift of existing nodes, and an effect for each deleted data disk that the run creates again."""
+    first_boots, hosts = recorded.of("FirstBoot"), recorded.of("HostState")
+    for found in disk_checks.read(settings, client, offline) if first_boots else ():
+        node, name, disk = found.node, found.node.name, found.data
+        if name in excluded or name not in first_boots:
+            continue
+        gets_new_vm = found.guest is None or rebuild.built_generation(name, recorded) != node.generation
+        findings = [None if gets_new_vm else found.oversized_boot(), found.oversized_data()]
+        if node.generation == first_boots[name]["generation"]:
+            findings.append(_older_vm(settings, found, recorded, client))
+        if disk is not None:
+            was_mounted = (hosts.get(name, {}).get("disk") or {}).get("serial") == disk.serial
+            deleted = disk.condition is Condition.LOST or (disk.condition is Condition.ABSENT and was_mounted)
+            if deleted and gets_new_vm and disk.of_holder is None:
+                text = f"gets an empty data disk: holder VM {disk.holder_id} was deleted with all volumes and files"
+                yield Effect("node", name, Impact.DATA, text)
+            elif deleted:
+                findings.append(disk.loss(name, settings.stack))
+            elif disk.condition is Condition.IN_ORDER or (
+                disk.condition is Condition.DETACHED and (gets_new_vm or not was_mounted)  # this run attaches it
+            ):
+                findings.append(_outdated_state(settings, name, disk, recorded))
+            else:
+                findings.append(disk.finding(name, settings.stack))
+        yield from (Drift(name, finding) for finding in findings if finding and finding.problem)
+
+
+def _older_vm(settings: Settings, found: disk_checks.NodeDisks, recorded: Recorded, client: Client) -> Finding | None:
+    """Report a VM that was restored from before its last rebuild. Its first-boot file differs, which replaces a VM."""
+    name, named = found.node.name, restored_vm.first_boot_file(found.config)
+    snippet = recorded.snippets.get(name)
+    if found.guest is None or snippet is None or snippet["nodeName"] != found.guest.host:
+        return None
+    if rebuild.digest_in(named) == rebuild.digest_in(snippet["id"]):  # a move to this host is unfinished
+        return None
+    if not restored_vm.predates_rebuild(client, found.guest, found.config, snippet["id"]):
+        return None
+    return Finding(
+        f"VM of {name}",
+        f"needs the deleted first-boot file {named}, as after a restore from before its last rebuild",
+        f"run `{repair_command(settings.stack, name)}`, which keeps the VM",
+    )
+
+
+def _outdated_state(settings: Settings, name: str, disk: ActualDisk, recorded: Recorded) -> Finding | None:
+    """Report that the state names another volume than the holder VM has. A rebuild would attach that volume."""
+    holder = next((vm for vm in recorded.vms.values() if vm.get("vmId") == disk.holder_id), None)
+    if holder is None or disk.held is None:
+        return None
+    if disk.held.volume in (f"{d.get('datastoreId')}:{d.get('pathInDatastore')}" for d in holder.get("disks") or []):
+        return None
+    return Finding(
+        f"data disk of {name}",
+        f"is now {disk.held.volume}, which the Pulumi state has not recorded",
+        f"run `{hints.command(settings.stack, 'refresh')}`",
+    )

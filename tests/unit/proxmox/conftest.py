@@ -1,0 +1,9 @@
+import pytest
+
+from tests.unit.proxmox.support import serve
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    with serve(tmp_path, monkeypatch) as served:
+        yield served
