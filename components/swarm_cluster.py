@@ -54,6 +54,7 @@ class SwarmCluster(pulumi.ComponentResource):
         offline: The workers that are offline, each with its resources from the Pulumi state.
         swarm_id: The ID of the swarm in the Pulumi state, or "" before the swarm exists.
         fact_labels: The labels that each node's label rules produced.
+        data_examined: The nodes whose loss of data the program has already reported and allowed.
         there: The former name of ``existing_nodes``.
         first: The former name of ``update_first``.
         left: The former name of ``excluded_nodes``.
@@ -94,6 +95,7 @@ class SwarmCluster(pulumi.ComponentResource):
         offline: Mapping[str, Records] | None = None,
         swarm_id: str = "",
         fact_labels: Mapping[str, Mapping[str, str]] | None = None,
+        data_examined: Container[str] = (),
         there: Container[str] | None = None,
         first: Sequence[str] = (),
         left: Container[str] = (),

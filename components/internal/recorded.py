@@ -58,10 +58,15 @@ class Recorded:
     @property
     def declared_hosts(self) -> dict[str, str]:
         """The Proxmox VE host that each node was declared on at the end of the last successful ``up``."""
+        return {name: node["host"] for name, node in self.last_nodes.items() if "host" in node}
+
+    @property
+    def last_nodes(self) -> dict[str, Outputs]:
+        """The entry of each node in the output ``nodes`` of the last successful ``up``."""
         root: Outputs = next(
             (r["outputs"] for urn, r in self.resources.items() if "::pulumi:pulumi:Stack::" in urn), {}
         )
-        return {node["name"]: node["host"] for node in root.get("nodes") or [] if "host" in node}
+        return {node["name"]: node for node in root.get("nodes") or []}
 
     @property
     def hostnames(self) -> dict[str, str]:

@@ -28,6 +28,8 @@ class Inputs(TypedDict):
     generation: int
     daemon: dict[str, Any]
     former: NotRequired[dict[str, Any] | None]
+    #: Values for ``declared_now``, which are not stored. Pulumi checks this resource before it replaces the VM.
+    data_guard: NotRequired[dict[str, Any] | None]
 
 
 class State(Inputs):
@@ -47,10 +49,10 @@ class FirstBootProvider(Provider[State]):
     watched = ("generation",)
 
     def check(self, olds: State, news: State) -> CheckResult:
-        """Record that a host key will be generated."""
+        """Record that a host key will be generated, and how the node's data is guarded."""
         if not olds and not news.get("former"):
             unknown_outputs.expect_change("host_key", news["node"])
-        return CheckResult({**news}, [])
+        return CheckResult({key: value for key, value in news.items() if key != "data_guard"}, [])
 
     def create(self, props: State) -> CreateResult:
         """Generate a host key, or keep the key of an imported VM that is being rebuilt. Then render the user-data."""

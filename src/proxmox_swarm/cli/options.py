@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Sequence
 from typing import Annotated, Any
@@ -69,6 +70,26 @@ RemoveOption = Annotated[
         "--remove",
         metavar="NODE",
         help="Allow the deletion of a protected node or data disk (NODE-data) that is no longer declared. Repeatable.",
+    ),
+]
+
+
+def _allow_data_loss(nodes: list[str] | None) -> list[str] | None:
+    if nodes:
+        from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS
+
+        os.environ[ALLOW_DATA_LOSS] = " ".join([*os.environ.get(ALLOW_DATA_LOSS, "").split(), *nodes])
+    return nodes
+
+
+#: The option reaches the Pulumi program through the same variable that users of plain Pulumi set.
+AllowDataLossOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--allow-data-loss",
+        metavar="NODE",
+        help="Allow a rebuild of this node to delete the data of services. Repeatable.",
+        callback=_allow_data_loss,
     ),
 ]
 #: The old name of ``--exclude``.

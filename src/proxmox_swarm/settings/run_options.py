@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 VARIABLE = "PROXMOX_SWARM_RUN"
+ALLOW_DATA_LOSS = "PROXMOX_SWARM_ALLOW_DATA_LOSS"
 #: The possible contents of the ``refresh_verdict`` file.
 CONTINUE, STOP = "continue", "stop"
 
@@ -35,6 +36,8 @@ class RunOptions:
     prepared: bool = False
     #: The file to which the command writes whether the program may continue after the refresh. None means do not wait.
     refresh_verdict: str | None = None
+    #: The nodes whose rebuild may delete the data of services.
+    allow_data_loss: tuple[str, ...] = ()
 
     @staticmethod
     def of(environment: Mapping[str, str]) -> RunOptions:
@@ -67,6 +70,7 @@ def _names(text: str) -> tuple[str, ...]:
 
 #: The variables that set one option each, with the name of the option and its parser.
 OPTION_VARIABLES: Mapping[str, tuple[str, Callable[[str], Any]]] = {
+    ALLOW_DATA_LOSS: ("allow_data_loss", _names),
     "PROXMOX_SWARM_FIRST": ("first", _names),
     "PROXMOX_SWARM_STACKS": ("stacks", _names),
     "PROXMOX_SWARM_ESTABLISHED": ("established", lambda text: text not in ("", "0", "false")),

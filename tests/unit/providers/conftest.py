@@ -2,6 +2,7 @@
 
 import pytest
 
+from proxmox_swarm.providers.support import node_data
 from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 
 
@@ -9,3 +10,4 @@ from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 def new_run(monkeypatch):
     monkeypatch.setattr(unknown_outputs, "_changing", set())
     monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
+    monkeypatch.setattr(node_data, "has_key", lambda _: False)  # so that a diff contacts no node

@@ -20,6 +20,7 @@ import typer
 from proxmox_swarm.cli.options import (
     DEFAULT_STACK,
     PULUMI_OPTIONS,
+    AllowDataLossOption,
     ChangedStackOption,
     ExcludeOption,
     LeaveOption,
@@ -54,6 +55,7 @@ def up(
     exclude: ExcludeOption = None,
     yes: YesOption = False,
     remove: RemoveOption = None,
+    allow_data_loss: AllowDataLossOption = None,
     leave: LeaveOption = None,
     in_lab: Annotated[bool, typer.Option("--in-lab", hidden=True)] = False,
     kernel: Annotated[str | None, typer.Option(hidden=True)] = None,
@@ -130,6 +132,7 @@ def preview(
     context: typer.Context,
     stack: StackOption = DEFAULT_STACK,
     exclude: ExcludeOption = None,
+    allow_data_loss: AllowDataLossOption = None,
     leave: LeaveOption = None,
 ) -> None:
     """Show Pulumi's preview of what `up` would change.

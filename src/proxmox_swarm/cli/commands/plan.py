@@ -15,6 +15,7 @@ import typer
 from proxmox_swarm.ci.comment import post_comment
 from proxmox_swarm.cli.options import (
     DEFAULT_STACK,
+    AllowDataLossOption,
     ExcludeOption,
     StackOption,
     say_stderr,
@@ -59,6 +60,7 @@ def plan(
     stack: StackOption = DEFAULT_STACK,
     form: FormatOption = Format.TEXT,
     exclude: ExcludeOption = None,
+    allow_data_loss: AllowDataLossOption = None,
     comment: Annotated[
         bool, typer.Option("--comment", help="In a CI job, post the plan as a pull request comment, or update it.")
     ] = False,
