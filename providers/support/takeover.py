@@ -41,7 +41,7 @@ def look_up(props: Props, read: Callable[[Swarm], T]) -> T | None:
     if key and key not in swarms:
         swarms[key] = _reach(props, key)
         if swarms[key] is None:
-            say("warning", "no manager responded, so an object that is listed as new may exist and be taken over")
+            say("warning", "no manager responded, so the plan may lack takeovers, and data that only the nodes know of")
     with suppress(OperationError):
         return read(swarm) if (swarm := swarms.get(key)) else None
     return None

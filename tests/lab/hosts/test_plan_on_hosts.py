@@ -12,7 +12,7 @@ HOSTS = {"anton": "192.168.4.101", "ida": "192.168.4.102"}
 COMPOSE = """
 services:
   web:
-    image: 192.168.2.20:5000/library/busybox:1.37.0
+    image: busybox:1.37.0
     command: [sleep, "86400"]
     stop_grace_period: 1s
     configs: [page]
@@ -35,7 +35,7 @@ def declare(fleet):
             "adopt": fleet.ssh("anton", "docker info -f {{.Swarm.Cluster.ID}}").strip(),
             "hooks": {"afterUp": "echo up >>/root/hooks", "afterJoin": "echo join >>/root/hooks"},
         },
-        docker={"daemon": {"insecure-registries": ["192.168.2.20:5000"]}},
+        docker={"daemon": {"registry-mirrors": ["http://192.168.2.20:5000"]}},
         stacks={"shop": {"file": "shop.yaml"}},
     )
     (fleet.project / "shop.yaml").write_text(COMPOSE)

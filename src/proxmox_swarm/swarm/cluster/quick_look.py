@@ -16,10 +16,10 @@ CONNECT_TIMEOUT = 5.0
 
 
 def find(managers: Sequence[Target], cluster_id: str = "") -> Swarm | None:
-    """Return the swarm through its first working manager, or None. Without ``cluster_id``, any swarm matches."""
+    """Return the swarm of the first working manager, or None. Without ``cluster_id``, any swarm matches."""
     for manager, local in map_as_completed(local_state, list(managers), head_start=HEAD_START):
         if local is not None and local.manages and cluster_id in ("", local.cluster_id):
-            return Swarm([manager], local.cluster_id)
+            return Swarm([manager, *(other for other in managers if other != manager)], local.cluster_id)
     return None
 
 

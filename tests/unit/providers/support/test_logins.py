@@ -83,3 +83,9 @@ def test_another_login_alone_recreates_no_service_in_a_preview(monkeypatch, chan
     service = {"name": "web", "networks": {"net": {}}}
     olds, news = {**service, **before, "network_ids": ["1"]}, {**service, **after, "network_ids": [UNKNOWN]}
     assert bool(ServiceProvider().diff("web", olds, news).replaces) == replaced
+
+
+def test_a_changed_login_does_not_skip_the_repair_of_an_unhealthy_service():
+    olds, news = {"nodes": [HOST], "trouble": "0 of 1 running"}, {"nodes": [{**HOST, "host_key": "new"}]}
+    assert Thing().diff("db", olds, news).changes
+    assert Thing().update("db", olds, news).outs.get("applied")

@@ -9,7 +9,7 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import only_manager
+from proxmox_swarm.providers.support import only_manager, vm_control
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.swarm.member import Inputs, Member, MemberProvider
 from proxmox_swarm.proxmox import power, removal
@@ -105,7 +105,7 @@ class Api:
 
 
 def use(monkeypatch: pytest.MonkeyPatch, api: Callable[..., Api]) -> None:
-    for module in (power, removal):
+    for module in (power, removal, vm_control):
         monkeypatch.setattr(module, "Client", api)
 
 
@@ -433,3 +433,24 @@ def test_a_host_that_does_not_answer_fails_the_update(domain: Domain) -> None:
     domain.error = Unreachable("connecting by SSH", target="app-2 (10.0.4.2)", cause="refused", hint="Check.")
     with pytest.raises(Unreachable, match=r"app-2 \(10.0.4.2\)"):
         PROVIDER.update("app-2", {**outputs, "verdict": "unreachable"}, member())
+
+
+@pytest.mark.parametrize(
+    ("option", "restarts"),
+    [
+        ({"key": "memory", "value": "16384", "pending": "8192"}, True),
+        ({"key": "memory", "value": "current=16384", "pending": "8192"}, True),
+        ({"key": "cores", "value": 6, "pending": 4}, True),
+        ({"key": "cpu", "value": "kvm64,flags=+aes", "delete": 1}, True),
+        ({"key": "memory", "value": "8192", "pending": "16384"}, False),
+        ({"key": "agent", "value": "1", "pending": "enabled=1"}, False),
+    ],
+)
+def test_a_vm_that_runs_with_other_hardware_than_declared_is_restarted(domain, monkeypatch, option, restarts):
+    outputs, api = created(domain), Api()
+    api.options = [option]
+    use(monkeypatch, api)
+    refreshed = PROVIDER.read("app-2", outputs).outs
+    assert needs_update(refreshed, member()) is restarts
+    PROVIDER.update("app-2", refreshed, member())
+    assert ("with_node_drained" in [call[0] for call in domain.calls]) is restarts
