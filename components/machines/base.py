@@ -52,6 +52,8 @@ class Context:
     swarm_id: str = ""
     #: The platforms, by name. The first machine that needs a platform adds it, so an unused platform has no resources.
     platforms: dict[str, Platform] = field(default_factory=dict)
+    #: The nodes whose loss of data the program has already reported and allowed.
+    data_examined: Container[str] = ()
 
 
 class Machine(ABC):

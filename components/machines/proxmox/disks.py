@@ -9,7 +9,7 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.internal.recorded import Recorded
-from proxmox_swarm.components.machines.proxmox import rebuild
+from proxmox_swarm.components.machines.proxmox import rebuild, rebuild_reasons
 from proxmox_swarm.proxmox import disk_checks, restored_vm
 from proxmox_swarm.proxmox.api.client import Client
 from proxmox_swarm.proxmox.data_disk import ActualDisk, Condition, repair_command
@@ -33,14 +33,16 @@ def examine(
         node, name, disk = found.node, found.node.name, found.data
         if name in excluded or name not in first_boots:
             continue
-        gets_new_vm = found.guest is None or rebuild.built_generation(name, recorded) != node.generation
+        # A new image rebuilds every node, so it is no request to give up this node's data.
+        requested = found.guest is None or rebuild.built_generation(name, recorded) != node.generation
+        gets_new_vm = requested or bool(rebuild_reasons.reasons(settings, node, recorded))
         findings = [None if gets_new_vm else found.oversized_boot(), found.oversized_data()]
         if node.generation == first_boots[name]["generation"]:
             findings.append(_older_vm(settings, found, recorded, client))
         if disk is not None:
             was_mounted = (hosts.get(name, {}).get("disk") or {}).get("serial") == disk.serial
             deleted = disk.condition is Condition.LOST or (disk.condition is Condition.ABSENT and was_mounted)
-            if deleted and gets_new_vm and disk.of_holder is None:
+            if deleted and requested and disk.of_holder is None:
                 text = f"gets an empty data disk: holder VM {disk.holder_id} was deleted with all volumes and files"
                 yield Effect("node", name, Impact.DATA, text)
             elif deleted:

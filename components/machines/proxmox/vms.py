@@ -12,6 +12,7 @@ from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.components.machines.proxmox.platform import ProxmoxPlatform, vm_address
 from proxmox_swarm.components.machines.proxmox.virtual_machine import VirtualMachine, VirtualMachineArgs
 from proxmox_swarm.providers.nodes.first_boot import FirstBoot
+from proxmox_swarm.providers.support.node_data import guard_input
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import Node
 
@@ -164,6 +165,7 @@ class CreatedVm(ProxmoxVm):
             generation=node.generation,
             daemon=self.settings.docker.daemon_json,
             former=former if node.host_key else None,
+            data_guard=guard_input(self.settings, examined=node.name in context.data_examined),
             opts=pulumi.ResourceOptions(parent=context.parent),
         )
         self.host_key, self.first_keys = self._first_boot.host_public_key, self._first_boot.keys
