@@ -91,6 +91,10 @@ def plain_refusal(swarm):
     return done.stdout
 
 
+def next_step(swarm):
+    return swarm.exec("proxmox-swarm", "status", "--stack", "lab", check=False).stdout.rpartition("next:")[2]
+
+
 def follow(swarm, message):
     """Run the repair that a message advises."""
     return run(swarm, *re.search(r"proxmox-swarm (repair --node [\w-]+)", message)[1].split())
@@ -144,7 +148,9 @@ def test_a_detached_disk_is_attached_again(swarm):
     stop(swarm)
     swarm.api("PUT", f"{HOST}/qemu/{VM}/config?delete=scsi1")
     task(swarm, "POST", f"qemu/{VM}/status/start")
-    assert "swarm.before-" not in follow(swarm, run(swarm, "converge", status=1))
+    assert "is not attached" in run(swarm, "converge", status=1)
+    until(lambda: "repair --node" in next_step(swarm), 120, "the advice of `status`")
+    assert "swarm.before-" not in follow(swarm, next_step(swarm))
     assert read(swarm) == "after the restore"
 
 

@@ -153,7 +153,7 @@ def failed_rebuild_undone(swarm, command):
     swarm.as_root("PUT", config, "protection=1")
     with undone(lambda: swarm.as_root("PUT", config, "protection=0")):
         swarm.declare(nodes={WORKER: {"generation": 2}})
-        status, said = swarm.enter(command)
+        status, said = swarm.enter(PLAIN)  # without a preview, the rebuild is refused only after the upload
         assert status != 0 and "--protection 0" in said, said
     assert len(swarm.first_boot_files(WORKER)) == 2
     swarm.declare()
