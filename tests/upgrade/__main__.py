@@ -20,11 +20,13 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Mapping
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from tests.upgrade import database
 from tests.upgrade.compare import ADDED, unintended
-from tests.upgrade.released import RELEASES, ROOT, Unavailable, environment, unpack
+from tests.upgrade.released import EARLY, RELEASES, ROOT, Unavailable, environment, unpack
 
 LIMIT = 3600.0  # of one command: on a machine that has never had them, tools and images are built first
 SETTLED = 120.0
@@ -111,13 +113,31 @@ class Site:
         # Providers are Pulumi's own bookkeeping: nothing runs for them.
         return {r["urn"]: r for r in exported["deployment"]["resources"] if not r["type"].startswith("pulumi:prov")}
 
+    @cached_property
+    def nodes(self) -> dict[str, dict[str, Any]]:
+        """The stack's output `nodes`, by name."""
+        listed = self.run("lab", "exec", "--", "pulumi", "stack", "output", "nodes", "--json", "--stack", "lab")
+        return {node["name"]: node for node in json.loads(listed)}
+
+    def manager(self, other_than: str = "") -> str:
+        """Return the address of a manager."""
+        return next(n["address"] for name, n in self.nodes.items() if n["role"] == "manager" and name != other_than)
+
+    def specs(self) -> dict[str, dict[str, Any]]:
+        """Return the specs of all nodes and services, by kind and name."""
+        nodes, services = (
+            json.loads(self.ask(self.manager(), f"docker {kind} inspect $(docker {kind} ls -q)"))
+            for kind in ("node", "service")
+        )
+        return {
+            "node": {node["Description"]["Hostname"]: node["Spec"] for node in nodes},
+            "service": {service["Spec"]["Name"]: service["Spec"] for service in services},
+        }
+
     def running(self) -> dict[str, str]:
         """What the engines themselves say runs: each thing with what changes when it is started again."""
-        nodes = json.loads(
-            self.run("lab", "exec", "--", "pulumi", "stack", "output", "nodes", "--json", "--stack", "lab")
-        )
-        said = [self.ask(next(node["address"] for node in nodes if node["role"] == "manager"), MANAGER)]
-        said += [self.ask(node["address"], NODE) for node in nodes]
+        said = [self.ask(self.manager(), MANAGER)]
+        said += [self.ask(node["address"], NODE) for node in self.nodes.values()]
         found = {}
         for line in filter(None, "\n".join(said).splitlines()):
             kind, name, mark = line.split(maxsplit=2)
@@ -191,7 +211,8 @@ def bring_up(site: Site) -> None:
     """A lab as the released code makes it."""
     unpack(site.project, site.revision)
     site.step("make", "--silent", "venv")
-    site.step("make", "--silent", "up")
+    database.declare(site.project)
+    site.step("make", "--silent", "up", *([] if site.revision in EARLY else ["PVE=8.4"]))
 
 
 def check_volume(site: Site, disk: str) -> None:
@@ -203,6 +224,38 @@ def check_volume(site: Site, disk: str) -> None:
     site.say(f"the file in a volume is there, on {BY_ID}{disk}")
 
 
+def check_plan(site: Site, homes: Mapping[str, str]) -> None:
+    """Check that the plan lists each new home, and no loss or restart. Raises Failed."""
+    changes = json.loads(site.step("proxmox-swarm", "plan", "--stack", "lab", "--format", "json"))["changes"]
+    for change in changes:
+        site.say(f"  {change['impact']}: {change['kind']} {', '.join(change['names'])}: {change['words']}")
+    for service, node in homes.items():
+        entries = [change["words"] for change in changes if service in change["names"]]
+        if not any(node in words and database.VOLUMES[service] in words for words in entries):
+            raise Failed(f"the plan does not list {node} as the home of {service}: {entries}")
+    disrupted = {name for c in changes if c["impact"] in ("data", "down", "restart") for name in c["names"]}
+    if disrupted - ({"storage_dump"} if site.revision in EARLY else set()):
+        raise Failed(f"the plan announces a loss or restart of {sorted(disrupted)}")
+
+
+def check_row(site: Site, home: str) -> None:
+    """Check that the database runs on its home, with the row from before the upgrade. Raises Failed."""
+    found = site.eventually(lambda: site.ask(site.nodes[home]["address"], database.query("SELECT * FROM orders")))
+    if found.split() != ["kept"]:
+        raise Failed(f"{database.SERVICE} on {home} has lost its row: {found!r}")
+    site.say(f"{database.SERVICE} has its row, on {home}")
+
+
+def check_outage(site: Site, home: str) -> None:
+    """Check that the database waits while its node is down. Raises Failed."""
+    tasks = f"docker service ps --no-trunc --filter desired-state=running {database.SERVICE}"
+    site.ask(site.nodes[home]["address"], "systemctl stop docker.socket docker")
+    site.eventually(lambda: site.ask(site.manager(home), f"{tasks}; {tasks} | grep -q 'Pending.*no suitable node'"))
+    site.say(f"{database.SERVICE} waits for {home}")
+    site.ask(site.nodes[home]["address"], "systemctl start docker")
+    check_row(site, home)
+
+
 def take_over(site: Site) -> str:
     """Pull, and go on with what is there; returns the summary. Raises Failed."""
     site.ask(WITH_DISK, f"docker volume create upgrade && echo kept > {FILE} && sync")
@@ -210,13 +263,25 @@ def take_over(site: Site) -> str:
     resources, running = site.state(), site.running()
     site.say(f"{site.revision} runs: {len(resources)} resources, {_counted(running)}")
 
+    specs = site.specs()
+    tasks = dict(name.removeprefix("task ").split("@") for name in running if name.startswith("task "))
+    homes = {service: tasks[f"{service}.1"] for service in database.VOLUMES}
+    home = homes[database.SERVICE]
+    site.ask(site.nodes[home]["address"], database.query("CREATE TABLE orders AS SELECT 'kept' AS item"))
+
     site.pull()
+    database.declare(site.project)
     site.say("pulled")
+    site.step("make", "--silent", "venv")
+    check_plan(site, homes)
     site.step("make", "--silent", "up")
     found = changed(resources, now := site.state())
     anew = restarted(running, upgraded := site.running())
+    # These services get a new version for their constraint. Their specs, tasks and containers are still compared.
+    anew = [name for name in anew if name.removeprefix("service ") not in homes]
+    wrong_specs = database.wrong_specs(specs, site.specs(), homes)
     site.say("; ".join(f"{len(names)} {what}" for what, names in found.items()) + f"; {len(anew)} restarted")
-    for what, names in {**found, "restarted": anew}.items():
+    for what, names in {**found, "restarted": anew, "spec": wrong_specs}.items():
         for name in names:
             site.say(f"  {what}: {name}")
 
@@ -230,6 +295,7 @@ def take_over(site: Site) -> str:
     site.step("proxmox-swarm", "around", "--stack", "lab", "--leave", ALONE, "--", "preview", "--non-interactive")
     still = restarted(upgraded, site.running())
     site.step("proxmox-swarm", "status")
+    check_outage(site, home)
 
     # The daemon is still the released one: a new one has to find its way in the old one's folder.
     site.step("lab", "down")
@@ -237,20 +303,24 @@ def take_over(site: Site) -> str:
     check_volume(site, "drive-scsi1")  # before `up` could repair anything
     site.step("make", "--silent", "up")
     site.eventually(lambda: site.step("proxmox-swarm", "status"))
+    check_row(site, home)
     started = changed(now, site.state())
     site.step("make", "--silent", "down")
 
     made = [name for name in found["made"] if name.split()[0].rpartition(":")[2] not in ADDED]
+    unexpected = unintended if site.revision in EARLY else list
     wrong = {
-        "replaced, made or removed": unintended(found["replaced"]) + made + found["removed"],
-        "restarted": unintended(anew) or still,
+        "changed besides names and homes": unexpected(wrong_specs),
+        "replaced, made or removed": unexpected(found["replaced"]) + made + found["removed"],
+        "restarted": unexpected(anew) or still,
         "changed by the second run": [] if "no change" in second else [second],
         "replaced after a restart of the lab": started["replaced"] + started["made"] + started["removed"],
     }
     if any(wrong.values()):
         raise Failed("\n".join(f"{what}: {', '.join(names)}" for what, names in wrong.items() if names))
+    exception = " except storage_dump and its script" if site.revision in EARLY else ""
     return (
-        f"{site.revision} taken over: nothing replaced or restarted except storage_dump and its script, "
+        f"{site.revision} taken over: nothing replaced or restarted{exception}, "
         f"{len(found['updated'])} updated, second run without changes"
     )
 

@@ -41,6 +41,7 @@ CORRECTED = (
     rf'Config {SCRIPT} (inputs\.)?version: "{OLD_VERSION}" → "{NEW_VERSION}"',
     rf'Service storage_dump (inputs\.)?configs\.\S+\.config_name: "{SCRIPT}-{OLD_VERSION}" → "{SCRIPT}-{NEW_VERSION}"',
     r'Service storage_dump (inputs\.)?env: null → \{"RUN_AT_START": "false"\}',
+    r"service\.storage_dump\.TaskTemplate\.ContainerSpec\.(Env|Configs\[\d\]\.Config(ID|Name)): .*",
     # The replaced resource and the restarted service, in the lab.
     rf"\S+:Config {SCRIPT}",
     r"service storage_dump|(task |container /)storage_dump\.1[@.]\S+",

@@ -9,7 +9,9 @@ from pathlib import Path
 from tempfile import TemporaryFile
 
 #: People have settings, state, scripts and programs made for these, oldest first.
-RELEASES = ("7ecccf1", "eb5a9b3")
+RELEASES = ("7ecccf1", "eb5a9b3", "be4050ab")
+#: These have the faulty `storage_dump`, and a lab that can only emulate Proxmox VE 8.4.
+EARLY = RELEASES[:2]
 #: The one that ``record/`` is from.
 REVISION = RELEASES[0]
 ROOT = Path(__file__).parents[2]
