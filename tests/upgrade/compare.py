@@ -46,11 +46,20 @@ CORRECTED = (
     rf"\S+:Config {SCRIPT}",
     r"service storage_dump|(task |container /)storage_dump\.1[@.]\S+",
 )
+#: Updates in place: a member gets its name as a label, and the shipped database selects the same node by that label.
+NAMED = (
+    r'Member (\S+) (inputs\.)?name_label: null → "\1"',
+    r'Service storage_(db|dump) (inputs\.)?constraints\[0\]: "node\.hostname == (\S+)" → '
+    r'"node\.labels\.proxmox-swarm\.node == \3"',
+    # The proposed homes.
+    r'Service storage_db (inputs\.)?data: null → \[\{"key": "storage_data", "node": "docker-infra-1", "service": ""\}\]',
+    r'Service storage_dump (inputs\.)?data: null → \[\{"key": "storage_dumps", "node": "docker-infra-1", "service": ""\}\]',
+)
 
 
 def unintended(changes: Iterable[str]) -> list[str]:
-    """Return the changes that are not part of the fix for `storage_dump`."""
-    return [change for change in changes if not any(re.fullmatch(pattern, change) for pattern in CORRECTED)]
+    """Return the changes that are neither for names and homes, nor part of the fix for `storage_dump`."""
+    return [change for change in changes if not any(re.fullmatch(pattern, change) for pattern in (*CORRECTED, *NAMED))]
 
 
 def recorded(name: str) -> Any:
