@@ -13,7 +13,7 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
 from proxmox_swarm.common.steps import LEAVING
-from proxmox_swarm.providers.support import member_facts, only_manager, plan_words, takeover
+from proxmox_swarm.providers.support import member_facts, node_data, only_manager, plan_words, takeover
 from proxmox_swarm.providers.support.base import (
     InSwarm,
     OnNode,
@@ -155,6 +155,7 @@ class MemberProvider(Provider[State]):
             offline = declared_now.run.offline_managers.copy()
             for effect in plan_words.member_effects(olds, news, offline, same_node=same_node):
                 announce(effect)
+            node_data.announce_member_change(olds, news)
             declared_now.run.offline_managers.discard(news["node"])
         return found
 

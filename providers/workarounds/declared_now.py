@@ -38,6 +38,8 @@ class Declarations:
     without_purge: set[str] = field(default_factory=set)
     #: The devices of each node, such as ``usb/zigbee``.
     devices: dict[str, list[str]] = field(default_factory=dict)
+    #: How each VM's data is guarded in a rebuild; see ``support.node_data.guard_input``.
+    data_guards: dict[str, Props] = field(default_factory=dict)
     networks: set[str] = field(default_factory=set)
     #: The ID of each network whose diff found no change. A preview hides the ID if the network records a changed login.
     kept_networks: dict[str, str] = field(default_factory=dict)
