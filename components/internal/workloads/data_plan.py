@@ -18,7 +18,6 @@ from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.providers.support.base import Props, targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.service_data import HOMES, TIMEOUT, lacks_home
-from proxmox_swarm.swarm.cluster import quick_look
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
@@ -56,6 +55,8 @@ def stack_of(spec: Json) -> str:
 
 def survey_of(managers: Sequence[Props], cluster_id: str, nodes: Sequence[Props]) -> Survey | None:
     """Read the live swarm, or return None if no manager responds. Without an ID, find the managers' swarm."""
+
+    from proxmox_swarm.swarm.cluster import quick_look  # loads the SSH library
 
     if (swarm := quick_look.find(targets(managers), cluster_id)) is None:
         return None

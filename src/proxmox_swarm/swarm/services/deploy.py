@@ -71,7 +71,7 @@ def write(
     live = retry_until(lambda: _find(engine, name), limit)
     _check_volumes(engine, spec, hosts, limit, swarm.access)
     registry_error = ""
-    if live is not None and images.has_image(live["Spec"], spec):
+    if live is not None and not repair and images.has_image(live["Spec"], spec):
         digests.remember_if_ran(engine, live, limit)
     if kept := _kept_image(engine, live, spec, limit, former_names, renew=renew, repair=repair):
         images.keep(spec, kept)
