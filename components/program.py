@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from dataclasses import replace
 
@@ -16,7 +17,14 @@ early_start.provider_process()  # The process starts while the imports below run
 # ruff: noqa: E402
 from proxmox_swarm.components import preflight
 from proxmox_swarm.components.features import glusterfs
-from proxmox_swarm.components.internal import engine_upgrade, fact_labels, offline, refresh_verdict, ssh_keys
+from proxmox_swarm.components.internal import (
+    engine_upgrade,
+    fact_labels,
+    node_events,
+    offline,
+    refresh_verdict,
+    ssh_keys,
+)
 from proxmox_swarm.components.internal.recorded import read
 from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.components.internal.workloads.planned import plan
@@ -69,6 +77,7 @@ async def declare() -> SwarmCluster:
     await preflight.check(settings, recorded, run, endpoint, planned, taken_over)
     change = StackChange.of(settings, planned, recorded, run.stacks)
     homes = await change.check(settings, recorded, run)
+    examined = await asyncio.to_thread(node_events.check, settings, planned, recorded, run)
     if not pulumi.runtime.is_dry_run():
         stale_uploads.remove(recorded)
     last = await last_up(run.established)
@@ -87,6 +96,7 @@ async def declare() -> SwarmCluster:
         datastores=last.datastores,
         devices=last.devices,
         fact_labels=facts,
+        data_examined=examined,
         excluded_nodes=run.excluded,
         offline=offline_workers,
         rekeyed=await ssh_keys.check(settings, recorded, run.excluded),

@@ -9,6 +9,7 @@ from typing import ClassVar, Generic, Unpack, cast
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
+from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.support.base import (
     CONNECT_TIMEOUT,
@@ -17,6 +18,7 @@ from proxmox_swarm.providers.support.base import (
     Provider,
     S,
     Workload,
+    announce,
     say,
     swarm_of,
     targets,
@@ -91,6 +93,9 @@ class VolumesProvider(Provider[State]):
         if props["prefix"] in declared_now.run.volumes:
             return
         if props["remove"]:
+            announce(
+                Effect("stack", props["stack"], Impact.DATA, "removed with the volumes that no other service uses")
+            )
             _remove(props, set().union(*declared_now.run.volumes.copy().values()))
         with suppress(OperationError):  # The recorded managers may be outdated, and a leftover record loses nothing.
             swarm = swarm_of(props)

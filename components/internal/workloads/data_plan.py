@@ -63,7 +63,7 @@ def survey_of(managers: Sequence[Props], cluster_id: str, nodes: Sequence[Props]
     with suppress(OperationError):
         limit = swarm.deadline(TIMEOUT)
         engine = swarm.manager(limit).engine
-        survey = Survey.read(engine, targets(nodes), swarm.access, limit)
+        survey = Survey.read(engine, targets(nodes), swarm.access, limit).after_renames()
         return replace(survey, networks={network["Id"]: network["Name"] for network in engine.listing("networks")})
     return None
 

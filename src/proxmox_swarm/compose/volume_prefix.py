@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 
 from proxmox_swarm.compose.document import Table
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.objects.mounts import mounts_of
 from proxmox_swarm.swarm.objects.volume_names import OWNER
-from proxmox_swarm.swarm.objects.volumes import mounts_of
 
 
 def with_prefix(stack: str, prefix: str, services: Mapping[str, Json], written: Sequence[Table]) -> dict[str, Json]:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from proxmox_swarm.components.internal.node_events import _events
 from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
-from proxmox_swarm.components.internal.workloads.volumes import _nodes_losing_volumes
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.workarounds import declared_now
@@ -37,7 +37,7 @@ def test_the_virtual_ip_is_not_a_host_s_address():
 def test_the_volumes_of_a_removed_host_are_not_reported_as_deleted():
     kind = f"swarm:index:SwarmCluster${DYNAMIC_TYPE_PREFIX}HostState"
     state = {f"{kind}::ida": {"outputs": {"shared": True}}, f"{kind}::vm": {"outputs": {}}}
-    assert list(dict(_nodes_losing_volumes(only_hosts(), Recorded(state)))) == ["vm"]
+    assert [name for name, event in _events(only_hosts(), Recorded(state), ()) if event.deleted] == ["vm"]
 
 
 def test_the_first_vm_and_the_last_vm_do_not_change_the_data_path(monkeypatch):

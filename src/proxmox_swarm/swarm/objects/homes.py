@@ -49,6 +49,11 @@ class Home:
     def __post_init__(self) -> None:
         object.__setattr__(self, "copies", tuple(self.copies))  # JSON has a list
 
+    def renamed(self, names: Mapping[str, str]) -> Home:
+        """Return the home with the new names of renamed nodes."""
+        node, moving_to, *copies = (names.get(name, name) for name in (self.node, self.moving_to, *self.copies))
+        return replace(self, node=node, moving_to=moving_to, copies=tuple(copies))
+
     @property
     def label(self) -> str:
         """The name of the home's labels. A constraint's key may contain only letters, digits and ``_.-``."""
@@ -112,12 +117,7 @@ def write(
 
 def rename_node(engine: EngineApi, old: str, new: str, limit: Deadline) -> None:
     """Replace a node's name in all records. Raises EngineError, NoManager."""
-
-    def renamed(home: Home) -> Home:
-        node, moving_to, *copies = (new if name == old else name for name in (home.node, home.moving_to, *home.copies))
-        return replace(home, node=node, moving_to=moving_to, copies=tuple(copies))
-
-    _record(engine, [renamed(home) for home in read(engine, limit)], limit)
+    _record(engine, [home.renamed({old: new}) for home in read(engine, limit)], limit)
 
 
 def locked(limit: Deadline) -> AbstractContextManager[None]:

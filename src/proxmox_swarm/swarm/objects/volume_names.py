@@ -9,7 +9,8 @@ import re
 from collections.abc import Iterable
 
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.objects.volumes import declared_in, mounts_of
+from proxmox_swarm.swarm.objects.mounts import expand, mounts_of
+from proxmox_swarm.swarm.objects.volumes import declared_in
 
 #: The label that names the Docker stack for which a volume was created.
 OWNER = "com.docker.stack.namespace"
@@ -23,13 +24,9 @@ _ANYTHING, _NOTHING = "[a-zA-Z0-9_.-]+", "(?!)"
 
 def mounted_by(spec: Json) -> dict[str, Json]:
     """Return a service's mounts of named volumes, including external ones, by name with ``.Service.Name`` expanded."""
-
-    def expand(found: re.Match[str]) -> str:
-        return str(spec["Name"]) if found[1] == ".Service.Name" else found[0]
-
     # In services that a Pulumi program defines in Python, an external volume's name may be an unknown output.
     named = (m for m in mounts_of(spec) if m.get("Type") == "volume" and isinstance(m.get("Source"), str))
-    return {_TEMPLATE.sub(expand, mount["Source"]): mount for mount in named if mount["Source"]}
+    return {expand(mount["Source"], ".Service.Name", spec.get("Name", "")): mount for mount in named if mount["Source"]}
 
 
 def owned_by(specs: Iterable[Json]) -> dict[str, str]:

@@ -11,13 +11,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, HostError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.parallel import map_parallel, map_with_timeout
-from proxmox_swarm.swarm.objects.mounts import mounts_of as mounts_of
 
 #: Seconds to wait for the nodes to list their volumes. A node that takes longer is treated as offline.
 RESPONSE_TIMEOUT = 20.0
@@ -115,19 +113,6 @@ def on_own_disk(node: Target, *, access: Access = SSH) -> list[str]:
 def is_on_own_disk(volume: Json) -> bool:
     """Return whether a volume in a node's list is a named volume whose data is stored on that node."""
     return volume["Driver"] == "local" and not volume.get("Options") and not _ANONYMOUS.fullmatch(volume["Name"])
-
-
-def listings(nodes: Sequence[Target], *, access: Access = SSH) -> dict[str, list[Json]]:
-    """Return the volumes of each node, by node name. Nodes that do not respond are omitted."""
-
-    def list_volumes(node: Target) -> list[Json] | None:
-        try:
-            return access.engine(node).listing("volumes")
-        except OperationError:
-            return None
-
-    answers = map_with_timeout(list_volumes, nodes, RESPONSE_TIMEOUT)
-    return {node.node: answer for node, answer in zip(nodes, answers, strict=True) if answer is not None}
 
 
 def _inspect(engine: EngineApi, name: str) -> Volume | None:

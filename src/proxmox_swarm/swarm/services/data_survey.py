@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
@@ -82,6 +82,17 @@ class Survey:
         down = {name for name, node in named.items() if swarm_nodes.state_of(node) == "down"}
         specs = {service["Spec"]["Name"]: service["Spec"] for service in services}
         return Survey(specs, found, named, homes, [h for h in hosts if h.node not in down], access)
+
+    def after_renames(self) -> Survey:
+        """Return the survey with the names in ``hosts``, for a plan. The swarm gets a node's new name during the run."""
+        machines = {old: swarm_nodes.target_of(node, self.hosts) for old, node in self.nodes.items()}
+        names = {old: host.node for old, host in machines.items() if host and host.node not in self.nodes}
+        return replace(
+            self,
+            tasks=[replace(task, node=names.get(task.node, task.node)) for task in self.tasks],
+            nodes={names.get(name, name): node for name, node in self.nodes.items()},
+            homes=[home.renamed(names) for home in self.homes],
+        )
 
     def locate(self, mount: Mount, on: Iterable[str] | None = None) -> dict[str, Location]:
         """Return the mount's data on these nodes, or on all nodes. Nodes that do not respond are omitted."""

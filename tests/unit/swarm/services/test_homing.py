@@ -191,6 +191,9 @@ def test_a_missing_folder_gets_its_home_where_the_user_creates_it(cluster, world
 def test_a_renamed_or_rejoined_node_keeps_its_data(cluster, world):
     cluster.deploy(fields("db", "data", on="c"))
     node, member = world.node_of(world["c"]), MemberSpec(replace(world.target("c"), node="new"), "worker", "active", {})
+    cluster.hosts[2] = member.target
+    planned = homing.in_live_swarm([spec_of(fields("db", "data"))], cluster.survey().after_renames())
+    assert [home.node for home in planned.held["db"]] == ["new"]
     for _ in range(2):
         labels.apply(cluster.engine, node.id, member, cluster.swarm.deadline(60))
         assert (cluster.allowed("db"), [home.node for home in cluster.survey().homes]) == ("c", ["new"])
