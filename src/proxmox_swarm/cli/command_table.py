@@ -38,7 +38,7 @@ GROUPS = {
         "secret": Entry("secret", "Store an encrypted secret in the settings."),
         "logs": Entry("services", "Print or follow the logs of a stack or a service."),
         "shell": Entry("services", "Open a shell or run a command in a service."),
-        "volumes": Entry("volumes", "List volumes with their node, size and services."),
+        "volumes": Entry("volumes", "List volumes and bind paths, or move one to another node."),
         "rebalance": Entry("stacks", "Restart tasks to spread them evenly over the nodes."),
     },
     "Maintain nodes": {
@@ -57,7 +57,7 @@ GROUPS = {
         "recover": Entry("recovery", "Regain a lost quorum from the remaining managers."),
         "unlock": Entry("recovery", "Unlock managers after a restart."),
         "forget-host": Entry("recovery", "Remove a lost Proxmox VE host from the state."),
-        "repair": Entry("recovery", "Clean up after a `pulumi up` that was killed."),
+        "repair": Entry("recovery", "Clean up after a killed run, or repair a restored node."),
     },
     "Use Pulumi directly": {
         "env": Entry("env", "Print the shell code that makes plain `pulumi` work."),

@@ -49,6 +49,10 @@ EXAMPLES = {
     "proxmox-swarm stacks move": {
         "Copy the volume shop_data to worker-2": "proxmox-swarm stacks move shop_data --to worker-2 --stack prod"
     },
+    "proxmox-swarm volumes move": {
+        "Move a volume and its services to worker-2": "proxmox-swarm volumes move shop_data --to worker-2 --stack prod",
+        "Move a bind-mounted folder": "proxmox-swarm volumes move /srv/wiki --to worker-2 --stack prod",
+    },
     "proxmox-swarm secret set": {
         "Type the value at a hidden prompt": "proxmox-swarm secret set db_password --stack prod",
         "Read the value from a file": "proxmox-swarm secret set tls_key --file key.pem --stack prod",

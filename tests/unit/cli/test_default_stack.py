@@ -24,7 +24,7 @@ CHANGING = [
     "recover --yes", "restore file --node node --yes", "unlock", "forget-host host --yes", "repair", "selftest --yes",
     "stacks up --yes", "stacks down --yes --volumes", "stacks restart", "stacks update", "stacks move data --to node",
     "state move --to file://other", "restore file --overwrite-state", "restore file --overwrite-settings",
-    "selftest --clean",
+    "selftest --clean", "volumes move data --to node",
 ]  # fmt: skip
 ASKING = ["up", "destroy", "stacks down"]
 READING = ["status", "plan", "drift", "preview", "doctor", "stacks status"]

@@ -12,7 +12,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandFailed, HostError
 from proxmox_swarm.host.remote import volume_data as remote
-from proxmox_swarm.swarm.objects.volume_data import SSH_DATA, VolumeLocation
+from proxmox_swarm.swarm.objects.volume_data import SSH_DATA, DataPath
 from tests import golden
 from tests.unit.host.ssh_server import Server
 
@@ -33,32 +33,35 @@ class Site:
         self.source, self.target = (self._host(tmp_path, one, name) for name, one in (("a", server), ("b", other)))
         self.log, self.users = tmp_path / "b.log", tmp_path / "b.users"
 
-    def _host(self, tmp_path: Path, server: Server, name: str) -> VolumeLocation:
+    def _host(self, tmp_path: Path, server: Server, name: str) -> DataPath:
         volumes = tmp_path / name / "volumes"
         volumes.mkdir(parents=True)
         (tmp_path / f"{name}.users").touch()
         server.program(
             "docker", DOCKER.format(log=tmp_path / f"{name}.log", users=tmp_path / f"{name}.users", volumes=volumes)
         )
-        return VolumeLocation(server.target(node=name), str(volumes), "shop_data")
+        return DataPath(server.target(node=name), str(volumes / "shop_data" / "_data"), "shop_data")
 
     @property
     def data(self) -> Path:
-        return Path(self.source.root, "shop_data", "_data")
+        return Path(self.source.path)
 
     @property
     def there(self) -> Path:
-        return Path(self.target.root, "shop_data", "_data")
+        return Path(self.target.path)
 
     @property
     def arriving(self) -> Path:
-        return Path(self.target.root, f"shop_data{remote.STAGING_SUFFIX}")
+        return Path(f"{self.there.parent}{remote.STAGING_SUFFIX}")
 
     def copy(self) -> None:
-        SSH_DATA.copy(self.source, self.target, lambda size: None)
+        SSH_DATA.copy(self.source.node, SSH_DATA.measure(self.source), self.target, lambda size: None)
 
-    def place(self, **labels: str) -> bool:
-        return SSH_DATA.place(self.target, SSH_DATA.measure(self.source, contents=True).sha256, labels)
+    def place(self, aside: str = "", **labels: str) -> bool:
+        return SSH_DATA.place(self.target, SSH_DATA.measure(self.source, contents=True).sha256, labels, aside)
+
+    def bind(self, source: Path, target: Path) -> None:
+        self.source, self.target = DataPath(self.source.node, str(source)), DataPath(self.target.node, str(target))
 
 
 @pytest.fixture
@@ -145,7 +148,7 @@ def test_half_a_copy_is_no_volume_and_the_next_one_starts_anew(site: Site) -> No
         site.servers[0].break_connections()
 
     with pytest.raises(HostError):
-        SSH_DATA.copy(site.source, site.target, breaks_off)
+        SSH_DATA.copy(site.source.node, SSH_DATA.measure(site.source), site.target, breaks_off)
     assert parts
     assert not site.there.exists()
     (site.arriving / remote.DATA).mkdir(parents=True, exist_ok=True)
@@ -187,3 +190,62 @@ def test_either_end_says_why_it_failed(site: Site) -> None:
     site.servers[0].program("tar", failing.replace("No space left on device", "file changed as we read it"))
     with golden.raises(CommandFailed, "shop_data", "file changed as we read it"):
         site.copy()
+
+
+def test_replaced_data_is_kept_as_a_volume_of_no_stack(site: Site) -> None:
+    site.there.mkdir(parents=True, mode=0o700)
+    (site.there / "old").write_text("old")
+    site.copy()
+    assert site.place(".kept", stack="shop")
+    kept = Path(f"{site.there.parent}.kept", "_data")
+    assert ((kept / "old").read_text(), kept.stat().st_mode & 0o777) == ("old", 0o700)
+    assert "volume create -- shop_data.kept" in site.log.read_text()
+    assert not (site.there / "old").exists()
+
+
+def test_a_bind_folder_is_copied_through_symbolic_links_and_gets_its_parents(site: Site, tmp_path: Path) -> None:
+    real = tmp_path / "disk" / "new parent" / "db"
+    (tmp_path / "from").symlink_to(site.data)
+    (tmp_path / "to").symlink_to(real)
+    site.bind(tmp_path / "from", tmp_path / "to")
+    assert not SSH_DATA.measure(site.target).owner
+    site.copy()
+    assert site.place(".kept")
+    assert site.there.is_symlink() and list(real.parent.iterdir()) == [real]
+    assert (real / "file").read_bytes() == (site.data / "file").read_bytes()
+    assert not site.log.exists(), "a path is not registered as a volume"
+
+
+@pytest.mark.parametrize("name", ["acme.json", "--odd\\name"])
+def test_a_single_file_is_copied_and_the_previous_one_is_kept(site: Site, tmp_path: Path, name: str) -> None:
+    site.bind(tmp_path / "a" / name, tmp_path / "b" / name)
+    site.data.write_text("new")
+    site.there.write_text("old")
+    assert SSH_DATA.measure(site.target).entries == 1
+    site.copy()
+    assert site.place(".kept")
+    assert (site.there.read_text(), Path(f"{site.there}.kept").read_text()) == ("new", "old")
+    with pytest.raises(CommandFailed, match=r"\.kept"):
+        SSH_DATA.empty(site.target, SSH_DATA.measure(site.source).owner, ".kept")
+    assert (site.there.read_text(), Path(f"{site.there}.kept").read_text()) == ("new", "old")
+
+
+def test_an_empty_start_keeps_the_previous_data_and_sets_the_owner(site: Site, tmp_path: Path) -> None:
+    site.bind(site.data, tmp_path / "db")
+    (site.there / "old").mkdir(parents=True)
+    owner = SSH_DATA.measure(site.source).owner
+    for suffix in (".first", ".second"):
+        SSH_DATA.empty(site.target, owner, suffix)
+    after = SSH_DATA.measure(site.target)
+    assert (after.entries, after.owner) == (0, owner)
+    assert (tmp_path / "db.first" / "old").exists() and not (tmp_path / "db.second").exists()
+
+
+def test_a_file_that_is_deleted_during_the_measurement_is_skipped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "kept").write_text("abc")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "listdir", lambda _: [b"kept", b"deleted"])
+        found = remote.measure(tmp_path, contents=False)
+    assert (found["entries"], found["size"]) == (1, 3)

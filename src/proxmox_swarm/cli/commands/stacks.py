@@ -189,7 +189,9 @@ def move_command(
     source: Annotated[
         str,
         typer.Option(
-            "--from", metavar="NODE", help="The source node. Default: the only other node that has the volume."
+            "--from",
+            metavar="NODE",
+            help="The source node. Default: the volume's home, else the only other node that has it.",
         ),
     ] = "",
     replace: Annotated[
@@ -201,12 +203,16 @@ def move_command(
     ] = False,
     stack: ChangedStackOption = DEFAULT_STACK,
 ) -> None:
-    """Copy the local volume of a stopped service to another node."""
+    """Copy the local volume of a stopped service to another node, and make that node its home.
+
+    `volumes move` also stops and starts the services.
+    """
     from proxmox_swarm.operations.context import enter_stack
     from proxmox_swarm.operations.stacks.move import move
+    from proxmox_swarm.swarm.services.move.request import Request
 
     enter_stack(stack)
-    move(stack, Path.cwd(), volume, to, say, source=source, replace=replace, remove_source=remove_source)
+    move(Path.cwd(), Request(stack, volume, to, source, manual=True, replace=replace, remove_source=remove_source), say)
 
 
 @group.command("status")

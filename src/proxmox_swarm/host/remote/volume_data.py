@@ -1,13 +1,17 @@
-"""Measure a volume's data, receive a copy from another node, and install that copy as the volume.
+"""Measure a volume or a bind-mounted path, receive a copy from another node, and install that copy.
 
-``args``: ``root`` (dockerd's volumes directory), the volume's ``name``, and the operation ``do``, which is one of:
+``args``: the ``path`` of the data, the name of its ``volume`` ("" for a bind-mounted folder or file), and the operation
+``do``, which is one of:
 
-- ``measure``. Result: ``entries``, ``size`` (bytes in files), ``used`` (bytes on disk), ``free`` (bytes free on that disk)
-  and ``sha256``, a digest of all names, owners, modes, times, attributes and links and, with ``contents``, the file data.
-- ``receive``: extract the tar archive that follows the arguments on stdin into a staging directory.
-- ``place``: make the staging directory the volume, if it has the ``expected`` digest. ``labels`` apply if the volume is
-  new. Without a staging directory, the volume itself is checked, as an earlier run may have moved it. Result: ``placed``.
+- ``measure``. Result: the fields of ``Measurement`` in swarm/objects/volume_data.py.
+- ``receive``: extract the tar archive that follows the arguments on stdin into a staging directory. ``member`` is the
+  name of the data in the archive.
+- ``place``: install the staged copy, if it has the ``expected`` digest. Without a staged copy, the data itself is
+  checked, as an earlier run may have installed it. ``labels`` apply if the volume is new. Result: ``placed``.
+- ``empty``: install an empty folder or file that has the mode, user and group in ``owner``.
 - ``clear``: remove the staging directory.
+
+``place`` and ``empty`` keep the previous data under its name plus the suffix ``aside``, and delete it if that is "".
 
 A service starts with whatever its volume contains, and creates an empty volume if there is none. The staging directory is
 therefore renamed only when all data is on disk; an interrupted copy never appears under the volume's name.
@@ -19,6 +23,7 @@ import contextlib
 import fcntl
 import hashlib
 import os
+import re
 import shutil
 import signal
 import stat
@@ -45,7 +50,7 @@ TAR = ("tar", "--extract", "--preserve-permissions", "--numeric-owner", "--acls"
 
 @contextlib.contextmanager
 def transfer_lock(root: Path) -> Iterator[None]:
-    """Lock the volumes directory, so that a node receives only one volume at a time."""
+    """Lock the directory that receives the data, so that it receives only one copy at a time."""
     handle = os.open(root, os.O_RDONLY)
     end = time.monotonic() + LOCK_TIMEOUT
     try:
@@ -95,16 +100,21 @@ def measure(data: Path, *, contents: bool) -> dict[str, Any]:
     todo = [top] if data.exists() else []
     while todo:
         path = todo.pop()
-        found = os.lstat(path)
+        try:
+            found = os.lstat(path)
+            link = os.readlink(path) if stat.S_ISLNK(found.st_mode) else b""  # noqa: PTH115 - bytes
+            children = os.listdir(path) if stat.S_ISDIR(found.st_mode) else []  # noqa: PTH208 - bytes
+            extended = attributes(path)
+        except FileNotFoundError:  # The size is first measured while the data is still in use.
+            continue
         if stat.S_ISSOCK(found.st_mode):
             continue
         name = path[len(top) :]
         is_folder, is_file = stat.S_ISDIR(found.st_mode), stat.S_ISREG(found.st_mode)
         first = name if is_folder else first_names.setdefault((found.st_dev, found.st_ino), name)
         metadata = [name, first, found.st_mode, found.st_uid, found.st_gid, found.st_mtime_ns, found.st_rdev]
-        metadata += [found.st_size if is_file else 0, os.readlink(path) if stat.S_ISLNK(found.st_mode) else b""]  # noqa: PTH115 - bytes
-        digest.update(repr([*metadata, attributes(path)]).encode())
-        entries += path != top
+        digest.update(repr([*metadata, found.st_size if is_file else 0, link, extended]).encode())
+        entries += path != top or (is_file and found.st_size > 0)
         if first == name:
             size += found.st_size if is_file else 0
             used += found.st_blocks * 512
@@ -112,9 +122,30 @@ def measure(data: Path, *, contents: bool) -> dict[str, Any]:
                 for offset, block in blocks(path, found.st_size):
                     digest.update(b"%d " % offset)
                     digest.update(block)
-        if is_folder:
-            todo += sorted(os.path.join(path, entry) for entry in os.listdir(path))  # noqa: PTH118, PTH208 - bytes
+        todo += sorted(os.path.join(path, entry) for entry in children)  # noqa: PTH118 - bytes
     return {"entries": entries, "size": size, "used": used, "sha256": digest.hexdigest()}
+
+
+def mount_points(data: Path) -> list[str]:
+    """Return the mount points at or below a path."""
+    escaped = (line.split()[4] for line in Path("/proc/self/mountinfo").read_bytes().splitlines())
+    points = (os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), one)) for one in escaped)
+    return sorted({point for point in points if Path(point).is_relative_to(data)})
+
+
+def describe(data: Path, staged: Path, *, contents: bool) -> dict[str, Any]:
+    """Return the measurements of the data and of its file system. An unfinished copy counts as free space."""
+    nearest = next(path for path in (data, *data.parents) if path.exists())
+    found, disk, unfinished = nearest.stat(), os.statvfs(nearest), measure(staged, contents=False)
+    return {
+        **measure(data, contents=contents),
+        "free": disk.f_bavail * disk.f_frsize + unfinished["used"],
+        "free_entries": disk.f_favail + unfinished["entries"] if disk.f_files else None,
+        "device": found.st_dev,
+        "path": str(data),
+        "owner": [found.st_mode, found.st_uid, found.st_gid] if nearest == data else [],
+        "mount_points": mount_points(data),
+    }
 
 
 def docker(*argv: str) -> str:
@@ -136,14 +167,15 @@ def on_timeout(*_: object) -> None:
     raise SystemExit(f"no data arrived for {RECEIVE_TIMEOUT} s: the connection to the source node was lost")
 
 
-def receive(staged: Path) -> None:
+def receive(staged: Path, member: str) -> None:
     """Extract a tar archive from stdin into a new staging directory."""
     clear(staged)
-    staged.mkdir(mode=0o701)
-    (staged / DATA).mkdir()
+    staged.mkdir(mode=0o700)
+    extracted = staged / "extracted"
+    extracted.mkdir()
     signal.signal(signal.SIGALRM, on_timeout)
     with tempfile.TemporaryFile() as stderr:
-        tar = subprocess.Popen([*TAR, f"--directory={staged / DATA}"], stdin=subprocess.PIPE, stderr=stderr)
+        tar = subprocess.Popen(TAR, cwd=extracted, stdin=subprocess.PIPE, stderr=stderr)
         incoming: Any = sys.stdin.buffer
         outgoing: Any = tar.stdin
         with contextlib.suppress(BrokenPipeError), outgoing as archive:
@@ -158,48 +190,89 @@ def receive(staged: Path) -> None:
             stderr.seek(0)
             lines = stderr.read().decode(errors="replace").strip().splitlines()
             raise SystemExit(lines[0] if lines else f"tar ended with exit code {tar.returncode}")
+    (extracted / member).rename(staged / DATA)
 
 
-def place(staged: Path, final: Path, expected: str, labels: dict[str, str]) -> dict[str, Any]:
-    """Replace the volume's data with the staged copy, if the copy has the ``expected`` digest."""
-    arrived = (staged / DATA).exists()
-    data = (staged if arrived else final) / DATA
-    if measure(data, contents=True)["sha256"] != expected:
-        return {"placed": False}
-    if users := docker("ps", "--filter", f"volume={final.name}", "--format", "{{.Names}}").split():
-        raise SystemExit(f"the volume is in use by a container that started during the copy: {', '.join(users)}")
+def set_owner(path: Path, mode: int, user: int, group: int) -> None:
+    """Set the user, group and permissions of a path."""
+    os.chown(path, user, group)
+    path.chmod(stat.S_IMODE(mode))
+
+
+def stage_empty(staged: Path, owner: list[int]) -> None:
+    """Create an empty folder or file in a new staging directory."""
+    clear(staged)
+    staged.mkdir(mode=0o700)
+    if stat.S_ISDIR(owner[0]):
+        (staged / DATA).mkdir()
+    else:
+        (staged / DATA).touch()
+    set_owner(staged / DATA, *owner)
+
+
+def register(data: Path, labels: dict[str, str]) -> None:
+    """Make a directory in dockerd's volumes directory known as a volume."""
     found = data.stat()
-    if arrived:
-        os.sync()
-        final.mkdir(mode=0o701, exist_ok=True)
-        if (final / DATA).exists():
-            (final / DATA).rename(staged / "replaced")
-        data.rename(final / DATA)
     # dockerd adopts an existing directory as the volume, but changes its owner to root (moby volume/local/local.go).
     options = [word for key, value in labels.items() for word in ("--label", f"{key}={value}")]
     try:
-        docker("volume", "create", *options, "--", final.name)
+        docker("volume", "create", *options, "--", data.parent.name)
     finally:
-        os.chown(final / DATA, found.st_uid, found.st_gid)
-        (final / DATA).chmod(stat.S_IMODE(found.st_mode))
+        set_owner(data, found.st_mode, found.st_uid, found.st_gid)
+
+
+def set_aside(data: Path, volume: str, suffix: str) -> None:
+    """Rename a path, or make a volume's data a new volume. That volume has no labels, so no Docker stack deletes it."""
+    kept = Path(f"{data.parent}{suffix}", DATA) if volume else Path(f"{data}{suffix}")
+    if os.path.lexists(kept):
+        raise SystemExit(f"cannot keep the previous data as {kept}, which already exists")
+    kept.parent.mkdir(mode=0o701, exist_ok=True)
+    data.rename(kept)
+    if volume:
+        register(kept, {})
+
+
+def install(staged: Path, data: Path, volume: str, aside: str, labels: dict[str, str]) -> None:
+    """Replace the data with the staged copy, if there is one."""
+    for name in (signal.SIGHUP, signal.SIGTERM):
+        signal.signal(name, signal.SIG_IGN)  # finish even if the SSH session ends
+    if volume and (users := docker("ps", "--filter", f"volume={volume}", "--format", "{{.Names}}").split()):
+        raise SystemExit(f"the volume is in use by a container that started during the copy: {', '.join(users)}")
+    if (staged / DATA).exists():
+        os.sync()
+        data.parent.mkdir(mode=0o701, exist_ok=True)
+        if aside and data.exists() and (any(data.iterdir()) if data.is_dir() else data.stat().st_size):
+            set_aside(data, volume, aside)
+        elif data.exists():
+            data.rename(staged / "replaced")
+        (staged / DATA).rename(data)
+    if volume:
+        register(data, labels)
     clear(staged)
-    return {"placed": True}
+    os.sync()  # The home changes next, so the new name must survive a power failure.
 
 
 def main(args: dict[str, Any]) -> dict[str, Any]:
     """Run the operation ``do``; see the module docstring."""
-    root = Path(args["root"])
-    final = root / args["name"]
-    staged = root / f"{args['name']}{STAGING_SUFFIX}"
-    if args["do"] == "measure":
-        return {**measure(final / DATA, contents=args["contents"]), "free": shutil.disk_usage(root).free}
-    with transfer_lock(root):
-        if args["do"] == "receive":
-            receive(staged)
-        elif args["do"] == "place":
-            for name in (signal.SIGHUP, signal.SIGTERM):
-                signal.signal(name, signal.SIG_IGN)  # finish even if the SSH session ends
-            return place(staged, final, args["expected"], args["labels"])
-        elif args["do"] == "clear":
+    do, volume = args["do"], args["volume"]
+    data = Path(args["path"]) if volume else Path(args["path"]).resolve()
+    staged = Path(f"{data.parent if volume else data}{STAGING_SUFFIX}")
+    if do == "measure":
+        return describe(data.resolve(), staged, contents=args["contents"])
+    if do == "clear" and not staged.exists():
+        return {}
+    staged.parent.mkdir(parents=True, exist_ok=True)
+    with transfer_lock(staged.parent):
+        if do == "receive":
+            receive(staged, args["member"])
+        elif do == "clear":
             clear(staged)
+        elif do == "empty":
+            stage_empty(staged, args["owner"])
+            install(staged, data, volume, args["aside"], {})
+        elif do == "place":
+            copy = staged / DATA if (staged / DATA).exists() else data
+            if placed := measure(copy, contents=True)["sha256"] == args["expected"]:
+                install(staged, data, volume, args["aside"], args["labels"])
+            return {"placed": placed}
     return {}

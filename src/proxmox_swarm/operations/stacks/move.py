@@ -1,61 +1,61 @@
-"""``stacks move``: copy a local volume to another node."""
+"""``volumes move`` and ``stacks move``: move a volume or a bind-mounted path to another node."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
-from proxmox_swarm.project.stack_nodes import stack_nodes
-from proxmox_swarm.runner.run import Say
-from proxmox_swarm.swarm.objects import volume_move as domain
-from proxmox_swarm.swarm.objects import volumes
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.operations.stacks import lookup
+from proxmox_swarm.project.compose_files import read_compose_files
+from proxmox_swarm.project.declaration import Declaration, read_declaration
+from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.runner.run import Say, lock_stack
+from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
+from proxmox_swarm.swarm.services.move import procedure
+from proxmox_swarm.swarm.services.move.request import Request
+from proxmox_swarm.toolchain.errors import ToolchainError
 
-#: Seconds between two progress lines.
-PROGRESS_INTERVAL = 30.0
 
-
-def move(
-    stack: str,
-    project: Path,
-    volume: str,
-    to: str,
-    say: Say,
-    *,
-    source: str = "",
-    replace: bool = False,
-    remove_source: bool = False,
-) -> None:
-    """Copy a volume to node ``to`` and print the remaining steps. Raises CommandError, OperationError."""
-    nodes = stack_nodes(stack, project)
-    target = nodes.target(to)
-    origin = nodes.target(source) if source else domain.find(volume, list(nodes.targets.values()), target)
-    moved = domain.move(volume, origin, target, replace_data=replace, say=say, passed=_progress(say))
-    done = "already present and verified identical" if moved.already_copied else "copied and verified identical"
-    say(f"{volume} on {to}: {domain.describe_size(moved.data)}, {done}")
-    if remove_source:
-        volumes.remove([volume], [origin])
-        say(f"removed the original on {origin.node}")
-    else:
+def move(project: Path, request: Request, say: Say) -> None:
+    """Run a move under the stack's lock. Raises CommandError, OperationError."""
+    declared = read_declaration(request.stack, project)
+    for warning in declared.warnings:
+        say(f"warning: {warning}")
+    request = replace(request, declared_labels=_target_labels(declared, request), declared=_specs(declared, say))
+    with lock_stack(open_stack(request.stack, project), say):
+        procedure.move(lookup.swarm_of(declared), lookup.targets_of(declared), request, say)
+    if request.manual:
+        # An existing host's host name may differ from its node name, and may not be unique.
+        is_host = declared.settings is not None and request.to in declared.settings.hosts
+        pin = f"node.labels.{NAME_LABEL}" if is_host else "node.hostname"
         say(
-            f"The original is still on {origin.node}. To remove it, run `docker volume rm {volume}` on that node, "
-            "or use --remove-source"
+            "If the service is pinned to its old node, remove that constraint before you start it, or change it: "
+            f"deploy.placement.constraints: [{pin} == {request.to}]"
         )
-    pin = f"deploy.placement.constraints: [node.hostname == {to}]"
-    if to in nodes.settings.hosts:  # an existing host's host name may differ from its node name, and may not be unique
-        pin = f"nodes.{to}.labels: {{node: {to}}}, and deploy.placement.constraints: [node.labels.node == {to}]"
-    say(f"Before you start the service, pin it to {to}: {pin}")
 
 
-def _progress(say: Say) -> Callable[[int], None]:
-    """Return a callback that periodically prints the amount copied."""
-    total, last = 0, time.monotonic()
+def _target_labels(declared: Declaration, request: Request) -> dict[str, str]:
+    """Return ``Request.declared_labels``. Raises CommandError if the target is not a deployed node."""
+    deployed, wanted = (
+        {node.name: node.labels for node in nodes} for nodes in (declared.deployed.nodes, declared.nodes)
+    )
+    if request.to in deployed:
+        return {**dict.fromkeys(deployed[request.to], ""), **wanted.get(request.to, deployed[request.to])}
+    if request.to in wanted:
+        raise CommandError(
+            f"{request.to} is not deployed yet. Run `{hints.up(request.stack)}` to add it, while the settings and the "
+            "constraints still allow the data's current node"
+        )
+    raise CommandError(f"stack {request.stack} has no node {request.to}. Its nodes are: {', '.join(deployed)}")
 
-    def report(size: int) -> None:
-        nonlocal total, last
-        total += size
-        if time.monotonic() - last >= PROGRESS_INTERVAL:
-            last = time.monotonic()
-            say(f"{domain.size(total)} copied")
 
-    return report
+def _specs(declared: Declaration, say: Say) -> dict[str, Json]:
+    try:
+        stacks = read_compose_files(declared.project, declared.settings) if declared.settings else {}
+    except (CommandError, ToolchainError, OSError) as error:
+        say(f"warning: cannot read the Compose files, so only the deployed services count: {error}")
+        return {}
+    return {name: spec for stack in stacks.values() for name, spec in stack.services.items()}

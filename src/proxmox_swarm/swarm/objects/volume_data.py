@@ -1,11 +1,14 @@
-"""Measure local volumes and copy them between nodes. The script that runs on the nodes is host/remote/volume_data.py."""
+"""Measure volumes and bind-mounted paths, and copy them between nodes. The nodes run host/remote/volume_data.py."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import posixpath
+import stat
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from proxmox_swarm.common.plural import counted
 from proxmox_swarm.host.script import run_script, run_with_output_of
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
@@ -16,25 +19,31 @@ READ_TIMEOUT = 4 * 3600.0
 #: Owners are stored as numeric ids, because a container's user names differ from the node's.
 TAR = (
     *("tar", "--create", "--format=posix", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*"),
-    "--warning=no-file-ignored",
+    *("--warning=no-file-ignored", "--no-unquote"),
 )
 
 
 @dataclass(frozen=True)
-class VolumeLocation:
-    """The location of a volume: its node, dockerd's volumes directory on that node, and its name."""
+class DataPath:
+    """A folder or file on a node. ``volume`` is the name of the volume that dockerd stores there, if any."""
 
     node: Target
-    root: str
-    name: str
+    path: str
+    volume: str = ""
+
+    def __str__(self) -> str:
+        return self.volume or self.path
 
 
 @dataclass(frozen=True)
 class Measurement:
-    """The measurements of a volume.
+    """The measurements of a :class:`DataPath`.
 
-    ``entries`` counts files and directories. ``size`` is their size in bytes, ``used`` their disk usage, and ``free`` the
-    free space of the file system. ``sha256`` covers the metadata, and the file contents too if they were read.
+    ``entries`` counts files and directories. ``size`` is their size in bytes, and ``used`` their disk usage. ``sha256``
+    covers the metadata, and the file contents too if they were read. ``path`` has no symbolic links. ``owner`` is its
+    mode, user and group, and is empty if the path is missing. ``mount_points`` are those at or below the path.
+
+    ``device`` identifies the file system, which has room for ``free`` bytes and ``free_entries`` files (None: no limit).
     """
 
     entries: int
@@ -42,51 +51,76 @@ class Measurement:
     used: int
     free: int
     sha256: str
+    path: str
+    owner: Sequence[int]
+    mount_points: Sequence[str] = ()
+    device: int = 0
+    free_entries: int | None = None
+
+    def __str__(self) -> str:
+        return f"{format_size(self.size)} in {counted(self.entries, 'file or folder', 'files and folders')}"
+
+
+def format_size(count: int) -> str:
+    """Format a number of bytes with a binary unit, such as ``1.5 MiB``."""
+    for unit, bits in (("GiB", 30), ("MiB", 20), ("KiB", 10)):
+        if count >= 1 << bits:
+            return f"{count / (1 << bits):.1f} {unit}"
+    return counted(count, "byte")
 
 
 class VolumeData(Protocol):
-    """Operations on the data of volumes. Each method raises HostError."""
+    """Operations on the data of volumes and bind mounts. Each method raises HostError.
 
-    def measure(self, volume: VolumeLocation, *, contents: bool = False) -> Measurement:
-        """Measure a volume. A missing volume is reported as empty. With ``contents``, also hash the file contents."""
+    Data that is replaced is kept under its name plus the suffix ``aside``. It is deleted if that suffix is "".
+    """
 
-    def copy(self, source: VolumeLocation, to: VolumeLocation, passed: Callable[[int], None]) -> None:
-        """Copy a volume's data to a staging directory on another node. ``passed`` receives the size of each chunk."""
+    def measure(self, data: DataPath, *, contents: bool = False) -> Measurement:
+        """Measure the data. Missing data is reported as empty. With ``contents``, also hash the file contents."""
 
-    def place(self, to: VolumeLocation, sha256: str, labels: Mapping[str, str]) -> bool:
-        """Turn the staged copy into the volume if its checksum matches, and return whether it matched.
+    def copy(self, source: Target, data: Measurement, to: DataPath, passed: Callable[[int], None]) -> None:
+        """Copy measured data to a staging directory on another node. ``passed`` receives the size of each chunk."""
+
+    def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:
+        """Install the staged copy if its checksum matches, and return whether it matched.
 
         If there is no staged copy, check the existing data and register the volume with dockerd.
         """
 
-    def clear(self, to: VolumeLocation) -> None:
-        """Remove a staged copy that has not become the volume."""
+    def empty(self, to: DataPath, owner: Sequence[int], aside: str) -> None:
+        """Install an empty folder or file that has this mode, user and group."""
+
+    def clear(self, to: DataPath) -> None:
+        """Remove a staged copy that was not installed."""
 
 
 class SshVolumeData:
     """The implementation of :class:`VolumeData` over SSH."""
 
-    def measure(self, volume: VolumeLocation, *, contents: bool = False) -> Measurement:  # noqa: D102 - see VolumeData
-        return Measurement(**_run(volume, "measure", f"reading volume {volume.name}", contents=contents))
+    def measure(self, data: DataPath, *, contents: bool = False) -> Measurement:  # noqa: D102 - see VolumeData
+        return Measurement(**_run(data, "measure", f"reading {data}", contents=contents))
 
-    def copy(self, source: VolumeLocation, to: VolumeLocation, passed: Callable[[int], None]) -> None:  # noqa: D102
-        argv = [*TAR, f"--directory={source.root}/{source.name}/_data", "."]
-        args = {"do": "receive", "root": to.root, "name": to.name}
-        with connect(source.node, CONNECT_TIMEOUT) as writer, connect(to.node, CONNECT_TIMEOUT) as reader:
-            description = f"copying volume {to.name}"
-            run_with_output_of(writer, argv, reader, "volume_data", args, what=description, passed=passed)
+    def copy(self, source: Target, data: Measurement, to: DataPath, passed: Callable[[int], None]) -> None:  # noqa: D102
+        folder, member = (data.path, ".") if stat.S_ISDIR(data.owner[0]) else posixpath.split(data.path)
+        argv = [*TAR, f"--directory={folder}", "--", member]
+        args = {"do": "receive", "path": to.path, "volume": to.volume, "member": member}
+        with connect(source, CONNECT_TIMEOUT) as writer, connect(to.node, CONNECT_TIMEOUT) as reader:
+            run_with_output_of(writer, argv, reader, "volume_data", args, what=f"copying {to}", passed=passed)
 
-    def place(self, to: VolumeLocation, sha256: str, labels: Mapping[str, str]) -> bool:  # noqa: D102
-        description = f"installing the copy of volume {to.name}"
-        return bool(_run(to, "place", description, expected=sha256, labels=dict(labels))["placed"])
+    def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:  # noqa: D102
+        description = f"installing the copy of {to}"
+        return bool(_run(to, "place", description, expected=sha256, labels=dict(labels), aside=aside)["placed"])
 
-    def clear(self, to: VolumeLocation) -> None:  # noqa: D102
-        _run(to, "clear", f"removing the unfinished copy of volume {to.name}")
+    def empty(self, to: DataPath, owner: Sequence[int], aside: str) -> None:  # noqa: D102
+        _run(to, "empty", f"creating an empty {to}", owner=list(owner), aside=aside)
+
+    def clear(self, to: DataPath) -> None:  # noqa: D102
+        _run(to, "clear", f"removing the unfinished copy of {to}")
 
 
-def _run(volume: VolumeLocation, do: str, description: str, **more: object) -> dict[str, Any]:
-    args = {"do": do, "root": volume.root, "name": volume.name, **more}
-    with connect(volume.node, CONNECT_TIMEOUT) as host:
+def _run(data: DataPath, do: str, description: str, **more: object) -> dict[str, Any]:
+    args = {"do": do, "path": data.path, "volume": data.volume, **more}
+    with connect(data.node, CONNECT_TIMEOUT) as host:
         found: dict[str, Any] = run_script(host, "volume_data", args, what=description, timeout=READ_TIMEOUT)
     return found
 

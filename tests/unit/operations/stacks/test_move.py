@@ -1,85 +1,73 @@
-"""`proxmox-swarm stacks move`: where from, what is said, and when the original goes."""
+"""`volumes move` and `stacks move`: their options, the nodes that they know, and the stack's lock."""
 
 from __future__ import annotations
 
-from pathlib import Path
+from dataclasses import replace
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
+from proxmox_swarm.cli import main
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.stacks import move as command
-from proxmox_swarm.swarm.objects.volume_data import Measurement
-from proxmox_swarm.swarm.objects.volume_move import MoveResult
+from proxmox_swarm.project.declaration import Declaration
+from proxmox_swarm.swarm.services.move.request import Request
 from tests import golden
-
-NODES = {name: Target(name, f"10.0.0.{n}", "me", "key") for n, name in enumerate(("a", "b"), 1)}
-
-
-class Swarm:
-    """Volume shop_data on node a; ``removed`` has what was removed from where."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.before = False
-        self.hosts: set[str] = set()
-        self.removed: list[tuple[str, str]] = []
-        self.said: list[str] = []
-        nodes = SimpleNamespace(targets=NODES, target=self._target, settings=SimpleNamespace(hosts=self.hosts))
-        monkeypatch.setattr(command, "stack_nodes", lambda *_: nodes)
-        monkeypatch.setattr(command.domain, "find", lambda name, nodes, to: NODES["a"])
-        monkeypatch.setattr(command.domain, "move", self._move)
-        monkeypatch.setattr(
-            command.volumes, "remove", lambda names, nodes: self.removed.append((names[0], nodes[0].node))
-        )
-
-    def _target(self, name: str) -> Target:
-        if name not in NODES:
-            raise CommandError(f"no node {name}")
-        return NODES[name]
-
-    def _move(self, name: str, source: Target, to: Target, **options: Any) -> MoveResult:
-        assert (name, source.node, to.node) == ("shop_data", "a", "b")
-        options["passed"](1 << 30)
-        options["passed"](1 << 29)
-        return MoveResult(Measurement(12, 3 << 30, 3 << 30, 0, ""), self.before)
-
-    def move(self, **options: Any) -> str:
-        self.said = []
-        command.move("prod", Path(), "shop_data", "b", self.said.append, **options)
-        return "\n".join(self.said)
+from tests.unit.operations.stacks.cluster import cluster  # noqa: F401
 
 
 @pytest.fixture
-def swarm(monkeypatch: pytest.MonkeyPatch) -> Swarm:
-    return Swarm(monkeypatch)
+def moves(cluster, monkeypatch, tmp_path):  # noqa: F811
+    """The requests that reach the procedure, each with the names of the nodes that it can connect to."""
+    found = []
+    stack = SimpleNamespace(name="prod", project=tmp_path, exists=lambda: False)
+    monkeypatch.setattr(command, "read_declaration", lambda *_: cluster.declared)
+    monkeypatch.setattr(command, "open_stack", lambda *_: stack)
+    monkeypatch.setattr(command.procedure, "move", lambda _, hosts, r, say: found.append((r, [h.node for h in hosts])))
+    for module in ("cli.commands.volumes", "operations.context"):
+        monkeypatch.setattr(f"proxmox_swarm.{module}.enter_stack", lambda _: None)
+    return found
 
 
-def test_the_original_stays_and_what_is_left_to_do_is_told(swarm: Swarm) -> None:
-    said = swarm.move()
-    golden.check(said, "shop_data", "b", "3.0 GiB", "12", "a", "docker volume rm shop_data")
-    assert "deploy.placement.constraints: [node.hostname == b]" in said
-    assert swarm.removed == []
+def run(line):
+    return CliRunner().invoke(main.app, line.split(), catch_exceptions=False)
 
 
-def test_it_goes_where_that_is_asked_for_also_by_a_second_run(swarm: Swarm) -> None:
-    swarm.before = True
-    golden.check(swarm.move(source="a", remove_source=True), "shop_data", "3.0 GiB")
-    assert swarm.removed == [("shop_data", "a")]
+@pytest.mark.parametrize(
+    ("line", "fields"),
+    [
+        ("volumes --stack prod move data --to d", {}),
+        ("volumes move data --to d -s prod --empty --timeout 9", {"mode": "empty", "timeout": 9}),
+        ("volumes move data --to d -s prod --existing --from e", {"mode": "existing", "source": "e"}),
+        ("stacks move data --to d -s prod --from e --replace", {"manual": True, "source": "e", "replace": True}),
+        ("stacks move data --to d -s prod --remove-source", {"manual": True, "remove_source": True}),
+    ],
+)
+def test_both_commands_run_the_same_procedure(moves, line, fields):
+    output = run(line).output
+    assert moves[0][0] == Request("prod", "data", "d", **fields)
+    assert ("deploy.placement.constraints: [node.hostname == d]" in output) == line.startswith("stacks")
 
 
-def test_a_long_copy_tells_how_far_it_is(swarm: Swarm, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(command, "PROGRESS_INTERVAL", 0.0)
-    golden.check(swarm.move(), "1.0 GiB", "1.5 GiB")
+def test_empty_and_existing_exclude_each_other(moves):
+    assert (run("volumes move data --to d -s prod --empty --existing").exit_code, moves) == (2, [])
 
 
-def test_an_unknown_node_is_refused(swarm: Swarm) -> None:
-    with golden.raises(CommandError, "c"):
-        swarm.move(source="c")
+def test_nodes_come_from_the_state_and_the_labels_from_the_settings(cluster, moves, monkeypatch, tmp_path):  # noqa: F811
+    *managers, d, _ = cluster.declared.deployed.nodes
+    d.labels["old"] = "1"
+    monkeypatch.setattr(Declaration, "nodes", [*managers, replace(d, labels={"db": "1"}), replace(d, name="new")])
+    for node, word in (("new", "up"), ("typo", "a, b, c, d, e")):
+        with golden.raises(CommandError, node, word):
+            command.move(tmp_path, Request("prod", "data", node), print)
+    command.move(tmp_path, Request("prod", "data", "d"), print)
+    ((request, hosts),) = moves
+    assert (request.declared_labels, hosts) == ({"old": "", "db": "1"}, list("abcde"))
 
 
-def test_an_existing_host_is_chosen_by_a_label(swarm: Swarm) -> None:
-    swarm.hosts.add("b")
-    said = swarm.move()
-    assert "node.labels.node" in said and "node.hostname" not in said
+def test_a_move_holds_the_lock_of_the_stack(moves, monkeypatch, tmp_path):
+    request = Request("prod", "data", "d")
+    monkeypatch.setattr(command.procedure, "move", lambda *_: command.move(tmp_path, request, print))
+    with golden.raises(CommandError, "prod", "another run"):
+        command.move(tmp_path, request, print)

@@ -4,11 +4,14 @@ from datetime import UTC, datetime
 
 import pytest
 
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks.logs import find_sources, parse_since
 from proxmox_swarm.operations.stacks.lookup import UnknownName
 from proxmox_swarm.operations.stacks.shell import exec_command, find_container
 from proxmox_swarm.operations.stacks.volumes import list_volumes
+from proxmox_swarm.swarm.objects import homes
+from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services.labels import STACK
 from tests.unit.operations.stacks.cluster import cluster  # noqa: F401
 
@@ -129,15 +132,51 @@ def test_the_command_follows_the_container_unchanged(site, terminal):
     assert ("--tty" in words[:-4], "--interactive" in words) == (terminal, True)
 
 
-def volume(stack="shop", used_by=None, state="running", **more):
-    labels = {"com.docker.swarm.service.name": used_by}
-    containers = [{"State": state, "Labels": labels, "Names": ["/x"]}] if used_by is not None else []
-    return {"Driver": "local", "Labels": {STACK: stack}, "containers": containers, **more}
+def volume(stack="shop", **more):
+    return {"Driver": "local", "Labels": {STACK: stack}, **more}
+
+
+def container(service, *keys):
+    used = [{"Type": "bind", "Source": key} if key[0] == "/" else {"Type": "volume", "Name": key} for key in keys]
+    labels = {"com.docker.swarm.service.name": service}
+    return {"Labels": labels, "Names": ["/x"], "Mounts": [{**mount, "Destination": "/data"} for mount in used]}
+
+
+def test_a_volume_that_binds_a_local_folder_is_local(site):
+    site.world["e"].file_systems = {"/mnt/nas": "nfs4"}
+    for name, path in (("db", "/srv/db"), ("media", "/mnt/nas/media")):
+        site.world["e"].volumes[name] = volume(Options={"type": "none", "o": "bind", "device": path})
+    assert [(one.name, one.local) for one in list_volumes(site.declared).volumes] == [("db", True), ("media", False)]
+
+
+def test_paths_are_listed_with_their_storage_home_and_copies(site):
+    known = [Home("/srv/db", "e"), Home("far", "c"), Home("lost", "e"), Home("old", "z"), Home("unused", "e")]
+    world, service = site.world, site.add("shop_files", {"e": 1})
+    service["Spec"] = homes.with_constraints(service["Spec"], known[:-1])
+    homes.write(world.engine(world.target("a")), known, world.targets(*"abcde"), Deadline.after(9, world.clock))
+    job = site.add("shop_job", {}, ContainerSpec={"Mounts": [{"Type": "bind", "Source": "/srv/db"}]})
+    job["Spec"]["Mode"] = {"ReplicatedJob": {}}
+    for node in "bde":
+        world[node].folders = {"/srv/db": node != "b"}
+    world["e"].file_systems = {"/srv": "data"}
+    world["e"].containers = [container("shop_files", "/srv/db", "/var/run/docker.sock")]
+    switch_off(site, "c")
+    found = list_volumes(site.declared)
+    assert [(v.name, v.node, v.location.place, v.state, v.home, v.copies) for v in found.volumes] == [
+        ("/srv/db", "d", "boot-disk", "left-behind", "e", ("e",)),
+        ("/srv/db", "e", "data-disk", "in-use", "e", ("d",)),
+    ]
+    assert {h.key: why for h, why in found.absent.items()} == {
+        "far": "unreachable",
+        "lost": "missing",
+        "old": "removed",
+    }
 
 
 def test_volumes_with_their_users_and_an_offline_node(site):
-    site.world["e"].volumes = {"shop_data": volume(used_by="shop_db", size=7), "own": volume("", used_by="")}
-    site.world["d"].volumes = {"shop_data": volume(used_by="shop_db", state="exited", size=3)}
+    site.world["e"].volumes = {"shop_data": volume(size=7), "own": volume("")}
+    site.world["e"].containers = [container("shop_db", "shop_data"), container("", "own")]
+    site.world["d"].volumes = {"shop_data": volume(size=3)}
     site.world["b"].volumes = {"wiki_data": volume("wiki"), "shop_old": volume()}
     switch_off(site, "a")
     found = list_volumes(site.declared)
@@ -153,6 +192,6 @@ def test_volumes_with_their_users_and_an_offline_node(site):
 
 @pytest.mark.parametrize(("off", "state"), [("", "idle"), ("ab", "unknown")])
 def test_a_volume_that_may_be_needed_is_not_called_left_behind(site, off, state):
-    site.world["e"].volumes = {"shop_data": volume(used_by="shop_db", state="exited")}
+    site.world["e"].volumes = {"shop_data": volume()}
     switch_off(site, off)
     assert [one.state for one in list_volumes(site.declared).volumes] == [state]
