@@ -117,6 +117,7 @@ class SwarmCluster(pulumi.ComponentResource):
             rekeyed,
             devices or {},
             swarm_id=swarm_id,
+            data_examined=data_examined,
         )
         for machine in machines.values():
             machine.attach(context)

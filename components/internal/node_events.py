@@ -46,7 +46,7 @@ def check(settings: Settings, planned: Planned, recorded: Recorded, run: RunOpti
         return ()
     logins, hosts = _logins(settings, recorded) if has_credentials(settings) else {}, recorded.of("HostState")
     managers = [login for login in logins.values() if login.get("role") == "manager"]
-    survey = node_data.read_swarm(managers, list(logins.values())) or _from_state(recorded)
+    survey = node_data.read_swarm(managers, list(logins.values()), recorded.swarm_id) or _from_state(recorded)
     # `forget-host` has removed such a node from the swarm. The outputs of the last `up` still list it.
     forgotten = {node.name: node.as_listed() for node in planned.nodes_as_read if node.name in recorded.declared_hosts}
     survey.nodes = {**forgotten, **survey.nodes}
@@ -55,7 +55,9 @@ def check(settings: Settings, planned: Planned, recorded: Recorded, run: RunOpti
     def read(name: str) -> NodeData:
         data = NodeData(name, survey, planned.services, shared, node_data.data_disk_of(hosts.get(name, {})))
         can_respond = (
-            name in logins and name not in run.excluded and not (events[name].missing and name in settings.vms)
+            name in logins
+            and name not in run.excluded
+            and not (events[name].missing >= BOOT_DISK and name in settings.vms)
         )
         data.read(node_data.login_of(logins[name]) if can_respond else None)
         if can_respond and not data.responded and is_deleted(hosts.get(name, {})):
@@ -132,6 +134,8 @@ def _events(settings: Settings, recorded: Recorded, excluded: Collection[str]) -
             elif not is_missing and (changed := reasons(settings, settings.vms[name], recorded)):
                 event = Event(f"the node is rebuilt (new {', '.join(changed)})", BOOT_DISK)
             if is_missing or event.deleted:
+                if host.get("disk") and holder_name(name) not in vms:
+                    event = replace(event, reason="its disks are new", missing=ALL_DISKS - BOOT_DISK)
                 yield name, _without_vm(event) if is_missing else event
 
 
@@ -139,7 +143,9 @@ def _without_vm(event: Event) -> Event:
     """Return the event for a node whose VM does not exist any more. Only its data disk is left to protect."""
     if event.removed:
         return event
-    return replace(event, reason=event.reason if event.deleted == ALL_DISKS else VM_DELETED, missing=BOOT_DISK)
+    return replace(
+        event, reason=event.reason if event.deleted == ALL_DISKS else VM_DELETED, missing=event.missing | BOOT_DISK
+    )
 
 
 def _logins(settings: Settings, recorded: Recorded) -> dict[str, Outputs]:

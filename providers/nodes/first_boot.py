@@ -10,7 +10,7 @@ from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, Provider, target
-from proxmox_swarm.providers.workarounds import unknown_outputs
+from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
@@ -52,6 +52,7 @@ class FirstBootProvider(Provider[State]):
         """Record that a host key will be generated, and how the node's data is guarded."""
         if not olds and not news.get("former"):
             unknown_outputs.expect_change("host_key", news["node"])
+        declared_now.run.data_guards[news["node"]] = plain(news.get("data_guard")) or {}
         return CheckResult({key: value for key, value in news.items() if key != "data_guard"}, [])
 
     def create(self, props: State) -> CreateResult:

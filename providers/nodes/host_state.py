@@ -9,11 +9,21 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, Unpack
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
+from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import CommandFailed, HostError, OperationError, Unreachable
-from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import drained, node_keys
-from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, OnNode, Props, Provider, S, inputs_of, say, target
+from proxmox_swarm.providers.support import drained, node_data, node_keys
+from proxmox_swarm.providers.support.base import (
+    CONNECT_TIMEOUT,
+    OnNode,
+    Props,
+    Provider,
+    S,
+    announce,
+    inputs_of,
+    say,
+    target,
+)
 from proxmox_swarm.providers.support.power_cycle import is_booting, is_deleted
 from proxmox_swarm.providers.workarounds import changed_keys, declared_now, unknown_outputs
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
@@ -78,10 +88,10 @@ class HostStateProvider(Provider[State]):
         return CheckResult({**news}, [])
 
     def diff(self, _id: str, olds: State, news: State) -> DiffResult:
-        """Compare, and report an engine upgrade and the volumes that would be lost with the machine's boot disk.
+        """Compare, and report a restart of the engine and the data that is lost with tasks or with the machine.
 
-        Raises HostError if another `up` could first move those volumes to the data disk, or if the data disk would be
-        recreated elsewhere, which would detach it from a machine that is writing to it.
+        Raises OperationError for a rebuild that needs permission, and HostError if the data disk would be recreated
+        elsewhere, which would detach it from a machine that is writing to it.
         """
         result = super().diff(_id, olds, news)
         if _is_new_system(olds, news):
@@ -94,19 +104,13 @@ class HostStateProvider(Provider[State]):
                 hint="Restore host, dataDatastore and dataId. To discard the disk, run `up` with `data: 0`, which deletes "
                 "it, then declare the new disk.",
             )
-        if result.replaces and not disk.get("volumes") and (lost := _volumes_on(olds)):
-            if disk:
-                raise HostError(
-                    f"rebuilding {olds['node']}",
-                    cause=f"{form(lost, 'volume')} {', '.join(lost)} {form(lost, 'is', 'are')} still on its boot disk "
-                    "and would be lost",
-                    hint="Undo the change that rebuilds the node and run `up`, which moves its volumes to the data disk. "
-                    "Then rebuild the node.",
-                )
-            # plan/volumes.py parses this line.
-            say(olds["node"], f"LOST with its disk: {form(lost, 'volume')} {', '.join(lost)}")
-        if not result.replaces and (engine := news.get("replaced_engine")):
-            say(news["node"], f"engine {engine} -> {news['docker']}, drained for the upgrade")
+        if result.replaces:
+            node_data.check_rebuild(olds)
+        elif result.changes and not _is_new_system(olds, news):
+            if reason := _drain_reason(olds, news):
+                announce(Effect("node", news["node"], Impact.RESTART, reason))
+            if reason or _restarts_dockerd(olds, news):
+                node_data.announce_drain(olds)
         keys_changed = node_keys.announce(olds, news, rebuilt=bool(result.replaces))
         needs_uuid_mount = not result.changes and disk and not olds.get(BY_UUID)
         if needs_uuid_mount:
@@ -138,7 +142,8 @@ class HostStateProvider(Provider[State]):
                 )
                 props = self.load({**props, **node_keys.observe(ssh, props)})
         except HostError as error:
-            say(props["node"], f"host settings not read: {str(error).splitlines()[0]}")
+            text = f"host settings not read: {str(error).splitlines()[0]}"
+            announce(Effect("node", props["node"], Impact.CHANGE, text, Topic.UNREAD))
             actual = plain(props["wanted"])
             if is_deleted(props):
                 props["deleted"] = True
@@ -272,16 +277,24 @@ def _connect(props: State) -> Connection:
     return connection.wait_for_ssh(target(props), props["deadlines"]["boot"])
 
 
-def _volumes_on(props: State) -> list[str]:
-    """Return the named volumes on the node's boot disk, or none if it is unreachable: a dead VM must be rebuildable."""
-    from proxmox_swarm.host.ssh import connection
-    from proxmox_swarm.swarm.objects import volumes
+def _drain_reason(olds: State, news: State) -> str:
+    """Describe a drain that the changed settings do not make evident, or return ""."""
+    if engine := news.get("replaced_engine"):
+        return f"engine {engine} -> {news['docker']}, drained for the upgrade"
+    if node_data.data_disk_of(news) and not node_data.data_disk_of(olds):
+        return "drained while Docker's volumes move to the data disk"
+    return ""
 
-    try:
-        with connection.connect(target(props), SHORT_TIMEOUT):
-            return volumes.on_own_disk(target(props))
-    except OperationError:
-        return []
+
+def _restarts_dockerd(olds: State, news: State) -> bool:
+    """Return whether daemon.json has a change that dockerd cannot reload."""
+    from proxmox_swarm.host import files
+    from proxmox_swarm.host.state import RELOADABLE
+
+    actual, wanted = plain(olds["wanted"]), plain(news["wanted"]).get("daemon") or {}
+    daemon = actual["daemon"] if isinstance(actual.get("daemon"), dict) else {}
+    changed = {key for key in {*daemon, *wanted} if daemon.get(key) != wanted.get(key)}
+    return bool(changed - RELOADABLE.keys()) or files.DAEMON in (actual.get("extra") or {})
 
 
 def _spec(props: State) -> host_state.HostSpec:

@@ -29,33 +29,26 @@ TIMEOUT = 10.0
 VM_DELETED, REINSTALLED = "its VM was deleted", "the machine was reinstalled"
 
 
-def read_swarm(managers: Sequence[Props], nodes: Sequence[Props]) -> Survey | None:
-    """Read the swarm through the first manager that responds. Return None if none does."""
-    from proxmox_swarm.common.deadline import Deadline
-    from proxmox_swarm.swarm.engine.access import SSH
-    from proxmox_swarm.swarm.engine.parallel import map_as_completed, map_with_timeout
+def read_swarm(managers: Sequence[Props], nodes: Sequence[Props], cluster_id: str = "") -> Survey | None:
+    """Read the swarm, or return None if no manager responds. Nodes whose name is not known are listed by their ID."""
+    from proxmox_swarm.swarm.cluster import quick_look
     from proxmox_swarm.swarm.services.data_survey import Survey
 
-    def read(manager: Props) -> Survey | None:
-        with suppress(OperationError):
-            engine, hosts = SSH.engine(target(manager)), targets(nodes)
-            found = Survey.read(engine, hosts, SSH, Deadline.after(TIMEOUT, SSH.clock))
-            # A task can also move to a node whose name is not known here.
+    with suppress(OperationError):
+        if managers and has_key(os.environ) and (swarm := quick_look.find(targets(managers), cluster_id)):
+            limit = swarm.deadline(TIMEOUT)
+            engine = swarm.manager(limit).engine
+            found = Survey.read(engine, targets(nodes), swarm.access, limit).after_renames()
             named = {node["ID"] for node in found.nodes.values()}
             return replace(found, nodes={**found.nodes, **{n["ID"]: n for n in engine.nodes() if n["ID"] not in named}})
-        return None
-
-    def first(_: None) -> Survey | None:
-        return next((found for _, found in map_as_completed(read, managers, head_start=1.5) if found), None)
-
-    return map_with_timeout(first, [None], 2 * TIMEOUT)[0] if managers and has_key(os.environ) else None
+    return None
 
 
 def login_of(props: Props) -> Target | None:
-    """Return a node's SSH target, or None if this run cannot log in to it."""
-    with suppress(OperationError):
-        return target(props) if has_key(os.environ) else None
-    return None
+    """Return a node's SSH target, or None if its engine does not respond."""
+    from proxmox_swarm.swarm.cluster import quick_look
+
+    return host if has_key(os.environ) and quick_look.local_state(host := target(props)) else None
 
 
 def data_disk_of(host: Props) -> str:

@@ -18,6 +18,8 @@ from proxmox_swarm.swarm.services.home_choice import is_anywhere, is_job, is_sin
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run
 from proxmox_swarm.swarm.services.task_data import roaming
 
+#: The seconds that a node has for all questions about its data.
+TIMEOUT = 60.0
 BOOT_DISK = frozenset({Place.BOOT_DISK, Place.UNKNOWN})
 ALL_DISKS = BOOT_DISK | {Place.DATA_DISK}
 
@@ -87,7 +89,7 @@ class NodeData:
                 locations.in_use(host, survey.services.values(), access=survey.access),
             )
 
-        answer = locations.ask_each([host] if host else [], ask).get(self.node)
+        answer = locations.ask_each([host] if host else [], ask, TIMEOUT).get(self.node)
         self.responded = answer is not None
         volumes, located, uses = answer or ({}, {}, [])
 

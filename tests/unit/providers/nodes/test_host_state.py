@@ -23,11 +23,11 @@ from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
+from proxmox_swarm.providers.support import node_data
 from proxmox_swarm.providers.support.base import plain
 from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power
 from proxmox_swarm.swarm.membership import maintenance
-from proxmox_swarm.swarm.objects import volumes
 from tests.unit.providers.props import KEY, MANAGERS, host
 
 TARGET = Target("app-2", "10.0.4.2", "ops", KEY)
@@ -296,7 +296,6 @@ def test_another_version_alone_changes_nothing_and_is_not_taken_for_done(machine
 def test_a_machine_that_is_rebuilt_gets_its_engine_with_no_word_of_an_upgrade(
     machine: Host, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(volumes, "on_own_disk", lambda _: [])
     outputs = PROVIDER.create(host(docker="29.8.2")).outs or {}
     capsys.readouterr()
     new = host(docker="29.9.0", replaced_engine="29.8.2")
@@ -378,30 +377,20 @@ def test_a_mount_that_is_no_longer_declared_is_let_go(machine: Host, mount: str,
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "told"),
+    ("change", "drains"),
     [
-        ({}, {"machine": UNKNOWN}, True),
-        ({"disk": DISK}, {"disk": DISK, "machine": UNKNOWN}, False),
-        ({}, {"wanted": {"daemon": {"debug": True}}}, False),
+        ({"wanted": {"daemon": {"mtu": 1400}}}, True),
+        ({"wanted": {"daemon": {**AS_DECLARED["daemon"], "debug": True}}}, False),
+        ({"docker": "29.9.0", "replaced_engine": "29.8.2"}, True),
+        ({"disk": DISK}, True),
     ],
-    ids=["rebuilt without a data disk", "rebuilt with it", "setting"],
+    ids=["restart", "reload", "upgrade", "new data disk"],
 )
-def test_a_preview_names_the_volumes_that_go_with_the_boot_disk(
-    machine: Host,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-    before: dict[str, Any],
-    after: dict[str, Any],
-    told: bool,
-) -> None:
-    monkeypatch.setattr(volumes, "on_own_disk", lambda _: ["lemp_db", "portainer_data"])
-    outputs = PROVIDER.create(host(**before)).outs or {}
-    capsys.readouterr()
-    PROVIDER.diff("app-2", outputs, host(**after))
-    assert capsys.readouterr().err == ("app-2: LOST with its disk: volumes lemp_db, portainer_data\n" if told else "")
-    machine.error = Unreachable("connecting by SSH", target="app-2", cause="no answer", hint="Check.")
-    PROVIDER.diff("app-2", outputs, host(**after))
-    assert capsys.readouterr().err == "", "a machine that is dead is rebuilt without a word"
+def test_a_preview_names_the_data_of_a_node_that_is_drained(machine, monkeypatch, change, drains):
+    drained = []
+    monkeypatch.setattr(node_data, "announce_drain", drained.append)
+    assert PROVIDER.diff("app-2", PROVIDER.create(host()).outs, host(**change)).changes
+    assert len(drained) == drains
 
 
 def test_a_data_disk_is_not_made_anew_elsewhere(machine: Host) -> None:
@@ -409,16 +398,6 @@ def test_a_data_disk_is_not_made_anew_elsewhere(machine: Host) -> None:
     outputs = PROVIDER.create(host(disk=DISK)).outs or {}
     with pytest.raises(HostError, match=r"data disk of app-2.*in tank on pve01 .*`data: 0`"):
         PROVIDER.diff("app-2", outputs, host(disk=UNKNOWN))
-
-
-def test_a_rebuild_that_one_more_run_makes_harmless_is_refused(machine: Host, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The former version kept volumes on the boot disk, also where there was a data disk."""
-    outputs = PROVIDER.create(host(disk={**DISK, "volumes": None})).outs or {}
-    monkeypatch.setattr(volumes, "on_own_disk", lambda _: ["lemp_db"])
-    with pytest.raises(HostError, match=r"rebuilding app-2: volume lemp_db is still on its boot disk"):
-        PROVIDER.diff("app-2", outputs, host(disk=DISK, machine=UNKNOWN))
-    monkeypatch.setattr(volumes, "on_own_disk", lambda _: [])
-    assert PROVIDER.diff("app-2", outputs, host(disk=DISK, machine=UNKNOWN)).replaces
 
 
 def test_errors_of_the_domain_come_through_as_they_are(machine: Host, monkeypatch: pytest.MonkeyPatch) -> None:

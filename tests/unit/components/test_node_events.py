@@ -1,0 +1,251 @@
+"""The data that is lost with a node, for the state of a release and a fake swarm."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pulumi
+import pytest
+
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.effects import Impact
+from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.components.internal import node_events
+from proxmox_swarm.components.internal.workloads.planned import Planned
+from proxmox_swarm.components.machines.proxmox.rebuild_reasons import reasons
+from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
+from proxmox_swarm.providers.support import node_data
+from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS, RunOptions
+from proxmox_swarm.swarm.objects.homes import Home
+from proxmox_swarm.swarm.objects.locations import SERVICE
+from proxmox_swarm.swarm.services.data_survey import Survey
+from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared, state
+from tests.unit.swarm.fake.world import World
+
+MANAGER, REBUILD, STRICT = "docker-app-1", {"generation": 2}, {"volumeLoss": False}
+NFS = {"type": "nfs", "o": "addr=10.0.0.9", "device": ":/data"}
+BOUND = {"type": "none", "o": "bind", "device": "/srv/db"}
+
+
+class Site:
+    """Services that are not in the state, like those of a second project."""
+
+    def __init__(self, monkeypatch):
+        self.world = world = World([MANAGER, PLAIN, WITH_DISK])
+        self.swarm = world.build([MANAGER], [PLAIN, WITH_DISK])
+        world[WITH_DISK].file_systems = {"/var/lib/data": "data", "/var/lib/docker/volumes": "data"}
+        self.homes, self.effects, self.state, self.vm_deleted = [], [], state(), False
+        monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
+        monkeypatch.setattr(node_events, "has_credentials", lambda _: True)
+        monkeypatch.setattr(node_events, "is_deleted", lambda _: self.vm_deleted)
+        monkeypatch.setattr(node_data, "read_swarm", self.survey)
+        monkeypatch.setattr(node_data, "login_of", lambda p: world.target(p["node"]) if world[p["node"]].on else None)
+        for module in (node_events, node_data):
+            monkeypatch.setattr(module, "announce", self.effects.append)
+
+    def survey(self, *_):
+        world, hosts = self.world, self.world.targets(MANAGER, PLAIN, WITH_DISK)
+        found = Survey.read(world.engine(hosts[0]), hosts, world, Deadline.after(5, world.clock))
+        return replace(found, homes=self.homes)
+
+    def service(self, source, node=PLAIN, *, name="db", options=None, replicas=1, empty=False):
+        """Run a service with one mount. The source "" is an anonymous volume, and None is the image's volume."""
+        machine, is_path = self.world[node], str(source).startswith("/")
+        mount = {"Type": "bind" if is_path else "volume", "Source": source, "Target": "/data"}
+        mount |= {"VolumeOptions": {"DriverConfig": {"Name": "local", "Options": options}}} if options else {}
+        listed = {"Type": mount["Type"], "Source": source, "Destination": "/data"}
+        if is_path or options == BOUND:
+            machine.folders[source if is_path else BOUND["device"]] = not empty
+        if not is_path:
+            listed["Name"] = (source or "a" * 64).replace("{{.Task.Slot}}", "1")
+            machine.volumes[listed["Name"]] = {"Driver": "local", "Options": options, "empty": empty}
+        if replicas:
+            machine.containers.append({"Names": [f"/{name}.1"], "Labels": {SERVICE: name}, "Mounts": [listed]})
+        container = {"Image": "db", "Mounts": [] if source is None else [mount]}
+        return self.world.add_service(self.swarm, name, {node: replicas}, ContainerSpec=container)["Spec"]
+
+    def refusal(self, nodes, allow=(), **sections):
+        self.effects.clear()
+        run = RunOptions(allow_data_loss=allow)
+        try:
+            node_events.check(declared(nodes, **sections), Planned([], {}, [], {}), self.state, run)
+        except pulumi.RunError as error:
+            return str(error)
+        return ""
+
+    @property
+    def lost(self):
+        return {e.name: e.text.split()[0] for e in self.effects if e.impact is Impact.DATA and e.kind != "node"}
+
+
+@pytest.fixture
+def site(monkeypatch):
+    return Site(monkeypatch)
+
+
+@pytest.mark.parametrize("reachable", [True, False])
+@pytest.mark.parametrize(
+    ("source", "options", "node", "name"),
+    [
+        ("/srv/db", None, PLAIN, "/srv/db"),
+        ("/srv/db", None, WITH_DISK, "/srv/db"),
+        ("files", BOUND, WITH_DISK, "/srv/db"),
+        ("", None, PLAIN, "db:/data"),
+    ],
+)
+def test_a_rebuild_needs_permission_for_its_node(site, source, options, node, name, reachable):
+    site.service(source, node, options=options)
+    site.world[node].on = reachable
+    assert f"--allow-data-loss {node}" in site.refusal({node: REBUILD}, allow=(MANAGER,))
+    assert site.lost == {name: "deleted"}
+    assert not site.refusal({node: REBUILD}, allow=(node,))
+    assert site.lost == {name: "deleted"}
+
+
+@pytest.mark.parametrize("reachable", [True, False])
+@pytest.mark.parametrize(
+    ("source", "options"),
+    [
+        ("files", None),
+        ("/var/lib/data/db", None),
+        ("files", NFS),
+        ("files", {"type": "tmpfs"}),
+        ("/var/run/docker.sock", None),
+    ],
+)
+def test_data_that_survives_is_not_listed(site, source, options, reachable):
+    site.service(source, WITH_DISK, options=options)
+    site.world[WITH_DISK].on = reachable
+    assert not site.refusal({WITH_DISK: REBUILD}, guards=STRICT) and not site.effects
+
+
+@pytest.mark.parametrize(("source", "name"), [("files", "files"), ("files-{{.Task.Slot}}", "files-1")])
+@pytest.mark.parametrize(("node", "change"), [(PLAIN, REBUILD), (WITH_DISK, {"data": 0})])
+def test_named_volumes_are_guarded_only_with_the_setting(site, node, change, source, name):
+    site.service(source, node)
+    assert not site.refusal({node: change}) and site.lost == {name: "deleted"}
+    assert name in site.refusal({node: change}, guards=STRICT)
+
+
+@pytest.mark.parametrize(
+    ("node", "empty", "outcome"), [(PLAIN, False, "deleted"), (PLAIN, True, None), (WITH_DISK, False, "starts")]
+)
+def test_the_volume_of_an_image(site, node, empty, outcome):
+    site.service(None, node, empty=empty)
+    assert bool(site.refusal({node: REBUILD})) == (outcome == "deleted")
+    assert site.lost.get("db:/data") == outcome
+
+
+def test_caches_old_copies_and_data_without_a_service_are_only_listed(site):
+    site.service("/srv/cache", name="cache")["Labels"] = {"proxmox-swarm.volumes": "anywhere"}
+    site.service("files", MANAGER)
+    site.world[PLAIN].volumes["files"] = {"Driver": "local"}
+    site.world[PLAIN].folders["/srv/down"] = True
+    site.homes += [Home("files", MANAGER), Home("/srv/down", PLAIN)]
+    for change in (REBUILD, None):
+        assert not site.refusal({PLAIN: change}, guards=STRICT)
+        assert site.lost.keys() == {"/srv/cache", "files", "/srv/down"}
+
+
+@pytest.mark.parametrize("homes", [[], [Home("/srv/db", PLAIN)]])
+def test_a_service_without_a_task_counts(site, homes):
+    site.service("/srv/db", replicas=0)
+    site.homes += homes
+    assert "/srv/db" in site.refusal({PLAIN: REBUILD})
+
+
+@pytest.mark.parametrize("homes", [[], [Home("/srv/my db", PLAIN)]])
+def test_a_home_cannot_be_removed(site, homes):
+    site.service("/srv/my db")
+    site.homes += homes
+    assert "volumes move '/srv/my db' --to" in site.refusal({PLAIN: None}, allow=(PLAIN,))
+
+
+def test_a_home_can_be_removed_together_with_its_service(site):
+    site.service("files", name=next(iter(site.state.workloads("Service"))))
+    site.homes.append(Home("files", PLAIN))
+    assert not site.refusal({PLAIN: None}) and site.lost == {"files": "deleted"}
+
+
+def test_a_deleted_vm_needs_no_permission_but_its_data_disk_does(site):
+    site.service("/srv/db", WITH_DISK)
+    site.service("/var/lib/data/web", WITH_DISK, name="web")
+    site.world[WITH_DISK].on, site.vm_deleted = False, True
+    assert not site.refusal({WITH_DISK: REBUILD}) and site.lost == {"/srv/db": "starts"}
+    assert "/var/lib/data/web" in site.refusal({WITH_DISK: {"data": 0}})
+
+
+def test_a_deleted_holder_vm_needs_no_permission(site):
+    site.service("files", WITH_DISK)
+    site.world[WITH_DISK].on = False
+    del site.state.resources[next(urn for urn in site.state.resources if urn.endswith(f"::{WITH_DISK}-data"))]
+    assert not site.refusal({WITH_DISK: REBUILD}, guards=STRICT) and site.lost == {"files": "starts"}
+
+
+def test_without_credentials_the_state_names_the_data(site, monkeypatch):
+    monkeypatch.setattr(node_events, "has_credentials", lambda _: False)
+    monkeypatch.setattr(node_data, "read_swarm", lambda *_: None)
+    assert not site.refusal({"docker-infra-1": REBUILD}, guards=STRICT)
+    assert "storage_" in site.refusal({"docker-infra-1": {"data": 0}}, guards=STRICT) and site.lost
+
+
+def test_volumes_that_the_next_up_moves_to_the_data_disk_are_always_guarded(site):
+    del site.state.of("HostState")[WITH_DISK]["disk"]["volumes"]
+    site.world[WITH_DISK].file_systems.clear()
+    site.service("files", WITH_DISK)
+    assert "files" in site.refusal({WITH_DISK: REBUILD})
+
+
+@pytest.mark.parametrize(
+    ("change", "drains"), [({"availability": "drain"}, True), ({"hardware": {}}, True), ({"labels": {}}, False)]
+)
+def test_a_drain_names_the_data_of_tasks_and_replicas(site, change, drains):
+    site.service(None)
+    site.service("uploads", name="web", replicas=2)
+    site.service("files", name="single")
+    member = site.state.of("Member")[PLAIN]
+    node_data.announce_member_change(member, {**member, **change})
+    assert site.lost == ({"db:/data": "starts", "uploads": "may"} if drains else {})
+
+
+def test_the_provider_guards_a_rebuild_that_the_program_did_not_predict(site, monkeypatch):
+    site.service("/srv/db")
+    host = site.state.of("HostState")[PLAIN]
+    with pytest.raises(OperationError, match=f"--allow-data-loss {PLAIN}"):
+        node_data.check_rebuild(host)
+    monkeypatch.setenv(ALLOW_DATA_LOSS, PLAIN)
+    node_data.check_rebuild(host)
+    site.effects.clear()
+    news = {"node": PLAIN, "data_guard": node_data.guard_input(declared(), examined=True)}
+    assert FirstBootProvider().check({"node": PLAIN}, news).inputs == {"node": PLAIN}
+    node_data.check_rebuild(host)
+    assert not site.effects
+
+
+@pytest.mark.parametrize(
+    ("change", "rename", "expected"),
+    [
+        ({"memory": 2, "boot": 99, "data": 5}, ("", ""), []),
+        (REBUILD, ("", ""), ["generation"]),
+        ({"host": "pve03"}, ("", ""), ["host"]),
+        ({"id": 4999}, ("", ""), ["id"]),
+        ({"ip": 99}, ("", ""), ["address"]),
+        ({}, ("tank", "fast"), ["datastore"]),
+        ({}, ('"vlan": 12', '"vlan": 13'), ["VLAN or macSeed"]),
+        ({}, ("12.0/24", "12.0/23"), ["address"]),
+    ],
+)
+def test_rebuilds_are_predicted(change, rename, expected):
+    settings, recorded = declared({PLAIN: change}, rename), state()
+    recorded.last_nodes[PLAIN]["datastore"] = "tank"
+    assert reasons(settings, settings.vms[PLAIN], recorded) == expected
+
+
+def test_manual_changes_of_a_vm_predict_no_rebuild():
+    settings, recorded = declared(), state()
+    vm = recorded.vms[PLAIN]
+    vm["nodeName"], vm["disks"][0]["datastoreId"] = "pve02", "local-lvm"
+    vm["networkDevices"][0] |= {"macAddress": "BC:24:11:00:00:01", "vlanId": 9}
+    vm["initialization"]["ipConfigs"][0]["ipv4"]["address"] = "dhcp"
+    assert not any(reasons(settings, node, recorded) for node in settings.vms.values())
