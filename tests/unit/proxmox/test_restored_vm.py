@@ -66,8 +66,8 @@ def test_a_repair_that_is_killed_after_any_change_finishes_when_it_runs_again(si
 def test_a_disk_that_was_moved_stays_on_its_newly_declared_storage(site):
     site.root("POST", f"{NODE}/move_disk", disk="scsi1", storage="local-lvm")
     site.shell("pveum acl modify /storage/local-lvm --users swarm@pve --roles SwarmDisks")
-    assert repair(site, datastore="local-lvm").held.storage == "local-lvm"
-    assert copies(site) == ("old", "old")
+    disk = repair(site, datastore="local-lvm")
+    assert (disk.held.storage, site.content(NODE, "scsi1"), disk.spares) == ("local-lvm", "old", [ORIGINAL])
 
 
 def test_a_restored_holder_is_repaired_while_the_node_runs(site):

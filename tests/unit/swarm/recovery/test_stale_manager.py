@@ -14,6 +14,8 @@ def repair(world, managers, stopped, node="a"):
     disks.set_aside = lambda target, _: moved.append(target.node)
     for target in world.targets(*stopped):
         world.stop_engine(target)
+        world[target.node].on = target.node == node
+        world[target.node].state = "error"
     set_aside_stale_log(swarm, world.target(node), disks)
     return moved
 
