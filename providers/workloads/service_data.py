@@ -26,6 +26,7 @@ PROPOSED = "data"
 HOMES = "homes"
 #: The seconds that a manager has to respond. A preview may run where the swarm is unreachable.
 TIMEOUT = 10.0
+_PLACING = ("name", "labels", "mounts", "constraints", "mode", "replicas", "max_replicas_per_node")
 
 
 def proposed(props: Props) -> list[Home]:
@@ -44,7 +45,7 @@ def lacks_home(olds: Props, news: Props) -> bool:
         return bool(news.get(PROPOSED)) and any(olds[HOMES].get(home.key) is None for home in proposed(news))
     from proxmox_swarm.swarm.services.home_choice import needing_home
 
-    return bool(proposed(news)) or any(not mount.read_only for mount in needing_home(_spec(olds)))
+    return bool(proposed(news)) or any(not mount.read_only for mount in needing_home(recorded_spec(olds)))
 
 
 def outputs(props: Props, held: Sequence[Home]) -> dict[str, Any]:
@@ -67,7 +68,7 @@ def apply_homes(props: Props) -> dict[str, Any] | None:
     limit = swarm.deadline(props["timeout"])
     engine = swarm.manager(limit).engine
     before = Survey.read(engine, hosts, swarm.access, limit)
-    held = homing.settle(swarm, engine, _spec(props), hosts, proposed(props), limit)
+    held = homing.settle(swarm, engine, recorded_spec(props), hosts, proposed(props), limit)
     moves = any({*before.nodes_using(home.key, props["name"])} - {home.node} for home in held)
     return None if moves else outputs(props, held)
 
@@ -91,8 +92,10 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
     survey = found[1] if found else Survey()
     if not is_unknown(constraints := news.get("constraints")):
         running = {task.node for task in survey.tasks if task.current and task.service == olds["name"]} - {""}
-        replaces_tasks |= any(not may_run(_spec({"constraints": constraints}), survey.nodes[node]) for node in running)
-    for effect in task_data.losses(_spec(olds), survey) if replaces_tasks else ():
+        replaces_tasks |= any(
+            not may_run(recorded_spec({"constraints": constraints}), survey.nodes[node]) for node in running
+        )
+    for effect in task_data.losses(recorded_spec(olds), survey) if replaces_tasks else ():
         announce(effect)
 
 
@@ -105,9 +108,9 @@ def warn_of_image_volumes(engine: EngineApi, props: Props) -> None:
     if props["nodes"]:
         with suppress(OperationError):
             survey = Survey.read(engine, targets(props["nodes"]), swarm_of(props).access, Deadline.after(TIMEOUT))
-            for mount, located in task_data.per_task(_spec(props), survey).items():
+            for mount, located in task_data.per_task(recorded_spec(props), survey).items():
                 # A client of a database often has the server's image, and keeps its own data elsewhere.
-                is_unused = bool(lasting_data(_spec(props))) and all(found.empty for found in located.values())
+                is_unused = bool(lasting_data(recorded_spec(props))) and all(found.empty for found in located.values())
                 if mount.kind == "image" and not is_unused:
                     say(props["name"], f"warning: {task_data.warning(mount)}")
 
@@ -137,5 +140,6 @@ def _fields(props: Props) -> dict[str, Any]:
     return {key: value for key, value in plain(props).items() if service_spec.is_field(key)}
 
 
-def _spec(props: Props) -> Json:
-    return service_spec.spec_of(_fields(props))
+def recorded_spec(props: Props) -> Json:
+    """Return the part of a service's spec that determines what it mounts, and on which nodes."""
+    return service_spec.spec_of({key: value for key in _PLACING if (value := plain(props.get(key))) is not None})

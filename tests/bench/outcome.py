@@ -6,6 +6,7 @@ import json
 from collections.abc import Sequence
 
 from tests.bench.bare import Host
+from tests.lab.support import user_labels
 
 NODES = "sudo -n docker node inspect $(sudo -n docker node ls -q)"
 
@@ -18,7 +19,7 @@ def assert_swarm(answer: str, hosts: Sequence[Host]) -> None:
         for n in nodes
     ]
     assert sorted(found) == sorted((host["name"], host["role"], "ready", "active") for host in hosts), found
-    labels = {node["Description"]["Hostname"]: node["Spec"]["Labels"] for node in nodes}
+    labels = {node["Description"]["Hostname"]: user_labels(node["Spec"]) for node in nodes}
     assert all(host["labels"].items() <= labels[host["name"]].items() for host in hosts), labels
     managers = [node["ManagerStatus"] for node in nodes if node["Spec"]["Role"] == "manager"]
     assert all(manager["Reachability"] == "reachable" for manager in managers), managers

@@ -12,6 +12,7 @@ from typing import Any
 
 from tests.chaos.declaration import Declaration, Node
 from tests.lab.project import Project
+from tests.lab.support import user_labels
 
 _SECOND = 1_000_000_000
 _MIB = 1 << 20
@@ -124,7 +125,7 @@ def _node(name: str, wanted: Node, node: dict[str, Any]) -> list[str]:
         "state": (node["Status"]["State"], "ready"),
         "role": (spec["Role"], wanted.role),
         "availability": (spec["Availability"], wanted.availability),
-        "labels": (spec.get("Labels") or {}, dict(wanted.labels)),
+        "labels": (user_labels(spec), dict(wanted.labels)),
         "address": (node["Status"]["Addr"], wanted.address),
         "place in raft": (raft.get("Reachability"), "reachable" if wanted.role == "manager" else None),
     }

@@ -218,6 +218,12 @@ def taken(said: str) -> dict[str, str]:
     return {f"{kind} {name}": DONE[done] for kind, name, done in listed}
 
 
+def user_labels(spec: dict[str, Any]) -> dict[str, str]:
+    """Return the labels of a node's or the swarm's spec, without the node's name, homes and recorded digests."""
+    own = ("proxmox-swarm.node", "proxmox-swarm.data.", "proxmox-swarm.image.")
+    return {key: value for key, value in (spec.get("Labels") or {}).items() if not key.startswith(own)}
+
+
 def errors(said: str) -> list[str]:
     """The first line of each error of plain Pulumi, but for those that our own commands keep to themselves."""
     found = re.findall(r"^ *error:(.*(?:\n +(?!error:)\S.*)*)", said, re.MULTILINE)

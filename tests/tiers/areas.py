@@ -14,6 +14,8 @@ QUORUM = ["lab/quorum/*", "lab/nodes/test_node_*", "lab/nodes/test_engine_upgrad
 COMPOSE = ["lab/stacks/test_same_as_docker", "lab/stacks/test_stack_deployment", "lab/stacks/shipped/test_lemp"]
 TRANSITIONS = "lab/stacks/transitions/*"
 HOMES = "lab/stacks/test_data_homes"
+DATA_LOSS = "lab/nodes/test_data_loss"
+WAITING = "lab/stacks/test_waiting_for_data"
 SERVICES = [
     HOMES,
     TRANSITIONS,
@@ -24,7 +26,14 @@ SERVICES = [
     "lab/stacks/test_image_updates",
     "lab/stacks/test_example_app",
 ]
-OBJECTS = [HOMES, "lab/stacks/test_networks_*", "lab/stacks/test_external_objects", "lab/stacks/test_volume_*"]
+OBJECTS = [
+    HOMES,
+    DATA_LOSS,
+    WAITING,
+    "lab/stacks/test_networks_*",
+    "lab/stacks/test_external_objects",
+    "lab/stacks/test_volume_*",
+]
 SECRETS = ["lab/stacks/test_secret_sources", "contract/test_secret_set"]
 VMS = [
     "lab/nodes/test_done_in_proxmox",
@@ -82,7 +91,7 @@ AREAS = {
     "cli/commands/status": ["lab/recovery/test_status*"],
     "cli/commands/init_ci": CI,
     "cli/commands/services": [SERVICE_COMMANDS],
-    "cli/commands/volumes": [SERVICE_COMMANDS],
+    "cli/commands/volumes": ["lab/stacks/test_volume_move", SERVICE_COMMANDS],
     "host/remote/container_logs": [SERVICE_COMMANDS],
     "cli/output/": ["lab/up/test_first_up", "lab/recovery/test_status*"],
     "operations/": ["lab/up/test_first_up", "lab/up/test_two_swarms"],
@@ -230,7 +239,7 @@ AREAS = {
     "settings/daemon/": ["lab/up/test_first_up"],
     "settings/rules/": JOURNEYS,
     "settings/schema/": [*JOURNEYS, UPGRADE],
-    "stacks/backup/": ["lab/stacks/shipped/test_postgres"],
+    "stacks/backup/": ["lab/stacks/shipped/test_backup", "lab/stacks/shipped/test_postgres"],
     "stacks/common/": ["lab/stacks/shipped/test_postgres", "lab/stacks/shipped/test_lemp"],
     "stacks/core/": ["lab/stacks/shipped/test_lemp"],
     "stacks/edge/": ["lab/stacks/shipped/test_lemp"],
@@ -257,7 +266,17 @@ AREAS = {
     "swarm/services/": [*SERVICES, "lab/stacks/test_stack_commands", SERVICE_COMMANDS],
     **dict.fromkeys(["compose/", "compose/capacity/", "compose/policy/"], COMPOSE),
     "compose/export/": ["lab/stacks/test_stack_import"],
-    "swarm/status/": ["lab/recovery/test_status*", "lab/up/test_first_up"],
+    "swarm/services/move/": ["lab/stacks/test_volume_move", WAITING],
+    **{
+        path: [*OBJECTS, TRANSITIONS]
+        for path in ("swarm/services/hom", "swarm/services/data_survey", "host/storage", "host/remote/storage")
+    },
+    **{
+        path: [DATA_LOSS, TRANSITIONS]
+        for path in ("swarm/services/node_data", "providers/support/node_data", "components/internal/node_events")
+    },
+    **{path: [WAITING] for path in ("swarm/services/local_data", "swarm/services/rollout/data_health")},
+    "swarm/status/": [WAITING, "lab/recovery/test_status*", "lab/up/test_first_up"],
     "tests/chaos/": ["lab/lab/test_chaos"],
     "tests/contract/": ["contract/*"],
     "tests/forge": CI,

@@ -18,6 +18,7 @@ from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.providers.support.base import Props, targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.service_data import HOMES, TIMEOUT, lacks_home
+from proxmox_swarm.providers.workloads.service_data import recorded_spec as recorded_spec
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
@@ -30,7 +31,6 @@ from proxmox_swarm.swarm.services.placement import may_run
 
 #: The ``data`` input of each service, by name.
 Proposals = Mapping[str, list[dict[str, str]]]
-_FIELDS = ("name", "labels", "mounts", "constraints", "mode", "replicas", "max_replicas_per_node")
 #: The fields whose live values a takeover shows. The others may contain secrets that Pulumi does not know.
 _SHOWN = {"image", "mode", "replicas", "constraints", "ports", "networks", "endpoint_mode", "limits", "reservations"}
 
@@ -41,11 +41,6 @@ def recorded_services(recorded: Recorded) -> dict[str, Outputs]:
     return {
         urn.rpartition("::")[2]: plain(entry["outputs"]) for urn, entry in recorded.resources.items() if kind in urn
     }
-
-
-def recorded_spec(outputs: Outputs) -> Json:
-    """Return the part of a recorded service's spec that determines what it mounts, and on which nodes."""
-    return service_spec.spec_of({key: value for key in _FIELDS if (value := plain(outputs.get(key))) is not None})
 
 
 def stack_of(spec: Json) -> str:

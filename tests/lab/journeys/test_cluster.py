@@ -7,7 +7,7 @@ import pytest
 
 from tests.lab.leaks import leaks
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import assert_whole, kill, pending, taken, until
+from tests.lab.support import assert_whole, kill, pending, taken, until, user_labels
 from tests.lab.watch import QuorumWatch
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.scenario]
@@ -59,7 +59,7 @@ def test_first_up(cluster):
     outputs = cluster.outputs()
     assert outputs["clusterId"] == cluster.engine(MANAGER)["Cluster"]["ID"]
     assert {node["name"]: node["id"] for node in outputs["nodes"]} == cluster.node_ids()
-    assert cluster.nodes()[DATA]["Spec"]["Labels"] == {"storage": "ssd"}
+    assert user_labels(cluster.nodes()[DATA]["Spec"]) == {"storage": "ssd"}
     assert cluster.machines() == {**dict.fromkeys(cluster.names, "running"), f"{DATA}-data": "stopped"}
     cluster.run("proxmox-swarm", "status")
 
@@ -86,7 +86,7 @@ def test_label_and_token_rotation_by_plain_pulumi(cluster):
     assert {f"Member {DATA}", "TokenRotation worker-token"} <= set(previewed)
     assert set(previewed.values()) == {"update"}
 
-    assert cluster.nodes()[DATA]["Spec"]["Labels"] == {"storage": "ssd", "rack": "2"}
+    assert user_labels(cluster.nodes()[DATA]["Spec"]) == {"storage": "ssd", "rack": "2"}
     assert cluster.ask("docker swarm join-token -q worker") != tokens["worker"]
     assert cluster.ask("docker swarm join-token -q manager") == tokens["manager"]
 

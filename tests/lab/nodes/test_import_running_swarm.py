@@ -14,7 +14,7 @@ import yaml
 from tests.lab.nodes import by_hand
 from tests.lab.nodes.by_hand import Machine
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, Site, assert_whole, errors, kill
+from tests.lab.support import ROOT, Site, assert_whole, errors, kill, user_labels
 
 pytestmark = pytest.mark.long
 
@@ -350,4 +350,4 @@ def test_machines_whose_state_is_lost_are_taken_over_as_they_run(adopted: Found)
 
 def _nodes(cluster: Found) -> dict[str, tuple[str, dict[str, str]]]:
     """Each node's id and labels, as the engines tell them."""
-    return {name: (node["ID"], node["Spec"].get("Labels") or {}) for name, node in cluster.nodes().items()}
+    return {name: (node["ID"], user_labels(node["Spec"])) for name, node in cluster.nodes().items()}

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import ELECTION, assert_whole, taken, until
+from tests.lab.support import ELECTION, assert_whole, taken, until, user_labels
 
 WORKER, OTHER = "docker-infra-1", "swarmpit-mgmt"
 NODES = [*MANAGERS, WORKER, OTHER]
@@ -32,7 +32,7 @@ def declared_as_before(swarm: Project) -> Iterator[None]:
 def assert_as_declared(swarm: Project) -> None:
     """The engines agree with the stack file, and so does state."""
     assert_whole(swarm)
-    assert {name: node["Spec"].get("Labels", {}) for name, node in swarm.nodes().items()} == LABELS
+    assert {name: user_labels(node["Spec"]) for name, node in swarm.nodes().items()} == LABELS
     assert swarm.verdicts() == {}
 
 

@@ -6,7 +6,7 @@ import json
 import re
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import assert_whole
+from tests.lab.support import assert_whole, user_labels
 
 MANAGER, WORKER = NODES = ("docker-app-1", "swarmpit-mgmt")
 LABELS = {"portainer.data": "true"}
@@ -15,7 +15,7 @@ LABELS = {"portainer.data": "true"}
 def assert_as_declared(swarm: Project) -> None:
     """The engines agree with the stack file, and so does state."""
     assert_whole(swarm, managers=1)
-    assert swarm.nodes()[WORKER]["Spec"]["Labels"] == LABELS
+    assert user_labels(swarm.nodes()[WORKER]["Spec"]) == LABELS
     assert swarm.verdicts() == {}
 
 

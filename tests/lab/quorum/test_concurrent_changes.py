@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import SETTLE, assert_whole, pending, until
+from tests.lab.support import SETTLE, assert_whole, pending, until, user_labels
 from tests.lab.watch import QuorumWatch
 
 pytestmark = pytest.mark.long
@@ -119,13 +119,13 @@ def test_two_writers_to_a_node_and_to_the_swarm_lose_nothing_of_each_other(swarm
             swarm.exec("proxmox-swarm", "undrain", "docker-infra-2")
     assert theirs["label"] > 10, "the other writer was at work"
     node = swarm.nodes()["docker-infra-2"]["Spec"]
-    assert (node["Availability"], node["Labels"]) == ("active", {"storage": "ssd", "hand": str(theirs["label"])})
+    assert (node["Availability"], user_labels(node)) == ("active", {"storage": "ssd", "hand": str(theirs["label"])})
     spec = json.loads(swarm.ssh(ADDRESS["docker-app-1"], "docker info --format '{{json .Swarm.Cluster.Spec}}'"))
     assert spec["Raft"]["SnapshotInterval"] == 6000
     assert spec["Orchestration"]["TaskHistoryRetentionLimit"] == theirs["limit"]
     swarm.declare()
     swarm.up("--refresh")
-    assert swarm.nodes()["docker-infra-2"]["Spec"]["Labels"] == {"storage": "ssd"}
+    assert user_labels(swarm.nodes()["docker-infra-2"]["Spec"]) == {"storage": "ssd"}
 
 
 def test_the_leader_restarts_and_all_is_as_before(swarm: Project) -> None:

@@ -18,7 +18,7 @@ from proxmox_swarm.lab import Lab
 from proxmox_swarm.swarm.recovery.backup_file import read_backup
 from tests.lab.authority import Authority
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import ELECTION, assert_whole, until
+from tests.lab.support import ELECTION, assert_whole, until, user_labels
 from tests.lab.terminal import Terminal
 from tests.lab.watch import QuorumWatch
 
@@ -63,7 +63,7 @@ def assert_as_before(swarm: Project, before: dict[str, Any], address: str, *, el
     assert swarm.engine(address)["Cluster"]["ID"] == before["cluster"]
     assert contents(swarm, address) == before["contents"]
     nodes = swarm.nodes(address)
-    assert [nodes[name]["Spec"].get("Labels") for name in WORKERS] == [{"storage": "ssd"}] * len(WORKERS)
+    assert [user_labels(nodes[name]["Spec"]) for name in WORKERS] == [{"storage": "ssd"}] * len(WORKERS)
     if elections:
         until(lambda: sorted(swarm.tasks("web", address).values()) == sorted(WORKERS), 90, "a task on every worker")
     else:

@@ -35,6 +35,7 @@ DIFFERENCES = {
     "service Labels.com.docker.stack.image": "the CLI's note of the image's name: a new image would be two fields of a diff",
     "ConfigName": "its content's version is in the name, so that a changed one rolls the services that use it",
     "SecretName": "likewise",
+    "Constraints of homes": "they keep a service with its node-local data",
     "Mounts of the project's files": "they are on one machine only: each becomes a config, which reaches every node",
 }
 VERSION = re.compile(r"-[0-9a-f]{12}$")
@@ -111,6 +112,12 @@ class Both:
     def _without_differences(self, spec: dict[str, Any]) -> dict[str, Any]:
         container = spec["TaskTemplate"]["ContainerSpec"]
         spec["Labels"].pop("com.docker.stack.image", None)
+        placement, of_job = (
+            spec["TaskTemplate"].get("Placement", {}),
+            spec["Labels"].pop("proxmox-swarm.follows-data", ""),
+        )
+        own = [one for one in placement.pop("Constraints", []) if "proxmox-swarm.data." not in one and one != of_job]
+        placement |= {"Constraints": own} if own else {}
         for kind in ("Secret", "Config"):
             for used in container.get(f"{kind}s", []):
                 used[f"{kind}Name"] = VERSION.sub("", used[f"{kind}Name"])

@@ -19,6 +19,7 @@ from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.services import image_update as domain
+from proxmox_swarm.swarm.services import local_data
 from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
 from proxmox_swarm.swarm.services.of_stack import StackService, services_of
 from proxmox_swarm.swarm.services.rollout.rollback import is_rollback_enabled
@@ -77,6 +78,10 @@ def update(
             continue
         say(f"{service.name}: {image} {_digest(service.image)} → {_digest(new.image)}")
         if not dry_run:
+            for mount in local_data.prepare_restart(nodes.swarm, [service.name], [*nodes.targets.values()]).get(
+                service.name, ()
+            ):
+                say(f"{service.name} {'will' if mount.per_task else 'may'} restart WITHOUT the data in {mount}")
             started = time.monotonic()
             timeout = nodes.settings.stacks[name].timeout
             status = domain.roll_out(

@@ -1,4 +1,4 @@
-"""Check, list and remove named volumes.
+"""Check and remove named volumes.
 
 A node creates a volume when the first container mounts it, and never changes it afterwards. A changed driver option would
 therefore apply only on nodes that do not have the volume yet, so such a change is refused before any task starts.
@@ -6,7 +6,6 @@ therefore apply only on nodes that do not have the volume yet, so such a change 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -21,8 +20,6 @@ from proxmox_swarm.swarm.engine.parallel import map_parallel, map_with_timeout
 RESPONSE_TIMEOUT = 20.0
 #: Seconds to wait for containers to stop before their volume is removed.
 CONTAINER_EXIT_TIMEOUT = 60.0
-#: The name that the engine generates for an anonymous volume.
-_ANONYMOUS = re.compile("[0-9a-f]{64}")
 
 
 @dataclass(frozen=True)
@@ -103,16 +100,6 @@ def remove(names: Sequence[str], nodes: Sequence[Target], *, access: Access = SS
             hint="Remove the containers that use the volumes, then run this command again.",
         )
     return [node for node, answer in zip(nodes, answers, strict=bool(names)) if answer is None]
-
-
-def on_own_disk(node: Target, *, access: Access = SSH) -> list[str]:
-    """Return the named volumes whose data is stored on the node, not on NFS or similar. Raises HostError, EngineError."""
-    return sorted(volume["Name"] for volume in access.engine(node).listing("volumes") if is_on_own_disk(volume))
-
-
-def is_on_own_disk(volume: Json) -> bool:
-    """Return whether a volume in a node's list is a named volume whose data is stored on that node."""
-    return volume["Driver"] == "local" and not volume.get("Options") and not _ANONYMOUS.fullmatch(volume["Name"])
 
 
 def _inspect(engine: EngineApi, name: str) -> Volume | None:

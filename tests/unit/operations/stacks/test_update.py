@@ -14,6 +14,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks import update as command
 from proxmox_swarm.operations.stacks.update import SERVICE
 from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.image_update import ResolvedImage
 from proxmox_swarm.swarm.services.of_stack import StackService
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -54,7 +55,9 @@ class Swarm:
         self.said: list[str] = []
         stacks = {name: SimpleNamespace(timeout=600) for name in self.services}
         settings = SimpleNamespace(stack="prod", stacks=stacks, stacks_in_order=["storage", "shop"])
-        nodes = SimpleNamespace(swarm=None, settings=settings)
+        nodes = SimpleNamespace(swarm=None, settings=settings, targets={})
+        self.losing = {}
+        monkeypatch.setattr(command.local_data, "prepare_restart", lambda *_: self.losing)
         monkeypatch.setattr(command, "stack_nodes", lambda *_: nodes)
         monkeypatch.setattr(command, "open_stack", lambda *_: self)
         monkeypatch.setattr(command, "services_of", lambda _swarm, stack: self.services[stack])
@@ -95,6 +98,13 @@ class Swarm:
 @pytest.fixture
 def swarm(monkeypatch: pytest.MonkeyPatch) -> Swarm:
     return Swarm(monkeypatch)
+
+
+def test_an_update_names_the_anonymous_volume_that_it_empties(monkeypatch):
+    swarm = Swarm(monkeypatch)
+    swarm.losing = {"shop_app": [Mount("anonymous", "", "/uploads")]}
+    swarm.update("shop")
+    assert any("shop_app" in line and "/uploads" in line for line in swarm.said)
 
 
 def test_what_has_a_new_image_is_rolled_out_with_its_login_and_the_rest_is_told(swarm: Swarm) -> None:

@@ -17,6 +17,7 @@ from tests.unit.swarm.fake.world import World
 
 TIMES = {"join_timeout": 60, "role_timeout": 60}
 FOUND = {"rack": "a1", "storage": "hdd"}
+NAME = {"proxmox-swarm.node": "d"}
 
 
 class Adopted:
@@ -50,7 +51,7 @@ def adopted(world: World) -> Adopted:
 
 def test_labels_found_are_kept_and_declared_ones_are_put_over_them(adopted: Adopted) -> None:
     state = adopted.adopt()
-    assert adopted.labels == {"rack": "a1", "storage": "ssd"}
+    assert adopted.labels == {"rack": "a1", "storage": "ssd", **NAME}
     assert state.labels == {"storage": "ssd"}
     again = adopted.observe(state)
     assert (again.verdict, again.detail, again.labels) == ("ok", "", state.labels)
@@ -59,7 +60,7 @@ def test_labels_found_are_kept_and_declared_ones_are_put_over_them(adopted: Adop
 def test_a_member_that_was_made_here_has_the_declared_labels_and_no_others(adopted: Adopted) -> None:
     adopted.spec = replace(adopted.spec, adopted=False)
     adopted.adopt()
-    assert adopted.labels == {"storage": "ssd"}
+    assert adopted.labels == {"storage": "ssd", **NAME}
 
 
 def test_labels_that_others_add_later_are_no_drift_and_declared_ones_are(adopted: Adopted) -> None:
@@ -72,18 +73,18 @@ def test_labels_that_others_add_later_are_no_drift_and_declared_ones_are(adopted
     del adopted.labels["storage"]
     assert adopted.observe(state).verdict == "drifted"
     reconcile(Swarm(adopted.managers, adopted.swarm.id, adopted.world), adopted.spec, state, **TIMES)
-    assert adopted.labels == {"rack": "a1", "storage": "ssd", "by": "hand"}
+    assert adopted.labels == {"rack": "a1", "storage": "ssd", "by": "hand", **NAME}
 
 
 def test_a_label_that_is_declared_no_more_goes_and_what_was_found_stays(adopted: Adopted) -> None:
     state = adopted.adopt()
     adopted.spec = replace(adopted.spec, labels={"zone": "b"}, undeclared=("storage",))
     reconcile(Swarm(adopted.managers, adopted.swarm.id, adopted.world), adopted.spec, state, **TIMES)
-    assert adopted.labels == {"rack": "a1", "zone": "b"}
+    assert adopted.labels == {"rack": "a1", "zone": "b", **NAME}
 
 
 def test_nothing_but_labels_and_availability_is_written_at_an_adoption(adopted: Adopted) -> None:
-    adopted.labels["storage"] = "ssd"
+    adopted.labels.update(NAME, storage="ssd")
     version = adopted.world.node_of(adopted.world["d"]).version
     adopted.adopt()
     assert adopted.world.node_of(adopted.world["d"]).version == version

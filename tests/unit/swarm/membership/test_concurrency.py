@@ -212,7 +212,7 @@ def test_a_label_set_by_hand_is_kept_while_a_role_changes_and_goes_where_labels_
     world.engine = lambda target: Watching(world, target)
     spec = MemberSpec(world.target("d"), "manager", labels=LABELS)
     lifecycle.reconcile(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, **TIMES)
-    assert roles == [("manager", {"by": "hand"}), ("manager", LABELS)]
+    assert roles == [("manager", {"by": "hand"}), ("manager", {**LABELS, "proxmox-swarm.node": "d"})]
 
 
 def test_a_setting_of_the_swarm_that_is_not_declared_is_kept_while_we_write(world: World) -> None:

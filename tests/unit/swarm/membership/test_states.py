@@ -200,7 +200,7 @@ def scene(world: World, role: str, case: Case) -> Scene:
     swarm = world.build(["a", "b", "c"], ["d", "e"])
     name = "c" if role == "manager" else "e"
     spec = MemberSpec(world.target(name), role, "active", LABELS)
-    world.node_of(world[name]).spec["Labels"] = dict(LABELS)
+    world.node_of(world[name]).spec["Labels"] = {**LABELS, "proxmox-swarm.node": name}
     machine = world[name]
     last = MemberState("ok", "", machine.certificate[1], role, "active", dict(LABELS), machine.engine_id)
     case.arrange(world, name)
@@ -251,7 +251,8 @@ def test_joining_ends_in_the_declared_member_or_changes_nothing(scene: Scene, ca
     assert (state.verdict, state.role, state.availability, state.labels) == ("ok", scene.spec.role, "active", LABELS)
     assert [n.id for n in scene.own()] == [state.node_id] == [machine.certificate[1]], "no ghost is left at its address"
     node = scene.swarm.nodes[state.node_id]
-    assert (node.spec["Role"], node.spec["Availability"], node.spec["Labels"]) == (scene.spec.role, "active", LABELS)
+    assert (node.spec["Role"], node.spec["Availability"]) == (scene.spec.role, "active")
+    assert node.spec["Labels"] == {**LABELS, "proxmox-swarm.node": scene.spec.target.node}
     assert node.in_raft is (scene.spec.role == "manager")
     assert sum(n.in_raft for n in scene.swarm.nodes.values()) == 3, "raft holds no phantom"
     assert scene.others() == others
@@ -295,7 +296,11 @@ def test_a_node_joins_drained_then_gets_labels_and_availability_in_one_step(worl
     writes = [(name, detail) for _, name, detail in world.calls if name in ("swarm_join", "node_update")]
     assert [name for name, _ in writes] == ["swarm_join", "node_update"]
     assert writes[0][1]["Availability"] == "drain"
-    assert writes[1][1][1] == {"Role": "worker", "Availability": "pause", "Labels": LABELS}
+    assert writes[1][1][1] == {
+        "Role": "worker",
+        "Availability": "pause",
+        "Labels": {**LABELS, "proxmox-swarm.node": "d"},
+    }
 
 
 def test_overlay_traffic_of_a_node_goes_where_it_is_said_to_and_that_address_is_tried(world: World) -> None:

@@ -54,11 +54,3 @@ def test_a_volume_that_stays_in_use_is_an_error_that_says_where(world: World) ->
     world["a"].volumes["db"] = {"held_until": world.now + 1e6}
     with golden.raises(SwarmError, "db", "a", "10.0.0.1", "volume is in use - [c0ffee]"):
         volumes.remove(["db"], world.targets("a", "b"), access=world)
-
-
-def test_volumes_on_a_node_s_own_disk_have_a_name_and_no_place_elsewhere(world: World) -> None:
-    world.targets("a")
-    local = {"Driver": "local", "Options": None}
-    world["a"].volumes |= {"db": local, "a": {"Driver": "local", "Options": {}}, "f" * 64: local}
-    world["a"].volumes |= {"nfs": {"Driver": "local", "Options": NFS}, "ceph": {"Driver": "rbd", "Options": None}}
-    assert volumes.on_own_disk(world.targets("a")[0], access=world) == ["a", "db"]
