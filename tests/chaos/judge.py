@@ -162,7 +162,7 @@ def _cluster(owns: Mapping[str, tuple[dict[str, Any], dict[str, Any]]], declared
         spec = (owns[manager][0].get("Cluster") or {}).get("Spec") or {}
         for key, value in declared.cluster.items():
             path, convert = CLUSTER[key]
-            actual = spec
+            actual = {**spec, "Labels": user_labels(spec)}
             for part in path:
                 actual = actual.get(part) or {}
             if actual != convert(value):
