@@ -19,7 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -224,18 +224,18 @@ def check_volume(site: Site, disk: str) -> None:
     site.say(f"the file in a volume is there, on {BY_ID}{disk}")
 
 
-def check_plan(site: Site, homes: Mapping[str, str]) -> None:
-    """Check that the plan lists each new home, and no loss or restart. Raises Failed."""
+def plan_errors(site: Site, homes: Mapping[str, str]) -> Iterator[str]:
+    """Yield each new home that the plan omits, and the losses or restarts that it announces."""
     changes = json.loads(site.step("proxmox-swarm", "plan", "--stack", "lab", "--format", "json"))["changes"]
     for change in changes:
         site.say(f"  {change['impact']}: {change['kind']} {', '.join(change['names'])}: {change['words']}")
     for service, node in homes.items():
         entries = [change["words"] for change in changes if service in change["names"]]
         if not any(node in words and database.VOLUMES[service] in words for words in entries):
-            raise Failed(f"the plan does not list {node} as the home of {service}: {entries}")
+            yield f"does not list {node} as the home of {service}"
     disrupted = {name for c in changes if c["impact"] in ("data", "down", "restart") for name in c["names"]}
     if disrupted - ({"storage_dump"} if site.revision in EARLY else set()):
-        raise Failed(f"the plan announces a loss or restart of {sorted(disrupted)}")
+        yield f"announces a loss or restart of {sorted(disrupted)}"
 
 
 def check_row(site: Site, home: str) -> None:
@@ -273,7 +273,7 @@ def take_over(site: Site) -> str:
     database.declare(site.project)
     site.say("pulled")
     site.step("make", "--silent", "venv")
-    check_plan(site, homes)
+    wrong_plan = list(plan_errors(site, homes))
     site.step("make", "--silent", "up")
     found = changed(resources, now := site.state())
     anew = restarted(running, upgraded := site.running())
@@ -310,6 +310,7 @@ def take_over(site: Site) -> str:
     made = [name for name in found["made"] if name.split()[0].rpartition(":")[2] not in ADDED]
     unexpected = unintended if site.revision in EARLY else list
     wrong = {
+        "the plan": wrong_plan,
         "changed besides names and homes": unexpected(wrong_specs),
         "replaced, made or removed": unexpected(found["replaced"]) + made + found["removed"],
         "restarted": unexpected(anew) or still,
