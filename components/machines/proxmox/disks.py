@@ -78,7 +78,10 @@ def _outdated_state(settings: Settings, name: str, disk: ActualDisk, recorded: R
     holder = next((vm for vm in recorded.vms.values() if vm.get("vmId") == disk.holder_id), None)
     if holder is None or disk.held is None:
         return None
-    if disk.held.volume in (f"{d.get('datastoreId')}:{d.get('pathInDatastore')}" for d in holder.get("disks") or []):
+    held = [f"{entry.get('datastoreId')}:{entry.get('pathInDatastore')}" for entry in holder.get("disks") or []]
+    # A refresh blanks the entry of a detached disk, and the provider then fails to update the VM.
+    slots = [entry.get("interface") for entry in recorded.vms.get(name, {}).get("disks") or []]
+    if disk.held.volume in held and (disk.used is None or all(slots)):
         return None
     return Finding(
         f"data disk of {name}",

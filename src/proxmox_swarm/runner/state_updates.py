@@ -9,6 +9,7 @@ import copy
 import json
 from collections.abc import Callable, Collection
 
+from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, Json, name_of, node_of, own_vms, resources_of
@@ -21,7 +22,7 @@ PURGE = "purgeOnDestroy"
 
 
 def update(stack: Stack, settings: Settings, state: Json, also: Callable[[Json], None] = lambda _: None) -> None:
-    """Record a working endpoint and the VMs' deletion options, and apply ``also``. Writes the state only if it changed.
+    """Record a working endpoint and the VMs' disk slots and deletion options, and apply ``also``, if that is a change.
 
     Writing drops the state's pending operations, so clean up after a killed run first. Raises CommandError.
     """
@@ -32,6 +33,7 @@ def update(stack: Stack, settings: Settings, state: Json, also: Callable[[Json],
         use_endpoint(deployment)
         for vm in own_vms(deployment):
             record_option(vm, UNREFERENCED, False)  # older states have the provider's default
+            _name_blank_disks(vm)
             if name_of(vm) == node_of(vm):
                 node = settings.vms.get(name_of(vm))
                 record_option(vm, PURGE, node is None or node.purged_on_rebuild)
@@ -87,6 +89,21 @@ def record_option(vm: Json, option: str, value: bool) -> None:
         values[option] = value
     if option in (defaults := vm.get("inputs", {}).get("__defaults") or []):
         defaults.remove(option)
+
+
+def _name_blank_disks(vm: Json) -> None:
+    """Let the next refresh find a disk again that an earlier refresh missed.
+
+    The provider reads only the slots in the state, and blanks the entry of an empty slot, including the slot's name
+    (terraform-provider-proxmox, disk.go, Read).
+    """
+    if vm.get("replacementTrigger") == rebuild.ADOPTED:
+        return
+    for values in _values(vm):
+        for index, disk in enumerate(values.get("disks") or ()):
+            if not (disk or {}).get("interface"):
+                values["disks"][index] = {**(disk or {}), "interface": f"scsi{index}"}
+                values.pop("__pulumi_raw_state_delta", None)  # optional, and describes the blank entry
 
 
 def _providers(state: Json) -> list[Json]:

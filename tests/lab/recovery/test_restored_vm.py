@@ -142,6 +142,7 @@ def test_a_restored_holder_gets_the_disk_back_without_a_restart(swarm):
     restore(swarm, HOLDER)
     follow(swarm, run(swarm, "converge", status=1))
     assert (read(swarm), in_container(swarm, "hostname")) == ("after the restore", container)
+    assert "backup=0" in swarm.configuration(HOLDER)["scsi0"]
 
 
 def test_a_detached_disk_is_attached_again(swarm):
@@ -152,6 +153,7 @@ def test_a_detached_disk_is_attached_again(swarm):
     until(lambda: "repair --node" in next_step(swarm), 120, "the advice of `status`")
     assert "swarm.before-" not in follow(swarm, next_step(swarm))
     assert read(swarm) == "after the restore"
+    run(swarm, "drift")
 
 
 def test_a_deleted_disk_returns_from_a_backup_of_an_earlier_vm_on_another_storage(swarm):

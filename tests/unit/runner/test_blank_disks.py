@@ -1,0 +1,22 @@
+"""A refresh while a disk is detached leaves an entry that the provider never fills in again."""
+
+import copy
+from types import SimpleNamespace
+
+import pytest
+
+from proxmox_swarm.runner import state_updates
+from proxmox_swarm.runner.state import name_of, own_vms
+from tests.unit.components.test_preflight import declared
+from tests.upgrade.compare import recorded
+
+
+@pytest.mark.parametrize(("name", "index"), [("docker-infra-1", 1), ("docker-infra-1-data", 0)])
+def test_a_blank_entry_gets_its_slot_back(monkeypatch, name, index):
+    monkeypatch.setattr(state_updates.machines, "replacement_endpoint", lambda *_: None)
+    state = copy.deepcopy(recorded("state.json.gz")["deployment"])
+    [vm] = [vm for vm in own_vms(state) if name_of(vm) == name]
+    for side in ("inputs", "outputs"):
+        vm[side]["disks"][index] = dict.fromkeys(vm[side]["disks"][index])
+    state_updates.update(SimpleNamespace(edit=lambda change: change(state)), declared(), state)
+    assert [vm[side]["disks"][index]["interface"] for side in ("inputs", "outputs")] == [f"scsi{index}"] * 2
