@@ -16,7 +16,7 @@ from proxmox_swarm.lab import Lab
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests.lab.probe import DISKS, Probe
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, SEVEN, Site, assert_whole, stack_file, taken
+from tests.lab.support import ROOT, SEVEN, Site, assert_whole, stack_file, taken, user_labels
 from tests.lab.watch import QuorumWatch
 
 #: Tasks of Proxmox VE that work on a machine, and how many of them the stack file allows on a host at a time.
@@ -126,13 +126,13 @@ def test_the_engines_agree_with_the_outputs(cluster: Site) -> None:
         assert node["id"] == engine["ID"]
         assert node["role"] == engine["Spec"]["Role"]
         assert node["availability"] == engine["Spec"]["Availability"] == "active"
-        assert node["labels"] == engine["Spec"].get("Labels", {})
+        assert node["labels"] == user_labels(engine["Spec"])
         assert node["address"] == engine["Status"]["Addr"]
         assert node["verdict"] == "ok"
     info = json.loads(cluster.ssh("192.168.4.31", "docker info --format '{{json .Swarm}}'"))
     assert info["Cluster"]["ID"] == outputs["clusterId"]
     assert info["Cluster"]["DefaultAddrPool"] == ["10.201.0.0/16"]
-    assert engines["swarmpit-mgmt"]["Spec"]["Labels"] == {"portainer.data": "true"}
+    assert user_labels(engines["swarmpit-mgmt"]["Spec"]) == {"portainer.data": "true"}
 
 
 @pytest.fixture(scope="module")
@@ -262,7 +262,7 @@ def test_a_node_and_host_settings_edited_by_hand_are_reported_and_put_back(clust
     assert_whole(cluster)
     node = cluster.nodes()["docker-infra-2"]["Spec"]
     assert node["Availability"] == "active"
-    assert node["Labels"] == {"storage": "ssd"}
+    assert user_labels(node) == {"storage": "ssd"}
 
 
 def test_a_node_drained_by_hand_stays_so_until_undrained(cluster: Site) -> None:
@@ -273,7 +273,7 @@ def test_a_node_drained_by_hand_stays_so_until_undrained(cluster: Site) -> None:
     assert re.search("docker-infra-3: .*drain.*new fan", cluster.make("preview").stdout)
     cluster.exec("proxmox-swarm", "undrain", "docker-infra-3")
     spec = cluster.nodes()["docker-infra-3"]["Spec"]
-    assert (spec["Availability"], spec["Labels"]) == ("active", {"storage": "ssd"})
+    assert (spec["Availability"], user_labels(spec)) == ("active", {"storage": "ssd"})
     cluster.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab")
 
 

@@ -23,7 +23,7 @@ NODE = "docker-app-1"
 def test_only_a_start_order_made_by_hand_is_reported(declared, reported, monkeypatch, capsys):
     guest = Guest(4100, NODE, "pve01", "qemu", "running", ())
     client = SimpleNamespace(guests=lambda: (guest,), config=lambda _: {"startup": "order=3"})
-    client.read, client.status = lambda _: [], lambda _: {}
+    client.read, client.snapshots, client.status = lambda _: [], lambda _: [], lambda _: {}
     monkeypatch.setattr(removal, "Client", lambda *_, **__: client)
     if declared is not None:
         graph = build(prod(nodes=lambda raw: {**raw, NODE: {**raw[NODE], **declared}}), established=True)
