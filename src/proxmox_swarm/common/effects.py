@@ -50,7 +50,7 @@ class Topic(StrEnum):
     DRIFT = "drift"
     #: A node's tasks move away, although the node does not restart.
     DRAIN = "drain"
-    #: A node's engine is not restarted, although daemon.json changes.
+    #: A node's engine is not restarted, although daemon.json changes. For a service: its tasks meet its new constraints.
     NO_RESTART = "no-restart"
     #: The run skips a worker that is offline. This is not a change.
     SKIPPED = "skipped"

@@ -42,6 +42,8 @@ _REPLACEMENT_STEPS = {
     "discard-replaced",
     "remove-pending-replace",
 }
+#: The topics of effects that only qualify a step, and never get a line of their own.
+_PART_OF_A_STEP = (Topic.TAKEOVER, Topic.NO_RESTART)
 _EXCEPTION = re.compile(r"[\w.]*(Error|Exception)")
 #: The name under which providers log messages about the whole swarm.
 SWARM = "swarm"
@@ -92,7 +94,7 @@ def read(
     members = [step for steps in by_node.values() for step in steps if step.kind == MEMBER]
     imports = any(m.new.get("adopted") and m.new.get("proxmox") and m.new["role"] == MANAGER for m in members)
     changes += [*of_others(others, effects, imports=imports), *with_handovers(of_services(others, effects), others)]
-    changes += [Change.of(e) for e in effects if e not in of_nodes and e.topic is not Topic.TAKEOVER]
+    changes += [Change.of(e) for e in effects if e not in of_nodes and e.topic not in _PART_OF_A_STEP]
     changes += _managers(state, members, renamed or {})
     changes += _protection(preview.get("steps") or [])
     changes += of_removed_stacks(listed, state)

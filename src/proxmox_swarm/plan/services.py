@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from proxmox_swarm.common.effects import Effect, Topic
@@ -50,7 +50,7 @@ def of_services(steps: Sequence[Step], effects: Sequence[Effect] = ()) -> Iterat
             fields = tuple(f.hidden() if f.path.partition(".")[0] in secret else f for f in taken.fields)
             yield Change(taken.impact, kind, (step.name,), taken.text, fields)
         elif step.kind == SERVICE:
-            if change := _service(step, is_explained=Topic.UPDATE in own):
+            if change := _service(step, own):
                 yield change
         else:
             listed = changed(_with_subnets_listed(step.old), _with_subnets_listed(step.new))
@@ -82,7 +82,7 @@ def _with_subnets_listed(inputs: Mapping[str, Any]) -> Mapping[str, Any]:
     return {**inputs, "subnets": ", ".join(listed) or None}
 
 
-def _service(step: Step, *, is_explained: bool) -> Change | None:
+def _service(step: Step, topics: Collection[Topic]) -> Change | None:
     fields = tuple(f for f in changed(step.old, step.new) if f.path.partition(".")[0] not in PLUMBING_INPUTS)
     subject = ("service", (step.name,))
     if step.operation == "create":
@@ -94,7 +94,7 @@ def _service(step: Step, *, is_explained: bool) -> Change | None:
     shown = {field.path.partition(".")[0] for field in fields}
     # Pulumi shows the same placeholder for the old and the new secret. Other keys without a visible change are ignored.
     hidden = {key for key in {*step.keys} - PLUMBING_INPUTS - shown if HIDDEN in str(step.new.get(key))}
-    if is_explained and not shown | hidden:
+    if Topic.UPDATE in topics and not shown | hidden:
         return None
     if str(step.new.get("mode")).endswith("-job"):
         if (shown | hidden) - {"auth"}:
@@ -102,7 +102,7 @@ def _service(step: Step, *, is_explained: bool) -> Change | None:
         return Change(Impact.CHANGE, *subject, "applied again as declared; the job runs again unless it has completed")
     if not shown | hidden:
         return Change(Impact.CHANGE, *subject, "applied again as declared; missing tasks are started")
-    if shown | hidden <= NO_RESTART_INPUTS:
+    if shown | hidden <= NO_RESTART_INPUTS | ({"constraints"} if Topic.NO_RESTART in topics else set()):
         return Change(Impact.CHANGE, *subject, "changes; no task restarts", fields)
     if (shown | hidden) - NO_RESTART_INPUTS == {"constraints"}:  # the engine keeps a task whose node still matches
         return Change(Impact.RESTART, *subject, "moved: only tasks on nodes that no longer match are stopped", fields)

@@ -69,6 +69,7 @@ class Progress:
     _times: dict[tuple[str, str], list[float]] = field(default_factory=dict)
     #: the sentences of the effects that are printed from their records
     _announced: set[str] = field(default_factory=set)
+    _taken_over: set[str] = field(default_factory=set)
     _restarted: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
@@ -98,6 +99,8 @@ class Progress:
             self._effect(Effect.of(found))
 
     def _effect(self, effect: Effect) -> None:
+        if (effect.kind, effect.topic) == ("node", Topic.TAKEOVER):
+            self._taken_over.add(effect.name)
         if effect.topic is Topic.SKIPPED:
             self._skip(effect.name)
         elif effect.topic is Topic.RESTARTED:
@@ -163,6 +166,7 @@ class Progress:
         touched = [name for name in listed if done[name] not in QUIET]
         new, vms = [name for name in touched if done[name] == "create"], self.settings.vms
         adopted = [name for name in new if name in vms and vms[name].adopted]
+        adopted += [name for name in new if name in self._taken_over and phase != "machines"]
         prepared = [name for name in new if name not in vms] if phase == "machines" else []
         if phase in ALL_NEW and not adopted and new == listed:
             return f"{len(listed)} of {len(listed)} {PREPARED if prepared else ALL_NEW[phase]}"

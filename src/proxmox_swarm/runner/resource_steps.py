@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.common.steps import BOARD, LEAVING, Step, progress_line
 from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, Json, name_of, node_of
 
@@ -59,6 +60,7 @@ REMOVED = {
 #: The labels of the refresh steps that can be slow.
 READS = {"VmLegacy": "reading the VM", "HostState": "reading host settings", "Member": "reading the node"}
 PREPARING = ("preparing the host", "host prepared")
+TAKING_OVER = ("taking over", "taken over")
 DRAINING = ("draining, then leaving the swarm", "drained, left the swarm")
 
 
@@ -88,6 +90,8 @@ class ResourceSteps:
         self._say, self._changes = say, changes
         #: each running step with its result, by URN
         self._running: dict[str, tuple[Step, str]] = {}
+        #: the kind and name of each object that a create step finds already there
+        self._existing: set[tuple[str, str]] = set()
 
     def feed(self, line: str | bytes) -> None:
         """Process one line of the event log."""
@@ -102,6 +106,8 @@ class ResourceSteps:
         elif failure := event.get("resOpFailedEvent"):
             self._running.pop(failure["metadata"]["urn"], None)
             BOARD.end(failure["metadata"]["urn"], failed=True)
+        elif (found := event.get("effect")) and (effect := Effect.of(found)).topic is Topic.TAKEOVER:
+            self._existing.add((effect.kind, effect.name))
 
     def note(self, subject: str, message: str) -> None:
         """Show a provider's message about a node or service as the current activity of its step."""
@@ -128,6 +134,9 @@ class ResourceSteps:
             )
             if (kind, operation) == ("HostState", "create") and is_existing_host(resource.get("inputs") or {}):
                 doing, result = PREPARING
+            key = ("swarm", "") if kind == "Cluster" else (REMOVED.get(kind), name_of(resource))
+            if metadata["op"] == "create" and key in self._existing:
+                doing, result = TAKING_OVER
         else:
             return
         # Our other resources only record values and finish at once. Every resource of a user's program gets a line.

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.lab.support import until
+from tests.lab.support import IMAGES, until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
@@ -35,7 +35,6 @@ def declare(fleet):
             "adopt": fleet.ssh("anton", "docker info -f {{.Swarm.Cluster.ID}}").strip(),
             "hooks": {"afterUp": "echo up >>/root/hooks", "afterJoin": "echo join >>/root/hooks"},
         },
-        docker={"daemon": {"registry-mirrors": ["http://192.168.2.20:5000"]}},
         stacks={"shop": {"file": "shop.yaml"}},
     )
     (fleet.project / "shop.yaml").write_text(COMPOSE)
@@ -56,6 +55,7 @@ def edit_state(fleet, change):
 
 
 def test_the_first_plan_takes_over_what_exists(fleet):
+    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGES)
     fleet.add(HOSTS)
     fleet.ssh("anton", "docker swarm init && docker network create -d overlay shop_default")
     declare(fleet)
@@ -63,7 +63,8 @@ def test_the_first_plan_takes_over_what_exists(fleet):
     taken = {name for name, change in changes.items() if change["words"].startswith("taken over")}
     assert taken - {"swarm settings"} == {"swarm", "node anton", "network shop_default"}
     assert changes["node ida"]["impact"] == "new"
-    print(fleet.command("up", "--yes").stdout)
+    printed = fleet.command("up", "--yes").stdout
+    assert "anton adopted" in printed and "initialized" not in printed
 
 
 def test_members_of_an_older_state_get_their_label_and_nothing_else(fleet):

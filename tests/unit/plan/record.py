@@ -86,8 +86,12 @@ def record() -> dict[str, Any]:
         project = Path(name) / "project"
         (project / ".lab").mkdir(parents=True)
         for entry in ROOT.iterdir():
-            if entry.name not in (".git", ".lab", "Pulumi.lab.yaml"):
+            if entry.name not in (".git", ".lab", "Pulumi.lab.yaml", "stacks"):
                 (project / entry.name).symlink_to(entry)
+        # A project keeps its Compose files in an upgrade, so use those of the commit that recorded the state.
+        commit = subprocess.check_output(["git", "log", "-1", "--format=%H", "state.json.gz"], cwd=KEPT, text=True)
+        files = subprocess.check_output(["git", "archive", commit.strip(), "stacks"], cwd=ROOT)
+        subprocess.run(["tar", "-x"], cwd=project, input=files, check=True)
         (project / ".lab" / "settings.yaml").symlink_to(KEPT / "settings" / "settings.yaml")
         tools = toolchain.ensure(print)
         tools.link_plugins(Path(name) / "home")
@@ -137,6 +141,7 @@ def record() -> dict[str, Any]:
 def _without_upgrade(preview: dict[str, Any], unchanged: dict[str, Any]) -> dict[str, Any]:
     """The state is a release's, so each preview also has the steps of the upgrade."""
     steps = [step for step in preview["steps"] if step["op"] == "same" or step not in unchanged["steps"]]
+    steps = [step for step in steps if step.get("diffReasons") != ["homes"]]  # a service gets its first home
     said = [entry for entry in preview.get("diagnostics", []) if entry not in unchanged.get("diagnostics", [])]
     caused = [effect for effect in preview["effects"] if effect not in unchanged["effects"]]
     return {"steps": steps, "diagnostics": said, "effects": caused}

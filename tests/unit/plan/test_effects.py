@@ -148,3 +148,10 @@ def test_every_service_that_can_run_only_on_a_node_is_down_with_it(service, is_d
     recorded = [NODE, manager, resource(SERVICE, "shop_db", **service)]
     [change] = changes([{**update(MACHINE), "op": "replace"}], resources=recorded)
     assert ("shop_db" in change.words) is is_down
+
+
+@pytest.mark.parametrize(("more", "impact"), [({}, Impact.CHANGE), ({"image": "b"}, Impact.RESTART)])
+def test_a_constraint_that_all_tasks_meet_restarts_nothing(more, impact):
+    met = Effect("service", "web", Impact.CHANGE, "its tasks meet the new constraints", Topic.NO_RESTART)
+    [change] = changes([update(WEB, constraints=["node.role == worker"], **more)], [met])
+    assert change.impact is impact
