@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, Project
+from tests.lab.stacks.test_data_homes import wiki  # noqa: F401
 from tests.lab.support import until
 
 pytestmark = pytest.mark.scenario
@@ -222,7 +223,7 @@ def test_the_five_steps_with_stacks_move_change_the_home_too(shop: Project) -> N
     assert_running(shop, FIRST, "six")
 
 
-def test_a_service_that_this_project_does_not_declare_moves_with_its_data(shop: Project) -> None:
+def test_a_manually_created_service_moves_with_its_data(shop: Project) -> None:
     options = "--name extra --endpoint-mode dnsrr --stop-grace-period 1s --mount source=extra,target=/data"
     shop.ssh(MANAGER, f"docker service create --quiet {options} {IMAGE} sleep 9999")
     (source,) = shop.tasks("extra", MANAGER).values()
@@ -230,3 +231,17 @@ def test_a_service_that_this_project_does_not_declare_moves_with_its_data(shop: 
     inside(shop, source, "echo kept >/data/mark", "extra")
     run(shop, f"volumes move extra --to {to}")
     assert inside(shop, to, "cat /data/mark", "extra").split() == ["kept"]
+
+
+def test_a_service_of_a_second_project_moves_after_its_constraint_is_removed(shop: Project, wiki: Any) -> None:  # noqa: F811
+    wiki("up", "--yes", "--skip-preview", node=FIRST)
+    inside(shop, FIRST, "echo kept >/data/mark", "wiki_db")
+    before = shop.tasks("wiki_db", MANAGER)
+    assert f"node.hostname == {FIRST}" in run(shop, f"volumes move wiki_data --to {SECOND}", fails=True)
+    wiki("up", "--yes", "--skip-preview")
+    assert shop.tasks("wiki_db", MANAGER) == before
+    run(shop, f"volumes move wiki_data --to {SECOND}")
+    moved = shop.tasks("wiki_db", MANAGER)
+    wiki("up", "--yes", "--skip-preview")
+    assert shop.tasks("wiki_db", MANAGER) == moved
+    assert inside(shop, SECOND, "cat /data/mark", "wiki_db").split() == ["kept"]
