@@ -46,7 +46,9 @@ def check(settings: Settings, planned: Planned, recorded: Recorded, run: RunOpti
         return ()
     logins, hosts = _logins(settings, recorded) if has_credentials(settings) else {}, recorded.of("HostState")
     managers = [login for login in logins.values() if login.get("role") == "manager"]
-    survey = node_data.read_swarm(managers, list(logins.values()), recorded.swarm_id) or _from_state(recorded)
+    # A new host at the address of a removed node must not be mistaken for that node.
+    known = [login for name, login in logins.items() if name in hosts]
+    survey = node_data.read_swarm(managers, known, recorded.swarm_id) or _from_state(recorded)
     # `forget-host` has removed such a node from the swarm. The outputs of the last `up` still list it.
     forgotten = {node.name: node.as_listed() for node in planned.nodes_as_read if node.name in recorded.declared_hosts}
     survey.nodes = {**forgotten, **survey.nodes}

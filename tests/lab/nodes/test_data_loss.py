@@ -58,6 +58,11 @@ def plan(swarm, *options, refused=False):
     return data_entries(done)
 
 
+def identities(swarm):
+    engines = [swarm.ssh(ADDRESS[name], "docker info --format '{{.ID}}'") for name in NODES]
+    return engines, {r["urn"]: r.get("id") for r in swarm.state()["resources"] if not r["type"].startswith("pulumi:")}
+
+
 @pytest.fixture(scope="module")
 def swarm(site, tmp_path_factory):
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
@@ -75,11 +80,11 @@ def test_a_rebuild_is_refused_before_any_node_changes(swarm):
     assert entries.keys() == {"/srv", "/opt", "app_db:/anonymous"}
     assert all(word in entries["/srv"] for word in ("app_db", "/bind", WORKER))
     assert f"--allow-data-loss {WORKER}" in swarm.run("proxmox-swarm", "up", "-s", "lab", "-y", check=False).stdout
-    before = swarm.state()["resources"]
+    before = identities(swarm)
     assert f"--allow-data-loss {WORKER}" in swarm.refused()
     declare(swarm, {}, proxmox={"image": {"sha512": "ab" * 64}})
     assert f"--allow-data-loss {WORKER}" in swarm.refused()
-    assert [r for r in swarm.state()["resources"] if r["custom"]] == [r for r in before if r["custom"]]
+    assert identities(swarm) == before
     assert marked(swarm) == FOLDERS
 
 

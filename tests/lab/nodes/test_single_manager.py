@@ -101,7 +101,7 @@ def test_a_rebuild_without_a_data_disk_keeps_the_swarm_and_names_the_lost_volume
     identity, machine = swarm.identity(), swarm.machine()
     swarm.rebuild()
     shown, _ = swarm.preview()
-    assert any("LOST" in line and "files" in line for line in shown.splitlines()), shown
+    assert f"volume files: deleted on {MANAGER}" in shown, shown
 
     swarm.up()
 
@@ -242,6 +242,7 @@ def test_the_swarm_moves_to_another_address_through_a_second_manager(swarm: Sing
     successor = {"data": 0, "role": "manager"}
     swarm.declare(**swarm.rest, guards={"evenManagers": True}, nodes={MANAGER: swarm.manager, WORKER: successor})
     swarm.make("up")
+    swarm.exec("proxmox-swarm", "volumes", "move", "files", "--to", WORKER, "--stack", "lab")
     swarm.declare(**swarm.rest, nodes={MANAGER: None, WORKER: successor})
     swarm.exec("proxmox-swarm", "up", "--yes", "--remove", MANAGER)
     assert_whole(swarm, [WORKER], managers=1, address=ADDRESS[WORKER])

@@ -20,6 +20,7 @@ from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS, RunOptions
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.locations import SERVICE
 from proxmox_swarm.swarm.services.data_survey import Survey
+from proxmox_swarm.swarm.services.node_data import ALL_DISKS, Event, NodeData
 from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared, state
 from tests.unit.swarm.fake.world import World
 
@@ -181,6 +182,20 @@ def test_a_deleted_holder_vm_needs_no_permission(site):
     site.world[WITH_DISK].on = False
     del site.state.resources[next(urn for urn in site.state.resources if urn.endswith(f"::{WITH_DISK}-data"))]
     assert not site.refusal({WITH_DISK: REBUILD}, guards=STRICT) and site.lost == {"files": "starts"}
+
+
+@pytest.mark.parametrize("replicas", [0, 1])
+def test_a_host_that_is_added_has_not_lost_its_empty_volumes(site, replicas):
+    site.service("files", empty=True, replicas=replicas)
+    data = NodeData(PLAIN, site.survey()).read(site.world.target(PLAIN))
+    assert "files" in data.items and not data.effects(Event(missing=ALL_DISKS))
+
+
+def test_a_declared_network_mount_is_shared_while_its_server_is_offline(site):
+    site.service("/mnt/nas/db")
+    site.world[PLAIN].file_systems["/mnt/nas"] = "autofs"
+    assert NodeData(PLAIN, site.survey()).read(site.world.target(PLAIN)).items
+    assert not NodeData(PLAIN, site.survey(), shared=["/mnt/nas"]).read(site.world.target(PLAIN)).items
 
 
 def test_without_credentials_the_state_names_the_data(site, monkeypatch):

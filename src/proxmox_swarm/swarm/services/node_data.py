@@ -67,6 +67,7 @@ class NodeData:
     #: The data by name: a key, or ``SERVICE:PATH`` for a volume that belongs to a task.
     items: dict[str, Item] = field(default_factory=dict, init=False)
     responded: bool = field(default=False, init=False)
+    _runs_tasks: bool = field(default=False, init=False)
 
     def read(self, host: Target | None) -> NodeData:
         """Ask the node, if it has a login and responds, and complete its answer from the swarm. Return this object."""
@@ -92,6 +93,7 @@ class NodeData:
         answer = locations.ask_each([host] if host else [], ask, TIMEOUT).get(self.node)
         self.responded = answer is not None
         volumes, located, uses = answer or ({}, {}, [])
+        self._runs_tasks = any(use.service for use in uses)
 
         def copies(mount: Mount) -> dict[Mount, Location]:
             listed = {v: at for v, at in volumes.items() if volume_names.may_expand_to(mount.source, v.source)}
@@ -160,7 +162,8 @@ class NodeData:
         return found
 
     def _add(self, mount: Mount, location: Location, spec: Json | None = None, container: str = "") -> None:
-        if not location.place.may_be_local or (mount.per_task and location.empty):
+        place = mount.place(self.shared) if location.place is Place.UNKNOWN else location.place
+        if not place.may_be_local or (mount.per_task and location.empty):
             return
         if mount.per_task and spec and (is_anywhere(spec) or is_job(spec)):
             return
@@ -203,7 +206,9 @@ class NodeData:
     def _outcome(self, item: Item, event: Event) -> tuple[Impact, str] | None:
         location, node, reason = item.location, self.node, event.reason
         if location.place in event.missing:
-            is_lost = location.empty or not self.responded
+            # A host that is new in the settings may have its own empty volumes, and may already be a member.
+            is_absent = not location.exists or (location.empty and bool(item.users))
+            is_lost = not self.responded or (is_absent and not self._runs_tasks)
             return (Impact.DATA, f"starts empty on {node}: {reason}") if is_lost else None
         if _is_deleted(item, event):
             doubt = ", if it is stored there" if location.place is Place.UNKNOWN else ""
