@@ -73,7 +73,7 @@ def test_a_restart_of_the_node_ends_with_all_services_on_their_data(swarm: Proje
         inside(swarm, WORKER, "touch /data/first /logs/first", service)
     docker(swarm, f"node update --availability active {MANAGER}")
 
-    swarm.declare(stacks=STACKS, nodes={WORKER: {"memory": 1536}})
+    swarm.declare(stacks=STACKS, nodes={WORKER: {"memory": 1.5}})
     assert "HEALTHY" in run(swarm, "up", "--yes")
     for service in ("shop_db", "old_db"):
         assert swarm.placed(service, ADDRESS[MANAGER]) == {WORKER}

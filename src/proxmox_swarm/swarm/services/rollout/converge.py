@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.steps import RESTARTING, UPDATE_FAILED
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError
@@ -207,7 +208,7 @@ class Convergence:
         if self._forced:
             return False
         self._forced = True
-        self.report(f"restarting: {reason}")
+        self.report(f"{RESTARTING}{reason}")
         stuck_update.force_update(self.engine, self.service_id, self.limit)
         self._after = self.limit.clock.now()
         return True
@@ -301,7 +302,7 @@ class Convergence:
         found = failure.find(self.engine, self.deployed or service, earlier, status, ending, self.registry_error)
         is_fatal = ending in _FATAL_ENDINGS or (ending == "late" and status.unschedulable)
         if self.roll_back and is_fatal and rollback.is_possible(service, self.earlier):
-            self.report("update failed: rolling back")
+            self.report(f"{UPDATE_FAILED}rolling back")
             try:
                 ending = rollback.run(self.engine, self.service_id, self.limit)
             except OperationError as error:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from proxmox_swarm.common.plural import counted
+from proxmox_swarm.common.steps import OUTPUT
 from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
@@ -225,4 +226,4 @@ def _output(engine: EngineApi, task: Json) -> str:
         return ""
     lines = [_ESCAPES.sub("", line).rstrip()[:_MAX_LINE_LENGTH] for line in text.splitlines()[-LINES:]]
     printable = ["".join(c for c in line if c.isprintable() or c == "\t") for line in lines]
-    return "".join(f"\n  | {line}" for line in printable if line)
+    return "".join(f"\n  {OUTPUT}{line}" for line in printable if line)
