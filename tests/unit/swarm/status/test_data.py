@@ -15,10 +15,12 @@ from proxmox_swarm.swarm.membership import maintenance, manual_drain, removal
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.objects.homes import Home
+from proxmox_swarm.swarm.recovery import rebuild
 from proxmox_swarm.swarm.services import local_data, rebalance, restart
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from proxmox_swarm.swarm.status import collect
 from proxmox_swarm.swarm.status.report import Status
+from tests.unit.swarm.fake.lost import Disks
 from tests.unit.swarm.fake.world import World
 from tests.unit.swarm.status.test_status import declared
 
@@ -280,3 +282,12 @@ def test_tasks_on_a_node_that_does_not_answer_are_not_rebalanced(cluster: Cluste
     cluster.run(IMAGE, "d", replicas=3)
     cluster.world["d"].engine_up = False
     assert cluster.status().uneven == ()
+
+
+@pytest.mark.parametrize("rebuilding", [True, False])
+def test_the_only_manager_gives_homes_before_its_rebuild_but_not_in_a_preview(
+    cluster: Cluster, rebuilding: bool
+) -> None:
+    cluster.run(NAMED, "a", labels=STACK)
+    rebuild.save(cluster.hosts[0], mark=rebuilding, access=cluster.world, files=Disks(cluster.world))
+    assert cluster.is_held() == rebuilding
