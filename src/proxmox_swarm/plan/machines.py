@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from proxmox_swarm.common.fields import KNOWN_AFTER_UP, Field, changed
-from proxmox_swarm.components.machines.proxmox.rebuild import ADOPTED
 from proxmox_swarm.plan.model import Step
 
 #: Inputs whose update changes only Pulumi's state.
@@ -41,7 +40,7 @@ def fields_of(step: Step, node: str, shown: Collection[str]) -> Iterator[Field]:
 def rebuild_reason(step: Step) -> str:
     """Return why a step replaces a VM, as a clause that can follow "because"."""
     old, new = (_trigger_values(trigger) for trigger in step.triggers)
-    if step.triggers[0] == ADOPTED and new:
+    if step.triggers[0] and not old and new:  # the trigger of an imported VM has no values
         return f"generation changes to {new['generation']}"
     fields = list(changed(old, new)) if old and new else []
     fields += [Field(REPLACING[f.path], f.old, f.new) for f in _differences(step) if f.path in REPLACING]

@@ -38,7 +38,7 @@ def in_swarm(state: Json) -> Pinned:
         return in_state(state)
     names = {member.get("node_id"): name for name, member in members.items()}
     running = [spec for spec in specs if "Global" in spec["Mode"] or spec["Mode"].get("Replicated", {}).get("Replicas")]
-    return _pinned(running, {names.get(node["ID"], node["ID"]): node for node in listed})
+    return _pinned(running, {names.get(node["ID"]) or node["ID"]: node for node in listed})
 
 
 def in_state(state: Json) -> Pinned:

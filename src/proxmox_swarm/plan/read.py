@@ -192,7 +192,8 @@ def _diagnostics(
     ``announced`` has the sentences of the effects, which are left out.
     """
     messages: dict[str, list[str]] = defaultdict(list)
-    refused, warnings = [], []
+    refused: list[str] = []
+    warnings: list[str] = []
     for entry in preview.get("diagnostics") or []:
         text = str(entry["message"]).strip().replace(f", {Path.cwd()}/", ", ")  # files as the repository has them
         if entry["severity"] == "error":
