@@ -38,8 +38,6 @@ class Topic(StrEnum):
     TAKEOVER = "takeover"
     #: The reason for an update in which no declared value changes. The effect replaces the general description.
     UPDATE = "update"
-    #: The reason why a node is rebuilt.
-    REBUILD = "rebuild"
     #: A node cannot be reached.
     UNREACHABLE = "unreachable"
     #: A node's settings could not be read. The plan omits this for a node that is unreachable or rekeyed.

@@ -57,12 +57,11 @@ def of_node(
     elif member and member.operation == "delete" and is_existing_host(member.old):
         effects = [Effect("node", name, Impact.DOWN, "is drained and leaves the swarm; the host keeps its data")]
     elif machine and machine.operation == "replace":
-        if not _about(effects, Topic.REBUILD):
-            effects.insert(0, Effect("node", name, Impact.DOWN, f"rebuilt because {machines.rebuild_reason(machine)}"))
+        effects.insert(0, Effect("node", name, Impact.DOWN, f"rebuilt because {machines.rebuild_reason(machine)}"))
     elif member and member.operation == "create":
         return _joining(member, machine, effects)
     else:
-        if machine and machine.operation == "create" and not _about(effects, Topic.REBUILD):
+        if machine and machine.operation == "create":
             effects = [effect for effect in effects if effect.topic is not Topic.UNREACHABLE]
             effects.insert(0, Effect("node", name, Impact.DOWN, "rebuilt because its VM no longer exists"))
         if not _about(effects, Topic.NO_RESTART):

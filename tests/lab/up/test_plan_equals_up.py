@@ -97,7 +97,7 @@ def assert_as_told(swarm: Project, name: str, command: str = "plan", status: int
     assert {thing for thing in things if before.get(thing) != after.get(thing)} == things & set(
         re.findall(r"[\w-]+", subjects)
     ), told.stdout
-    golden.check_file(COMMENTS / f"{name}.md", told.stdout)
+    golden.check_file(COMMENTS / f"{name}.md", re.sub(r"(?<= )[0-9a-f]{12}\b", "DIGEST", told.stdout))
 
 
 @pytest.mark.parametrize("name", CHANGES)

@@ -9,7 +9,7 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import only_manager, vm_control
+from proxmox_swarm.providers.support import offline, only_manager, vm_control
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.swarm.member import Inputs, Member, MemberProvider
 from proxmox_swarm.proxmox import power, removal
@@ -454,3 +454,10 @@ def test_a_vm_that_runs_with_other_hardware_than_declared_is_restarted(domain, m
     assert needs_update(refreshed, member()) is restarts
     PROVIDER.update("app-2", refreshed, member())
     assert ("with_node_drained" in [call[0] for call in domain.calls]) is restarts
+
+
+def test_an_offline_worker_gets_its_name_label_when_it_is_online_again():
+    provider, olds = MemberProvider(), member(role="worker", may_be_offline="true")
+    offline.wrap_provider(provider)
+    assert not provider.diff("app-2", olds, {**olds, offline.OFFLINE: True}).changes
+    assert provider.diff("app-2", olds, {**olds, "name_label": "app-2"}).changes
