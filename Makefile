@@ -83,9 +83,9 @@ test-long: $(READY) ## Run the lab tests that take many minutes: recovery, rebui
 	@$(SUDO) $(BIN)/proxmox-swarm prepare --build-engine
 	@$(SUDO) $(PYTEST) $(PARALLEL) $(LABS) -m "long and not vms" tests/lab
 
-test-transitions: $(READY) ## Apply generated changes to Docker stacks and check them against a model (SEED=1 STEPS=3 FIRST=1 EDITS=4)
+test-transitions: $(READY) ## Apply generated changes to Docker stacks and nodes, and check them against a model (SEED=1 STEPS=3 FIRST=1 EDITS=4 ONLY=node_events)
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
-	@$(SUDO) env SEED="$(SEED)" STEPS="$(STEPS)" FIRST="$(FIRST)" EDITS="$(EDITS)" $(PYTEST) -s tests/lab/stacks/transitions
+	@$(SUDO) env SEED="$(SEED)" STEPS="$(STEPS)" FIRST="$(FIRST)" EDITS="$(EDITS)" $(PYTEST) -s --about "$(ONLY)" tests/lab/stacks/transitions
 
 test-python: $(READY) ## Run the unit and contract tests on Python 3.13, from PATH or from conda-forge
 	@$(SUDO) $(BIN)/proxmox-swarm prepare

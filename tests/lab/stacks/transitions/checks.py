@@ -139,7 +139,15 @@ def _secrets(before, now):
     return {name: _fate(old.get(name), new.get(name)).replace("recreated", "changed") for name in {*old, *new}}
 
 
-def volumes(step, plan, before, now):
+def copied(moved, before, now):
+    """Each moved volume has the source's marker on both nodes."""
+    for name, target in moved.items():
+        sources = [old["marker"] for (node, key), old in before.volumes.items() if key == name and node != target]
+        if [new["marker"] for (_, key), new in now.volumes.items() if key == name] != sources * 2:
+            yield f"volume {name} was not copied to {target}, or its source was not kept"
+
+
+def volumes(step, plan, before, now, moved=()):
     """Markers survive unless their stack goes with `removeVolumes`, and the plan names what happens to each volume."""
     lost = {key for key, old in before.volumes.items() if now.volumes.get(key, {}).get("marker") != old["marker"]}
     deleted = step.after.deleted_since(step.before)
@@ -150,7 +158,7 @@ def volumes(step, plan, before, now):
     # What the plan has to name, and what it may name: also volumes of services without replicas, and those left earlier.
     outcomes = {
         "deleted": (_names(lost), deleted),
-        "left behind": (_names(step.before.mounted() & kept - mounted), _names(kept - mounted)),
+        "left behind": (_names(step.before.mounted() & kept - mounted) - {*moved}, _names(kept - mounted)),
         "starts empty": (_names(now.volumes.keys() - before.volumes.keys()), _names(mounted - kept)),
     }
     for outcome, (required, allowed) in outcomes.items():

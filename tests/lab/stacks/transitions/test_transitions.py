@@ -12,7 +12,7 @@ import shutil
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.stacks.transitions import checks, engines, generate, model
+from tests.lab.stacks.transitions import advice, checks, engines, generate, model
 
 pytestmark = [pytest.mark.scenario, pytest.mark.long]
 
@@ -58,11 +58,11 @@ def violations(swarm, step):
     if step.by_hand:
         yield from checks.status(step.before, status(swarm), before)
     declare(swarm, step.after)
-    planned = ours(swarm, "plan", "--format", "json")
-    if planned.returncode:
-        yield f"plan failed:\n{planned.stdout}{planned.stderr}"
-        return
-    plan = json.loads(planned.stdout)
+    outcome = advice.plan(swarm)
+    plan = outcome.plan
+    if outcome.moved:  # The moved services wait for their new constraints, so the swarm does not settle.
+        original, before = before, engines.look(swarm)
+        yield from checks.copied(outcome.moved, original, before)
     if output := up(swarm, step):
         yield f"up failed:\n{output}"
         return
@@ -72,7 +72,7 @@ def violations(swarm, step):
     yield from checks.as_declared(step.after, now)
     yield from checks.shared_secret(step, before, now)
     yield from checks.as_planned(plan, before, now)
-    yield from checks.volumes(step, plan, before, now)
+    yield from checks.volumes(step, plan, before, now, outcome.moved)
     yield from checks.one_writer(before, now)
     yield from checks.status(step.after, status(swarm), now)
     if output := up(swarm, step, again=True):
@@ -96,7 +96,7 @@ def test_the_first_declaration_runs(swarm: Project) -> None:
 
 @pytest.mark.parametrize("step", STEPS[FIRST:], ids=lambda step: str(step.number))
 def test_step(swarm: Project, step: generate.Step) -> None:
-    replay = f"make test-transitions SEED={SEED} EDITS={EDITS} STEPS={step.number}"
+    replay = f"make test-transitions ONLY=test_transitions SEED={SEED} EDITS={EDITS} STEPS={step.number}"
     print(
         f"seed {SEED}, step {step.number}, {len(step.transitions)} transitions: {replay}", *step.transitions, sep="\n  "
     )
