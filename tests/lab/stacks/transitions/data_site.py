@@ -71,6 +71,11 @@ class DataSite(Project):
     def command(self, *words, check=True):
         return self.exec("proxmox-swarm", *words, check=check, timeout=1500)
 
+    def pin_host_keys(self):
+        """Trust the host keys in the stack's outputs. Plain Pulumi does not add a new node's key."""
+        with (self.folder / "known_hosts").open("a") as file:
+            print(*self.outputs()["sshKnownHosts"], sep="\n", file=file)
+
     def state_of(self, node):
         script = f"docker node inspect {node} --format '{{{{.Status.State}}}}'"
         return self.ssh(ADDRESS[MANAGER], script, check=False).strip()

@@ -102,6 +102,7 @@ def change(swarm, step):
     if step.plain:
         consent = f"PROXMOX_SWARM_ALLOW_DATA_LOSS={' '.join(outcome.consent)}"
         swarm.exec("env", consent, "pulumi", "up", "--yes", "--skip-preview", "--stack", "lab", timeout=1500)
+        swarm.pin_host_keys()
     else:
         swarm.command("up", "--yes", *outcome.flags)
     readings = yield from observe(swarm, step.after)
