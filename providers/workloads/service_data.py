@@ -77,7 +77,6 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
     """Announce the data that is lost with the tasks, and a changed digest."""
     from proxmox_swarm.swarm.services import task_data
     from proxmox_swarm.swarm.services.data_survey import Survey
-    from proxmox_swarm.swarm.services.placement import may_run
 
     def read(swarm: Swarm) -> tuple[EngineApi, Survey]:
         limit = swarm.deadline(TIMEOUT)
@@ -90,11 +89,12 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
         announce(digest)
         replaces_tasks = True
     survey = found[1] if found else Survey()
-    if not is_unknown(constraints := news.get("constraints")):
-        running = {task.node for task in survey.tasks if task.current and task.service == olds["name"]} - {""}
-        replaces_tasks |= any(
-            not may_run(recorded_spec({"constraints": constraints}), survey.nodes[node]) for node in running
-        )
+    if found and not replaces_tasks and olds.get("constraints") != news.get("constraints"):
+        replaces_tasks = not _tasks_may_stay(olds["name"], news.get("constraints"), survey)
+        if not replaces_tasks:
+            announce(
+                Effect("service", olds["name"], Impact.CHANGE, "its tasks meet the new constraints", Topic.NO_RESTART)
+            )
     for effect in task_data.losses(recorded_spec(olds), survey) if replaces_tasks else ():
         announce(effect)
 
@@ -113,6 +113,20 @@ def warn_of_image_volumes(engine: EngineApi, props: Props) -> None:
                 is_unused = bool(lasting_data(recorded_spec(props))) and all(found.empty for found in located.values())
                 if mount.kind == "image" and not is_unused:
                     say(props["name"], f"warning: {task_data.warning(mount)}")
+
+
+def _tasks_may_stay(service: str, constraints: Any, survey: Survey) -> bool:
+    """Return whether the nodes of a service's tasks meet these constraints, once this run has labeled them by name."""
+    from proxmox_swarm.swarm.engine import nodes
+    from proxmox_swarm.swarm.services.placement import may_run
+
+    def allows(name: str) -> bool:
+        node = survey.nodes[name]
+        labeled = {**node["Spec"], "Labels": {**nodes.labels_of(node), nodes.NAME_LABEL: name}}
+        return may_run(recorded_spec({"constraints": constraints}), {**node, "Spec": labeled})
+
+    running = {task.node for task in survey.tasks if task.current and task.service == service}
+    return not is_unknown(constraints) and all(name and allows(name) for name in running)
 
 
 def _new_digest(engine: EngineApi, olds: Props, news: Props, *, repair: bool) -> Effect | None:

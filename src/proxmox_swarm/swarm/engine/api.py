@@ -84,9 +84,6 @@ class EngineApi(Protocol):
     def listing(self, kind: str) -> list[Json]:
         """Return all objects of a kind: services, networks, secrets, configs or volumes (``GET /{kind}``)."""
 
-    def containers(self, volume: str) -> list[Json]:
-        """Return this node's containers that mount the volume, running or not (``GET /containers/json``)."""
-
     def running_containers(self) -> list[Json]:
         """Return this node's running containers (``GET /containers/json``)."""
 

@@ -147,10 +147,6 @@ class Engine:
         found = self._request("GET", f"/{kind}").json()
         return list((found["Volumes"] or []) if kind == "volumes" else found)
 
-    def containers(self, volume: str) -> list[Json]:  # noqa: D102
-        query = {"all": "true", "filters": json.dumps({"volume": [volume]})}
-        return list(self._request("GET", "/containers/json", query=query).json())
-
     def running_containers(self) -> list[Json]:  # noqa: D102
         return list(self._request("GET", "/containers/json").json())
 

@@ -13,6 +13,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
+from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.home_choice import Choice, is_job, needing_home
 from proxmox_swarm.swarm.services.labels import STACK
@@ -78,6 +79,19 @@ def in_force(engine: EngineApi, spec: Json, limit: Deadline) -> list[Home]:
         for home in homes.holding(spec, homes.read(engine, limit))
         if home.moving_to or (home.node in by_name and home.label in nodes.labels_of(by_name[home.node]))
     ]
+
+
+def other_copies(swarm: Swarm, hosts: Sequence[Target], limit: Deadline) -> dict[Home, list[str]]:
+    """Return the nodes that have a copy of a home's data, and are not its home. Raises SwarmError.
+
+    After the swarm was restored from a backup, such a copy may come from a later move, and then is the current one.
+    """
+    survey = Survey.read(swarm.manager(limit).engine, hosts, swarm.access, limit)
+    wanted = {home: Mount("bind" if mounts.kind_of(home.key) == "path" else "named", home.key) for home in survey.homes}
+    survey.expected = [*wanted.values()]
+    in_use = {(home.key, home.node) for home in survey.homes}
+    found = {home: [n for n in survey.copies(mount) if (home.key, n) not in in_use] for home, mount in wanted.items()}
+    return {home: copies for home, copies in found.items() if copies}
 
 
 def _lacks_folder(spec: Json, node: str, survey: Survey) -> bool:

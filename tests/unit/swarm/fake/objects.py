@@ -30,9 +30,6 @@ class ObjectsOfEngine:
         _, swarm = self._manage("look", (kind, name))
         return copy.deepcopy(self._named(swarm, kind, name))
 
-    def containers(self: Any, volume: str) -> list[dict[str, Any]]:
-        return copy.deepcopy(self._call("containers", volume).volumes.get(volume, {}).get("containers", []))
-
     def running_containers(self: Any) -> list[dict[str, Any]]:
         return copy.deepcopy(self._call("running_containers").containers)
 

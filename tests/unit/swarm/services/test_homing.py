@@ -167,6 +167,14 @@ def test_a_home_without_data_follows_the_constraint(cluster):
     assert cluster.deploy(fields("db", "data", on="b")) == "b"
 
 
+def test_a_restored_swarm_finds_the_copy_that_a_later_move_made(cluster):
+    cluster.deploy(fields("db", "data", "logs", on="c"))
+    cluster.fill("c", "data", "logs")
+    cluster.fill("b", "data")
+    found = homing.other_copies(cluster.swarm, cluster.hosts, cluster.swarm.deadline(60))
+    assert {home.key: copies for home, copies in found.items()} == {"data": ["b"]}
+
+
 def test_data_on_two_nodes_is_refused(cluster):
     for node, name in zip("bc", ("one", "two"), strict=True):
         cluster.fill(node, name)
