@@ -163,3 +163,24 @@ def test_each_operation_requires_its_privilege(cluster: Cluster) -> None:
             assert answer.status == 403 and privilege in answer.reason
 
     cluster.run(scenario)
+
+
+def test_responses_that_were_recorded_from_proxmox_ve_9_2(cluster: Cluster) -> None:
+    async def scenario(api: Api) -> None:
+        await create(api)
+        archive = await back_up(api, 4700)
+        (row,) = await api.get("nodes/pve01/storage/backups/content", vmid=4700)
+        assert (row["volid"], row["subtype"]) == (archive, "qemu")
+
+        await api.call("PUT", f"{HOLDER}/config", boot="order=scsi0")
+        await api.call("PUT", f"{HOLDER}/config", delete="scsi0")
+        assert (await api.get(f"{HOLDER}/config"))["boot"] == " "
+
+        await api.call("PUT", f"{HOLDER}/config", scsi0="tank:1")
+        await api.call("PUT", f"{HOLDER}/config", scsi0=DATA, protection=1)
+        assert (await api.get(f"{HOLDER}/config"))["unused0"] == "tank:vm-4700-disk-1"
+
+        status = await api.task("POST", QEMU, vmid=4700, archive=archive, force=1)
+        assert status == "unable to restore VM 4700 - - protection mode enabled"
+
+    cluster.run(scenario)

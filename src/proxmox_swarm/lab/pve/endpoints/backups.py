@@ -68,12 +68,12 @@ async def restore(pve: Pve, call: Call) -> str:
     if exists and not (call.get("force") and vm.node == call.node):
         raise PveError(f"{prefix} VM {vm.vmid} already exists on node '{vm.node}'")
     vm.check_lock()
-    if vm.config.get("protection"):
-        raise PveError(f"{prefix} - protection mode enabled")
-    if pve.power.running(vm.vmid):
-        raise PveError(f"{prefix} vm is running")
 
     async def work(_: Task) -> None:
+        if vm.config.get("protection"):
+            raise PveError(f"{prefix} - protection mode enabled")
+        if pve.power.running(vm.vmid):
+            raise PveError(f"{prefix} vm is running")
         config, copies = archive["config"], archive["copies"]
         targets = {
             k: call.get("storage", d.storage) for k, d in drives(config).items() if k in copies or d.is_cloudinit

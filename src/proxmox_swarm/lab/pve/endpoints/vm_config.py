@@ -229,6 +229,7 @@ def _set(pve: Pve, vm: Vm, key: str, value: Value, created: list[Volume]) -> Non
         vm.pending[key] = new
         return
     vm.config[key] = new
+    disks.drop_reattached(vm)  # the replaced disk takes the number that this frees
     if is_drive(key) and old is not None and Drive.parse(str(old)).file != Drive.parse(str(new)).file:
         disks.detach(pve.storages, vm, str(old))
 

@@ -70,6 +70,8 @@ def _mac(value: str) -> str | None:
 
 
 def _boot(value: str) -> str | None:
+    if not value.strip():  # what Proxmox VE stores after the last boot device is removed
+        return None
     if re.match(r"[acdn]{1,4}\Z", value) or re.match(r"legacy=[acdn]{1,4}\Z", value):
         return None
     device = r"(?:(?:ide|scsi|virtio|sata|net|usb|hostpci)\d+)"

@@ -110,10 +110,10 @@ class StoredFile:
 
     def listing(self) -> dict[str, Any]:
         """Return the file's entry for ``storage/{storage}/content``."""
-        info = self.path.stat()
+        info, backup = self.path.stat(), re.match(r"vzdump-(qemu)-(\d+)-", self.path.name)
         return {
             "volid": self.volid, "content": self.content, "format": self.format, "size": info.st_size,
-            "ctime": int(info.st_mtime),
+            "ctime": int(info.st_mtime), **({"subtype": backup[1], "vmid": int(backup[2])} if backup else {}),
         }  # fmt: skip
 
 
