@@ -41,6 +41,7 @@ def examine(
             findings.append(_older_vm(settings, found, recorded, client))
         if disk is not None:
             was_mounted = (hosts.get(name, {}).get("disk") or {}).get("serial") == disk.serial
+            was_attached = was_mounted or len(recorded.vms.get(name, {}).get("disks") or ()) > 1
             deleted = disk.condition is Condition.LOST or (disk.condition is Condition.ABSENT and was_mounted)
             if deleted and requested and disk.of_holder is None:
                 text = f"gets an empty data disk: holder VM {disk.holder_id} was deleted with all volumes and files"
@@ -48,7 +49,7 @@ def examine(
             elif deleted:
                 findings.append(disk.loss(name, settings.stack))
             elif disk.condition is Condition.IN_ORDER or (
-                disk.condition is Condition.DETACHED and (gets_new_vm or not was_mounted)  # this run attaches it
+                disk.condition is Condition.DETACHED and (gets_new_vm or not was_attached)  # this run attaches it
             ):
                 findings.append(_outdated_state(settings, name, disk, recorded))
             else:

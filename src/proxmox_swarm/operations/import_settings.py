@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from proxmox_swarm.proxmox import adoption
+from proxmox_swarm.proxmox import adoption, drives
 from proxmox_swarm.proxmox.adoption import ActualNic, DeclaredNic, DeclaredVm
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.settings import daemon, schema
@@ -143,7 +143,7 @@ def _hardware(machine: Machine, hosts: Mapping[str, schema.ProxmoxHost], notes: 
     host = hosts.get(machine.guest.host)
     if host is None:
         notes.append(f"its Proxmox VE host {machine.guest.host} is not declared under proxmox.hosts")
-    disks = {key: str(value) for key, value in machine.config.items() if adoption.DISK.fullmatch(key)}
+    disks = {key: str(value) for key, value in machine.config.items() if drives.DISK.fullmatch(key)}
     disks = {key: text for key, text in disks.items() if "media=cdrom" not in text}
     boot = adoption.boot_disk(machine.config, disks)
     if boot is not None:

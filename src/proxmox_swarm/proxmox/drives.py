@@ -50,7 +50,8 @@ def drives_of(config: Mapping[str, Any]) -> dict[str, Drive]:
     drives = {}
     for slot, text in sorted(config.items()):
         if DISK.fullmatch(slot) or UNUSED.fullmatch(slot):
-            options = dict(part.split("=", 1) if "=" in part else ("file", part) for part in str(text).split(","))
+            pairs = (part.rpartition("=") for part in str(text).split(","))
+            options = {key or "file": value for key, _, value in pairs}
             if options.get("media") != "cdrom":
                 drives[slot] = Drive(slot, options.pop("file", ""), options)
     return drives

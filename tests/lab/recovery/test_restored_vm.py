@@ -47,7 +47,8 @@ def swarm(site, tmp_path_factory):
 
 
 def declare(swarm, **node):
-    swarm.declare(nodes={NODE: {"data": 1, **node}}, stacks={"shop": {"file": "shop.yaml"}})
+    proxmox = {"hosts": {"pve03": {"datastores": ["local-lvm"]}}}
+    swarm.declare(proxmox=proxmox, nodes={NODE: {"data": 1, **node}}, stacks={"shop": {"file": "shop.yaml"}})
 
 
 def task(swarm, method, path):
@@ -170,11 +171,15 @@ def test_a_deleted_disk_returns_from_a_backup_of_an_earlier_vm_on_another_storag
     run(swarm, "drift")
 
 
-def test_a_restored_disk_stays_on_a_storage_that_is_declared_for_it(swarm):
+def test_a_killed_repair_finishes_and_leaves_the_disk_on_a_newly_declared_storage(swarm):
     write(swarm, "after the second restore")
     stop(swarm)
     restore(swarm, VM, "&storage=local-lvm")
     declare(swarm, generation=2, dataDatastore="local-lvm")
+    with swarm.open("proxmox-swarm", "repair", "--node", NODE, "--stack", "lab") as killed:
+        reached = any("attached the data disk" in line for line in killed.stdout)
+        killed.kill()
+    assert reached
     run(swarm, "repair", "--node", NODE)
     assert read(swarm) == "backed up"
     assert swarm.configuration(VM)["scsi1"].startswith(f"local-lvm:vm-{HOLDER}-")

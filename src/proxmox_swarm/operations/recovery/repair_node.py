@@ -112,7 +112,7 @@ def _create_holder(run: Run, settings: Settings, vm: RestoredVm, data: DataDisk,
     result = engine.run(stack, run.record, ("up", "--yes", "--skip-preview", "--target", urn), ResourceSteps(run.say))
     if result.code != 0:
         raise stack.failed("up", result.output)
-    run.say(f"{vm.node}: created holder VM {data.holder_id} again")
+    run.say(f"{vm.node}: created holder VM {data.holder_id} again, with an empty disk that will stay unused")
 
 
 def _repair_raft(nodes: StackNodes, name: str, say: Say) -> None:
