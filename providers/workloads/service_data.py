@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from proxmox_swarm.swarm.engine.api import EngineApi, Json
     from proxmox_swarm.swarm.engine.managers import Swarm
     from proxmox_swarm.swarm.objects.homes import Home
+    from proxmox_swarm.swarm.services.data_survey import Survey
 
 #: The input with the homes that the program proposes. It describes one run, so it is not recorded in the outputs.
 PROPOSED = "data"
