@@ -286,9 +286,10 @@ def test_tasks_on_a_node_that_does_not_answer_are_not_rebalanced(cluster: Cluste
 
 @pytest.mark.parametrize("rebuilding", [True, False])
 def test_the_only_manager_gives_homes_before_its_rebuild_but_not_in_a_preview(
-    cluster: Cluster, rebuilding: bool, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, rebuilding: bool
 ) -> None:
     cluster.run(NAMED, "a", labels=STACK)
-    monkeypatch.setattr(rebuild, "_digest", lambda _: "")
-    rebuild.save(cluster.hosts[0], mark=rebuilding, access=cluster.world, files=Disks(cluster.world))
+    files = Disks(cluster.world)
+    del cluster.world.engine  # Disks installs an engine for recoveries, which lists no real objects.
+    rebuild.save(cluster.hosts[0], mark=rebuilding, access=cluster.world, files=files)
     assert cluster.is_held() == rebuilding
