@@ -159,8 +159,9 @@ class Choice:
         is_data = any(not m.read_only for _, m in users) and any(not is_job(spec) for spec, _ in users)
         if not is_data and homes.find(mount.key, name, self.proposed) is None:
             return False
-        answers = self.survey.locate(mount, self.allowed[name])
-        unasked = set(self.survey.nodes_using(mount.key, name, or_last=True)) - answers.keys()
+        using = set(self.survey.nodes_using(mount.key, name, or_last=True))
+        answers = self.survey.locate(mount, {*self.allowed[name], *using})
+        unasked = using - answers.keys()
         return bool(unasked) or not answers or any(found.place.may_be_local for found in answers.values())
 
     def _present_home(self, spec: Json, mount: Mount, allowed: Collection[str]) -> Home | None:

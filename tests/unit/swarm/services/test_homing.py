@@ -91,6 +91,14 @@ def test_services_that_get_no_home(cluster, world, declared):
     assert cluster.deploy(declared) == "abc"
 
 
+def test_a_service_on_a_file_server_follows_a_new_constraint(cluster, world):
+    for node in "abc":
+        cluster.fill(node, "/mnt/nas")
+        world[node].file_systems["/mnt/nas"] = "fuse.sshfs"
+    cluster.deploy(fields("app", "/mnt/nas", on="a"))
+    assert cluster.deploy(fields("app", "/mnt/nas", on="bc")) == "bc"
+
+
 def test_opting_out_removes_the_constraint(cluster):
     assert len(cluster.deploy(fields("db", "data"))) == 1
     assert cluster.deploy(fields("db", "data", labels={"proxmox-swarm.volumes": "anywhere"})) == "abc"
