@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import subprocess
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -249,3 +251,28 @@ def test_a_file_that_is_deleted_during_the_measurement_is_skipped(
         patch.setattr(os, "listdir", lambda _: [b"kept", b"deleted"])
         found = remote.measure(tmp_path, contents=False)
     assert (found["entries"], found["size"]) == (1, 3)
+
+
+def test_a_folder_from_the_lower_layer_of_an_overlay_is_replaced(site: Site, tmp_path: Path) -> None:
+    """Renaming such a folder fails with EXDEV (Linux, Documentation/filesystems/overlayfs.rst)."""
+    layers, root = tmp_path / "layers", tmp_path / "overlay"
+    for folder in (layers, root):
+        folder.mkdir()
+    with ExitStack() as mounted:
+        # The temporary folder may itself be on an overlay, which cannot be an upper layer.
+        subprocess.run(["mount", "-t", "tmpfs", "none", layers], check=True)
+        mounted.callback(subprocess.run, ["umount", layers], check=True)
+        for name in ("lower/empty", "lower/used/old", "upper", "work"):
+            (layers / name).mkdir(parents=True)
+        options = ",".join(f"{name}dir={layers / name}" for name in ("lower", "upper", "work"))
+        subprocess.run(["mount", "-t", "overlay", "none", "-o", f"{options},redirect_dir=off", root], check=True)
+        mounted.callback(subprocess.run, ["umount", root], check=True)
+        for name in ("empty", "used"):
+            site.bind(site.data, root / name)
+            SSH_DATA.empty(site.target, SSH_DATA.measure(site.source).owner, ".kept")
+        assert {str(path.relative_to(root)) for path in root.rglob("*")} == {
+            "empty",
+            "used",
+            "used.kept",
+            "used.kept/old",
+        }

@@ -35,7 +35,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared.commands import must, run
 
 DATA = "_data"
 #: The suffix that turns a volume's name into the name of its staging directory.
@@ -221,13 +221,18 @@ def register(data: Path, labels: dict[str, str]) -> None:
         set_owner(data, found.st_mode, found.st_uid, found.st_gid)
 
 
+def move_away(data: Path, to: Path) -> None:
+    """Rename the previous data. An overlay file system cannot rename a lower layer's folder, so ``mv`` then copies it."""
+    must("mv", "--no-target-directory", str(data), str(to), timeout=None)
+
+
 def set_aside(data: Path, volume: str, suffix: str) -> None:
     """Rename a path, or make a volume's data a new volume. That volume has no labels, so no Docker stack deletes it."""
     kept = Path(f"{data.parent}{suffix}", DATA) if volume else Path(f"{data}{suffix}")
     if os.path.lexists(kept):
         raise SystemExit(f"cannot keep the previous data as {kept}, which already exists")
     kept.parent.mkdir(mode=0o701, exist_ok=True)
-    data.rename(kept)
+    move_away(data, kept)
     if volume:
         register(kept, {})
 
@@ -244,7 +249,7 @@ def install(staged: Path, data: Path, volume: str, aside: str, labels: dict[str,
         if aside and data.exists() and (any(data.iterdir()) if data.is_dir() else data.stat().st_size):
             set_aside(data, volume, aside)
         elif data.exists():
-            data.rename(staged / "replaced")
+            move_away(data, staged / "replaced")
         (staged / DATA).rename(data)
     if volume:
         register(data, labels)

@@ -108,6 +108,8 @@ def _find_source(cluster: Cluster, request: Request, key: str, arrived: Home | N
         cluster.hosts, lambda host: locations.locate(host, [mount], access=cluster.access)[mount]
     )
     existing = [node for node, location in found.items() if location.exists]
+    if request.to in existing and all(found[node].place is mounts.Place.SHARED for node in existing):
+        raise request.error(f"it is on shared storage, which {request.to} can also use", "There is nothing to move.")
     holders = [node for node in existing if node != request.to and not (mount.path and found[node].empty)]
     unreachable = [host.node for host in cluster.hosts if host.node not in (*found, request.to)]
     if len(holders) == 1 and not unreachable:

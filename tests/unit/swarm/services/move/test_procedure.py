@@ -288,6 +288,13 @@ def test_data_without_a_home_is_searched_on_all_nodes(shop: Shop) -> None:
     assert (shop.homes(), shop.data["b", "shop_data"]) == ({"shop_data": "b"}, "y")
 
 
+def test_a_shared_path_needs_no_move(shop: Shop) -> None:
+    for node in "mab":
+        shop.put(node, "/mnt/nas", "x")
+        shop.world[node].file_systems["/mnt/nas"] = "nfs"
+    assert "shared" in shop.refused("/mnt/nas")
+
+
 def test_stacks_move_stops_no_service(shop: Shop) -> None:
     shop.add("db", "data")
     shop.follow(shop.refused(manual=True))
