@@ -28,14 +28,15 @@ def require_removable(
     own_startup: bool = True,
     purge: bool = True,
     rebuilt: bool = False,
+    must_answer: bool = False,
     devices: Collection[str] = (),
 ) -> str:
     """Verify that a VM can be deleted, and return the command that restores its manual options on a rebuilt VM, or "".
 
     Raises VmNotFree if the VM is protected, or owns its data disk or undeclared disks. The disks of an
     ``adopted`` VM are not checked here, because its claim has checked them. A VM that is ``rebuilt`` must have
-    no snapshots or replication jobs and, without ``purge``, must not be under HA. If Proxmox VE is unreachable or the
-    VM is missing, this returns "", and the next operation reports it.
+    no snapshots or replication jobs and, without ``purge``, must not be under HA. Returns "" if the VM is missing
+    or, without ``must_answer``, if Proxmox VE is unreachable.
 
     The command includes the start order only with ``own_startup``, which means that the user manages it. It omits the
     declared ``devices``, such as ``usb/zigbee``.
@@ -44,7 +45,12 @@ def require_removable(
         client = Client(endpoints, insecure=insecure)
         guest = next((g for g in client.guests() if g.vm_id == vm_id), None)
         config = client.config(guest) if guest else {}
-    except ProxmoxError:
+    except ProxmoxError as error:
+        if must_answer:  # the deletion itself may get through, and take a restored data disk with it
+            raise VmNotFree(
+                f"VM {vm_id} was not deleted, because its disks could not be checked. Run `up` again when Proxmox VE "
+                f"responds: {error}"
+            ) from error
         return ""
     if guest is None:
         return ""

@@ -73,3 +73,13 @@ def test_declared_devices_are_not_reported_as_set_by_hand(config):
     config |= {"usb0": "mapping=zigbee,usb3=0", "usb1": "mapping=printer", "hostpci0": "pcie=0,mapping=gpu"}
     command = removal.require_removable(4100, [], insecure=False, adopted=False, devices=["usb/zigbee", "pci/gpu"])
     assert command == "qm set 4100 --usb1 mapping=printer"
+
+
+def test_a_vm_that_cannot_be_read_passes_a_preview_but_is_not_deleted(config):
+    def unreachable(_):
+        raise removal.ProxmoxError("timed out")
+
+    removal.Client([]).config = unreachable
+    assert look() == ""
+    with pytest.raises(VmNotFree, match="timed out"):
+        removal.require_removable(4100, [], insecure=False, adopted=False, must_answer=True)
