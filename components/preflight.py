@@ -17,6 +17,7 @@ from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads import bind_sources, early_checks, handover, workload_checks
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.proxmox import preflight as vms
+from proxmox_swarm.components.machines.proxmox import rebuild_reasons
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 
@@ -68,6 +69,11 @@ async def check(
         raise pulumi.RunError("\n".join(f"{problem}. Nothing was changed" for problem in dict.fromkeys(problems)))
     for problem in problems:
         pulumi.log.warn(problem)
+
+
+def rebuilt_for(settings: Settings, node: str, recorded: Recorded) -> list[str]:
+    """Return the changed settings that replace a node's recorded VM. The list is empty if the VM is kept."""
+    return rebuild_reasons.reasons(settings, settings.vms[node], recorded)
 
 
 def _swapped_managers(settings: Settings, recorded: Recorded) -> Iterator[str]:

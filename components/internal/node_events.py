@@ -16,7 +16,7 @@ from proxmox_swarm.components.internal.recorded import Outputs, Recorded
 from proxmox_swarm.components.internal.workloads.data_plan import recorded_services, recorded_spec
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.kinds import has_credentials
-from proxmox_swarm.components.machines.proxmox.rebuild_reasons import reasons
+from proxmox_swarm.components.preflight import rebuilt_for
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.providers.support import member_facts, node_data
 from proxmox_swarm.providers.support.node_data import REINSTALLED, VM_DELETED
@@ -133,7 +133,7 @@ def _events(settings: Settings, recorded: Recorded, excluded: Collection[str]) -
             event, is_missing = Event(), name not in vms or host.get("deleted")
             if host.get("disk") and node.data is None:
                 event = Event("its data disk is deleted, and the node is rebuilt", ALL_DISKS)
-            elif not is_missing and (changed := reasons(settings, settings.vms[name], recorded)):
+            elif not is_missing and (changed := rebuilt_for(settings, name, recorded)):
                 event = Event(f"the node is rebuilt (new {', '.join(changed)})", BOOT_DISK)
             if is_missing or event.deleted:
                 if host.get("disk") and holder_name(name) not in vms:

@@ -16,7 +16,7 @@ def reasons(settings: Settings, node: Node, recorded: Recorded) -> list[str]:
     first_boot, snippet = recorded.of("FirstBoot").get(name), recorded.snippets.get(name, {})
     if node.adopted or first_boot is None:
         return [] if node.adopted else ["generation"]
-    boot, file = next(iter(vm.get("disks") or ()), {}), rebuild.file_of(vm)
+    boot, file = (vm.get("disks") or [{}])[0], rebuild.file_of(vm)
     last = recorded.last_nodes.get(name, {})
     configured = (vm.get("initialization") or {}).get("ipConfigs") or ()
     actual = [str((entry.get("ipv4") or {}).get("address")) for entry in configured]

@@ -16,7 +16,8 @@ pytestmark = pytest.mark.scenario
 #: Only the worker has a data disk.
 MANAGER, WORKER = NODES = ["docker-app-1", "docker-infra-2"]
 IMAGE, RESTORE = "busybox:1.37.0", "shipped-stacks#restore-a-volume"
-MOUNTS = ["data:/named", "/srv:/bind", "/anonymous", "/var/run/docker.sock:/docker.sock"]
+MOUNTS = ["data:/named", "/srv/db:/bind", "/anonymous", "/var/run/docker.sock:/docker.sock"]
+CLUSTER = {"hooks": {"beforeJoin": "mkdir -p /srv/db"}}
 FOLDERS = {"named", "bind", "anonymous"}
 
 
@@ -29,7 +30,7 @@ def stacks(folder, *constraints):
 
 def declare(swarm, worker, manager=None, **sections):
     nodes = {MANAGER: manager or {}, WORKER: None if worker is None else {"data": 1, **worker}}
-    swarm.declare(nodes=nodes, stacks=stacks(swarm.project), **sections)
+    swarm.declare(nodes=nodes, cluster=CLUSTER, stacks=stacks(swarm.project), **sections)
 
 
 def in_db(swarm, script, node=WORKER):
@@ -77,8 +78,8 @@ def swarm(site, tmp_path_factory):
 def test_a_rebuild_is_refused_before_any_node_changes(swarm):
     declare(swarm, {"generation": 2}, {"generation": 2})
     entries = plan(swarm, refused=True)
-    assert entries.keys() == {"/srv", "/opt", "app_db:/anonymous"}
-    assert all(word in entries["/srv"] for word in ("app_db", "/bind", WORKER))
+    assert entries.keys() == {"/srv/db", "/opt", "app_db:/anonymous"}
+    assert all(word in entries["/srv/db"] for word in ("app_db", "/bind", WORKER))
     assert f"--allow-data-loss {WORKER}" in swarm.run("proxmox-swarm", "up", "-s", "lab", "-y", check=False).stdout
     before = identities(swarm)
     assert f"--allow-data-loss {WORKER}" in swarm.refused()
@@ -106,8 +107,8 @@ def test_a_power_cycle_names_the_anonymous_volume(swarm):
 
 def test_an_allowed_rebuild_deletes_what_the_plan_names(swarm):
     declare(swarm, {"generation": 2})
-    assert plan(swarm, "--allow-data-loss", WORKER).keys() == {"/srv", "/opt", "app_db:/anonymous"}
-    assert "/srv" in swarm.run("proxmox-swarm", "up", "-s", "lab", "--allow-data-loss", WORKER).stdout
+    assert plan(swarm, "--allow-data-loss", WORKER).keys() == {"/srv/db", "/opt", "app_db:/anonymous"}
+    assert "/srv/db" in swarm.run("proxmox-swarm", "up", "-s", "lab", "--allow-data-loss", WORKER).stdout
     assert marked(swarm) == {"named"}
 
 
@@ -116,7 +117,7 @@ def test_a_dead_vm_is_rebuilt_with_the_variable_from_the_error(swarm):
     until(lambda: swarm.nodes()[WORKER]["Status"]["State"] == "down", 120, "the worker is down")
     declare(swarm, {"generation": 3}, guards={"volumeLoss": False})
     error = swarm.refused()
-    assert "/srv" in error and "/opt" in error and "app_data" not in error
+    assert "/srv/db" in error and "/opt" in error and "app_data" not in error
     variable = re.search(r"`(PROXMOX_SWARM_\w+=.*?)`", error)[1]
     swarm.exec("sh", "-c", f"{variable} pulumi up --yes --skip-preview --stack lab", timeout=900)
     assert marked(swarm) == {"named"}
@@ -125,7 +126,7 @@ def test_a_dead_vm_is_rebuilt_with_the_variable_from_the_error(swarm):
 def test_a_deleted_vm_needs_no_permission(swarm):
     swarm.destroy_machine(VM_ID[WORKER])
     entries = plan(swarm)
-    assert RESTORE in entries["/srv"] and RESTORE in entries["/opt"] and "app_data" not in entries
+    assert RESTORE in entries["/srv/db"] and RESTORE in entries["/opt"] and "app_data" not in entries
     assert RESTORE in swarm.make("up").stdout
     assert marked(swarm) == {"named"}
 
@@ -137,7 +138,7 @@ def test_a_node_of_a_forgotten_host_starts_empty(swarm):
     swarm.faults.add("host-lost", host="pve02")
     declare(swarm, {"generation": 3, "host": "pve03"})
     entries = plan(swarm)
-    assert all(RESTORE in entries[name] for name in ("app_data", "/srv", "/opt"))
+    assert all(RESTORE in entries[name] for name in ("app_data", "/srv/db", "/opt"))
     swarm.make("up")
     assert marked(swarm) == set()
 
@@ -159,7 +160,7 @@ def test_a_home_is_removed_after_the_moves_from_the_error(swarm):
 def test_a_reinstalled_host_starts_empty(fleet):
     def declare_hosts():
         nodes = {"anton": fleet.entry("anton", role="manager"), "ida": fleet.entry("ida")}
-        fleet.declare(nodes=nodes, stacks=stacks(fleet.project, "node.role == worker"))
+        fleet.declare(nodes=nodes, cluster=CLUSTER, stacks=stacks(fleet.project, "node.role == worker"))
 
     fleet.add({"anton": "192.168.4.101", "ida": "192.168.4.102"})
     fleet.declare()
@@ -169,5 +170,5 @@ def test_a_reinstalled_host_starts_empty(fleet):
     fleet.add({"ida": "192.168.4.102"})
     declare_hosts()
     entries = data_entries(fleet.command("plan", "--format", "json"))
-    assert all(word in entries[name] for name in ("app_data", "/srv") for word in ("ida", "app_db", RESTORE))
+    assert all(word in entries[name] for name in ("app_data", "/srv/db") for word in ("ida", "app_db", RESTORE))
     assert RESTORE in fleet.command("up", "--yes").stdout
