@@ -65,7 +65,7 @@ class Outcome:
 def plan(swarm: Swarm, names: Sequence[str] = (), hosts: Sequence[Target] = ()) -> tuple[Plan, ...]:
     """Plan the rebalance of the named services, or of all services. The result is sorted by name.
 
-    ``hosts`` are the nodes to ask where the data is.
+    ``hosts`` are the nodes to ask where the data is. A named service is rebalanced even if it has node-local data.
     Raises NoManager, EngineError, and SwarmError for an unknown service name.
     """
     limit = swarm.deadline(MANAGER_TIMEOUT)
@@ -80,12 +80,14 @@ def plan(swarm: Swarm, names: Sequence[str] = (), hosts: Sequence[Target] = ()) 
             f"existing services: {', '.join(sorted(by_name)) or 'none'}",
             hint="Use the full name, as `docker service ls` on a manager shows it.",
         )
-    return tuple(_plans(snapshot, [by_name[name] for name in names or by_name], hosts, swarm.access))
+    if names:
+        return tuple(_plan(snapshot, by_name[name]) for name in sorted(names))
+    return tuple(_plans(snapshot, hosts, swarm.access))
 
 
 def uneven(snapshot: Snapshot, hosts: Sequence[Target], access: Access) -> tuple[Plan, ...]:
     """Return the plans for the services that need rebalancing, sorted by name."""
-    return tuple(plan for plan in _plans(snapshot, snapshot.services, hosts, access) if not plan.untouched)
+    return tuple(plan for plan in _plans(snapshot, hosts, access) if not plan.untouched)
 
 
 def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
@@ -152,11 +154,11 @@ def _running(snapshot: Snapshot, service: Json) -> list[Json]:
     return [task for task in snapshot.tasks_of(service) if health.is_task_running(task, down)]
 
 
-def _plans(snapshot: Snapshot, services: Sequence[Json], hosts: Sequence[Target], access: Access) -> list[Plan]:
+def _plans(snapshot: Snapshot, hosts: Sequence[Target], access: Access) -> list[Plan]:
     """Return the plans, sorted by name. A service is skipped unless the nodes confirm that it has no node-local data."""
-    plans = {service["ID"]: _plan(snapshot, service) for service in services}
+    plans = {service["ID"]: _plan(snapshot, service) for service in snapshot.services}
     names = {node["ID"]: nodes.name_of(node, hosts) or nodes.hostname_of(node) for node in snapshot.nodes}
-    moving = [one for one in services if not plans[one["ID"]].untouched and not is_anywhere(one["Spec"])]
+    moving = [one for one in snapshot.services if not plans[one["ID"]].untouched and not is_anywhere(one["Spec"])]
     ready = {names[node["ID"]] for node in snapshot.nodes if nodes.is_ready(node)}
     data = LocalData([one["Spec"] for one in moving], [host for host in hosts if host.node in ready], access)
     for service in moving:
@@ -169,6 +171,7 @@ def _plans(snapshot: Snapshot, services: Sequence[Json], hosts: Sequence[Target]
             reason = f"uneven, but {', '.join(silent)} could not be asked whether its tasks have data there"
         else:
             continue
+        reason += f"; to rebalance it anyway, add --service {spec['Name']}"
         plans[service["ID"]] = replace(plans[service["ID"]], untouched=reason)
     return sorted(plans.values(), key=lambda plan: plan.name)
 

@@ -81,13 +81,13 @@ def test_what_is_skipped_and_why(world: World, swarm: FakeSwarm) -> None:
     for name, mode in (("agent", "Global"), ("once", "ReplicatedJob"), ("sweep", "GlobalJob")):
         world.add_service(swarm, name, {})["Spec"]["Mode"] = {mode: {}}
     found = {name: plan.untouched for name, plan in planned(world, swarm).items()}
-    golden.check(found.pop("db"), "volume data")
+    golden.check(found.pop("db"), "volume data", "--service db")
     assert found.pop("files") == ""
     assert {name for name, why in found.items() if why} == {"agent", "busy", "even", "once", "pinned", "short", "sweep"}
     golden.check(found.pop("pinned"), "d")
     golden.check(found.pop("short"), "2 of 3")
     golden.check(found)
-    assert planned(world, swarm, "db")["db"].untouched
+    assert planned(world, swarm, "db")["db"].untouched == ""
     assert updates(world) == []
 
 
