@@ -291,6 +291,8 @@ def _restarts_dockerd(olds: State, news: State) -> bool:
     from proxmox_swarm.host import files
     from proxmox_swarm.host.state import RELOADABLE
 
+    if is_unknown(news["wanted"]) or not isinstance(plain(news["wanted"]), dict):
+        return True
     actual, wanted = plain(olds["wanted"]), plain(news["wanted"]).get("daemon") or {}
     daemon = actual["daemon"] if isinstance(actual.get("daemon"), dict) else {}
     changed = {key for key in {*daemon, *wanted} if daemon.get(key) != wanted.get(key)}

@@ -54,7 +54,7 @@ def login_of(props: Props) -> Target | None:
 def data_disk_of(host: Props) -> str:
     """Return the mount point of the disk that has a recorded host's volumes, or "" if they are on its boot disk."""
     disk = plain(host.get("disk")) or {}
-    return str(disk["mount"]) if disk.get("volumes") else ""
+    return str(disk["mount"]) if isinstance(disk, dict) and disk.get("volumes") else ""
 
 
 def guard_input(settings: Settings, *, examined: bool) -> dict[str, Any] | None:

@@ -64,6 +64,7 @@ class VmControl:
             own_startup=self._node in declared_now.run.without_start_order,
             purge=self._node not in declared_now.run.without_purge,
             rebuilt=self._node in declared_now.run.devices,  # It has every VM node that is still declared.
+            must_answer=not quiet,
             devices=declared_now.run.devices.get(self._node, ()),
         )
         if command and not quiet:

@@ -41,6 +41,7 @@ VMS = [
     "lab/nodes/test_import_running_swarm",
     "lab/nodes/test_disks_in_files",
     "lab/recovery/test_deleted_machine",
+    "lab/recovery/test_restored_vm",
 ]
 RUNS = ["lab/up/*", "lab/nodes/test_proxmox_host_offline"]
 RUNNER = [*RUNS, "contract/test_shared_state", "contract/test_inline_refresh", UPGRADE]
@@ -124,7 +125,7 @@ AREAS = {
     "project/new_project/": ["contract/test_wheel", "contract/test_tool_install", *CI, *SETUP, TUTORIAL],
     **{path: [TUTORIAL] for path in ("project/catalog/", "operations/stacks/add", "cli/stacks_add")},
     "notices/": ["contract/test_alertmanager"],
-    "plan/": [TRANSITIONS, "lab/up/test_plan_*", TUTORIAL],
+    "plan/": [TRANSITIONS, "lab/up/test_plan_*", "lab/hosts/test_plan_on_hosts", TUTORIAL],
     **dict.fromkeys(["runner/", "runner/operations/", "runner/scope/"], RUNNER),
     "selftest/": ["lab/up/test_selftest*"],
     "components/": [*RUNS, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE],

@@ -53,6 +53,7 @@ class StackChange:
             down = only is not None and name not in only
             stacks[name] = StackVolumes(prefix, declared.remove_volumes, owned, services, down)
         after = replace(_declaration(stacks, planned.nodes_as_read), shared=[mount.path for mount in settings.mounts])
+        after = replace(after, deleted=recorded.vms.keys() - settings.nodes.keys())
         return StackChange(replace(before, shared=after.shared), after, _outputs_by_name(recorded, "Volumes"), planned)
 
     async def check(self, settings: Settings, recorded: Recorded, run: RunOptions) -> Proposals:

@@ -39,6 +39,8 @@ def _changed_stack(context: typer.Context, value: str) -> str:
     if any(given.get(name) for name in ("in_lab", "kernel", "machines", "pve")):
         return hints.LAB
     asks = "yes" in options and not any(given.get(name) for name in _SKIP_CONFIRMATION)
+    if "node" in options and "cancelled" in options:  # `repair` asks only before it repairs a node.
+        asks = asks and bool(given.get("node"))
     return stack_choice.choose(changes=True, asks=asks, starts_lab="in_lab" in options and not sys.stdin.isatty())
 
 

@@ -45,6 +45,8 @@ class Declaration:
     inactive: Collection[str] = ()
     #: The mount points of the declared network file systems.
     shared: Collection[str] = ()
+    #: The nodes whose machines the change deletes. Nothing is left behind on them.
+    deleted: Collection[str] = ()
 
     @cached_property
     def services(self) -> dict[str, Json]:
@@ -113,7 +115,7 @@ class _Change:
         for key in sorted({*of_removed, *self.before.users} - self.after.users.keys()):
             stacks = [name for name, stack in self.removed.items() if key in stack.owned]
             deleting = [name for name in stacks if self.removed[name].remove]
-            copies = self._copies(key)
+            copies = self._copies(key).difference(self.after.deleted)
             if deleting and not any(volume_names.may_expand_to(kept, key) for kept in self.after.kept):
                 yield _effect(
                     key, Impact.DATA, f"deleted{_on(copies)}: stack {deleting[0]} is removed and has removeVolumes"
@@ -144,7 +146,7 @@ class _Change:
             return
         copies = self._copies(key)
         current = copies & {*self.survey.nodes_using(key)} or copies & old_places or copies
-        if (left := current - places) and (key in before.users or not copies & places):
+        if (left := current.difference(places, self.after.deleted)) and (key in before.users or not copies & places):
             older = (copies & places) - current
             suffix = f", and will use another copy{_on(older)}" if older else ""
             impact = at_risk if older and not is_cache and not current & places else Impact.CHANGE

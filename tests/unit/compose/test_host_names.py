@@ -57,7 +57,7 @@ def test_the_plan_finds_the_services_that_are_pinned_to_a_host():
     assert in_state({"resources": resources}) == {"ida": ["camera"]}
 
 
-def volume_notices(before, after):
+def volume_notices(before, after, deleted=()):
     """What happens to the volume of a service that needs a label, which ``before`` and ``after`` give to one host."""
     spec = {
         "Name": "shop_db",
@@ -74,12 +74,16 @@ def volume_notices(before, after):
             {"shop_db": [node.name for node in likely_nodes(spec, nodes)]},
         )
 
-    found = effects(declared(before), declared(after), Survey())
+    found = effects(declared(before), replace(declared(after), deleted=deleted), Survey())
     return [(e.text.split()[0], re.findall(r"anton|berta|ida", e.text), e.impact.name) for e in found]
 
 
 def test_a_new_volume_starts_only_on_the_host_that_has_the_label():
     assert volume_notices(None, "ida") == [("starts", ["ida"], "NEW")]
+
+
+def test_nothing_is_left_behind_on_a_deleted_machine():
+    assert [outcome for outcome, *_ in volume_notices("ida", "berta", deleted=["ida"])] == ["starts"]
 
 
 def test_a_label_that_moves_to_another_host_leaves_the_data_behind():

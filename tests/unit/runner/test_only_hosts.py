@@ -78,8 +78,8 @@ def test_progress_plan_and_destroy_describe_hosts(pulumi):
         metadata = {"op": "create", "type": HOST_STATE, "urn": f"urn::{HOST_STATE}::{name}"}
         progress.feed(json.dumps({"resOutputsEvent": {"metadata": metadata}}))
     assert "2 of 2" in said[0]
-    new = of_node("ida", [Step("create", MEMBER, "ida", {}, INPUTS)], [], [])
-    removed = of_node("ida", [Step("delete", MEMBER, "ida", INPUTS, {})], [], ["shop_db"])
+    new = of_node("ida", [Step("create", MEMBER, "ida", {}, INPUTS)], [])
+    removed = of_node("ida", [Step("delete", MEMBER, "ida", INPUTS, {})], [], lambda: ["shop_db"])
     assert (new.impact, removed.impact) == (Impact.NEW, Impact.DOWN)
     assert "ida.test" in new.words and "shop_db" in removed.words
     rows = deletion.summary({"resources": [{"type": MEMBER, "urn": "urn::ida", "inputs": INPUTS}]}, [])

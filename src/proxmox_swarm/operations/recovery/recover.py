@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.recovery.backup import default_file, format_counts
@@ -21,11 +22,13 @@ from proxmox_swarm.runner.run import Say
 from proxmox_swarm.settings.role_labels import CAN_BECOME_MANAGER, may_manage
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.objects import mounts
 from proxmox_swarm.swarm.recovery import backup, force_new_cluster
 from proxmox_swarm.swarm.recovery import restore as restoring
 from proxmox_swarm.swarm.recovery.backup_file import Contents, write_backup
 from proxmox_swarm.swarm.recovery.state_files import Packed
 from proxmox_swarm.swarm.recovery.survey import OFF, ManagerObservation, Survey, survey
+from proxmox_swarm.swarm.services import homing
 
 #: A function that shows a prompt and returns the user's input.
 Ask = Callable[[str], str]
@@ -263,7 +266,27 @@ def _finish(
         say(f"          this differs from the backup, which had {', '.join(different)}")
     missing = f"; still offline: {', '.join(outcome.missing)}" if outcome.missing else ""
     say(f"nodes     {len(outcome.ready)} ready{missing}")
+    if before:
+        _warn_of_later_moves(nodes, survivor.target, say)
     say(f"next: {_up_command(nodes)}    (managers that come back online rejoin automatically within a minute)")
+
+
+def _warn_of_later_moves(nodes: StackNodes, manager: Target, say: Say) -> None:
+    """Name the data that may have moved since the backup, whose services now use the outdated copy."""
+    swarm = nodes.swarm.through([manager])
+    try:
+        found = homing.other_copies(swarm, [*nodes.targets.values()])
+    except OperationError as error:
+        say(f"warning: could not check whether data has moved since the backup: {error.cause}")
+        return
+    for home, copies in found.items():
+        move = hints.command(
+            nodes.settings.stack, "volumes", "move", shlex.quote(home.key), "--to", "NODE", "--existing"
+        )
+        say(
+            f"warning: services use the {mounts.describe(home.key)} on {home.node}, and there is also a copy on "
+            f"{', '.join(copies)}. If you moved it after the backup, select the newer copy with `{move}`"
+        )
 
 
 def _up_command(nodes: StackNodes, first: str = "") -> str:

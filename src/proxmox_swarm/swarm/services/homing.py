@@ -18,6 +18,7 @@ from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.home_choice import Choice, is_job, needing_home
 from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.placement import may_run
+from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 
 def settle(
@@ -81,12 +82,14 @@ def in_force(engine: EngineApi, spec: Json, limit: Deadline) -> list[Home]:
     ]
 
 
-def other_copies(swarm: Swarm, hosts: Sequence[Target], limit: Deadline) -> dict[Home, list[str]]:
+def other_copies(swarm: Swarm, hosts: Sequence[Target]) -> dict[Home, list[str]]:
     """Return the nodes that have a copy of a home's data, and are not its home. Raises SwarmError.
 
     After the swarm was restored from a backup, such a copy may come from a later move, and then is the current one.
     """
+    limit = swarm.deadline(MANAGER_TIMEOUT)
     survey = Survey.read(swarm.manager(limit).engine, hosts, swarm.access, limit)
+    survey.hosts = hosts  # A restored swarm lists nodes as down until they have reconnected.
     wanted = {home: Mount("bind" if mounts.kind_of(home.key) == "path" else "named", home.key) for home in survey.homes}
     survey.expected = [*wanted.values()]
     in_use = {(home.key, home.node) for home in survey.homes}

@@ -114,6 +114,7 @@ def lost_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Lost:
     )
     here = {"access": lost.world, "files": lost.disks}
     monkeypatch.setattr(module, "survey", in_world(functools.partial(module.survey, files=lost.disks), lost.world))
+    monkeypatch.setattr(module.homing, "other_copies", in_world(module.homing.other_copies, lost.world))
     monkeypatch.setattr(restoring, "put", functools.partial(restoring.put, **here))
     for name in ("force", "finish"):
         monkeypatch.setattr(steps, name, functools.partial(getattr(steps, name), **here))

@@ -18,8 +18,10 @@ from proxmox_swarm.operations.recovery import recover as module
 from proxmox_swarm.operations.recovery.recover import Choices
 from proxmox_swarm.swarm.engine import lock
 from proxmox_swarm.swarm.engine.errors import NoManager, RecoveryRefused, SwarmError
+from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.recovery import backup_file
 from proxmox_swarm.swarm.recovery.backup_file import read_backup
+from proxmox_swarm.swarm.services import homing
 from tests import golden
 from tests.unit.operations.recovery.lost_stack import FIRST, MANAGERS, ROOT, SECOND, THIRD, VM_ID, Lost, lost_stack
 
@@ -30,6 +32,13 @@ def lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Lost:
 
 
 # A person is asked
+
+
+def test_a_restore_names_data_that_may_have_moved_since_the_backup(lost: Lost, monkeypatch) -> None:
+    monkeypatch.setattr(homing, "other_copies", lambda *_: {Home("shop_data", "old-home"): ["new-home"]})
+    lost.all_but_a_backup()
+    lost.restore(yes=True)
+    assert golden.mentions(lost.text, "old-home", "new-home", "volumes move shop_data", "--existing")
 
 
 def test_a_person_says_yes(lost: Lost) -> None:

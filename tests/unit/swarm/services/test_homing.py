@@ -179,7 +179,7 @@ def test_a_restored_swarm_finds_the_copy_that_a_later_move_made(cluster):
     cluster.deploy(fields("db", "data", "logs", on="c"))
     cluster.fill("c", "data", "logs")
     cluster.fill("b", "data")
-    found = homing.other_copies(cluster.swarm, cluster.hosts, cluster.swarm.deadline(60))
+    found = homing.other_copies(cluster.swarm, cluster.hosts)
     assert {home.key: copies for home, copies in found.items()} == {"data": ["b"]}
 
 
