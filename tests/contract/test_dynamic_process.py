@@ -431,7 +431,7 @@ def test_an_update_or_delete_that_fails_says_so_too(plugin: Plugin) -> None:
     unreachable = {**MEMBER_MADE, "verdict": "unreachable"}
     calls = [
         lambda: plugin.update(MemberProvider(), "app-2", unreachable, MEMBER),
-        lambda: plugin.delete(MemberProvider(), "app-2", MEMBER_MADE),
+        lambda: plugin.delete(MemberProvider(), "app-2", {**MEMBER_MADE, "proxmox": None}),
         lambda: plugin.update(HostStateProvider(), "app-2", HOST, HOST),
         lambda: plugin.update(ClusterProvider(), "c1", CLUSTER_MADE, CLUSTER),
     ]
@@ -442,6 +442,12 @@ def test_an_update_or_delete_that_fails_says_so_too(plugin: Plugin) -> None:
         assert "Traceback" not in text
         assert re.search(r"app-\d \(127\.0\.0\.7\d\)", text), text
     assert_no_secrets("\n".join(texts) + "".join(plugin.said))
+
+
+def test_a_node_is_not_removed_while_its_disks_cannot_be_checked(plugin: Plugin) -> None:
+    text = failure(lambda: plugin.delete(MemberProvider(), "app-2", MEMBER_MADE))
+    assert "VM 4101" in text and "\n" not in text.strip()
+    assert_no_secrets(text)
 
 
 def assert_no_secrets(text: str) -> None:

@@ -137,7 +137,9 @@ class ActualDisk:
                     f"{used} belongs to VM {self.vm_id} instead of holder VM {self.holder_id}, as after a restore from a "
                     "backup, so it would be deleted with the node's VM"
                 )
-                fix = f"run {repair}, which gives this disk to the holder VM" + (f" and also keeps {held}" if held else "")
+                fix = f"run {repair}, which gives this disk to the holder VM" + (
+                    f" and also keeps {held}" if held else ""
+                )
             case Condition.NOT_HELD:
                 problem = f"the node uses {used}, but holder VM {self.holder_id} does not have it attached as declared"
                 fix = f"run {repair}, which attaches it there and deletes nothing"
