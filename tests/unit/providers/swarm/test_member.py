@@ -410,15 +410,16 @@ def test_disks_that_somebody_added_are_not_lost_with_the_machine(
     assert [name for name, _, _ in domain.calls] == ["remove"]
 
 
-def test_a_node_leaves_where_proxmox_cannot_be_asked(domain: Domain, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_node_stays_if_its_disks_cannot_be_checked(domain: Domain, monkeypatch: pytest.MonkeyPatch) -> None:
     outputs = created(domain)
 
     def silent(*_: Any, **__: Any) -> Api:
         raise ProxmoxError("no Proxmox VE endpoint answered")
 
     use(monkeypatch, silent)
-    PROVIDER.delete("app-2", outputs)
-    assert [name for name, _, _ in domain.calls] == ["remove"]
+    with pytest.raises(VmNotFree, match="4101"):
+        PROVIDER.delete("app-2", outputs)
+    assert domain.calls == []
 
 
 def test_progress_names_the_node_and_holds_no_key(domain: Domain, capsys: pytest.CaptureFixture[str]) -> None:

@@ -112,7 +112,7 @@ def require_runnable(cluster: Cluster, request: Request, group: Sequence[Home], 
     others = [task for task in cluster.before.tasks if task.get("NodeID") == node["ID"] and is_on_node(task)]
     for service in held:
         name, spec = users.name_of(service), copy.deepcopy(service["Spec"])
-        _require_allowed(request, spec, node)
+        _require_allowed(cluster, request, spec, node)
         spec["TaskTemplate"]["Placement"] = {**placement.placement_of(spec), "Constraints": [f"node.id=={node['ID']}"]}
         if reason := placement.wrong_architecture(spec, [node]):
             raise request.error(f"{name} cannot run on {request.to}: {reason}", "Choose another node.")
@@ -137,12 +137,20 @@ def require_runnable(cluster: Cluster, request: Request, group: Sequence[Home], 
                 )
 
 
-def _require_allowed(request: Request, spec: Json, node: Json) -> None:
+def _declaration_of(cluster: Cluster, request: Request, spec: Json) -> Json:
+    """Return a live service's declaration, also under a new name, or its own spec if this project has none."""
+    live, keys = {*map(users.name_of, cluster.before.services)}, {mount.key for mount in mounts.data_of(spec)}
+    new = (declared for name, declared in request.declared.items() if name not in live)
+    renamed = (declared for declared in new if any(mount.key in keys for mount in mounts.data_of(declared)))
+    return request.declared.get(spec["Name"]) or next(renamed, spec)
+
+
+def _require_allowed(cluster: Cluster, request: Request, spec: Json, node: Json) -> None:
     """Raise SwarmError if a constraint excludes the target, and would still do so after the next `up`."""
-    declared = request.declared.get(spec["Name"], spec)
+    declared = _declaration_of(cluster, request, spec)
     labels = {**nodes.labels_of(node), nodes.NAME_LABEL: request.to, **request.declared_labels}
     if excluding(spec, node) and (unmet := excluding(declared, {**node, "Spec": {**node["Spec"], "Labels": labels}})):
-        is_ours = spec["Name"] in request.declared
+        is_ours = declared is not spec
         up = f"`{hints.up(request.stack)}`" if is_ours else "`up` in the project that declares the service"
         raise request.error(
             f"the constraint `{unmet[0]}` of {spec['Name']} excludes {request.to}",

@@ -179,6 +179,13 @@ def test_the_declaration_can_allow_a_target_that_the_live_service_excludes(
     assert constraints == ["node.role==worker", Home("data", "b").constraint]
 
 
+def test_a_service_that_is_renamed_and_pinned_to_the_target_in_one_edit_can_move(shop: Shop) -> None:
+    spec = shop.add("db", "data", Placement={"Constraints": ["node.hostname==a"]})["Spec"]
+    template = {**spec["TaskTemplate"], "Placement": {"Constraints": ["node.hostname==b"]}}
+    shop.move(declared={"sql": {**spec, "Name": "sql", "TaskTemplate": template}})
+    assert shop.running() == {"db": "b"}
+
+
 @pytest.mark.parametrize("key", ["data", "/srv/my db"])
 def test_a_move_onto_any_earlier_copy_keeps_and_names_that_copy(shop: Shop, key: str) -> None:
     shop.add("db", key)
