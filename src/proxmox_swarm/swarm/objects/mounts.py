@@ -71,6 +71,11 @@ class Mount:
     #: Whether the volume's driver serves the whole swarm.
     swarm_scope: bool = False
 
+    def __post_init__(self) -> None:
+        # Without a type or a device, the local driver mounts nothing and uses an ordinary folder.
+        if self.driver == "local" and not any(value for key, value in self.options if key in ("type", "device")):
+            object.__setattr__(self, "options", ())
+
     @property
     def path(self) -> str:
         """The path on the node of a bind mount, or of a volume that binds a folder. Otherwise ""."""

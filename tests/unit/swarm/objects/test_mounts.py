@@ -43,6 +43,14 @@ def test_the_node_knows_the_options_of_an_external_volume(world):
     assert locations.locate(world.target("a"), [volume()], access=world)[volume()].place is Place.SHARED
 
 
+@pytest.mark.parametrize("options", [{"type": "", "device": "", "o": ""}, {"size": "1G"}])
+def test_options_that_mount_nothing_leave_a_volume_in_dockers_folder(world, options):
+    """The shipped backup stack has empty options unless its repository is on NFS."""
+    world["a"].file_systems = {"/var/lib/docker/volumes": "data"}
+    world["a"].volumes["data"] = {"Driver": "local", "Options": options}
+    assert locations.locate(world.target("a"), [volume()], access=world)[volume()].place is Place.DATA_DISK
+
+
 def test_a_volume_that_the_service_does_not_declare_comes_from_the_image():
     spec = {"TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": "volume", "Target": "/a/"}]}}}
     container = {"Mounts": [{"Type": "volume", "Name": name * 64, "Destination": f"/{name}"} for name in "ab"]}
