@@ -47,6 +47,19 @@ def test_a_change_of_a_service_must_be_planned_and_a_planned_one_must_happen(aft
     assert list(checks.as_planned(planned, snapshot(), snapshot()))
 
 
+def test_a_new_home_does_not_hide_the_planned_change():
+    entries = [("service", ["a_db"], "down", "recreated"), ("service", ["a_db"], "change", "stays on a node")]
+    for planned in (plan(*entries), plan(*reversed(entries))):
+        assert not list(checks.as_planned(planned, snapshot(), snapshot("id2", "t2")))
+
+
+def test_a_move_must_copy_the_marker_and_keep_the_source():
+    for source, target, violations in (("m", "m", 0), ("m", "new", 1), (None, "m", 1)):
+        now = snapshot(marker=source)
+        now.volumes[NODES[1], "a_data"] = {"marker": target}
+        assert len(list(checks.copied({"a_data": NODES[1]}, snapshot(), now))) == violations
+
+
 def test_data_goes_only_with_its_stack_and_as_planned():
     def violations(before, after, planned, now):
         return list(checks.volumes(generate.Step(1, before, after, [], [], plain=False), planned, snapshot(), now))

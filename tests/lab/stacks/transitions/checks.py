@@ -104,7 +104,10 @@ def as_planned(plan, before, now):
     other = [change for change in plan["changes"] if change["kind"] not in ("service", "network", "secret", "volume")]
     yield from (f"the plan has a change that nothing caused: {change}" for change in other)
     for kind, done in (("service", _services), ("network", _networks), ("secret", _secrets)):
-        said = {name: _promise(change) for name, change in _planned(plan, kind)}
+        said = {}
+        for name, change in _planned(plan, kind):
+            if said.get(name, "changed") == "changed":  # a new home is an additional entry for its service
+                said[name] = _promise(change)
         happened = done(before, now)
         for name in sorted({*said, *happened}):
             if (said.get(name), happened.get(name)) == ("restarted", "changed") and not before.running(name):
