@@ -42,6 +42,8 @@ CORRECTED = (
     rf'Service storage_dump (inputs\.)?configs\.\S+\.config_name: "{SCRIPT}-{OLD_VERSION}" → "{SCRIPT}-{NEW_VERSION}"',
     r'Service storage_dump (inputs\.)?env: null → \{"RUN_AT_START": "false"\}',
     r"service\.storage_dump\.TaskTemplate\.ContainerSpec\.(Env|Configs\[\d\]\.Config(ID|Name)): .*",
+    # A changed config moves to the end of the service's list, so the two scripts change places.
+    r'service\.storage_dump\.\S+\.Configs\[\d\]\.File\.Name: "\S+/(daily|dump)\.sh" → "\S+/(daily|dump)\.sh"',
     # The replaced resource and the restarted service, in the lab.
     rf"\S+:Config {SCRIPT}",
     r"service storage_dump|(task |container /)storage_dump\.1[@.]\S+",
