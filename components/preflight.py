@@ -12,7 +12,9 @@ from collections.abc import Iterator
 import pulumi
 import pulumi.runtime
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.internal import host_admission, host_logins
+from proxmox_swarm.components.internal.findings import enforce
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads import bind_sources, early_checks, handover, workload_checks
 from proxmox_swarm.components.internal.workloads.planned import Planned
@@ -65,10 +67,7 @@ async def check(
             problems += await asyncio.to_thread(
                 early_checks.objections, settings, planned, recorded, taken_over, run.stacks
             )
-    if problems and run.rules_refuse:
-        raise pulumi.RunError("\n".join(f"{problem}. Nothing was changed" for problem in dict.fromkeys(problems)))
-    for problem in problems:
-        pulumi.log.warn(problem)
+    enforce((Finding.refusal(p) if isinstance(p, str) else p for p in problems), refuse=run.rules_refuse)
 
 
 def rebuilt_for(settings: Settings, node: str, recorded: Recorded) -> list[str]:
