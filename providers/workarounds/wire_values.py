@@ -12,7 +12,7 @@ from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
 #: The property in which Pulumi stores the pickled provider.
-_PICKLED = "__provider"
+PROVIDER_KEY = "__provider"
 
 
 class Properties(dict[str, Any]):
@@ -55,7 +55,7 @@ def plain(value: Any) -> Any:
     if isinstance(value, float) and value.is_integer():
         return int(value)
     if isinstance(value, Mapping):
-        return {k: plain(v) for k, v in value.items() if v is not None and k != _PICKLED}
+        return {k: plain(v) for k, v in value.items() if v is not None and k != PROVIDER_KEY}
     if isinstance(value, list | tuple):
         return [plain(v) for v in value]
     return value

@@ -1,0 +1,46 @@
+"""Pulumi's SDK gives a program no access to its own state. This module calls two undocumented functions of the engine.
+
+A ``StackReference`` has only the stack's outputs. It is also a resource, so a refresh would report every changed output as
+its drift. Both functions always return ``outputs``, even for a new stack (pkg/resource/deploy/builtins.go, 3.259), so a
+response without that key raises ``pulumi.RunError``. Reading it as an empty state would disable the checks that guard data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import pulumi
+import pulumi.runtime
+
+_RESOURCES = "pulumi:pulumi:readStackResourceOutputs"
+_OUTPUTS = "pulumi:pulumi:readStackOutputs"
+
+
+async def resources() -> Mapping[str, Any]:
+    """Return the ``type`` and ``outputs`` of each resource by URN. Pulumi omits inputs, options and pending deletions."""
+    return _result(await pulumi.runtime.invoke_async(_RESOURCES, {"stackName": _stack_name()}))
+
+
+def resources_sync() -> Mapping[str, Any]:
+    """Return the same as :func:`resources`, for code that cannot await."""
+    return _result(pulumi.runtime.invoke(_RESOURCES, {"stackName": _stack_name()}).value)
+
+
+async def outputs() -> Mapping[str, Any]:
+    """Return the outputs of the current Pulumi stack, as the last ``up`` recorded them."""
+    return _result(await pulumi.runtime.invoke_async(_OUTPUTS, {"name": _stack_name()}))
+
+
+def _stack_name() -> str:
+    return f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
+
+
+def _result(response: Mapping[str, Any] | None) -> Mapping[str, Any]:
+    found = (response or {}).get("outputs")
+    if not isinstance(found, Mapping):
+        raise pulumi.RunError(
+            f"reading the state of stack {pulumi.get_stack()}: Pulumi's response has no outputs. "
+            "Use the version of Pulumi that `proxmox-swarm --version` shows."
+        )
+    return found
