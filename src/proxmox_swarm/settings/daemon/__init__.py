@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import copy
 import difflib
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from ipaddress import IPv4Network, ip_interface, ip_network
 from typing import cast
 
-from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.daemon import conflicts
 from proxmox_swarm.settings.daemon.keys import FORBIDDEN_KEYS, TYPES
 from proxmox_swarm.settings.errors import Path, Problem, show
-from proxmox_swarm.settings.translate import aliases
 
 PATH: Path = ("docker", "daemon")
 
@@ -55,14 +53,14 @@ def address_pools(declared: Mapping[str, object]) -> list[tuple[Path, IPv4Networ
     return [*found, ((*PATH, "bip"), bridge)] if isinstance(bridge, IPv4Network) else found
 
 
-def check(declared: Mapping[str, object]) -> Iterator[Problem]:
-    """Yield the problems in the declared keys of daemon.json."""
+def check(declared: Mapping[str, object], docker_keys: Collection[str] = ()) -> Iterator[Problem]:
+    """Yield the problems in the declared keys of daemon.json. ``docker_keys`` are the keys that belong one level up."""
     for name, value in declared.items():
         path: Path = (*PATH, name)
         if name in FORBIDDEN_KEYS:
             yield Problem(path, None, FORBIDDEN_KEYS[name], "settings without this key")
         elif name not in TYPES:
-            yield from _check_unknown_key(name, path)
+            yield from _check_unknown_key(name, path, docker_keys)
         elif not _has_type(value, TYPES[name]):
             yield Problem(
                 path,
@@ -78,8 +76,8 @@ def check(declared: Mapping[str, object]) -> Iterator[Problem]:
     yield from _check_pools(declared)
 
 
-def _check_unknown_key(name: str, path: Path) -> Iterator[Problem]:
-    if name in aliases(schema.Docker):
+def _check_unknown_key(name: str, path: Path, docker_keys: Collection[str]) -> Iterator[Problem]:
+    if name in docker_keys:
         why = "this key belongs under `docker` and is indented too far, so dockerd would not start"
         yield Problem(path, None, why, "the keys of daemon.json", f"Did you mean docker.{name}?")
         return

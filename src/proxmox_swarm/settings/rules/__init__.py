@@ -9,6 +9,7 @@ from proxmox_swarm.settings.derive import IMAGE_FORMATS, image_extension
 from proxmox_swarm.settings.errors import Path, Problem, show
 from proxmox_swarm.settings.parse import Draft
 from proxmox_swarm.settings.rules import existing_hosts, glusterfs, labels, ldap, mount, networks, nodes, workloads
+from proxmox_swarm.settings.translate import aliases
 
 
 def check(draft: Draft) -> Iterator[Problem]:
@@ -20,7 +21,7 @@ def check(draft: Draft) -> Iterator[Problem]:
     if draft.proxmox is not None:
         yield from _image(draft.proxmox.image)
     if draft.docker is not None:
-        yield from daemon.check(draft.docker.daemon)
+        yield from daemon.check(draft.docker.daemon, aliases(schema.Docker))
     yield from _cluster(draft)
     yield from workloads.check(draft)
     yield from ldap.check(draft)
