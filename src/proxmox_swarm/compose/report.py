@@ -6,6 +6,7 @@ import json
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.compose.document import Place, Refused, Scalar
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 
@@ -110,4 +111,4 @@ def redact_values(hidden: Collection[str], text: str) -> str:
 
 def _one_line(text: str) -> str:
     """Escape line breaks and control characters, so that a quoted value cannot look like a separate message."""
-    return text if text.isprintable() else "".join(c if c.isprintable() else repr(c)[1:-1] for c in text)
+    return printable(text, keep="", replacement=lambda char: repr(char)[1:-1])

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.common.hints import LAB_VARIABLE
 from proxmox_swarm.common.lab_directory import lab_directory
 
@@ -155,16 +155,12 @@ class Paths:
 
 
 def write(path: Path, text: str | bytes, mode: int = 0o600) -> None:
-    """Write a file atomically. The file has the permissions ``mode`` from its creation.
+    """Write a file of the lab atomically.
 
     An identical file is not replaced, because a command in the lab may have it bind-mounted.
     """
     content = text.encode() if isinstance(text, str) else text
     if path.is_file() and path.stat().st_mode & 0o777 == mode and path.read_bytes() == content:
         return
-    temporary = path.with_name(f".{path.name}.new")
-    temporary.unlink(missing_ok=True)
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-    with os.fdopen(descriptor, "wb") as stream:
-        stream.write(content)
-    temporary.replace(path)
+    # A link on a machine's disk would resolve to a file of this computer.
+    atomic.write(path, content, mode=mode, follow_links=False, durable=False)

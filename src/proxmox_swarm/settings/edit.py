@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import codecs
 import json
-import os
 import re
-import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,6 +12,7 @@ from typing import Any
 
 import yaml
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.settings.stackfile import StackFile
 from proxmox_swarm.settings.yaml_file import Loader, Unreadable, parse_document
@@ -45,19 +44,7 @@ def read(file: Path) -> str:
 
 def write(file: Path, text: str) -> None:
     """Replace a file's text atomically, preserving its encoding, mode, owner and symbolic links. Raises OSError."""
-    file = file.resolve()
-    old = file.stat()
-    data = text.encode(_ENCODINGS.get(file.read_bytes()[:2], "utf-8"))
-    descriptor, name = tempfile.mkstemp(dir=file.parent, prefix=f".{file.name}.")
-    try:
-        with os.fdopen(descriptor, "wb") as stream:
-            stream.write(data)
-            os.fchmod(descriptor, old.st_mode & 0o777)
-            if os.geteuid() == 0:
-                os.fchown(descriptor, old.st_uid, old.st_gid)
-        Path(name).replace(file)
-    finally:
-        Path(name).unlink(missing_ok=True)
+    atomic.write(file, text.encode(_ENCODINGS.get(file.read_bytes()[:2], "utf-8")))
 
 
 def require_own_sections(file: StackFile, paths: Iterable[Keys]) -> None:

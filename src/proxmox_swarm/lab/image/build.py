@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.lab.image import recipe
 from proxmox_swarm.toolchain import docker_engine
 
@@ -52,8 +53,7 @@ def bootstrap(root: Path, packages: Sequence[str], hooks: Sequence[str], step: C
     options = ["--mode=root", "--variant=minbase", "--include=" + ",".join(packages)]
     if proxy := _apt_proxy():
         settings = root.with_name("apt.conf")  # a file: a proxy's address may hold a password
-        settings.touch(mode=0o600)
-        settings.write_text("".join(f"{line};\n" for line in proxy))
+        atomic.write(settings, "".join(f"{line};\n" for line in proxy))
         options.append(f"--aptopt={settings}")
     _run([*ISOLATED, "mmdebstrap", *options, *hooks, recipe.SUITE, str(root), *recipe.SOURCES], step)
 

@@ -4,6 +4,8 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
+from proxmox_swarm.common import atomic
+
 DIRECTORY = Path("var/lib/cloud/seed/nocloud")
 
 
@@ -16,6 +18,4 @@ def write(root: Path, files: Mapping[str, str]) -> None:
     directory.mkdir(parents=True)
     directory.chmod(0o700)
     for name, text in files.items():
-        file = directory / name
-        file.touch(mode=0o600)
-        file.write_text(text)
+        atomic.write(directory / name, text, durable=False)

@@ -8,8 +8,9 @@ import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.lab.registry import programs
 from proxmox_swarm.lab.registry.declaration import Declaration, Image
 from proxmox_swarm.lab.registry.layer import Layer
@@ -54,18 +55,12 @@ class Blobs:
     def write(self, content: bytes) -> str:
         """Store ``content`` as a blob and return its digest."""
         digest = hashlib.sha256(content).hexdigest()
-        self._write_atomically(digest, lambda out: out.write(content))
+        atomic.write(self.path(digest), content, mode=0o644, durable=False)
         return digest
 
     def move_in(self, digest: str, file: Path) -> None:
         """Move ``file`` into the folder as the blob with this digest."""
         file.replace(self.path(digest))
-
-    def _write_atomically(self, digest: str, fill: Callable[[IO[bytes]], object]) -> None:
-        new = self._folder / f".{digest}"
-        with new.open("wb") as out:
-            fill(out)
-        new.replace(self.path(digest))
 
 
 def build(image: Image, parent: Built | None, blobs: Blobs, packages: Packages, work: Path, report: Report) -> Built:
