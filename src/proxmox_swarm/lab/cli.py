@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
+from proxmox_swarm.common.gc_tuning import tune_gc
 from proxmox_swarm.lab import fault_cli, host_cli
 from proxmox_swarm.lab.control import ControlError, NotRunningError
 from proxmox_swarm.lab.image import ImageError
@@ -172,6 +173,7 @@ def log(
 
 def main() -> None:
     """Run the command as root, through sudo if necessary. Creating machines and networks requires root."""
+    tune_gc()
     if os.geteuid() != 0 and not {"--help", "-h"} & set(sys.argv):
         keep = "--preserve-env=PATH,XDG_CACHE_HOME,PROXMOX_SWARM_LAB,PROXMOX_SWARM_DEBUG"
         command = ["sudo", keep, sys.executable, "-m", "proxmox_swarm.lab.cli", *sys.argv[1:]]
