@@ -7,9 +7,9 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.components.internal.member_group import QUORUM_TYPE, MemberGroup, Order
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.components.machines.kinds import machine_for
+from proxmox_swarm.components.member_group import QUORUM_TYPE, MemberGroup, Order
 from proxmox_swarm.providers.swarm.autolock import Autolock
 from proxmox_swarm.providers.swarm.ca_rotation import CaRotation
 from proxmox_swarm.providers.swarm.cluster import Cluster

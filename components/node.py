@@ -9,6 +9,7 @@ from typing import Literal, cast
 import pulumi
 
 from proxmox_swarm.components.features import FEATURES
+from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Machine, Resources
 from proxmox_swarm.providers.nodes.host_state import HostState
 from proxmox_swarm.providers.swarm.member import Member
@@ -16,7 +17,7 @@ from proxmox_swarm.providers.swarm.restored_state import RestoredState
 from proxmox_swarm.providers.swarm.saved_state import SavedState
 
 
-class SwarmNode:
+class SwarmNode(FeatureNode):
     """One node, declared in four steps: ``declare_machine``, ``configure_host``, ``prepare`` and ``join``.
 
     The caller decides what each step waits for. This is a plain class, because a component would change every URN.
@@ -31,7 +32,6 @@ class SwarmNode:
         fact_labels: The labels that the node's label rules produced when the program read its facts.
     """
 
-    host: HostState
     member: Member
 
     def __init__(
@@ -44,39 +44,14 @@ class SwarmNode:
         replaced_engine: str | None = None,
         fact_labels: Mapping[str, str] | None = None,
     ) -> None:
-        self.machine = machine
-        self.settings, self.spec, self.name = machine.settings, machine.node, machine.node.name
-        self.address = machine.address
-        self.parent = parent
-        self.managers = managers
-        self.established = established
+        super().__init__(machine, parent, managers, established=established)
         self.is_only_manager = self.spec.role == "manager" and len(managers) == 1
         #: The resources that may install packages after the join. Wait for them: apt serves one caller at a time.
         self.installing: Resources = []
-        #: The resources of each host feature, by feature name.
-        self.features: dict[str, list[pulumi.Resource]] = {feature.name: [] for feature in FEATURES}
         self._replaced_engine = replaced_engine
         self._fact_labels = fact_labels or {}
         self._data_path = self.spec.data_path_address(self.settings.cluster.data_path)
         self._saved: SavedState | None = None
-
-    @property
-    def feature_inputs(self) -> dict[str, pulumi.Input[str]]:
-        """The inputs that every host feature takes. They change with the machine, which applies the feature again."""
-        return {**self.address, "machine": self.machine.id, "recreated": self.host.recreated}
-
-    #: The former name of ``feature_inputs``.
-    at = feature_inputs
-
-    def options(self, after: Resources, *, always_remove: bool = False) -> pulumi.ResourceOptions:
-        """Return the resource options of a host feature that waits for ``after``.
-
-        Pulumi skips the feature's removal when it deletes the machine, unless ``always_remove`` is set.
-        """
-        with_machine = None if always_remove else self.machine.resource
-        return pulumi.ResourceOptions(
-            parent=self.parent, depends_on=list(after), deleted_with=with_machine, delete_before_replace=True
-        )
 
     def declare_machine(self, after: Resources) -> None:
         """Declare the machine. For the only manager, first declare the resource that saves the Raft state."""

@@ -15,6 +15,7 @@ from proxmox_swarm.providers.workarounds import early_start
 early_start.provider_process()  # The process starts while the imports below run. Both take about the same time.
 
 # ruff: noqa: E402
+from proxmox_swarm.common.gc_tuning import tune_gc
 from proxmox_swarm.components import preflight
 from proxmox_swarm.components.features import glusterfs
 from proxmox_swarm.components.internal import (
@@ -37,6 +38,7 @@ from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.components.workloads import Workloads
 from proxmox_swarm.providers.workarounds import debug_log, stack_traces
+from proxmox_swarm.providers.workarounds.silent_exit import stop_on_interrupt as stop_on_interrupt
 from proxmox_swarm.settings.run_options import RunOptions
 
 
@@ -61,6 +63,7 @@ async def declare() -> SwarmCluster:
     Raises:
         pulumi.RunError: The settings are invalid, or a preflight check refuses the run.
     """
+    tune_gc()
     debug_log.silence()
     stack_traces.omit()
     run = RunOptions.of(os.environ)

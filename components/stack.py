@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pulumi
-from pulumi.runtime.stack import ResourceRegistrationFailed
 
 from proxmox_swarm.components import login
 from proxmox_swarm.components.internal.workloads import own_stack, service_fields
@@ -23,6 +22,7 @@ from proxmox_swarm.components.swarm_ref import SwarmRef, VersionedObject
 from proxmox_swarm.compose import capacity
 from proxmox_swarm.compose.compose import BUILT_IN, StackSpec, read_stack
 from proxmox_swarm.compose.project_files import Content
+from proxmox_swarm.providers.workarounds import failed_resource
 from proxmox_swarm.providers.workloads import service as deployed
 from proxmox_swarm.providers.workloads.external import External
 from proxmox_swarm.providers.workloads.service_data import HOMES
@@ -135,7 +135,7 @@ class Stack(pulumi.ComponentResource):
             for service, fields in services.items()
         }
         if args.swarm.declared and (objections := capacity.objections(self._placement, args.swarm.declared)):
-            raise pulumi.RunError("\n".join(objections))
+            raise pulumi.RunError("\n".join(map(str, objections)))
 
         self._homes = None if shared else own_stack.plan(replace(spec, name=name), services, args.swarm)
         self._volumes = volumes or self._own_volumes()
@@ -193,11 +193,11 @@ class Stack(pulumi.ComponentResource):
         kept = sorted({volume for spec in specs for volume in volume_names.mounted_by(spec)})
         hidden = self._spec.hides(kept)
         return Volumes(
-            self._name,
+            self.pulumi_resource_name,
             managers=swarm.managers,
             cluster_id=swarm.cluster_id,
             nodes=swarm.nodes,
-            prefix=self._name,
+            prefix=self.pulumi_resource_name,
             owned=pulumi.Output.secret(owned) if hidden else owned,
             kept=pulumi.Output.secret(kept) if hidden else kept,
             remove=self._args.remove_volumes,
@@ -218,20 +218,20 @@ class Stack(pulumi.ComponentResource):
         if not ("secrets" in used or ("networks" in used and swarm.declared)):
             return swarm
         external = External(
-            self._name,
+            self.pulumi_resource_name,
             managers=swarm.managers,
             cluster_id=swarm.cluster_id,
-            stack=self._name,
+            stack=self.pulumi_resource_name,
             used=used,
             opts=swarm.child_options(self, *swarm.members.values()),
         )
         return replace(swarm, ready=[*swarm.ready, external])
 
     def _network(self, name: str, body: Mapping[str, Any]) -> pulumi.Output[str]:
-        if (network_id := self._shared.network(self._name, name, body)) is not None:
+        if (network_id := self._shared.network(self.pulumi_resource_name, name, body)) is not None:
             return network_id
         network = self._shared.handover.network(name, body, self._swarm, self._swarm.child_options(self))
-        self._shared.networks[name] = SharedNetwork(self._name, body, network.network_id)
+        self._shared.networks[name] = SharedNetwork(self.pulumi_resource_name, body, network.network_id)
         return network.network_id
 
     def _service(self, name: str, fields: Mapping[str, Any], before: Sequence[deployed.Service]) -> deployed.Service:
@@ -287,7 +287,7 @@ def _name_once_deployed(name: str, service: deployed.Service) -> pulumi.Output[s
     """
 
     def name_if_failed(error: Exception) -> str:
-        if isinstance(error, ResourceRegistrationFailed):
+        if failed_resource.is_cause_of(error):
             return name
         raise error
 

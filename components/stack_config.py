@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import pulumi
-import pulumi.runtime
 
 from proxmox_swarm.components.internal import command_secrets
+from proxmox_swarm.components.internal.workloads.planned import encrypted_env as encrypted_env
+from proxmox_swarm.providers.workarounds import all_config
 from proxmox_swarm.settings import Settings, SettingsError, from_pulumi_config, includes, reader
-from proxmox_swarm.settings.schema import Stack
 from proxmox_swarm.settings.secret_commands import commands_of
-from proxmox_swarm.settings.stackfile import encrypted_variables
 
 
 def read_settings() -> Settings:
@@ -24,7 +22,7 @@ def read_settings() -> Settings:
         pulumi.RunError: The settings are invalid. The error lists every problem, and Pulumi prints it without a traceback.
     """
     project, stack, base = pulumi.get_project(), pulumi.get_stack(), Path.cwd()
-    raw = from_pulumi_config(pulumi.runtime.config.CONFIG.get(), project)
+    raw = from_pulumi_config(all_config.values(), project)
     read = partial(reader.read_settings, base / f"Pulumi.{stack}.yaml", project=project, stack=stack, base=base)
     try:
         settings = read(from_pulumi=raw)
@@ -36,15 +34,3 @@ def read_settings() -> Settings:
         return replace(settings, secret_commands={name: str(command) for name, command in commands.items()})
     except SettingsError as error:
         raise pulumi.RunError(str(error)) from None
-
-
-def encrypted_env(stacks: Mapping[str, Stack]) -> Mapping[str, Collection[str]]:
-    """Return the names of the encrypted ``env`` variables of each Docker stack.
-
-    If Pulumi reports secrets but the stack file does not show which variables they are, all variables count as encrypted.
-    """
-    project = pulumi.get_project()
-    if not pulumi.runtime.is_config_secret(f"{project}:stacks"):
-        return {}
-    found = encrypted_variables(Path(f"Pulumi.{pulumi.get_stack()}.yaml"), project)
-    return found or {name: stack.env.keys() for name, stack in stacks.items()}

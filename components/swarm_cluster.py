@@ -7,14 +7,15 @@ from typing import TYPE_CHECKING
 
 import pulumi
 
+from proxmox_swarm.components import order
 from proxmox_swarm.components.features import glusterfs, hook
-from proxmox_swarm.components.internal import order
-from proxmox_swarm.components.internal.offline import OfflineNode, Records
-from proxmox_swarm.components.internal.sequence import NodeSequence
+from proxmox_swarm.components.internal.offline import Records
 from proxmox_swarm.components.machines.base import Context
 from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.node import SwarmNode
 from proxmox_swarm.components.node_ref import NodeRef, UnknownNode
+from proxmox_swarm.components.offline_node import OfflineNode
+from proxmox_swarm.components.sequence import NodeSequence
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.providers.workloads.service import Service

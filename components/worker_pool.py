@@ -6,8 +6,8 @@ from collections.abc import Container, Sequence
 
 import pulumi
 
-from proxmox_swarm.components.internal.member_group import POOL_TYPE, MemberGroup, Order
 from proxmox_swarm.components.machines.base import Lane, Machine
+from proxmox_swarm.components.member_group import POOL_TYPE, MemberGroup, Order
 from proxmox_swarm.providers.swarm.cluster import Cluster
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.compose.capacity import published
 from proxmox_swarm.providers.nodes.firewall import Firewall
@@ -13,11 +13,8 @@ from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import AnyNode
 from proxmox_swarm.swarm.engine.api import Json
 
-if TYPE_CHECKING:
-    from proxmox_swarm.components.node import SwarmNode
 
-
-def before_join(node: SwarmNode, after: Resources) -> Resources:
+def before_join(node: FeatureNode, after: Resources) -> Resources:
     """Declare the node's firewall, then the platform's. The node's firewall refuses rules that would lock this run out."""
     settings = node.settings
     if settings.os.firewall is None:

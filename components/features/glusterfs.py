@@ -4,21 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING
 
 import pulumi
 
+from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
 from proxmox_swarm.providers.nodes.gluster_volume import GlusterVolume
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.swarm.engine.api import Json
 
-if TYPE_CHECKING:
-    from proxmox_swarm.components.node import SwarmNode
 
-
-def before_join(node: SwarmNode, after: Resources) -> Resources:
+def before_join(node: FeatureNode, after: Resources) -> Resources:
     """Declare the GlusterFS server, if the node has bricks. The next node is not changed until the bricks are healed."""
     settings = node.settings
     if node.name not in settings.file_servers:
@@ -49,7 +46,7 @@ def folders(settings: Settings, services: Iterable[Json]) -> dict[str, list[str]
 
 
 def volumes(
-    settings: Settings, nodes: Mapping[str, SwarmNode], folders: Mapping[str, list[str]], opts: pulumi.ResourceOptions
+    settings: Settings, nodes: Mapping[str, FeatureNode], folders: Mapping[str, list[str]], opts: pulumi.ResourceOptions
 ) -> Resources:
     """Declare the GlusterFS volumes. Each volume waits for all servers."""
     servers = [nodes[name] for name in settings.file_servers]

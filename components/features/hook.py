@@ -5,21 +5,19 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pulumi
 
+from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.hook import AfterUp, BeforeJoin, InSwarm
 from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.workloads.service import Service
 from proxmox_swarm.settings.schema import Hooks
 
-if TYPE_CHECKING:
-    from proxmox_swarm.components.node import SwarmNode
 
-
-def before_join(node: SwarmNode, after: Resources) -> Resources:
+def before_join(node: FeatureNode, after: Resources) -> Resources:
     """Declare the ``beforeJoin`` hooks."""
     resources: list[pulumi.Resource] = []
     for name, hooks in _declared_hooks(node):
@@ -30,7 +28,7 @@ def before_join(node: SwarmNode, after: Resources) -> Resources:
     return resources
 
 
-def after_join(node: SwarmNode, after: Resources) -> Resources:
+def after_join(node: FeatureNode, after: Resources) -> Resources:
     """Declare the ``afterJoin`` and ``beforeLeave`` hooks."""
     resources: list[pulumi.Resource] = []
     for name, hooks in _declared_hooks(node):
@@ -40,7 +38,7 @@ def after_join(node: SwarmNode, after: Resources) -> Resources:
     return resources
 
 
-def after_up(nodes: Mapping[str, SwarmNode], members: Mapping[str, Member], services: Sequence[Service]) -> None:
+def after_up(nodes: Mapping[str, FeatureNode], members: Mapping[str, Member], services: Sequence[Service]) -> None:
     """Declare the ``afterUp`` hooks, which run again when members or services change.
 
     The cluster's hook runs on the first manager.
@@ -59,7 +57,7 @@ def after_up(nodes: Mapping[str, SwarmNode], members: Mapping[str, Member], serv
                 )
 
 
-def _declared_hooks(node: SwarmNode) -> Iterator[tuple[str, Hooks]]:
+def _declared_hooks(node: FeatureNode) -> Iterator[tuple[str, Hooks]]:
     """Yield the cluster's hooks, then the node's own hooks, each with the name of their resources."""
     if node.settings.cluster.hooks:
         yield f"{node.name}:cluster", node.settings.cluster.hooks
@@ -67,7 +65,7 @@ def _declared_hooks(node: SwarmNode) -> Iterator[tuple[str, Hooks]]:
         yield node.name, node.spec.hooks
 
 
-def _common_arguments(node: SwarmNode, hooks: Hooks, after: Resources) -> dict[str, Any]:
+def _common_arguments(node: FeatureNode, hooks: Hooks, after: Resources) -> dict[str, Any]:
     """Return the arguments that all hook resources take."""
     return {
         "at": node.feature_inputs,

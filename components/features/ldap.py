@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pulumi
 
+from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.ldap import Ldap
 
-if TYPE_CHECKING:
-    from proxmox_swarm.components.node import SwarmNode
 
-
-def after_join(node: SwarmNode, after: Resources) -> Resources:
+def after_join(node: FeatureNode, after: Resources) -> Resources:
     """Declare LDAP logins after the join, so that wrong LDAP settings do not keep a node out of the swarm.
 
     Raises pulumi.RunError if the CA certificate cannot be read.

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.mount import Mount
 from proxmox_swarm.settings.derive import mount_name
 
-if TYPE_CHECKING:
-    from proxmox_swarm.components.node import SwarmNode
 
-
-def before_join(node: SwarmNode, after: Resources) -> Resources:
+def before_join(node: FeatureNode, after: Resources) -> Resources:
     """Declare one resource per mount, so that a removed mount is unmounted last, when no service uses it."""
     settings = node.settings
     return [

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes.remote_feature import RemoteFeature
-
-if TYPE_CHECKING:
-    from proxmox_swarm.components.node import SwarmNode
 
 #: The seconds to wait for Wi-Fi and DHCP, after systemd's own wait for network-online.target.
 SECONDS = 30
@@ -19,7 +15,7 @@ class RouteWait(RemoteFeature, module="swarm", name="RouteWait"):
     """The resource that makes dockerd on one node wait for a network route."""
 
 
-def before_join(node: SwarmNode, after: Resources) -> Resources:
+def before_join(node: FeatureNode, after: Resources) -> Resources:
     """Declare the wait, on managers too: a promoted manager still detects its own address as a worker does."""
     spec = node.spec
     if not Target(spec.name, spec.address, spec.user, "").by_name:

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.virtual_ip import VirtualIp
 
-if TYPE_CHECKING:
-    from proxmox_swarm.components.node import SwarmNode
 
-
-def after_join(node: SwarmNode, after: Resources) -> Resources:
+def after_join(node: FeatureNode, after: Resources) -> Resources:
     """Declare keepalived on a manager. keepalived stops before the machine is deleted, so the address moves at once."""
     settings, virtual_ip = node.settings, node.settings.cluster.virtual_ip
     if virtual_ip is None or node.spec.role != "manager":

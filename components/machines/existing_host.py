@@ -6,13 +6,17 @@ from collections.abc import Sequence
 
 import pulumi
 
-from proxmox_swarm.components.internal.host_admission import own_swarms
 from proxmox_swarm.components.machines.base import Context, Machine, Resources
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes.host_claim import HostClaim
 from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.providers.swarm.departure import Departure
-from proxmox_swarm.settings.model import HostNode
+from proxmox_swarm.settings.model import HostNode, Settings
+
+
+def own_swarms(settings: Settings, swarm_id: str) -> list[str]:
+    """Return the IDs of the swarms that a new host may already be in: the stack's own, or else ``cluster.adopt``."""
+    return [found] if (found := swarm_id or settings.cluster.adopt) else []
 
 
 class ExistingHost(Machine):

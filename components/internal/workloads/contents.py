@@ -43,7 +43,7 @@ def make_secrets(
     if not values:
         return {}
     opts = swarm.child_options(parent)
-    key = Generated(f"{parent._name}-versions", length=VERSION_KEY_LENGTH, number=1, opts=opts).value
+    key = Generated(f"{parent.pulumi_resource_name}-versions", length=VERSION_KEY_LENGTH, number=1, opts=opts).value
     objects = {}
     for name, value in values.items():
         version = pulumi.Output.unsecret(
@@ -92,4 +92,4 @@ def make_configs(
 
 def _resource_name(name: str, parent: pulumi.Resource, taken: Collection[str]) -> str:
     """Return the object's plain name, as existing states have it. Prefix the stack's name only if the name is taken."""
-    return f"{parent._name}.{name}" if name in taken else name
+    return f"{parent.pulumi_resource_name}.{name}" if name in taken else name

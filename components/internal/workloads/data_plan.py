@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 import pulumi
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.fields import changed
-from proxmox_swarm.components.internal.effects import announce
+from proxmox_swarm.components.effects import announce
 from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Outputs, Recorded
 from proxmox_swarm.compose import volume_changes
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
-from proxmox_swarm.providers.support.base import Props, targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
-from proxmox_swarm.providers.workloads.service_data import HOMES, TIMEOUT, lacks_home
+from proxmox_swarm.providers.workloads.service_data import HOMES, lacks_home
 from proxmox_swarm.providers.workloads.service_data import recorded_spec as recorded_spec
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import homes, mounts
@@ -46,21 +43,6 @@ def recorded_services(recorded: Recorded) -> dict[str, Outputs]:
 def stack_of(spec: Json) -> str:
     """Return the Docker stack of a service, or "" if it has none."""
     return str((spec.get("Labels") or {}).get(STACK, ""))
-
-
-def survey_of(managers: Sequence[Props], cluster_id: str, nodes: Sequence[Props]) -> Survey | None:
-    """Read the live swarm, or return None if no manager responds. Without an ID, find the managers' swarm."""
-
-    from proxmox_swarm.swarm.cluster import quick_look  # loads the SSH library
-
-    if (swarm := quick_look.find(targets(managers), cluster_id)) is None:
-        return None
-    with suppress(OperationError):
-        limit = swarm.deadline(TIMEOUT)
-        engine = swarm.manager(limit).engine
-        survey = Survey.read(engine, targets(nodes), swarm.access, limit).after_renames()
-        return replace(survey, networks={network["Id"]: network["Name"] for network in engine.listing("networks")})
-    return None
 
 
 @dataclass

@@ -19,6 +19,7 @@ from proxmox_swarm.compose.capacity.risks import of_data
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.host.ssh.own_keys import has_key
+from proxmox_swarm.providers.support import live_swarm
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.services import service_spec
@@ -43,7 +44,7 @@ def plan(stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: Swa
         ]
         before, after = (Declaration({stack.name: StackVolumes(stack.name, False, {}, side)}) for side in (old, specs))
         found = DataPlan(before, after, recorded)
-        if found.is_routine or (live := await asyncio.to_thread(data_plan.survey_of, *access)) is None:
+        if found.is_routine or (live := await asyncio.to_thread(live_swarm.survey, *access)) is None:
             return {}
         nodes = {node.name: node.as_listed() for node in swarm.declared} or live.nodes
         allowed = {
@@ -56,7 +57,7 @@ def plan(stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: Swa
         found.report(stack.without_hidden, refuse=RunOptions.of(os.environ).rules_refuse)
         return found.proposals
 
-    return pulumi.Output.unsecret(pulumi.Output.all(swarm.managers, swarm.cluster_id, swarm.nodes).apply(make))
+    return pulumi.Output.unsecret(pulumi.Output.all(swarm.managers, swarm.nodes, swarm.cluster_id).apply(make))
 
 
 def _known_spec(fields: Mapping[str, Any]) -> Json:

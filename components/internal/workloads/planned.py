@@ -6,23 +6,25 @@ Pulumi applies every resource that a program has declared, even if the program t
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pulumi
+import pulumi.runtime
 
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.components.features import firewall
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.kinds import declared_nodes
-from proxmox_swarm.components.stack_config import encrypted_env
 from proxmox_swarm.compose import capacity, policy
 from proxmox_swarm.compose.capacity.constraints import accept_host_names
 from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.settings.schema import Stack
+from proxmox_swarm.settings.stackfile import encrypted_variables
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.toolchain import docker_cli
@@ -86,6 +88,18 @@ def plan(
     return Planned(nodes, specs, warnings, capacity.totals(services, nodes))
 
 
+def encrypted_env(stacks: Mapping[str, Stack]) -> Mapping[str, Collection[str]]:
+    """Return the names of the encrypted ``env`` variables of each Docker stack.
+
+    If Pulumi reports secrets but the stack file does not show which variables they are, all variables count as encrypted.
+    """
+    project = pulumi.get_project()
+    if not pulumi.runtime.is_config_secret(f"{project}:stacks"):
+        return {}
+    found = encrypted_variables(Path(f"Pulumi.{pulumi.get_stack()}.yaml"), project)
+    return found or {name: stack.env.keys() for name, stack in stacks.items()}
+
+
 def _read(settings: Settings, nodes: Sequence[capacity.DeclaredNode]) -> dict[str, StackSpec]:
     """Return the parsed Compose files, by stack name."""
     if not settings.stacks:
@@ -96,7 +110,7 @@ def _read(settings: Settings, nodes: Sequence[capacity.DeclaredNode]) -> dict[st
         # Report the problems of the readable stacks too, so that the user needs no second run to find them.
         specs = error.readable.values()
         found = capacity.objections({name: body for spec in specs for name, body in spec.services.items()}, nodes)
-        text = "\n".join([str(error), *found])
+        text = "\n".join(map(str, [error, *found]))
         for spec in specs:
             text = spec.without_hidden(text)
         raise pulumi.RunError(text) from None

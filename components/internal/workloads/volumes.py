@@ -20,6 +20,7 @@ from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.compose.capacity.constraints import allowed_nodes, likely_nodes
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, removed_stacks
+from proxmox_swarm.providers.support import live_swarm
 from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
@@ -208,7 +209,7 @@ def _survey(settings: Settings, recorded: Recorded, excluded: Collection[str]) -
     managers = [login for login in nodes if login["role"] == "manager"]
     has_swarm = recorded.swarm_id or takes_over_swarm(settings)
     return (
-        data_plan.survey_of(managers, recorded.swarm_id, nodes)
+        live_swarm.survey(managers, nodes, recorded.swarm_id)
         if has_swarm and managers and has_credentials(settings)
         else None
     )

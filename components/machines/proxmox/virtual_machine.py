@@ -9,7 +9,7 @@ from typing import Any
 import pulumi
 import pulumi_proxmoxve as pve
 
-from proxmox_swarm.components.internal.former_names import former_field
+from proxmox_swarm.components.former_names import former_field
 from proxmox_swarm.components.machines.proxmox import high_availability, rebuild
 from proxmox_swarm.components.machines.proxmox.imported_vm import import_vm
 from proxmox_swarm.providers.nodes.claim import Claim

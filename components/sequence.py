@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 
 import pulumi
 
-from proxmox_swarm.components.internal.offline import OfflineNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.components.manager_quorum import ManagerQuorum
 from proxmox_swarm.components.node import SwarmNode
+from proxmox_swarm.components.offline_node import OfflineNode
 from proxmox_swarm.components.worker_pool import WorkerPool
 from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.settings.model import Settings

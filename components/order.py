@@ -10,9 +10,9 @@ import hashlib
 from collections.abc import Container, Iterable, Sequence
 from itertools import pairwise
 
-from proxmox_swarm.components.internal.member_group import Order
 from proxmox_swarm.components.machines.base import Lane, Machine
 from proxmox_swarm.components.manager_quorum import ManagerQuorum
+from proxmox_swarm.components.member_group import Order
 from proxmox_swarm.components.worker_pool import WorkerPool
 
 
