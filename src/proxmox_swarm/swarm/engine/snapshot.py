@@ -1,0 +1,60 @@
+"""Read the services, nodes and tasks of a swarm together."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from proxmox_swarm.swarm.engine.api import EngineApi
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.task_view import Task
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """All services, tasks and nodes of a swarm. ``at`` is the caller's clock before the first read, if it needs one."""
+
+    services: Sequence[Service]
+    tasks: Sequence[Task]
+    nodes: Sequence[Node]
+    at: float = 0.0
+
+    @staticmethod
+    def read(engine: EngineApi, *, up_to_date: bool = False, at: float = 0.0) -> Snapshot:
+        """Read the swarm from a manager. ``up_to_date`` omits the tasks of earlier specs. Raises EngineError, NoManager.
+
+        The swarm can change between the three requests. Tasks follow from services and nodes, so they are read last:
+        a completed update, or a node that is back, is then never judged by the tasks from before. In return, a task may
+        belong to a service or a node that is too new to be listed.
+        """
+        services, nodes = engine.services(), engine.nodes()
+        return Snapshot(services, engine.tasks({"_up-to-date": ["true"]} if up_to_date else {}), nodes, at)
+
+    @property
+    def down(self) -> set[str]:
+        """The ids of the nodes that are down. The states of their tasks are stale."""
+        return {node.id for node in self.nodes if node.state == "down"}
+
+    def service(self, service_id: str) -> Service | None:
+        """Return the service with this id, or None."""
+        return next((service for service in self.services if service.id == service_id), None)
+
+    def named(self, name: str) -> Service | None:
+        """Return the service with this name, or None."""
+        return next((service for service in self.services if service.name == name), None)
+
+    def tasks_of(self, service: Service) -> list[Task]:
+        """Return the tasks of one service, including those that have ended."""
+        service_id = service.id
+        return [task for task in self.tasks if task.service_id == service_id]
+
+    def serving(self, service: Service) -> list[Task]:
+        """Return the tasks of one service that are running and should be."""
+        down = self.down
+        return [task for task in self.tasks_of(service) if task.is_serving(down)]
+
+    def tasks_on(self, node: Node) -> list[Task]:
+        """Return the tasks that are starting or running on a node."""
+        node_id = node.id
+        return [task for task in self.tasks if task.node_id == node_id and task.is_on_node]
