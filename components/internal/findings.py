@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 import pulumi
 
+from proxmox_swarm.common.effects import record
 from proxmox_swarm.common.finding import Finding, refusals_in, warnings_in
 
 
@@ -15,6 +16,8 @@ def enforce(findings: Iterable[Finding], *, refuse: bool = True) -> None:
     ``refuse`` is False in a run that deploys nothing, such as a refresh. All problems are then logged as warnings.
     """
     found = [finding.blocking_if(refuse) for finding in findings]
+    for effect in (finding.effect for finding in found if finding.effect):
+        record(effect)
     for warning in warnings_in(found):
         pulumi.log.warn(warning)
     if refusals := refusals_in(found):

@@ -26,8 +26,8 @@ class Drift:
 
 def examine(
     settings: Settings, recorded: Recorded, excluded: Collection[str], client: Client, offline: Collection[str]
-) -> Iterator[Drift | Effect]:
-    """Yield the drift of existing nodes, and an effect for each deleted data disk that the run creates again."""
+) -> Iterator[Drift | Finding]:
+    """Yield the drift of existing nodes, and a warning for each deleted data disk that the run creates again."""
     first_boots, hosts = recorded.of("FirstBoot"), recorded.of("HostState")
     for found in disk_checks.read(settings, client, offline) if first_boots else ():
         node, name, disk = found.node, found.node.name, found.data
@@ -45,7 +45,7 @@ def examine(
             deleted = disk.condition is Condition.LOST or (disk.condition is Condition.ABSENT and was_mounted)
             if deleted and requested and disk.of_holder is None:
                 text = f"gets an empty data disk: holder VM {disk.holder_id} was deleted with all volumes and files"
-                yield Effect("node", name, Impact.DATA, text)
+                yield Finding.of(Effect("node", name, Impact.DATA, text))
             elif deleted:
                 findings.append(disk.loss(name, settings.stack))
             elif disk.condition is Condition.IN_ORDER or (

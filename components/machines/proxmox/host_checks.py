@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Iterator, Mapping
 
-from proxmox_swarm.common.effects import Effect
+from proxmox_swarm.common.effects import Effect, Impact
+from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.components.effects import announce
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.machines.proxmox import disks
@@ -14,12 +17,13 @@ from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.proxmox.hosts import NO_MEMBER, locate_vms, unavailable_hosts
 from proxmox_swarm.proxmox.rights import orders_start
 from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.settings.run_options import RunOptions
 
 
 def examine(
     settings: Settings, recorded: Recorded, excluded: Collection[str], endpoint: str, *, preview: bool
-) -> tuple[list[str], list[str], list[disks.Drift | Effect]]:
-    """Return the reasons to refuse the run, the warnings, and the results for the disks of nodes not ``excluded``."""
+) -> list[Finding]:
+    """Return the findings of the hosts, and of the VMs and disks of the nodes that are not ``excluded``."""
     homes = _home_hosts(settings, recorded)
     try:
         endpoints = list(dict.fromkeys([endpoint, *settings.proxmox.endpoints]))
@@ -27,37 +31,43 @@ def examine(
         located = locate_vms(settings, client)
         used = {node.host for node in settings.vms.values()} | {vm["nodeName"] for vm in recorded.vms.values()}
         offline = unavailable_hosts(client, {*used, *homes.values(), *located.values()})
-        problems = list(_offline_host_problems(settings, recorded, excluded, offline, located))
-        warnings: list[str] = []
-        for found in failover.check_ha(settings, client.version, client.read):
-            if found.problem:  # HA would move a VM even to a host where it cannot start.
-                (problems if found.blocks else warnings).append(f"{found.what}: {found.problem} → {found.fix}")
-        problems += _start_order_problems(settings, client)
+        found = list(_offline_host_problems(settings, recorded, excluded, offline, located))
+        found += failover.check_ha(settings, client.version, client.read)
+        found += _start_order_problems(settings, client)
         if preview and not offline:  # In `up`, the Claim resources run this check.
-            problems += _id_conflicts(settings, recorded, client)
+            found += _id_conflicts(settings, recorded, client)
         for node in settings.vms.values():
             if node.devices and node.name not in excluded and node.host not in offline:
-                for text, blocks in _device_problems(settings, node, recorded, client):
-                    (problems if blocks else warnings).append(text)
+                found += _device_problems(settings, node, recorded, client)
         for name, host in located.items():
             node = settings.vms[name]
             if homes.get(name) == node.host != host and name not in excluded and node.host not in offline:
-                warnings.append(_migration_warning(node, host, recorded, client))
-                problems += _restart_problems(settings, node, host, recorded, client)
+                found.append(_migration_warning(node, host, recorded, client))
+                found += _restart_problems(settings, node, host, recorded, client)
     except ProxmoxError as error:
         # Services can be deployed without Proxmox VE. But without it, a moved node and a renamed host look the same.
         moving = [name for name, node in settings.vms.items() if homes.get(name, node.host) != node.host]
         if moving and not preview:
-            return (
-                [f"the host of {', '.join(moving)} has changed, and the request to Proxmox VE failed: {error}"],
-                [],
-                [],
-            )
-        return [], [f"could not check the Proxmox VE hosts, HA and privileges: {error}"], []
+            message = f"the host of {', '.join(moving)} has changed, and the request to Proxmox VE failed: {error}"
+            return [Finding.refusal(message)]
+        return [Finding.note(f"could not check the Proxmox VE hosts, HA and privileges: {error}")]
+    return [*found, *_disk_problems(settings, recorded, excluded, client, offline)]
+
+
+def _disk_problems(
+    settings: Settings, recorded: Recorded, excluded: Collection[str], client: Client, offline: Collection[str]
+) -> Iterator[Finding]:
     try:
-        return problems, warnings, list(disks.examine(settings, recorded, excluded, client, offline))
+        results = list(disks.examine(settings, recorded, excluded, client, offline))
     except ProxmoxError as error:
-        return problems, [*warnings, f"could not check the disks of the VMs: {error}"], []
+        results = [Finding.note(f"could not check the disks of the VMs: {error}")]
+    for found in results:
+        if isinstance(found, Finding):
+            yield found
+        elif RunOptions.of(os.environ).rules_refuse:
+            yield found.finding
+        else:  # `drift` must count it, although Pulumi may have no step for it.
+            announce(Effect("node", found.node, Impact.CHANGE, str(found.finding)))
 
 
 def _home_hosts(settings: Settings, recorded: Recorded) -> dict[str, str]:
@@ -73,13 +83,13 @@ def _offline_host_problems(
     excluded: Collection[str],
     offline: Mapping[str, str],
     located: Mapping[str, str],
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield the problems of offline or renamed hosts. They need exclusions or state edits, which a program cannot make."""
     up = f"`proxmox-swarm up --stack {settings.stack}`"
     homes, vms = _home_hosts(settings, recorded), recorded.vms
     for name, node in settings.vms.items():
         if node.host in offline and homes.get(name) != node.host:
-            yield (
+            yield Finding.refusal(
                 f"{name} is declared on {node.host}, which {offline[node.host]}, so its VM cannot be created now. Declare "
                 f"the node on another host, or remove the node until {node.host} is online again"
             )
@@ -90,28 +100,30 @@ def _offline_host_problems(
             continue
         renamed = offline[host] == NO_MEMBER and current is not None and current not in offline
         if renamed and declared == host:
-            yield (
+            yield Finding.refusal(
                 f"{host} {NO_MEMBER}, and its VMs are now on {current}. If the host was renamed, replace {host} with "
                 f"{current} in Pulumi.{settings.stack}.yaml, under proxmox.hosts and in its nodes. Then run {up}, which "
                 "keeps the VMs"
             )
         elif renamed and declared == current:
-            yield (
+            yield Finding.refusal(
                 f"the Pulumi state has VMs on {host}, which {NO_MEMBER}. The VMs are now on {current}, and Pulumi would "
                 f"rebuild them. Run {up}, which records the new host and keeps the VMs"
             )
         elif declared != home:
             change = f"now declared on {declared}" if declared else "no longer in the settings"
-            yield (
+            yield Finding.refusal(
                 f"{name} is {change}, but its VM is on {host}, which {offline[host]}. The VM may start again when that "
                 f"host returns. Declare the node on {home} until then. If {host} is permanently lost, run "
                 f"`proxmox-swarm forget-host {host} --stack {settings.stack}`, then try again"
             )
         elif name not in excluded:
-            yield f"{host} {offline[host]}, and Pulumi would fail on its nodes. Run {up}, which excludes those nodes"
+            yield Finding.refusal(
+                f"{host} {offline[host]}, and Pulumi would fail on its nodes. Run {up}, which excludes those nodes"
+            )
 
 
-def _id_conflicts(settings: Settings, recorded: Recorded, client: Client) -> Iterator[str]:
+def _id_conflicts(settings: Settings, recorded: Recorded, client: Client) -> Iterator[Finding]:
     """Yield a problem for each new VM ID or address that the node's ``Claim`` would find in use."""
     claims = recorded.of("Claim")
     for name, node in settings.vms.items():
@@ -124,11 +136,11 @@ def _id_conflicts(settings: Settings, recorded: Recorded, client: Client) -> Ite
         try:
             ownership.check_free(ownership.inventory(client), marker, ids, addresses, held=held)
         except ownership.TakenError as error:
-            yield str(error).replace(" Nothing was changed.", "").removesuffix(".")
+            yield Finding.refusal(str(error).replace(" Nothing was changed.", "").removesuffix("."))
 
 
-def _device_problems(settings: Settings, node: Node, recorded: Recorded, client: Client) -> Iterator[tuple[str, bool]]:
-    """Yield each problem with a node's devices, and whether the problem blocks the run.
+def _device_problems(settings: Settings, node: Node, recorded: Recorded, client: Client) -> Iterator[Finding]:
+    """Yield the findings of a node's devices.
 
     A problem blocks the run only if the node is new or changes, so that an unplugged device does not block deployments.
     """
@@ -139,11 +151,10 @@ def _device_problems(settings: Settings, node: Node, recorded: Recorded, client:
         and recorded.of("FirstBoot").get(node.name, {}).get("generation") == node.generation
     )
     for found in devices.examine(settings, node, client.read):
-        if found.problem:
-            yield f"{found.what}: {found.problem} → {found.fix}", found.blocks and not unchanged
+        yield found.blocking_if(not unchanged)
 
 
-def _start_order_problems(settings: Settings, client: Client) -> Iterator[str]:
+def _start_order_problems(settings: Settings, client: Client) -> Iterator[Finding]:
     """Yield a problem if the user may not set a start order. A rebuild would delete the VM, then fail to create it."""
     if not orders_start(settings):
         return
@@ -151,18 +162,22 @@ def _start_order_problems(settings: Settings, client: Client) -> Iterator[str]:
 
     [found] = check_privileges({"/": ["SwarmStartup"]}, client.version, client.read, user())
     if found.problem:
-        yield (
+        yield Finding.refusal(
             f"`startup` cannot be set: {user()} {found.problem} on / at {client.endpoint}. "
             f"Run this as root on a Proxmox VE host: `{found.fix}`"
         )
 
 
-def _migration_warning(node: Node, host: str, recorded: Recorded, client: Client) -> str:
+def _migration_warning(node: Node, host: str, recorded: Recorded, client: Client) -> Finding:
     stale = "" if recorded.vms[node.name]["nodeName"] == host else ". To change its VM, Pulumi needs --refresh"
-    return f"{node.name} was migrated to {host}, and stays there. {failover.migration_hint(node, host, client.read)}{stale}"
+    return Finding.note(
+        f"{node.name} was migrated to {host}, and stays there. {failover.migration_hint(node, host, client.read)}{stale}"
+    )
 
 
-def _restart_problems(settings: Settings, node: Node, host: str, recorded: Recorded, client: Client) -> Iterator[str]:
+def _restart_problems(
+    settings: Settings, node: Node, host: str, recorded: Recorded, client: Client
+) -> Iterator[Finding]:
     """Yield a problem if a hardware change would stop a migrated VM whose current host cannot access all of its files."""
     member, first_boot = (recorded.of(kind).get(node.name) for kind in ("Member", "FirstBoot"))
     if member is None or (first_boot is not None and first_boot["generation"] != node.generation):
@@ -172,7 +187,7 @@ def _restart_problems(settings: Settings, node: Node, host: str, recorded: Recor
     if same_hardware and (node.data is None or disk.get("size") == node.data.size):
         return
     if missing := failover.unshared_storage(settings, node, client.read):
-        yield (
+        yield Finding.refusal(
             f"{node.name} was migrated to {host} and could not start there after the hardware change: "
             f"{', '.join(missing)}, which {host} cannot access. Migrate the VM back to {node.host}, or undo the change"
         )

@@ -1,28 +1,21 @@
-"""The checks of ``components.preflight`` that concern VMs."""
+"""The checks of ``components.checks`` that concern VMs."""
 
 from __future__ import annotations
 
-import asyncio
-import os
 import re
 from collections.abc import Collection, Iterator
 
-import pulumi
 import pulumi.runtime
 
-from proxmox_swarm.common.effects import Effect, Impact
-from proxmox_swarm.components.internal.effects import announce
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.proxmox import identities, rebuild
 from proxmox_swarm.proxmox.endpoint import has_credentials
 from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 
 
-async def names_and_hosts(
-    settings: Settings, recorded: Recorded, excluded: Collection[str], endpoint: str
-) -> list[str]:
+def names_and_hosts(settings: Settings, recorded: Recorded, excluded: Collection[str], endpoint: str) -> list[Finding]:
     """Return the problems of the VMs' names, generations, hosts and disks. Without credentials, the API is not asked."""
     # A renamed node looks like a removed node and a new node, so that problem is reported alone.
     problems = list(_renamed_nodes(settings, recorded)) or list(_lowered_generations(settings, recorded, excluded))
@@ -32,48 +25,34 @@ async def names_and_hosts(
         return []
     from proxmox_swarm.components.machines.proxmox import host_checks  # loads the HTTP libraries
 
-    problems, warnings, of_disks = await asyncio.to_thread(
-        host_checks.examine, settings, recorded, excluded, endpoint, preview=pulumi.runtime.is_dry_run()
-    )
-    for found in of_disks:
-        if isinstance(found, Effect):
-            announce(found)
-            continue
-        text = f"{found.finding.what}: {found.finding.problem} → {found.finding.fix}"
-        if RunOptions.of(os.environ).rules_refuse:
-            (problems if found.finding.blocks else warnings).append(text)
-        else:  # `drift` must count it, although Pulumi may have no step for it.
-            announce(Effect("node", found.node, Impact.CHANGE, text))
-    for warning in warnings:
-        pulumi.log.warn(warning)
-    return problems
+    return host_checks.examine(settings, recorded, excluded, endpoint, preview=pulumi.runtime.is_dry_run())
 
 
-def _lowered_generations(settings: Settings, recorded: Recorded, excluded: Collection[str]) -> Iterator[str]:
+def _lowered_generations(settings: Settings, recorded: Recorded, excluded: Collection[str]) -> Iterator[Finding]:
     """Yield a problem for each generation below that of the existing VM, as in a reverted commit or an old checkout."""
     for name, node in settings.vms.items():
         built = rebuild.built_generation(name, recorded)
         if built is not None and node.generation < built and name not in excluded:
-            yield (
+            yield Finding.refusal(
                 f"{name} is declared with generation {node.generation}, but its VM has generation {built}. A lower "
                 f"number cannot bring back an earlier VM, and would delete this one. Set `generation: {built}` for {name}"
             )
 
 
-def _renamed_nodes(settings: Settings, recorded: Recorded) -> Iterator[str]:
+def _renamed_nodes(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
     """Yield a problem for each renamed node. A rename edits the state, which a program cannot do."""
     claims = recorded.of("Claim")
     renames = identities.renames(settings, claims)
     for old, new in renames.items():
-        yield (
+        yield Finding.refusal(
             f"{new} is still named {old} in the Pulumi state, and Pulumi would replace its VM. Run "
             f"`proxmox-swarm up --stack {settings.stack}`, which renames the node and keeps its VM and data"
         )
     if not renames:
-        yield from identities.conflicts(settings, claims, recorded.vms)
+        yield from map(Finding.refusal, identities.conflicts(settings, claims, recorded.vms))
 
 
-def moved_data_disks(settings: Settings, recorded: Recorded) -> Iterator[str]:
+def moved_data_disks(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
     """Yield a problem for each data disk whose declared location has changed. Pulumi would replace its holder VM."""
     hosts, vms = recorded.of("HostState"), recorded.vms
     for name, node in settings.vms.items():
@@ -83,13 +62,13 @@ def moved_data_disks(settings: Settings, recorded: Recorded) -> Iterator[str]:
             continue
         datastores = {found[1], *(disk.get("datastoreId") for disk in holder.get("disks") or [])}
         if (found[2], int(found[3])) != (node.host, node.data.holder_id) or node.data.datastore not in datastores:
-            yield (
+            yield Finding.refusal(
                 f"the data disk of {name} in {place} cannot be moved, and all data on it would be lost. Restore host, "
                 "dataDatastore and dataId. To discard the disk, run `up` with `data: 0`, then declare the new disk"
             )
 
 
-def protected(settings: Settings, recorded: Recorded) -> Iterator[str]:
+def protected(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
     """Yield a problem for each protected VM or data disk that the run would delete.
 
     Pulumi refuses such a deletion only at the end of the run, after it has rebuilt or drained the node.
@@ -108,13 +87,13 @@ def protected(settings: Settings, recorded: Recorded) -> Iterator[str]:
             )
         else:
             continue
-        yield (
+        yield Finding.refusal(
             f"{subject} would be deleted, but they are protected (proxmox.protect). "
             f"To delete them, run `proxmox-swarm up --stack {settings.stack} --remove {target}`"
         )
 
 
-def abandoned_rebuilds(settings: Settings, recorded: Recorded) -> Iterator[str]:
+def abandoned_rebuilds(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
     """Yield a problem for each node whose settings changed after a failed rebuild.
 
     A failed rebuild leaves the VM's first-boot file pending deletion. A return to the old settings would upload that
@@ -131,7 +110,7 @@ def abandoned_rebuilds(settings: Settings, recorded: Recorded) -> Iterator[str]:
             or snippet["nodeName"] != last_hosts.get(name, snippet["nodeName"])
         )
         if unfinished and rebuild.needs_other_file(settings, node, first_boot, snippet):
-            yield (
+            yield Finding.refusal(
                 f"an earlier rebuild of {name} did not finish, and its settings have changed since. Pulumi could delete "
                 f"the first-boot file that its VM needs at every start. Run `proxmox-swarm up --stack {settings.stack}`, "
                 "which keeps that file"

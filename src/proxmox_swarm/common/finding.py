@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
 from proxmox_swarm.common import hints
+from proxmox_swarm.common.effects import Effect
 
 
 @dataclass(frozen=True)
@@ -20,6 +21,8 @@ class Finding:
     fix: str = ""
     #: True if `up` can work despite the problem.
     warning: bool = False
+    #: The entry for the plan, if the problem is something that the run does.
+    effect: Effect | None = None
 
     @staticmethod
     def refusal(message: str) -> Finding:
@@ -31,6 +34,11 @@ class Finding:
         """Return a problem that does not stop `up`. The message names its subject and the fix."""
         return Finding("", message, warning=True)
 
+    @staticmethod
+    def of(effect: Effect) -> Finding:
+        """Return a warning about an effect of the run."""
+        return Finding("", str(effect), warning=True, effect=effect)
+
     @property
     def blocks(self) -> bool:
         """Whether the problem must be fixed before `up` can work."""
@@ -41,9 +49,9 @@ class Finding:
         return self if condition else replace(self, warning=True)
 
     def masked(self, without_secrets: Callable[[str], str]) -> Finding:
-        """Return this finding with the secrets removed from all its text."""
+        """Return this finding with the secrets removed from its message."""
         what, problem, fix = map(without_secrets, (self.what, self.problem, self.fix))
-        return Finding(what, problem, fix, self.warning)
+        return replace(self, what=what, problem=problem, fix=fix)
 
     def __str__(self) -> str:
         return _summary(self) + (f" → {self.fix}" if self.problem and self.fix else "")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -10,7 +9,8 @@ import asyncssh
 import pytest
 
 from proxmox_swarm.common.errors import CommandFailed, Unreachable
-from proxmox_swarm.components.internal import host_admission
+from proxmox_swarm.common.finding import refusals_in
+from proxmox_swarm.components.checks import host_admission
 from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.host import claim
@@ -38,7 +38,7 @@ def problems(settings, **resources):
         for kind, named in resources.items()
         for name, outputs in named.items()
     }
-    return asyncio.run(host_admission.problems(settings, Recorded(urns)))
+    return refusals_in(host_admission.examine(settings, Recorded(urns)))
 
 
 def claim_of(node, **changes):
@@ -155,7 +155,7 @@ def test_a_key_that_keeps_a_member_s_engine_from_starting_can_be_removed(monkeyp
 
 def test_an_excluded_host_is_not_contacted(monkeypatch):
     monkeypatch.setattr(connection, "connect", lambda *_: pytest.fail("connected"))
-    assert asyncio.run(host_admission.problems(only_hosts(), Recorded(), ["anton"])) == []
+    assert refusals_in(host_admission.examine(only_hosts(), Recorded(), ["anton"])) == []
 
 
 def test_a_host_is_declared_by_its_key_too():

@@ -1,11 +1,10 @@
 """Another address, user or port of a host is only recorded, so the run checks it first."""
 
-import asyncio
-
 import pytest
 
 from proxmox_swarm.common.errors import AuthenticationFailed, HostKeyMismatch, Unreachable
-from proxmox_swarm.components.internal import host_logins
+from proxmox_swarm.common.finding import refusals_in
+from proxmox_swarm.components.checks import host_logins
 from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
 from proxmox_swarm.host.ssh import connection
 from tests.unit.settings.test_existing_hosts import only_hosts
@@ -27,7 +26,7 @@ def problems(monkeypatch, former, errors, excluded=()):
     monkeypatch.setattr(connection, "connect", connect)
     claim = {"node": "anton", "address": NODE.address, "user": NODE.user, "host_key": NODE.host_key, **former}
     recorded = Recorded({f"urn::swarm:index:SwarmCluster${DYNAMIC_TYPE_PREFIX}HostClaim::anton": {"outputs": claim}})
-    return asyncio.run(host_logins.problems(SETTINGS, recorded, excluded)), len(tried)
+    return refusals_in(host_logins.examine(SETTINGS, recorded, excluded)), len(tried)
 
 
 @pytest.mark.parametrize(

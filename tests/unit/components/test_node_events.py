@@ -10,7 +10,7 @@ import pytest
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.effects import Impact
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.components.internal import node_events
+from proxmox_swarm.components.checks import node_events
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.proxmox.rebuild_reasons import reasons
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider

@@ -7,8 +7,9 @@ import pulumi
 import pytest
 
 from proxmox_swarm.components import preflight
+from proxmox_swarm.components.checks import workload_checks
 from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
-from proxmox_swarm.components.internal.workloads import planned, workload_checks
+from proxmox_swarm.components.internal.workloads import planned
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions
@@ -99,8 +100,8 @@ def test_a_broken_daemon_json_does_not_prevent_its_repair(readable, is_new):
     state |= {urn: {"outputs": {"wanted": {"daemon": {} if readable else "{}{}"}}} for urn in others}
     state[first] = {"outputs": {"wanted": {"daemon": "{}{}"}}}
     plan = replace(planned.plan(SETTINGS), specs={"a": running})
-    [(words, found_new)] = workload_checks.examine(SETTINGS, plan, Recorded(state), None)
-    assert "default-address-pools" in words and found_new == is_new
+    [found] = workload_checks.examine(SETTINGS, plan, Recorded(state), None)
+    assert "default-address-pools" in found.problem and found.blocks == is_new
 
 
 def test_an_overlay_of_the_settings_counts_too():
@@ -221,4 +222,4 @@ def test_a_new_swarm_on_existing_hosts_is_checked_like_one_on_vms(cluster, refus
     settings = only_hosts(cluster=cluster)
     ingress = next(settings.cluster.address_pool[0].subnets(new_prefix=24))
     plan = replace(planned.plan(settings), specs={"a": stack(subnet=str(ingress))})
-    assert [is_new for _, is_new in workload_checks.examine(settings, plan, Recorded(), None)] == refusals
+    assert [found.blocks for found in workload_checks.examine(settings, plan, Recorded(), None)] == refusals

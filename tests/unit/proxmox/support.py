@@ -13,6 +13,8 @@ import requests
 from proxmoxer.backends.https import JsonSerializer
 from proxmoxer.core import ProxmoxResource
 
+from proxmox_swarm.common.finding import refusals_in
+from proxmox_swarm.components.internal.findings import enforce
 from proxmox_swarm.components.machines.proxmox import preflight
 from proxmox_swarm.lab.pve.hosts.reports import report
 from proxmox_swarm.proxmox import rights
@@ -124,7 +126,9 @@ class Site:
         """Return why the program refuses a run with these changes of the node's settings."""
         settings = declared({NAME: change})
         excluded = [*excluded, *(name for name in settings.vms if name != NAME)]
-        return asyncio.run(preflight.names_and_hosts(settings, self.recorded, excluded, "lab"))
+        found = preflight.names_and_hosts(settings, self.recorded, excluded, "lab")
+        enforce(finding for finding in found if not finding.blocks)
+        return refusals_in(found)
 
 
 @contextmanager

@@ -2,35 +2,36 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Container
 from dataclasses import replace
 
 from proxmox_swarm.common.errors import HostError
-from proxmox_swarm.components.internal.host_admission import CONNECT_TIMEOUT
+from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.components.checks.host_admission import CONNECT_TIMEOUT
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.swarm.engine.parallel import map_parallel
 
 
-async def problems(settings: Settings, recorded: Recorded, excluded: Container[str] = ()) -> list[str]:
+def examine(settings: Settings, recorded: Recorded, excluded: Container[str] = ()) -> list[Finding]:
     """Return the reasons to refuse the run. Only hosts with an unchanged host key and a changed login are contacted."""
-    checks = []
+    changed = []
     for name, claim in recorded.of("HostClaim").items():
         node, former = settings.hosts.get(name), Target.of(claim)
         if node is not None and name not in excluded and node.host_key == former.host_key:
             declared = replace(former, address=node.address, user=node.user, port=node.port)
             if declared != former:
-                checks.append(asyncio.to_thread(_check, declared, former))
-    return [problem for problem in await asyncio.gather(*checks) if problem]
+                changed.append((declared, former))
+    return [found for found in map_parallel(lambda logins: _check(*logins), changed) if found]
 
 
-def _check(declared: Target, former: Target) -> str | None:
+def _check(declared: Target, former: Target) -> Finding | None:
     """Return a problem if only the former login works. If both fail, the host may be off or the run may lack a key."""
     if (error := _login_error(declared)) is None or _login_error(former) is not None:
         return None
     cause = error.cause.partition("\n")[0]
-    return (
+    return Finding.refusal(
         f"{declared.node}: the login as {_login(declared)} fails ({cause}), but the login from the last `up`, "
         f"{_login(former)}, works. Correct the node's address, user and port, or set up the new login on the host first"
     )

@@ -6,29 +6,24 @@ skipped, because a preview may have no SSH key. The host's ``HostClaim`` checks 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Container, Iterator
-
-import pulumi
+from functools import partial
 
 from proxmox_swarm.common import manual
-from proxmox_swarm.common.effects import Effect, record
 from proxmox_swarm.common.errors import HostError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.internal.recorded import Outputs, Recorded
+from proxmox_swarm.components.machines.existing_host import own_swarms
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.model import HostNode, Settings
+from proxmox_swarm.swarm.engine.parallel import map_parallel
 
 CONNECT_TIMEOUT = 3.0
 
 
-def own_swarms(settings: Settings, swarm_id: str) -> list[str]:
-    """Return the IDs of the swarms that a new host may already be in: the stack's own, or else ``cluster.adopt``."""
-    return [found] if (found := swarm_id or settings.cluster.adopt) else []
-
-
-async def problems(settings: Settings, recorded: Recorded, excluded: Container[str] = ()) -> list[str]:
-    """Return the reasons to refuse the run, and warn about settings that a join cannot apply yet."""
+def examine(settings: Settings, recorded: Recorded, excluded: Container[str] = ()) -> list[Finding]:
+    """Return the reasons to refuse the run, and warnings about settings that a join cannot apply yet."""
     if found := list(_changed_identities(settings, recorded)):
         return found
     claims, states = recorded.of("HostClaim"), recorded.of("HostState")
@@ -38,25 +33,23 @@ async def problems(settings: Settings, recorded: Recorded, excluded: Container[s
             continue
         claim = claims.get(name)
         if claim is None or claim["host_key"] != node.host_key:
-            checks.append(asyncio.to_thread(_check, settings, node, own_swarms(settings, recorded.swarm_id)))
+            checks.append(partial(_check, settings, node, own_swarms(settings, recorded.swarm_id)))
             if claim is not None:
-                checks.append(asyncio.to_thread(_check_former, claim))
+                checks.append(partial(_check_former, claim))
             if claim is not None and [manager.name for manager in settings.managers] == [name]:
-                pulumi.log.warn(
-                    f"{name}, the only manager, has a new hostKey. If the host was reinstalled, the swarm's state is "
-                    "lost: `up` sets the host up, then fails. After that, restore a backup: see "
-                    f"{manual.page('disaster-recovery#all-managers-lost')}"
+                found.append(
+                    Finding.note(
+                        f"{name}, the only manager, has a new hostKey. If the host was reinstalled, the swarm's state is "
+                        "lost: `up` sets the host up, then fails. After that, restore a backup: see "
+                        f"{manual.page('disaster-recovery#all-managers-lost')}"
+                    )
                 )
         elif plain(states.get(name, {}).get("declared", {}).get("daemon") or {}) != plain(settings.docker.daemon):
-            checks.append(asyncio.to_thread(_check, settings, node, None))
-    results = await asyncio.gather(*checks)
-    for effect in (effect for _, effects in results for effect in effects):
-        record(effect)
-        pulumi.log.warn(str(effect))
-    return [message for refusals, _ in results for message in refusals]
+            checks.append(partial(_check, settings, node, None))
+    return found + [finding for of_host in map_parallel(lambda check: check(), checks) for finding in of_host]
 
 
-def _changed_identities(settings: Settings, recorded: Recorded) -> Iterator[str]:
+def _changed_identities(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
     """Yield a problem for each node that changes its name or its kind of machine.
 
     Pulumi deletes last, so removing the host's old node would undo the setup of its new node.
@@ -65,18 +58,22 @@ def _changed_identities(settings: Settings, recorded: Recorded) -> Iterator[str]
     in_two_runs = "with one `up`, and add it with the next"
     for name, node in settings.hosts.items():
         if (former := names.get(node.host_key, name)) != name:
-            yield (
+            yield Finding.refusal(
                 f"{name} has the host key of node {former}, and a host cannot be renamed in place. Restore the name, or "
                 f"remove {former} {in_two_runs} as {name}"
             )
         if name in recorded.of("Claim"):
-            yield f"{name} is a VM, and cannot become an existing host. Use another name, or remove {name} {in_two_runs}"
+            yield Finding.refusal(
+                f"{name} is a VM, and cannot become an existing host. Use another name, or remove {name} {in_two_runs}"
+            )
     for name in sorted(settings.vms.keys() & set(names.values())):
-        yield f"{name} is an existing host, and cannot become a VM. Use another name, or remove {name} {in_two_runs}"
+        yield Finding.refusal(
+            f"{name} is an existing host, and cannot become a VM. Use another name, or remove {name} {in_two_runs}"
+        )
 
 
-def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> tuple[list[str], list[Effect]]:
-    """Return the refusals and the effects for one host. ``swarms`` is None for a host that was admitted before."""
+def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> list[Finding]:
+    """Return the findings of one host. ``swarms`` is None for a host that was admitted before."""
     from proxmox_swarm.host.claim import HostRefused
     from proxmox_swarm.host.ssh.connection import connect
     from proxmox_swarm.swarm.membership import admission
@@ -85,24 +82,26 @@ def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> tupl
     try:
         ssh, daemon = connect(host, CONNECT_TIMEOUT), settings.docker.daemon
         if swarms is None:
-            return [], admission.check_daemon(ssh, daemon)
-        return [], admission.admit(ssh, daemon, swarms, settings.marker)
+            return list(map(Finding.of, admission.check_daemon(ssh, daemon)))
+        return list(map(Finding.of, admission.admit(ssh, daemon, swarms, settings.marker)))
     except HostRefused as error:
-        return [str(error).rstrip(".")], []
+        return [Finding.refusal(str(error).rstrip("."))]
     except HostError:
-        return [], []
+        return []
 
 
-def _check_former(claim: Outputs) -> tuple[list[str], list[Effect]]:
+def _check_former(claim: Outputs) -> list[Finding]:
     """Return a refusal if the old host key still responds: the new key then belongs to a second computer."""
     from proxmox_swarm.host.ssh.connection import connect
 
     try:
         connect(Target.of(claim), CONNECT_TIMEOUT)
     except HostError:
-        return [], []
+        return []
     return [
-        f"{claim['node']} has a new hostKey, but {claim['address']} still responds with the old key, and that host would "
-        "stay in the swarm. Restore the old hostKey, and give the new host another name; see "
-        f"{manual.page('hosts#reinstall-or-rename-a-host')}"
-    ], []
+        Finding.refusal(
+            f"{claim['node']} has a new hostKey, but {claim['address']} still responds with the old key, and that host would "
+            "stay in the swarm. Restore the old hostKey, and give the new host another name; see "
+            f"{manual.page('hosts#reinstall-or-rename-a-host')}"
+        )
+    ]

@@ -7,6 +7,7 @@ from collections.abc import Collection
 
 import pulumi.runtime
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.kinds import has_credentials
@@ -23,7 +24,7 @@ TIMEOUT = 5.0
 _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 
 
-def warnings(settings: Settings, planned: Planned, recorded: Recorded, only: Collection[str] | None) -> list[str]:
+def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Collection[str] | None) -> list[Finding]:
     """Return a warning for each service and missing path. Nodes are contacted only for new mounts or failing services."""
     if not (pulumi.runtime.is_dry_run() and has_credentials(settings)):
         return []
@@ -56,9 +57,11 @@ def warnings(settings: Settings, planned: Planned, recorded: Recorded, only: Col
             for service in needed[member][path]:
                 missing_on[service, path].append(member)
     return [
-        f"{service}: {path} does not exist on {', '.join(sorted(nodes))}, so a task there will fail unless this `up` "
-        "creates the path. Constrain the service to the nodes that have its data, create the path if there is no data "
-        "yet, or use a named volume"
+        Finding.note(
+            f"{service}: {path} does not exist on {', '.join(sorted(nodes))}, so a task there will fail unless this `up` "
+            "creates the path. Constrain the service to the nodes that have its data, create the path if there is no data "
+            "yet, or use a named volume"
+        )
         for (service, path), nodes in sorted(missing_on.items())
         # A service that gets a home runs on a node that has the path.
         if service not in homed or not any(service in needed[node].get(path, ()) for node in answers.keys() - {*nodes})

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-import pulumi
 from pydantic import SecretStr
 
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components import login
 from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads.handover import Handover
@@ -28,15 +28,17 @@ from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.services import labels, service_spec
 
 
-def objections(
+def examine(
     settings: Settings, planned: Planned, recorded: Recorded, handover: Handover, only: Collection[str] | None
-) -> list[str]:
-    """Return the reasons why the Docker stacks in ``only`` cannot be deployed. None selects all stacks."""
-    found = []
+) -> Iterator[Finding]:
+    """Yield the reasons why the Docker stacks in ``only`` cannot be deployed. None selects all stacks."""
     for stack in (spec for name, spec in planned.specs.items() if only is None or name in only):
-        reasons = [*_invalid(settings, stack), *_missing_images(settings, stack, recorded, handover)]
-        found += [stack.without_hidden(reason).rstrip(".") for reason in reasons]
-    return found
+        yield from (_refusal(stack, reason) for reason in _invalid(settings, stack))
+        yield from _missing_images(settings, stack, recorded, handover)
+
+
+def _refusal(stack: StackSpec, reason: str) -> Finding:
+    return Finding.refusal(stack.without_hidden(reason).rstrip("."))
 
 
 def _invalid(settings: Settings, stack: StackSpec) -> Iterator[str]:
@@ -51,7 +53,7 @@ def _invalid(settings: Settings, stack: StackSpec) -> Iterator[str]:
         yield from ConfigProvider.objections(name, len(content.data))
 
 
-def _missing_images(settings: Settings, stack: StackSpec, recorded: Recorded, handover: Handover) -> Iterator[str]:
+def _missing_images(settings: Settings, stack: StackSpec, recorded: Recorded, handover: Handover) -> Iterator[Finding]:
     """Yield the unavailable images of services that a network replacement stops, and of their possible successors.
 
     The provider checks other services when it changes them.
@@ -77,9 +79,9 @@ def _missing_images(settings: Settings, stack: StackSpec, recorded: Recorded, ha
         try:
             image_check.check(Swarm(managers, cluster_id), fields, auth=auth, hosts=targets(members))
         except image_check.ImageUnavailable as error:
-            yield f"{name}: {error.cause}. {error.hint}"
+            yield _refusal(stack, f"{name}: {error.cause}. {error.hint}")
         except OperationError as error:
-            pulumi.log.warn(stack.without_hidden(f"the new image of {name} was not checked: {error.cause}"))
+            yield Finding.note(stack.without_hidden(f"the new image of {name} was not checked: {error.cause}"))
             return
 
 

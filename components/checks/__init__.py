@@ -1,0 +1,1 @@
+"""The checks that run before any resource is registered. ``stages`` has their order."""
