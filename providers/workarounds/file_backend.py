@@ -16,6 +16,12 @@ def checkpoint(backend: Path, project: str, stack: str) -> Path:
     return backend / ".pulumi" / "stacks" / project / f"{stack}.json"
 
 
+def has_stack(backend: Path, project: str, stack: str) -> bool:
+    """Return whether a stack has a state, which may be compressed."""
+    file = checkpoint(backend, project, stack)
+    return any(file.with_name(file.name + ending).exists() for ending in ("", ".gz", ".zst"))
+
+
 def locks(backend: Path, project: str, stack: str) -> Path:
     """Return the folder that contains one file for each lock on a stack."""
     return backend / ".pulumi" / "locks" / "organization" / project / stack

@@ -7,7 +7,7 @@ response without that key raises ``pulumi.RunError``. Reading it as an empty sta
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from typing import Any
 
 import pulumi
@@ -22,9 +22,23 @@ async def resources() -> Mapping[str, Any]:
     return _result(await pulumi.runtime.invoke_async(_RESOURCES, {"stackName": _stack_name()}))
 
 
-def resources_sync() -> Mapping[str, Any]:
-    """Return the same as :func:`resources`, for code that cannot await."""
-    return _result(pulumi.runtime.invoke(_RESOURCES, {"stackName": _stack_name()}).value)
+def resources_sync(after: Awaitable[None] | None = None) -> Mapping[str, Any]:
+    """Return the ``type`` and ``outputs`` of each resource by URN. Pulumi omits inputs, options and pending deletions.
+
+    The state is read when ``after`` has finished. The SDK keeps its event loop running while it waits for an argument.
+    """
+
+    async def name() -> str:
+        if after is not None:
+            await after
+        return _stack_name()
+
+    return _result(pulumi.runtime.invoke(_RESOURCES, {"stackName": name()}).value)
+
+
+def outputs_sync() -> Mapping[str, Any]:
+    """Return the outputs of the current Pulumi stack, as the last ``up`` recorded them."""
+    return _result(pulumi.runtime.invoke(_OUTPUTS, {"name": _stack_name()}).value)
 
 
 async def outputs() -> Mapping[str, Any]:
@@ -41,6 +55,6 @@ def _result(response: Mapping[str, Any] | None) -> Mapping[str, Any]:
     if not isinstance(found, Mapping):
         raise pulumi.RunError(
             f"reading the state of stack {pulumi.get_stack()}: Pulumi's response has no outputs. "
-            "Use the version of Pulumi that `proxmox-swarm --version` shows."
+            "This version of Pulumi may be too new. Remove it from PATH, and proxmox-swarm installs a supported version."
         )
     return found
