@@ -3,22 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Protocol
+from typing import Protocol
 
-Json = dict[str, Any]
+from proxmox_swarm.swarm.engine.local import LocalSwarm
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.object_views import Container, ImageManifest, Network, StoredFile, Volume
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
+from proxmox_swarm.swarm.engine.view import Json
+
+__all__ = ["EngineApi", "Json"]
 
 
 class EngineApi(Protocol):
-    """The Engine API calls in use. Each raises EngineError on an HTTP error, HostError if the node is unreachable."""
+    """The Engine API calls in use. Each raises EngineError on an HTTP error, HostError if the node is unreachable.
+
+    A request for a missing object has status 404. A ``kind`` is services, networks, secrets, configs or volumes.
+    """
 
     @property
     def where(self) -> str:
         """The node's name and address, for messages."""
 
-    def info(self) -> Json:
+    def info(self) -> LocalSwarm:
         """Return the engine's system information (``GET /info``)."""
 
-    def swarm_inspect(self) -> Json:
+    def swarm_inspect(self) -> SwarmInfo:
         """Return the swarm object (``GET /swarm``). Works on managers only."""
 
     def swarm_init(self, body: Json) -> str:
@@ -42,10 +51,10 @@ class EngineApi(Protocol):
         The engine responds once the manager is ready, which requires a quorum. A timeout does not mean a wrong key.
         """
 
-    def nodes(self) -> list[Json]:
+    def nodes(self) -> list[Node]:
         """Return all nodes (``GET /nodes``)."""
 
-    def node(self, node_id: str) -> Json:
+    def node(self, node_id: str) -> Node:
         """Return one node (``GET /nodes/{id}``)."""
 
     def node_update(self, node_id: str, version: int, spec: Json) -> None:
@@ -61,7 +70,7 @@ class EngineApi(Protocol):
         """Return all services (``GET /services``)."""
 
     def service(self, service_id: str) -> Json:
-        """Return one service (``GET /services/{id}``)."""
+        """Return one service (``GET /services/{id or name}``)."""
 
     def service_update(self, service_id: str, version: int, spec: Json, *, auth: str = "") -> None:
         """Replace a service's spec (``POST /services/{id}/update``). Without ``auth``, its registry login is kept."""
@@ -78,13 +87,31 @@ class EngineApi(Protocol):
     def task_logs(self, task_id: str, *, lines: int) -> str:
         """Return the last lines of a task's output (``GET /tasks/{id}/logs``)."""
 
-    def distribution(self, image: str, *, auth: str = "") -> Json:
+    def distribution(self, image: str, *, auth: str = "") -> ImageManifest:
         """Return an image's digest and platforms from its registry (``GET /distribution/{image}/json``)."""
 
     def listing(self, kind: str) -> list[Json]:
         """Return all objects of a kind: services, networks, secrets, configs or volumes (``GET /{kind}``)."""
 
-    def running_containers(self) -> list[Json]:
+    def networks(self) -> list[Network]:
+        """Return the swarm's networks and this node's local networks (``GET /networks``)."""
+
+    def network(self, name: str) -> Network:
+        """Return one network (``GET /networks/{id or name}``)."""
+
+    def stored_files(self, kind: str) -> list[StoredFile]:
+        """Return all secrets or all configs (``GET /{kind}``)."""
+
+    def stored_file(self, kind: str, name: str) -> StoredFile:
+        """Return one of the secrets or configs (``GET /{kind}/{id or name}``)."""
+
+    def volumes(self) -> list[Volume]:
+        """Return this node's volumes (``GET /volumes``)."""
+
+    def volume(self, name: str) -> Volume:
+        """Return one of this node's volumes (``GET /volumes/{name}``)."""
+
+    def running_containers(self) -> list[Container]:
         """Return this node's running containers (``GET /containers/json``)."""
 
     def volume_sizes(self) -> dict[str, int]:
@@ -94,7 +121,7 @@ class EngineApi(Protocol):
         """
 
     def make(self, kind: str, body: Json, *, auth: str = "") -> str:
-        """Create an object (``POST /{kind}/create``) and return its id, or a volume's name. See :meth:`listing`."""
+        """Create an object (``POST /{kind}/create``) and return its id, or a volume's name."""
 
     def look(self, kind: str, name: str) -> Json:
         """Return one object (``GET /{kind}/{id or name}``). Raises EngineError with status 404 if it is missing."""

@@ -1,7 +1,7 @@
 """The client for one node's engine: docker-py on a local socket, tunneled over SSH to ``docker system dial-stdio``.
 
-Requests and responses are the engine's raw JSON, because docker-py's helpers build partial specs and do not support
-``Availability``. The remote command runs with sudo.
+Requests are the engine's raw JSON, because docker-py's helpers build partial specs and do not support
+``Availability``. Responses are returned as views. The remote command runs with sudo.
 """
 
 from __future__ import annotations
@@ -20,8 +20,12 @@ from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.ssh.tunnel import Tunnel
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.object_views import Container, ImageManifest, Network, StoredFile, Volume
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
+from proxmox_swarm.swarm.engine.view import Json
 
 #: After the quorum is lost, the engine takes 20 s to respond to the first /info.
 REQUEST_TIMEOUT = 75
@@ -73,11 +77,11 @@ class Engine:
         """The local socket's address, for the docker CLI's ``DOCKER_HOST``."""
         return f"unix://{self._open_tunnel().path}"
 
-    def info(self) -> Json:  # noqa: D102 - EngineApi documents this and the following methods
-        return self._json("GET", "/info")
+    def info(self) -> LocalSwarm:  # noqa: D102 - EngineApi documents this and the following methods
+        return local_swarm(self._get("/info"))
 
-    def swarm_inspect(self) -> Json:  # noqa: D102
-        return self._json("GET", "/swarm")
+    def swarm_inspect(self) -> SwarmInfo:  # noqa: D102
+        return SwarmInfo(self._get("/swarm"))
 
     def swarm_init(self, body: Json) -> str:  # noqa: D102
         return str(self._request("POST", "/swarm/init", body=body).json())
@@ -93,16 +97,16 @@ class Engine:
         self._request("POST", "/swarm/update", query=query, body=spec)
 
     def swarm_unlock_key(self) -> str:  # noqa: D102
-        return str(self._json("GET", "/swarm/unlockkey").get("UnlockKey") or "")
+        return str(self._get("/swarm/unlockkey").get("UnlockKey") or "")
 
     def swarm_unlock(self, key: str) -> None:  # noqa: D102
         self._request("POST", "/swarm/unlock", body={"UnlockKey": key}, timeout=UNLOCK_TIMEOUT)
 
-    def nodes(self) -> list[Json]:  # noqa: D102
-        return list(self._request("GET", "/nodes").json())
+    def nodes(self) -> list[Node]:  # noqa: D102
+        return [Node(one) for one in self._list("/nodes")]
 
-    def node(self, node_id: str) -> Json:  # noqa: D102
-        return self._json("GET", f"/nodes/{node_id}")
+    def node(self, node_id: str) -> Node:  # noqa: D102
+        return Node(self._get(f"/nodes/{node_id}"))
 
     def node_update(self, node_id: str, version: int, spec: Json) -> None:  # noqa: D102
         self._request("POST", f"/nodes/{node_id}/update", query={"version": str(version)}, body=spec)
@@ -117,7 +121,7 @@ class Engine:
         return list(self._request("GET", "/services").json())
 
     def service(self, service_id: str) -> Json:  # noqa: D102
-        return self._json("GET", f"/services/{service_id}")
+        return self._get(f"/services/{service_id}")
 
     def service_update(self, service_id: str, version: int, spec: Json, *, auth: str = "") -> None:  # noqa: D102
         query = {"version": str(version), "registryAuthFrom": "spec"}
@@ -140,15 +144,33 @@ class Engine:
         query = {"stdout": "true", "stderr": "true", "tail": str(lines)}
         return _decode_log(self._request("GET", f"/tasks/{task_id}/logs", query=query, timeout=LOG_TIMEOUT).content)
 
-    def distribution(self, image: str, *, auth: str = "") -> Json:  # noqa: D102
-        return dict(self._request("GET", f"/distribution/{image}/json", auth=auth).json())
+    def distribution(self, image: str, *, auth: str = "") -> ImageManifest:  # noqa: D102
+        return ImageManifest(self._request("GET", f"/distribution/{image}/json", auth=auth).json())
 
     def listing(self, kind: str) -> list[Json]:  # noqa: D102
         found = self._request("GET", f"/{kind}").json()
         return list((found["Volumes"] or []) if kind == "volumes" else found)
 
-    def running_containers(self) -> list[Json]:  # noqa: D102
-        return list(self._request("GET", "/containers/json").json())
+    def networks(self) -> list[Network]:  # noqa: D102
+        return [Network(one) for one in self._list("/networks")]
+
+    def network(self, name: str) -> Network:  # noqa: D102
+        return Network(self._get(f"/networks/{name}"))
+
+    def stored_files(self, kind: str) -> list[StoredFile]:  # noqa: D102
+        return [StoredFile(one) for one in self._list(f"/{kind}")]
+
+    def stored_file(self, kind: str, name: str) -> StoredFile:  # noqa: D102
+        return StoredFile(self._get(f"/{kind}/{name}"))
+
+    def volumes(self) -> list[Volume]:  # noqa: D102
+        return [Volume(one) for one in self._get("/volumes")["Volumes"] or ()]
+
+    def volume(self, name: str) -> Volume:  # noqa: D102
+        return Volume(self._get(f"/volumes/{name}"))
+
+    def running_containers(self) -> list[Container]:  # noqa: D102
+        return [Container(one) for one in self._list("/containers/json")]
 
     def volume_sizes(self) -> dict[str, int]:  # noqa: D102
         found = self._request("GET", "/system/df", query={"type": "volume", "verbose": "true"}).json()
@@ -163,7 +185,7 @@ class Engine:
         return str(created.get("ID") or created.get("Id") or created["Name"])
 
     def look(self, kind: str, name: str) -> Json:  # noqa: D102
-        return self._json("GET", f"/{kind}/{name}")
+        return self._get(f"/{kind}/{name}")
 
     def remove(self, kind: str, name: str) -> None:  # noqa: D102
         self._request("DELETE", f"/{kind}/{name}")
@@ -186,8 +208,11 @@ class Engine:
                 self._client = client
             return self._client
 
-    def _json(self, method: str, path: str) -> Json:
-        return dict(self._request(method, path).json())
+    def _get(self, path: str) -> Json:
+        return dict(self._request("GET", path).json())
+
+    def _list(self, path: str, **query: str) -> list[Json]:
+        return list(self._request("GET", path, query=query).json())
 
     def _request(
         self,

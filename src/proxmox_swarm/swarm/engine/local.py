@@ -8,7 +8,7 @@ from typing import Any
 
 @dataclass(frozen=True)
 class LocalSwarm:
-    """An engine's own view of its swarm membership.
+    """An engine's own view of its swarm membership and its machine.
 
     ``state`` is inactive, pending, active, error or locked (moby daemon/cluster/noderunner.go). ``control`` means that
     the engine runs a manager; the swarm has a quorum only if ``error`` is also empty. Only managers report
@@ -25,6 +25,11 @@ class LocalSwarm:
     hostname: str
     engine_id: str
     root: str
+    cpus: int
+    memory_bytes: int
+
+    def __getitem__(self, key: str) -> Any:  # transitional
+        return {"Name": self.hostname, "NCPU": self.cpus, "MemTotal": self.memory_bytes}[key]
 
     @property
     def manages(self) -> bool:
@@ -44,13 +49,15 @@ class LocalSwarm:
 
 
 def local_swarm(info: dict[str, Any]) -> LocalSwarm:
-    """Parse the swarm fields of a ``GET /info`` response.
+    """Parse a ``GET /info`` response.
 
     An engine that had to restart its swarm component (for example, a joining manager that contacted a node that was
     just demoted) reports "error" until dockerd restarts, because State() in noderunner.go checks a timer that is never
     cleared. Such an engine counts as active if it reports a node id and no error text: it has no id while it waits to
     restart, and it keeps the error text until it is ready.
     """
+    if isinstance(info, LocalSwarm):  # transitional
+        return info
     swarm = info.get("Swarm") or {}
     state = swarm.get("LocalNodeState") or "inactive"
     if state == "error" and swarm.get("NodeID") and not swarm.get("Error"):
@@ -66,6 +73,8 @@ def local_swarm(info: dict[str, Any]) -> LocalSwarm:
         hostname=info.get("Name") or "",
         engine_id=info.get("ID") or "",
         root=info.get("DockerRootDir") or "/var/lib/docker",
+        cpus=info.get("NCPU") or 0,
+        memory_bytes=info.get("MemTotal") or 0,
     )
 
 

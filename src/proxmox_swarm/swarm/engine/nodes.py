@@ -10,75 +10,63 @@ from typing import Any
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import none_if_missing
 from proxmox_swarm.swarm.engine.local import LocalSwarm, host_of
+from proxmox_swarm.swarm.engine.node_view import KEY_LABEL, Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 
 #: Seconds, in addition to the heartbeat timeout, between a node's last heartbeat and the last update of its object.
 REJOIN_MARGIN = 27.0
-#: The node label that contains the SSH host key fingerprint of an existing host.
-KEY_LABEL = "proxmox-swarm.host-key"
 #: The node label that contains the node's name in the settings. Host names may differ from it, and need not be unique.
 NAME_LABEL = "proxmox-swarm.node"
 
 
-def find(nodes: Iterable[Json], node_id: str) -> Json | None:
+def find(nodes: Iterable[Node], node_id: str) -> Node | None:
     """Return the node with this id, or None."""
-    return next((node for node in nodes if node["ID"] == node_id), None) if node_id else None
+    return next((node for node in nodes if node.id == node_id), None) if node_id else None
 
 
-def get(engine: EngineApi, node_id: str, deadline: Deadline) -> Json | None:
+def get(engine: EngineApi, node_id: str, deadline: Deadline) -> Node | None:
     """Fetch the node with this id, or return None if the swarm has no such node. Raises EngineError."""
     return none_if_missing(lambda: retry_until(lambda: engine.node(node_id), deadline)) if node_id else None
 
 
-def list_nodes(engine: EngineApi, deadline: Deadline) -> list[Json]:
+def list_nodes(engine: EngineApi, deadline: Deadline) -> list[Node]:
     """Fetch all node objects. Raises EngineError, NoManager."""
     return retry_until(engine.nodes, deadline)
 
 
-def address_of(node: Json) -> str:
-    """Return a node's address: the Raft address of a manager, otherwise the source of the last heartbeat."""
-    raft = (node.get("ManagerStatus") or {}).get("Addr")
-    return host_of(raft) if raft else str((node.get("Status") or {}).get("Addr") or "")
-
-
-def key_of(node: Json) -> str:
-    """Return the host key fingerprint in the node's labels, or "" if there is none."""
-    return labels_of(node).get(KEY_LABEL, "")
-
-
-def belongs_to(node: Json, target: Target) -> bool:
+def belongs_to(node: Node, target: Target) -> bool:
     """Return whether a node object belongs, or belonged, to a machine: by host key, otherwise by fixed address.
 
     A dynamic address proves nothing: the swarm keeps a down node's last address, which another machine may have now.
     """
-    if key := key_of(node):
-        return key == target.fingerprint
-    return not target.by_name and address_of(node) == target.address
+    if node.fingerprint:
+        return node.fingerprint == target.fingerprint
+    return not target.by_name and node.address == target.address
 
 
-def target_of(node: Json, hosts: Iterable[Target]) -> Target | None:
+def target_of(node: Node, hosts: Iterable[Target]) -> Target | None:
     """Return the machine among ``hosts`` that a node object belongs to, or None."""
     return next((host for host in hosts if belongs_to(node, host)), None)
 
 
-def name_of(node: Json, hosts: Iterable[Target] = ()) -> str:
+def name_of(node: Node, hosts: Iterable[Target] = ()) -> str:
     """Return a node's name in the settings, from its label or else from ``hosts``. Return "" for an unmanaged node."""
-    if name := labels_of(node).get(NAME_LABEL):
+    if name := node.labels.get(NAME_LABEL):
         return sanitize(name)
     host = target_of(node, hosts)
     return host.node if host else ""
 
 
-def by_name(all_nodes: Iterable[Json], hosts: Sequence[Target] = ()) -> dict[str, Json]:
+def by_name(all_nodes: Iterable[Node], hosts: Sequence[Target] = ()) -> dict[str, Node]:
     """Return the managed nodes by their names in the settings, without the stale nodes of earlier machines."""
-    ordered = sorted(all_nodes, key=lambda node: (is_ready(node), node.get("CreatedAt") or ""))
+    ordered = sorted(all_nodes, key=lambda node: (node.is_ready, node.created_at))
     return {name: node for node in ordered if (name := name_of(node, hosts))}
 
 
-def ghosts(all_nodes: Sequence[Json], node_id: str, target: Target) -> list[Json]:
+def ghosts(all_nodes: Sequence[Node], node_id: str, target: Target) -> list[Node]:
     """Return the stale node objects ("ghosts") from earlier machines or joins of ``target``, now node ``node_id``.
 
     A stale manager appears reachable, because the new machine responds at its address (moby#34722). A stale worker goes
@@ -89,19 +77,19 @@ def ghosts(all_nodes: Sequence[Json], node_id: str, target: Target) -> list[Json
     return [
         node
         for node in all_nodes
-        if node["ID"] != node_id
+        if node.id != node_id
         and belongs_to(node, target)
-        and (in_raft(node) or not is_ready(node) or (own is not None and hostname_of(own) == hostname_of(node)))
+        and (node.in_raft or not node.is_ready or (own is not None and own.hostname == node.hostname))
     ]
 
 
 def identity_owner(
-    all_nodes: Sequence[Json],
+    all_nodes: Sequence[Node],
     own: LocalSwarm,
     recorded: str,
     missed_after: Callable[[], float] = lambda: heartbeat.DEFAULT_MISSED_AFTER,
     target: Target | None = None,
-) -> Json | None:
+) -> Node | None:
     """Return the other member whose identity this engine has taken; None if the identity is its own, or is unknown.
 
     During a leader change, a manager may forward a request that another manager already forwarded. The leader then
@@ -113,27 +101,56 @@ def identity_owner(
     that is labeled with the host key of ``target`` is the engine's own, at any address.
     """
     node = find(all_nodes, own.node_id) if own.state != "inactive" else None
-    if node is None or (target is not None and key_of(node) and belongs_to(node, target)):
+    if node is None or (target is not None and node.fingerprint and belongs_to(node, target)):
         return None
-    if in_raft(node):
-        return node if own.node_address and address_of(node) != own.node_address else None
+    if node.in_raft:
+        return node if own.node_address and node.address != own.node_address else None
     former = find(all_nodes, recorded) if own.node_id != recorded else None
     if former is None:
         return None
     # After a manual leave and rejoin, the new node was created after the former node's last update. If the machine did
     # not leave cleanly, that update happened when the swarm marked it down, which may be after it rejoined.
-    created, changed = _timestamp(node, "CreatedAt"), _timestamp(former, "UpdatedAt")
-    same_host = address_of(node) == address_of(former) or (key_of(former) and not key_of(node))
+    created, changed = datetime.fromisoformat(node.created_at), datetime.fromisoformat(former.updated_at)
+    same_host = node.address == former.address or (former.fingerprint and not node.fingerprint)
     if created < changed and same_host:
         created += timedelta(seconds=missed_after() + REJOIN_MARGIN)
     return node if created < changed else None
 
 
-def _timestamp(node: Json, key: str) -> datetime:
-    return datetime.fromisoformat(node[key])
+def edit(engine: EngineApi, node_id: str, change: Callable[[Node], Node], deadline: Deadline) -> None:
+    """Read a node, and write the spec of the node that ``change`` returns if it differs. See :meth:`Node.changed`.
+
+    Retries after version conflicts and during leader elections. Raises EngineError.
+    """
+
+    def attempt() -> None:
+        node = engine.node(node_id)
+        if (changed := change(node)) != node:
+            engine.node_update(node_id, node.version, changed.raw_spec)
+
+    retry_until(attempt, deadline)
 
 
-def hostname_of(node: Json) -> str:
+def remove(engine: EngineApi, node_id: str, deadline: Deadline) -> None:
+    """Remove a node object. Succeeds if the object is already deleted. Raises EngineError, NoManager."""
+    none_if_missing(lambda: retry_until(lambda: engine.node_remove(node_id, force=True), deadline))
+
+
+# transitional
+
+
+def address_of(node: Any) -> str:
+    """Return a node's address: the Raft address of a manager, otherwise the source of the last heartbeat."""
+    raft = (node.get("ManagerStatus") or {}).get("Addr")
+    return host_of(raft) if raft else str((node.get("Status") or {}).get("Addr") or "")
+
+
+def key_of(node: Any) -> str:
+    """Return the host key fingerprint in the node's labels, or "" if there is none."""
+    return labels_of(node).get(KEY_LABEL, "")
+
+
+def hostname_of(node: Any) -> str:
     """Return the host name that the node's engine reported."""
     return sanitize((node.get("Description") or {}).get("Hostname"))
 
@@ -143,48 +160,48 @@ def sanitize(value: object) -> str:
     return "".join(character if character.isprintable() else "?" for character in str(value or ""))
 
 
-def state_of(node: Json) -> str:
+def state_of(node: Any) -> str:
     """Return the node's state: ready, down, unknown or disconnected."""
     return str((node.get("Status") or {}).get("State") or "unknown")
 
 
-def is_ready(node: Json) -> bool:
+def is_ready(node: Any) -> bool:
     """Return whether the managers receive the node's heartbeats."""
     return state_of(node) == "ready"
 
 
-def in_raft(node: Json) -> bool:
+def in_raft(node: Any) -> bool:
     """Return whether the node is a Raft member."""
     return bool(node.get("ManagerStatus"))
 
 
-def reachable(node: Json) -> bool:
+def reachable(node: Any) -> bool:
     """Return whether the node is a manager that the leader can reach."""
     return (node.get("ManagerStatus") or {}).get("Reachability") == "reachable"
 
 
-def role_of(node: Json) -> str:
+def role_of(node: Any) -> str:
     """Return the node's desired role. The actual role follows after a delay."""
     return str(node["Spec"].get("Role") or "worker")
 
 
-def availability_of(node: Json) -> str:
+def availability_of(node: Any) -> str:
     """Return the node's availability: active, pause or drain."""
     return str(node["Spec"].get("Availability") or "active")
 
 
-def labels_of(node: Json) -> dict[str, str]:
+def labels_of(node: Any) -> dict[str, str]:
     """Return the labels that placement constraints see as ``node.labels``."""
     return dict(node["Spec"].get("Labels") or {})
 
 
-def update(engine: EngineApi, node_id: str, change: Callable[[dict[str, Any]], None], deadline: Deadline) -> Json:
+def update(engine: EngineApi, node_id: str, change: Callable[[dict[str, Any]], None], deadline: Deadline) -> Any:
     """Read a node, let ``change`` edit its spec, and write the spec back if it changed. Return the node as it was read.
 
     Retries after version conflicts and during leader elections. Raises EngineError.
     """
 
-    def attempt() -> Json:
+    def attempt() -> Any:
         node = engine.node(node_id)
         spec = copy.deepcopy(node["Spec"])
         change(spec)
@@ -193,8 +210,3 @@ def update(engine: EngineApi, node_id: str, change: Callable[[dict[str, Any]], N
         return node
 
     return retry_until(attempt, deadline)
-
-
-def remove(engine: EngineApi, node_id: str, deadline: Deadline) -> None:
-    """Remove a node object. Succeeds if the object is already deleted. Raises EngineError, NoManager."""
-    none_if_missing(lambda: retry_until(lambda: engine.node_remove(node_id, force=True), deadline))

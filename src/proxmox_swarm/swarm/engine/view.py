@@ -80,5 +80,10 @@ class SwarmObject(View):
         """The labels in the object's spec."""
         return self._object("Spec", "Labels")
 
+    @property
+    def raw_spec(self) -> Json:
+        """The whole spec, as the body of an update."""
+        return self._object("Spec")
+
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.id!r})"

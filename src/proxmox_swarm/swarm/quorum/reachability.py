@@ -42,7 +42,7 @@ def list_nodes(
         reports = list(zip(candidates, states, strict=True))
         if detection.over or not any(_is_doubtful(node, local) for node, local in reports):
             ghosts = [node["ID"] for node, local in reports if _is_other_node(node, local)]
-            return [_marked_unreachable(node) if node["ID"] in ghosts else node for node in found]
+            return [node.as_unreachable() if node["ID"] in ghosts else node for node in found]
         access.clock.sleep(0.5)
 
 
@@ -55,7 +55,3 @@ def _is_doubtful(node: Json, local: LocalSwarm | None) -> bool:
     if local is None:
         return True
     return not _is_other_node(node, local) and (not local.control or bool(local.error))
-
-
-def _marked_unreachable(node: Json) -> Json:
-    return {**node, "ManagerStatus": {**node["ManagerStatus"], "Reachability": "unreachable"}}

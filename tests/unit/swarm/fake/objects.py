@@ -5,6 +5,8 @@ from __future__ import annotations
 import copy
 from typing import TYPE_CHECKING, Any
 
+from proxmox_swarm.swarm.engine.object_views import Container, Network, StoredFile, Volume
+
 if TYPE_CHECKING:
     from tests.unit.swarm.fake.world import FakeSwarm
 
@@ -30,8 +32,26 @@ class ObjectsOfEngine:
         _, swarm = self._manage("look", (kind, name))
         return copy.deepcopy(self._named(swarm, kind, name))
 
-    def running_containers(self: Any) -> list[dict[str, Any]]:
-        return copy.deepcopy(self._call("running_containers").containers)
+    def networks(self) -> list[Network]:
+        return [Network(one) for one in self.listing("networks")]
+
+    def network(self, name: str) -> Network:
+        return Network(self.look("networks", name))
+
+    def stored_files(self, kind: str) -> list[StoredFile]:
+        return [StoredFile(one) for one in self.listing(kind)]
+
+    def stored_file(self, kind: str, name: str) -> StoredFile:
+        return StoredFile(self.look(kind, name))
+
+    def volumes(self) -> list[Volume]:
+        return [Volume(one) for one in self.listing("volumes")]
+
+    def volume(self, name: str) -> Volume:
+        return Volume(self.look("volumes", name))
+
+    def running_containers(self: Any) -> list[Container]:
+        return [Container(one) for one in copy.deepcopy(self._call("running_containers").containers)]
 
     def volume_sizes(self: Any) -> dict[str, int]:
         return {name: one["size"] for name, one in self._call("volume_sizes").volumes.items() if "size" in one}

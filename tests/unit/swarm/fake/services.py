@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from proxmox_swarm.swarm.engine.object_views import ImageManifest
 from tests.unit.swarm.fake.objects import ObjectsOfEngine
 from tests.unit.swarm.fake.tasks import Orchestrator
 
@@ -83,9 +84,10 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
 
     def service(self: Any, service_id: str) -> dict[str, Any]:
         _, swarm = self._manage("service", service_id)
-        if service_id not in swarm.services:
-            raise self._error(404, f"service {service_id} not found")
-        return copy.deepcopy(swarm.services[service_id])
+        for one in swarm.services.values():
+            if service_id in (one["ID"], one["Spec"]["Name"]):
+                return copy.deepcopy(one)
+        raise self._error(404, f"service {service_id} not found")
 
     def listing(self: Any, kind: str) -> list[dict[str, Any]]:
         return self.services() if kind == "services" else super().listing(kind)
@@ -140,14 +142,16 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
             for node in swarm.nodes.values():
                 node.tasks = [task for task in node.tasks if task.get("ServiceID") != service["ID"]]
 
-    def distribution(self: Any, image: str, *, auth: str = "") -> dict[str, Any]:
+    def distribution(self: Any, image: str, *, auth: str = "") -> ImageManifest:
         self._call("distribution", (image, auth))
         if refusal := self.world.refusals.get((self.target.node, image)) or self.world.refusals.get(image):
             raise self._error(*refusal)
         if self.world.images.get(image) == "missing":
             raise self._error(403, "errors: denied: requested access to the resource is denied unauthorized")
         platforms = [{"architecture": "amd64", "os": "linux"}, {"architecture": "arm", "os": "linux", "variant": "v7"}]
-        return {"Descriptor": {"digest": f"sha256:{self.world.digests.get(image, 'd1')}"}, "Platforms": platforms}
+        return ImageManifest(
+            {"Descriptor": {"digest": f"sha256:{self.world.digests.get(image, 'd1')}"}, "Platforms": platforms}
+        )
 
     def has_image(self: Any, image: str) -> bool:
         self._call("has_image", image)

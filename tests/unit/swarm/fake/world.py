@@ -21,8 +21,11 @@ from proxmox_swarm.host.facts import Disk, HostFacts
 from proxmox_swarm.host.storage import PathFacts
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
+from proxmox_swarm.swarm.engine import node_view
 from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.ports import PortSpec
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.quorum.majority import majority
 from proxmox_swarm.swarm.status.report import GIB
 from tests.unit.swarm.fake.services import ServicesOfEngine, ServicesOfWorld, node_certificate
@@ -403,7 +406,7 @@ class FakeEngine(ServicesOfEngine):
             raise self._error(500, NO_LEADER)
         return machine, swarm
 
-    def info(self) -> dict[str, Any]:
+    def info(self) -> LocalSwarm:
         machine = self._call("info")
         swarm: dict[str, Any] = {
             "LocalNodeState": "error" if machine.restarted and machine.state == "active" else machine.state,
@@ -434,30 +437,34 @@ class FakeEngine(ServicesOfEngine):
                 else:
                     self.world.pass_time(20)
                     swarm["Error"] = NO_LEADER
-        return {
-            "Name": machine.hostname or machine.target.node,
-            "ID": machine.engine_id,
-            "Swarm": swarm,
-            "DockerRootDir": "/var/lib/docker",
-        }
+        return local_swarm(
+            {
+                "Name": machine.hostname or machine.target.node,
+                "ID": machine.engine_id,
+                "Swarm": swarm,
+                "DockerRootDir": "/var/lib/docker",
+            }
+        )
 
     def version(self) -> dict[str, Any]:
         self._call("version")
         return {"Version": "29.8.2", "ApiVersion": "1.52"}
 
-    def swarm_inspect(self) -> dict[str, Any]:
+    def swarm_inspect(self) -> SwarmInfo:
         _, swarm = self._manage("swarm_inspect")
-        return {
-            "ID": swarm.id,
-            "Version": {"Index": swarm.version},
-            "Spec": copy.deepcopy(swarm.spec),
-            "RootRotationInProgress": bool(swarm.next_pem),
-            "TLSInfo": {"TrustRoot": swarm.pem, "CertIssuerPublicKey": swarm.next_pem or swarm.pem},
-            "JoinTokens": {"Manager": swarm.token("manager"), "Worker": swarm.token("worker")},
-            "DefaultAddrPool": swarm.pool,
-            "SubnetSize": 24,
-            "DataPathPort": 4789,
-        }
+        return SwarmInfo(
+            {
+                "ID": swarm.id,
+                "Version": {"Index": swarm.version},
+                "Spec": copy.deepcopy(swarm.spec),
+                "RootRotationInProgress": bool(swarm.next_pem),
+                "TLSInfo": {"TrustRoot": swarm.pem, "CertIssuerPublicKey": swarm.next_pem or swarm.pem},
+                "JoinTokens": {"Manager": swarm.token("manager"), "Worker": swarm.token("worker")},
+                "DefaultAddrPool": swarm.pool,
+                "SubnetSize": 24,
+                "DataPathPort": 4789,
+            }
+        )
 
     def swarm_init(self, body: dict[str, Any]) -> str:
         machine = self._call("swarm_init", body)
@@ -564,11 +571,11 @@ class FakeEngine(ServicesOfEngine):
             self.world.answers_lost -= 1
             raise self._error(500, "rpc error: code = DeadlineExceeded desc = context deadline exceeded")
 
-    def nodes(self) -> list[dict[str, Any]]:
+    def nodes(self) -> list[node_view.Node]:
         _, swarm = self._manage("nodes")
         return [self._shown(swarm, node) for node in swarm.nodes.values()]
 
-    def node(self, node_id: str) -> dict[str, Any]:
+    def node(self, node_id: str) -> node_view.Node:
         _, swarm = self._manage("node", node_id)
         return self._shown(swarm, self._find(swarm, node_id))
 
@@ -590,7 +597,7 @@ class FakeEngine(ServicesOfEngine):
             return "ready"
         return "down"
 
-    def _shown(self, swarm: FakeSwarm, node: Node) -> dict[str, Any]:
+    def _shown(self, swarm: FakeSwarm, node: Node) -> node_view.Node:
         shown: dict[str, Any] = {
             "ID": node.id,
             "Version": {"Index": node.version},
@@ -610,7 +617,7 @@ class FakeEngine(ServicesOfEngine):
             machine = self.world.machine_of(swarm, node)
             leads = machine is not None and machine.target.node == self.world.leader
             shown["ManagerStatus"] = {"Addr": f"{node.address}:2377", "Reachability": reachable, "Leader": leads}
-        return shown
+        return node_view.Node(shown)
 
     def node_update(self, node_id: str, version: int, spec: dict[str, Any]) -> None:
         _, swarm = self._manage("node_update", (node_id, copy.deepcopy(spec)))
