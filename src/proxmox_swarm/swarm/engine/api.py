@@ -8,7 +8,9 @@ from typing import Protocol
 from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.object_views import Container, ImageManifest, Network, StoredFile, Volume
+from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.view import Json
 
 __all__ = ["EngineApi", "Json"]
@@ -63,13 +65,13 @@ class EngineApi(Protocol):
     def node_remove(self, node_id: str, *, force: bool = False) -> None:
         """Remove a node from the swarm (``DELETE /nodes/{id}``)."""
 
-    def tasks(self, filters: Mapping[str, list[str]]) -> list[Json]:
+    def tasks(self, filters: Mapping[str, list[str]]) -> list[Task]:
         """Return the tasks that match the filters, or all tasks if there are no filters (``GET /tasks``)."""
 
-    def services(self) -> list[Json]:
+    def services(self) -> list[Service]:
         """Return all services (``GET /services``)."""
 
-    def service(self, service_id: str) -> Json:
+    def service(self, service_id: str) -> Service:
         """Return one service (``GET /services/{id or name}``)."""
 
     def service_update(self, service_id: str, version: int, spec: Json, *, auth: str = "") -> None:

@@ -24,7 +24,9 @@ from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.object_views import Container, ImageManifest, Network, StoredFile, Volume
+from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.view import Json
 
 #: After the quorum is lost, the engine takes 20 s to respond to the first /info.
@@ -114,14 +116,14 @@ class Engine:
     def node_remove(self, node_id: str, *, force: bool = False) -> None:  # noqa: D102
         self._request("DELETE", f"/nodes/{node_id}", query={"force": _flag(force)})
 
-    def tasks(self, filters: Mapping[str, list[str]]) -> list[Json]:  # noqa: D102
-        return list(self._request("GET", "/tasks", query={"filters": json.dumps(dict(filters))}).json())
+    def tasks(self, filters: Mapping[str, list[str]]) -> list[Task]:  # noqa: D102
+        return [Task(one) for one in self._list("/tasks", filters=json.dumps(dict(filters)))]
 
-    def services(self) -> list[Json]:  # noqa: D102
-        return list(self._request("GET", "/services").json())
+    def services(self) -> list[Service]:  # noqa: D102
+        return [Service(one) for one in self._list("/services")]
 
-    def service(self, service_id: str) -> Json:  # noqa: D102
-        return self._get(f"/services/{service_id}")
+    def service(self, service_id: str) -> Service:  # noqa: D102
+        return Service(self._get(f"/services/{service_id}"))
 
     def service_update(self, service_id: str, version: int, spec: Json, *, auth: str = "") -> None:  # noqa: D102
         query = {"version": str(version), "registryAuthFrom": "spec"}

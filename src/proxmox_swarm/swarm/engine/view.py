@@ -45,6 +45,9 @@ class View:
     def __getitem__(self, key: str) -> Any:  # transitional
         return self.raw[key]
 
+    def keys(self) -> Any:  # noqa: D102 - transitional
+        return self.raw.keys()
+
     def __contains__(self, key: str) -> bool:  # transitional
         return key in self.raw
 

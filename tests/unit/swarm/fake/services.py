@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from proxmox_swarm.swarm.engine.object_views import ImageManifest
+from proxmox_swarm.swarm.engine.service_view import Service
 from tests.unit.swarm.fake.objects import ObjectsOfEngine
 from tests.unit.swarm.fake.tasks import Orchestrator
 
@@ -78,15 +79,15 @@ class ServicesOfWorld:
 class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
     """The requests about services."""
 
-    def services(self: Any) -> list[dict[str, Any]]:
+    def services(self: Any) -> list[Service]:
         _, swarm = self._manage("services")
-        return copy.deepcopy(list(swarm.services.values()))
+        return [Service(one) for one in copy.deepcopy(list(swarm.services.values()))]
 
-    def service(self: Any, service_id: str) -> dict[str, Any]:
+    def service(self: Any, service_id: str) -> Service:
         _, swarm = self._manage("service", service_id)
         for one in swarm.services.values():
             if service_id in (one["ID"], one["Spec"]["Name"]):
-                return copy.deepcopy(one)
+                return Service(copy.deepcopy(one))
         raise self._error(404, f"service {service_id} not found")
 
     def listing(self: Any, kind: str) -> list[dict[str, Any]]:
@@ -136,7 +137,7 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
             super().remove(kind, name)
             return
         _, swarm = self._manage("remove", (kind, name))
-        service = self.look(kind, name)
+        service = self.service(name).raw
         with self.world.lock:
             del swarm.services[service["ID"]]
             for node in swarm.nodes.values():

@@ -26,6 +26,7 @@ from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.ports import PortSpec
 from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.quorum.majority import majority
 from proxmox_swarm.swarm.status.report import GIB
 from tests.unit.swarm.fake.services import ServicesOfEngine, ServicesOfWorld, node_certificate
@@ -674,7 +675,7 @@ class FakeEngine(ServicesOfEngine):
             raise self._error(400, f"node {node_id} is not down and can't be removed")
         del swarm.nodes[node_id]
 
-    def tasks(self, filters: Mapping[str, list[str]]) -> list[dict[str, Any]]:
+    def tasks(self, filters: Mapping[str, list[str]]) -> list[Task]:
         _, swarm = self._manage("tasks", dict(filters))
         placed = [{"NodeID": node.id, **task} for node in swarm.nodes.values() for task in node.tasks]
         keys = {"node": "NodeID", "service": "ServiceID"}
@@ -687,7 +688,7 @@ class FakeEngine(ServicesOfEngine):
             placed = [t for t in placed if but_placement(t["Spec"]) == but_placement(services.get(t["ServiceID"], {}))]
             filters = {key: value for key, value in filters.items() if key != "_up-to-date"}
         return [
-            copy.deepcopy(task)
+            Task(copy.deepcopy(task))
             for task in [*(swarm.unplaced if "container" in runtimes else ()), *placed]
             if all(task.get(keys[key], "") in wanted for key, wanted in filters.items())
         ]
