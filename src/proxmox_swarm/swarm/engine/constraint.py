@@ -15,7 +15,7 @@ _LABEL_KEY = re.compile(r"(node\.labels|engine\.labels)\.(.+)", re.IGNORECASE)
 _ATTRIBUTES: dict[str, Callable[[Node], str]] = {
     "node.id": lambda node: node.id,
     "node.hostname": lambda node: node.hostname,
-    "node.ip": lambda node: node.address,
+    "node.ip": lambda node: node.heartbeat_address,
     "node.role": lambda node: node.role,
     "node.platform.os": lambda node: node.os,
     "node.platform.arch": lambda node: node.architecture,

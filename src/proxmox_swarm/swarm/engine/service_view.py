@@ -183,6 +183,11 @@ class ServiceSpec(View):
         """How a rollback replaces the tasks."""
         return UpdatePolicy(self._object("RollbackConfig"))
 
+    def is_same_version(self, other: ServiceSpec) -> bool:
+        """Return whether both specs have the same template and ports. A restart does not make a new version."""
+        same_template = self.with_force_update(0).template == other.with_force_update(0).template
+        return same_template and self._at("EndpointSpec") == other._at("EndpointSpec")
+
     def with_labels(self, labels: Mapping[str, str]) -> ServiceSpec:
         """Return the spec with exactly these labels."""
         return self._with(dict(labels), "Labels")

@@ -34,7 +34,7 @@ class Snapshot:
     @property
     def down(self) -> set[str]:
         """The ids of the nodes that are down. The states of their tasks are stale."""
-        return {node.id for node in self.nodes if node.state == "down"}
+        return {node.id for node in self.nodes if node.is_down}
 
     def service(self, service_id: str) -> Service | None:
         """Return the service with this id, or None."""

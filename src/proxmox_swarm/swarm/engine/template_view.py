@@ -151,6 +151,11 @@ class TaskTemplate(View):
         return [Platform(entry) for entry in self._list("Placement", "Platforms")]
 
     @property
+    def declares_platforms(self) -> bool:
+        """Whether the template has a list of platforms, even an empty one."""
+        return self._at("Placement", "Platforms") is not None
+
+    @property
     def spread_over(self) -> list[NodeKey]:
         """The labels of the placement preferences. The scheduler ignores other keys (manager/scheduler/nodeset.go)."""
         spreads = (entry["Spread"] for entry in self._list("Placement", "Preferences") if entry.get("Spread"))

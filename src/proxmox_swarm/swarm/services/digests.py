@@ -11,48 +11,46 @@ from collections.abc import Iterable
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.objects import swarm_labels
 from proxmox_swarm.swarm.services import images
-from proxmox_swarm.swarm.services.labels import STACK
-from proxmox_swarm.swarm.services.placement import placement_of
+from proxmox_swarm.swarm.services.images import ResolvedImage
 
 PREFIX = f"{swarm_labels.PREFIX}image."
 
 
-def remember(engine: EngineApi, spec: Json, limit: Deadline) -> None:
+def remember(engine: EngineApi, spec: ServiceSpec, deadline: Deadline) -> None:
     """Record the image of a live service that has run. Raises EngineError, NoManager."""
-    record = {
-        "image": images.image_of(spec),
-        "platforms": placement_of(spec).get("Platforms") or [],
-        "stack": (spec.get("Labels") or {}).get(STACK, ""),
-    }
-    swarm_labels.write(engine, {PREFIX + spec["Name"]: json.dumps(record) if "@" in record["image"] else None}, limit)
+    record = {"image": spec.image, "platforms": ResolvedImage.of(spec).platforms, "stack": spec.stack}
+    swarm_labels.write(engine, {PREFIX + spec.name: json.dumps(record) if "@" in spec.image else None}, deadline)
 
 
-def remember_if_ran(engine: EngineApi, live: Json, limit: Deadline) -> None:
+def remember_if_ran(engine: EngineApi, live: Service, deadline: Deadline) -> None:
     """Record a live service's image if one of its tasks runs it, or has ended without an error. Raises SwarmError."""
-    tasks = retry_until(lambda: engine.tasks({"service": [live["ID"]]}), limit)
-    ran = (task for task in tasks if state_of(task) in ("running", "complete"))
-    if any(images.image_of({"TaskTemplate": task["Spec"]}) == images.image_of(live["Spec"]) for task in ran):
-        remember(engine, live["Spec"], limit)
+    tasks = retry_until(lambda: engine.tasks({"service": [live.id]}), deadline)
+    ran = (task for task in tasks if task.is_running or task.is_complete)
+    if any(task.template.image == live.spec.image for task in ran):
+        remember(engine, live.spec, deadline)
 
 
-def recall(engine: EngineApi, spec: Json, limit: Deadline, former_names: Iterable[str] = ()) -> Json | None:
-    """Return a spec with the digest that the service last ran for its declared tag, or None. Raises SwarmError."""
-    records = _read(engine, limit)
-    for record in filter(None, (records.get(PREFIX + name) for name in (*former_names, spec["Name"]))):
-        if images.is_same_tag(images.image_of(spec), record["image"]):
-            template = {"ContainerSpec": {"Image": record["image"]}, "Placement": {"Platforms": record["platforms"]}}
-            return {"TaskTemplate": template}
+def recall(
+    engine: EngineApi, spec: ServiceSpec, deadline: Deadline, former_names: Iterable[str] = ()
+) -> ResolvedImage | None:
+    """Return the image that the service last ran for its declared tag, or None. Raises SwarmError."""
+    records = _read(engine, deadline)
+    for record in filter(None, (records.get(PREFIX + name) for name in (*former_names, spec.name))):
+        if images.is_same_tag(spec.image, record["image"]):
+            return ResolvedImage(record["image"], record["platforms"])
     return None
 
 
-def forget(engine: EngineApi, stack: str, limit: Deadline) -> None:
+def forget(engine: EngineApi, stack: str, deadline: Deadline) -> None:
     """Delete the records of a Docker stack that is removed permanently. Raises EngineError, NoManager."""
-    swarm_labels.write(engine, {key: None for key, one in _read(engine, limit).items() if one["stack"] == stack}, limit)
+    swarm_labels.write(
+        engine, {key: None for key, one in _read(engine, deadline).items() if one["stack"] == stack}, deadline
+    )
 
 
-def _read(engine: EngineApi, limit: Deadline) -> dict[str, Json]:
-    found = swarm_labels.records(retry_until(engine.swarm_inspect, limit)["Spec"], PREFIX)
+def _read(engine: EngineApi, deadline: Deadline) -> dict[str, Json]:
+    found = swarm_labels.records(retry_until(engine.swarm_inspect, deadline), PREFIX)
     return {label: json.loads(text) for label, text in found.items()}

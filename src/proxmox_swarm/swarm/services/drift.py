@@ -6,10 +6,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.objects.homes import Home, with_constraints
 from proxmox_swarm.swarm.services import homing
 from proxmox_swarm.swarm.services.images import is_same_tag
@@ -59,37 +60,37 @@ def observe(
     rolled back has its previously declared value, if ``previous`` contains it. ``fields`` and ``written`` come from the
     last deployment, and ``long_running`` is true if the tasks kept running after that deployment.
     """
-    limit = swarm.deadline(MANAGER_TIMEOUT)
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
     try:
-        engine = swarm.manager(limit).engine
+        engine = swarm.manager(deadline).engine
         service, status, warning = retry_until(
-            lambda: _read_settled(swarm, engine, fields["name"], accept, long_running), limit
+            lambda: _read_settled(swarm, engine, fields["name"], accept, long_running), deadline
         )
         if service is None or status is None:
             return Observed(None)
-        live = live_fields(service["Spec"])
+        live = live_fields(service.spec)
         found = {field: _reported_value(field, fields, written, previous or {}, live) for field in {*fields, *live}}
         if found.get("networks") != fields.get("networks"):
-            found["networks"] = retry_until(lambda: networks_by_name(engine, found["networks"]), limit)
-        held = tuple(homing.in_force(engine, service["Spec"], limit))
+            found["networks"] = retry_until(lambda: networks_by_name(engine, found["networks"]), deadline)
+        held = tuple(homing.in_force(engine, service.spec, deadline))
     except OperationError:
         return None
     trouble = ""
     if not warning and not has_converged(status, accept):
-        trouble = f"{progress_of(status, count_serving(engine, service['ID']))}: {status.reason}"
+        trouble = f"{progress_of(status, count_serving(engine, service.id))}: {status.reason}"
     return Observed({field: value for field, value in found.items() if value is not None}, trouble, warning, held)
 
 
-def live_fields(spec: Json) -> dict[str, Any]:
+def live_fields(spec: ServiceSpec) -> dict[str, Any]:
     """Return the fields of a live spec without what is never declared: the restart counter and the homes' constraints."""
-    fields = fields_of(with_constraints(spec))
+    fields = fields_of(with_constraints(spec).raw)
     fields.pop("force_update", None)
     return fields
 
 
 def networks_by_name(engine: EngineApi, networks: Fields | None) -> dict[str, Any]:
     """Return a live service's networks keyed by name instead of by id."""
-    names = {network["Id"]: network["Name"] for network in engine.listing("networks")} if networks else {}
+    names = {network.id: network.name for network in engine.networks()} if networks else {}
     return {names.get(target, target): rest for target, rest in (networks or {}).items()}
 
 
@@ -102,9 +103,9 @@ def differences(declared: Fields, live: Fields) -> Written:
     }
 
 
-def of_previous_spec(service: Json, recorded: Sequence[Written]) -> Written:
+def of_previous_spec(service: Service, recorded: Sequence[Written]) -> Written:
     """Return the entries recorded by earlier deployments that match the spec that a rollback would restore."""
-    fields = live_fields(service.get("PreviousSpec") or {})
+    fields = live_fields(service.previous_spec) if service.previous_spec else {}
     return {
         field: change
         for written in recorded
@@ -149,17 +150,17 @@ def _is_drift_ignored(field: str, declared: Any, fields: Fields, live: Fields) -
 
 def _read_settled(
     swarm: Swarm, engine: EngineApi, name: str, accept: int | None, long_running: bool
-) -> tuple[Json | None, ServiceStatus | None, str]:
+) -> tuple[Service | None, ServiceStatus | None, str]:
     """Return the service, its status and any warning, after waiting up to ``SETTLE_TIMEOUT`` for it to converge."""
-    limit = swarm.deadline(SETTLE_TIMEOUT)
+    deadline = swarm.deadline(SETTLE_TIMEOUT)
     while True:
         snapshot = watch_of(swarm.id).since(engine, swarm.clock.now(), swarm.clock)
-        service = next((service for service in snapshot.services if service["Spec"]["Name"] == name), None)
+        service = snapshot.named(name)
         if service is None:
             return None, None, ""
         judged = as_long_running(service) if long_running else service
         status = status_of(snapshot, judged)
         warning = missed_run(snapshot, judged, status)
-        if warning or has_converged(status, accept) or limit.over:
+        if warning or has_converged(status, accept) or deadline.over:
             return service, status, warning
         swarm.clock.sleep(0.5)

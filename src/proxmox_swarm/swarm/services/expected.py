@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import Mode, Service
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
-from proxmox_swarm.swarm.services.service_spec import Mode
 
 
 @dataclass(frozen=True)
@@ -27,10 +26,10 @@ class ExpectedService:
     kept_running: bool = False
 
 
-def with_history(services: Sequence[Json], expected: Sequence[ExpectedService]) -> list[Json]:
+def with_history(services: Sequence[Service], expected: Sequence[ExpectedService]) -> list[Service]:
     """Return the live services, marking as long-running those whose tasks kept running after their deployment."""
     ran = {service.name for service in expected if service.kept_running}
-    return [lifetime.as_long_running(service) if service["Spec"]["Name"] in ran else service for service in services]
+    return [lifetime.as_long_running(service) if service.name in ran else service for service in services]
 
 
 def compare(found: Sequence[ServiceStatus], expected: Sequence[ExpectedService]) -> tuple[ServiceStatus, ...]:
@@ -50,13 +49,13 @@ def _missing(service: ExpectedService) -> ServiceStatus:
 
 def _compare_service(live: ServiceStatus, service: ExpectedService) -> ServiceStatus:
     if live.mode != service.mode and service.replicas:
-        return replace(live, whole=False, reason=f"its mode is {live.mode}, declared {service.mode}", needs_up=True)
+        return replace(live, healthy=False, reason=f"its mode is {live.mode}, declared {service.mode}", needs_up=True)
     if live.mode == "replicated" and service.replicas is not None and live.wanted != service.replicas:
         scaled = f"scaled to {live.wanted}, declared {service.replicas}"
         if live.wanted > service.replicas:
             return replace(live, note="; ".join(filter(None, (scaled, live.note))))
         reason = "; ".join(filter(None, (scaled, live.reason)))
-        return replace(live, wanted=service.replicas, whole=False, reason=reason, needs_up=True)
+        return replace(live, wanted=service.replicas, healthy=False, reason=reason, needs_up=True)
     # `up` does not restart an externally scaled service, because its scheduler decides when it runs.
     restarts = service.replicas is not None or live.mode == "global"
     return replace(live, needs_up=True) if live.stopped and live.exited and restarts else live

@@ -15,11 +15,10 @@ from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.objects import network_users, networks
 from proxmox_swarm.swarm.services import digests
-from proxmox_swarm.swarm.services.ports import Port
-from proxmox_swarm.swarm.services.rollout.health import mode_of
 
 TIMEOUT = 90.0
 #: Seconds to find a manager when reporting which services are down.
@@ -33,15 +32,15 @@ def prepare_service(swarm: Swarm, name: str, predecessors: Json, say: Say) -> No
 
     Raises SwarmError.
     """
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
     for old, resource in sorted((predecessors.get("removed") or {}).items()):
-        if retry_until(partial(_remove, engine, old, limit), limit):
+        if retry_until(partial(_remove, engine, old, deadline), deadline):
             say(f"removed service {old}: {name} takes over its {resource}")
     for holder, ports in sorted((predecessors.get("ports") or {}).items()):
-        if retry_until(partial(_unpublish, engine, holder, ports), limit):
+        if retry_until(partial(_unpublish, engine, holder, ports), deadline):
             say(f"{form(ports, 'port')} {', '.join(ports)} {form(ports, 'moves', 'move')} from {holder} to {name}")
-        _wait_for_release(engine, holder, ports, limit)
+        _wait_for_release(engine, holder, ports, deadline)
 
 
 def prepare_network(swarm: Swarm, name: str, predecessors: Mapping[str, Json], say: Say) -> None:
@@ -50,16 +49,16 @@ def prepare_network(swarm: Swarm, name: str, predecessors: Mapping[str, Json], s
     Each predecessor has its ``id`` and the attached ``services`` that may be removed. Raises NetworkInUse before removing
     anything if a predecessor has other users; SwarmError.
     """
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
-    retry_until(lambda: network_users.require_only(engine, predecessors, swarm.managers, swarm.access), limit)
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    retry_until(lambda: network_users.require_only(engine, predecessors, swarm.managers, swarm.access), deadline)
     for old, entry in sorted(predecessors.items()):
-        network = retry_until(partial(network_users.find, engine, entry["id"]), limit)
+        network = retry_until(partial(network_users.find, engine, entry["id"]), deadline)
         if network is None:
             continue
-        for service in retry_until(partial(network_users.services_on, engine, network), limit):
+        for service in retry_until(partial(network_users.services_on, engine, network), deadline):
             if service in (entry.get("services") or ()) and retry_until(
-                partial(_remove, engine, service, limit), limit
+                partial(_remove, engine, service, deadline), deadline
             ):
                 say(f"stopped service {service}: it is attached to network {old}")
         networks.remove(swarm, entry["id"])
@@ -72,54 +71,47 @@ def down_services(swarm: Swarm, names: Collection[str], *, missing: Collection[s
     Raises SwarmError.
     """
     engine = swarm.manager(swarm.deadline(REPORT_TIMEOUT)).engine
-    running = {task.get("ServiceID") for task in engine.tasks({}) if state_of(task) == "running"}
-    is_healthy = {
-        service["Spec"]["Name"]: service["ID"] in running
-        or mode_of(service).endswith("-job")
-        or service["Spec"]["Mode"].get("Replicated", {}).get("Replicas") == 0
-        for service in engine.services()
-    }
+    snapshot = Snapshot.read(engine)
+    running = {task.service_id for task in snapshot.tasks if task.is_running}
+    is_healthy = {one.name: one.id in running or one.spec.is_job or not one.spec.replicas for one in snapshot.services}
     return sorted({name for name in names if not is_healthy.get(name)} | ({*missing} - is_healthy.keys()))
 
 
-def _find(engine: EngineApi, name: str) -> Json | None:
+def _find(engine: EngineApi, name: str) -> Service | None:
     """Return the service with exactly this name, or None. The engine's lookup also matches the prefix of an id."""
-    found = none_if_missing(lambda: engine.look("services", name))
-    return found if found is not None and found["Spec"]["Name"] == name else None
+    found = none_if_missing(lambda: engine.service(name))
+    return found if found is not None and found.name == name else None
 
 
-def _remove(engine: EngineApi, name: str, limit: Deadline) -> bool:
+def _remove(engine: EngineApi, name: str, deadline: Deadline) -> bool:
     if (live := _find(engine, name)) is not None:
-        none_if_missing(partial(digests.remember_if_ran, engine, live, limit))
-        none_if_missing(partial(engine.remove, "services", live["ID"]))
+        none_if_missing(partial(digests.remember_if_ran, engine, live, deadline))
+        none_if_missing(partial(engine.remove, "services", live.id))
     return live is not None
 
 
 def _unpublish(engine: EngineApi, name: str, ports: Collection[str]) -> bool:
     if (live := _find(engine, name)) is None:
         return False
-    endpoint = live["Spec"].get("EndpointSpec") or {}
-    entries = endpoint.get("Ports") or []
-    kept = [entry for entry in entries if str(Port.of(entry)) not in ports]
-    if kept != entries:
-        spec = {**live["Spec"], "EndpointSpec": {**endpoint, "Ports": kept}}
-        none_if_missing(partial(engine.service_update, live["ID"], live["Version"]["Index"], spec))
-    return kept != entries
+    moving = [port for port in live.spec.ports if str(port) in ports]
+    if moving:
+        none_if_missing(partial(engine.service_update, live.id, live.version, live.spec.without_ports(moving).raw))
+    return bool(moving)
 
 
-def _wait_for_release(engine: EngineApi, name: str, ports: Collection[str], limit: Deadline) -> None:
+def _wait_for_release(engine: EngineApi, name: str, ports: Collection[str], deadline: Deadline) -> None:
     """Wait until the engine has released a service's ports.
 
     The conflict check also covers allocated ports, which lag behind the spec (swarmkit controlapi, checkPortConflicts).
     """
-    while live := retry_until(lambda: _find(engine, name), limit):
-        if not any(str(Port.of(entry)) in ports for entry in (live.get("Endpoint") or {}).get("Ports") or ()):
+    while live := retry_until(lambda: _find(engine, name), deadline):
+        if not any(str(port) in ports for port in live.allocated_ports):
             return
-        if limit.over:
+        if deadline.over:
             raise SwarmError(
                 f"releasing {form(ports, 'port')} {', '.join(ports)} of service {name}",
                 target=engine.where,
                 cause=f"timed out waiting for the engine to release the {form(ports, 'port')}",
                 hint=f"Run `up` again; `docker service inspect {name}` on a manager shows its ports.",
             )
-        limit.clock.sleep(0.2)
+        deadline.clock.sleep(0.2)

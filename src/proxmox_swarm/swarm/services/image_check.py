@@ -14,10 +14,11 @@ from typing import Any, Literal, NamedTuple
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.services import images
 from proxmox_swarm.swarm.services.placement import is_schedulable, wrong_architecture
 from proxmox_swarm.swarm.services.service_spec import spec_of
@@ -70,16 +71,16 @@ def check(swarm: Swarm, fields: Mapping[str, Any], *, auth: str = "", hosts: Seq
     Raises ImageUnavailable, or another OperationError if no manager responds.
     """
     engine = swarm.manager(swarm.deadline(MANAGER_TIMEOUT)).engine
-    spec = spec_of(fields)
-    live = none_if_missing(lambda: engine.look("services", spec["Name"]))
+    spec = ServiceSpec(spec_of(fields))
+    live = none_if_missing(lambda: engine.service(spec.name))
     require(engine, spec, live, auth=auth, hosts=hosts or swarm.managers, access=swarm.access)
 
 
 def require(
-    engine: EngineApi, spec: Json, live: Json | None, *, auth: str, hosts: Sequence[Target], access: Access
+    engine: EngineApi, spec: ServiceSpec, live: Service | None, *, auth: str, hosts: Sequence[Target], access: Access
 ) -> None:
     """Raise ImageUnavailable if the spec's image differs from the ``live`` service's, and no node can get it."""
-    image, current = images.image_of(spec), images.image_of(live["Spec"]) if live else ""
+    image, current = spec.image, live.spec.image if live else ""
     if not image or image == current or images.is_same_tag(image, current):
         return
     refusal = _query_registry(engine, image, auth)
@@ -98,13 +99,13 @@ def require(
     eligible = [node for node in engine.nodes() if is_schedulable(spec, node)]
     asked = [host for node in eligible if (host := nodes.target_of(node, hosts))]
     if len(asked) == len(eligible) and all(map_with_timeout(cannot_get_image, asked, NODE_TIMEOUT)):
-        raise ImageUnavailable(spec["Name"], image, refusal.kind, refusal.answer, sorted(host.node for host in asked))
+        raise ImageUnavailable(spec.name, image, refusal.kind, refusal.answer, sorted(host.node for host in asked))
 
 
-def require_architecture(engine: EngineApi, spec: Json) -> None:
+def require_architecture(engine: EngineApi, spec: ServiceSpec) -> None:
     """Raise WrongArchitecture if the platforms of a pinned image exclude every node that the constraints allow."""
     if reason := wrong_architecture(spec, engine.nodes()):
-        raise WrongArchitecture(spec["Name"], images.image_of(spec).partition("@")[0], reason)
+        raise WrongArchitecture(spec.name, spec.image.partition("@")[0], reason)
 
 
 def _query_registry(engine: EngineApi, image: str, auth: str) -> _Refusal | None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-#: The Docker stack that a service, network, secret or config belongs to, as set by `docker stack deploy`.
-STACK = "com.docker.stack.namespace"
+from proxmox_swarm.swarm.engine.service_view import STACK as STACK
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+
 #: The number of running tasks that is sufficient when no node can run the remaining ones.
 ACCEPT = "proxmox-swarm.accept"
 #: "external": after the first deployment, a user or an autoscaler controls the number of replicas.
@@ -23,6 +24,12 @@ ONE_SHOT = "one-shot"
 LONG_RUNNING = "long-running"
 #: The original name of a manually created service that keeps its spec; see :mod:`proxmox_swarm.compose.manual_services`.
 BY_HAND = "proxmox-swarm.made-by-hand"
+
+
+def accepted_tasks(spec: ServiceSpec) -> int | None:
+    """Return the number in a service's ``ACCEPT`` label, or None if it needs all its tasks."""
+    accept = spec.labels.get(ACCEPT)
+    return int(accept) if accept else None
 
 
 def has_external_replicas(fields: Mapping[str, Any]) -> bool:

@@ -11,9 +11,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.services.drift import live_fields
-from proxmox_swarm.swarm.services.rollout.health import is_rolled_back
 
 #: Changes without a recorded run count as one deployment if each begins within this time after the previous one ended.
 GAP = timedelta(seconds=15)
@@ -35,7 +34,7 @@ class Record:
     converts_data: bool = False
     kept_running: bool = False
 
-    def describes(self, spec: Json) -> bool:
+    def describes(self, spec: ServiceSpec) -> bool:
         """Return whether a spec is the recorded version. Scaling and restarts do not count as a new version."""
         live = live_fields(spec)
         names = {*live, *self.fields} - self.secret - {"replicas", "force_update"}
@@ -46,7 +45,7 @@ class Record:
 class Change:
     """The last change of a service. ``record`` is None unless `up` made the change."""
 
-    service: Json
+    service: Service
     begun: datetime
     ended: datetime
     record: Record | None = None
@@ -54,7 +53,7 @@ class Change:
     @property
     def name(self) -> str:
         """The service's name."""
-        return str(self.service["Spec"]["Name"])
+        return self.service.name
 
     @property
     def run(self) -> str:
@@ -62,19 +61,18 @@ class Change:
         return self.record.run if self.record else ""
 
 
-def change_of(service: Json, record: Record | None) -> Change:
+def change_of(service: Service, record: Record | None) -> Change:
     """Return the last change of a service. A rolled-back service still belongs to the deployment that was undone."""
     if record is not None:
-        if not is_rolled_back(service):
-            recorded = record.describes(service["Spec"])
+        if not service.update.is_rollback:
+            recorded = record.describes(service.spec)
         else:  # the engine's automatic rollback keeps no previous spec
-            recorded = record.failed or record.describes(service.get("PreviousSpec") or {})
+            recorded = record.failed or (service.previous_spec is not None and record.describes(service.previous_spec))
         if recorded:
             return Change(service, record.at, record.at, record)
-    update = service.get("UpdateStatus") or {}
     # UpdatedAt is the last resort, because it also changes when the engine itself writes to the service.
-    begun = update.get("StartedAt") or service.get("UpdatedAt" if service.get("PreviousSpec") else "CreatedAt")
-    return Change(service, _time(begun), max(_time(begun), _time(update.get("CompletedAt"))))
+    begun = service.update.started_at or (service.updated_at if service.previous_spec else service.created_at)
+    return Change(service, _time(begun), max(_time(begun), _time(service.update.completed_at)))
 
 
 def newest(changes: Sequence[Change]) -> list[Change]:
@@ -92,5 +90,5 @@ def newest(changes: Sequence[Change]) -> list[Change]:
     return sorted(found, key=lambda change: change.name)
 
 
-def _time(text: str | None) -> datetime:
+def _time(text: str) -> datetime:
     return datetime.fromisoformat(text) if text else datetime.fromtimestamp(0, UTC)

@@ -9,34 +9,34 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
 
+from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.access import Access
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
-from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
+from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import is_on_node
-from proxmox_swarm.swarm.services import placement
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.services import placement, restart
 from proxmox_swarm.swarm.services.home_choice import is_anywhere
 from proxmox_swarm.swarm.services.local_data import LocalData
 from proxmox_swarm.swarm.services.rollout import health
+from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.stuck_update import force_update
-from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT, Snapshot
+from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 EVEN = "even"
-_UPDATING = ("updating", "rollback_started")
-_NANO = 1_000_000_000
 
 
 @dataclass(frozen=True)
 class Plan:
     """The planned rebalance of one service.
 
-    ``spread`` counts the running tasks by host name, and includes every node that can run one. ``untouched`` is the reason
+    ``spread`` counts the running tasks by host name, and includes every node that can run one. ``skip_reason`` is the reason
     for skipping the service, or "" if it will be rebalanced.
     """
 
@@ -44,7 +44,7 @@ class Plan:
     name: str
     spread: dict[str, int] = field(default_factory=dict)
     policy: str = ""
-    untouched: str = ""
+    skip_reason: str = ""
 
     @property
     def tasks(self) -> int:
@@ -68,10 +68,8 @@ def plan(swarm: Swarm, names: Sequence[str] = (), hosts: Sequence[Target] = ()) 
     ``hosts`` are the nodes to ask where the data is. A named service is rebalanced even if it has node-local data.
     Raises NoManager, EngineError, and SwarmError for an unknown service name.
     """
-    limit = swarm.deadline(MANAGER_TIMEOUT)
-    engine = swarm.manager(limit).engine
-    snapshot = retry_until(lambda: _take_snapshot(engine), limit)
-    by_name = {service["Spec"]["Name"]: service for service in snapshot.services}
+    snapshot = _read(swarm)
+    by_name = {service.name: service for service in snapshot.services}
     unknown = [name for name in names if name not in by_name]
     if unknown:
         raise SwarmError(
@@ -87,7 +85,7 @@ def plan(swarm: Swarm, names: Sequence[str] = (), hosts: Sequence[Target] = ()) 
 
 def uneven(snapshot: Snapshot, hosts: Sequence[Target], access: Access) -> tuple[Plan, ...]:
     """Return the plans for the services that need rebalancing, sorted by name."""
-    return tuple(plan for plan in _plans(snapshot, hosts, access) if not plan.untouched)
+    return tuple(plan for plan in _plans(snapshot, hosts, access) if not plan.skip_reason)
 
 
 def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
@@ -96,138 +94,117 @@ def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
     Raises SwarmError if the update is paused, is rolled back, or takes longer than ``timeout`` seconds; NoManager,
     EngineError.
     """
-    limit = swarm.deadline(timeout)
-    engine = swarm.manager(limit).engine
-    snapshot = retry_until(lambda: _take_snapshot(engine), limit)
+    deadline = swarm.deadline(timeout)
+    engine = swarm.manager(deadline).engine
+    snapshot = retry_until(lambda: Snapshot.read(engine), deadline)
     service = _find(snapshot, chosen)
     before = _plan(snapshot, service)
-    if before.untouched:  # The service was rebalanced or has failed since the plan was made.
-        return Outcome(before.spread, before.spread, 0, before.untouched == EVEN)
-    placed = {task.get("Slot"): task["NodeID"] for task in _running(snapshot, service)}
-    force_update(engine, chosen.service_id, limit)
-    last: list[Any] = [None]
-
-    def check_finished() -> Snapshot | None:
-        try:
-            engine = swarm.manager(swarm.deadline(1)).engine
-            snapshot = _take_snapshot(engine)
-        except OperationError as error:
-            last[0] = error
-            return None
-        service = _find(snapshot, chosen)
-        update = service.get("UpdateStatus") or {}
-        last[0] = update.get("Message") or update.get("State") or "the update has not started"
-        state = update.get("State")
-        if state in ("paused", "rollback_paused", "rollback_completed"):
-            raise _update_error(snapshot, chosen, str(last[0]))
-        (status,) = health.compute_statuses([service], snapshot.tasks, snapshot.nodes)
-        return snapshot if state == "completed" and status.whole else None
-
-    finished = limit.poll(check_finished, 0.5)
-    if finished is None:
-        reason = last[0].cause if isinstance(last[0], OperationError) else last[0]
-        raise SwarmError(
-            f"rebalancing service {chosen.name}",
-            cause=f"the update is still in progress after {timeout:.0f} s: {reason}",
-            hint=f"The swarm continues the update; `docker service ps {chosen.name}` on a manager shows its progress.",
-        )
+    if before.skip_reason:  # The service was rebalanced or has failed since the plan was made.
+        return Outcome(before.spread, before.spread, 0, before.skip_reason == EVEN)
+    placed = {task.slot: task.node_id for task in snapshot.serving(service)}
+    force_update(engine, chosen.service_id, deadline)
+    try:
+        restart.wait(engine, swarm.id, service, snapshot.tasks_of(service), deadline)
+    except ServiceNotConverged as error:
+        raise _update_error(_read(swarm), chosen, error, deadline) from error
+    finished = _read(swarm)
     service = _find(finished, chosen)
     after = _plan(finished, service)
-    moved = sum(placed.get(task.get("Slot")) not in (None, task["NodeID"]) for task in _running(finished, service))
-    return Outcome(before.spread, after.spread, moved, after.untouched == EVEN)
+    moved = sum(placed.get(task.slot) not in (None, task.node_id) for task in finished.serving(service))
+    return Outcome(before.spread, after.spread, moved, after.skip_reason == EVEN)
 
 
-def _take_snapshot(engine: EngineApi) -> Snapshot:
-    return Snapshot(engine.services(), engine.tasks({}), engine.nodes())
+def _read(swarm: Swarm) -> Snapshot:
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    return retry_until(lambda: Snapshot.read(engine), deadline)
 
 
-def _find(snapshot: Snapshot, chosen: Plan) -> Json:
-    for service in snapshot.services:
-        if service["ID"] == chosen.service_id:
-            return service
+def _find(snapshot: Snapshot, chosen: Plan) -> Service:
+    if service := snapshot.service(chosen.service_id):
+        return service
     raise SwarmError(f"rebalancing service {chosen.name}", cause="the service no longer exists")
-
-
-def _running(snapshot: Snapshot, service: Json) -> list[Json]:
-    """Return the running tasks of a service."""
-    down = {node["ID"] for node in snapshot.nodes if nodes.state_of(node) == "down"}
-    return [task for task in snapshot.tasks_of(service) if health.is_task_running(task, down)]
 
 
 def _plans(snapshot: Snapshot, hosts: Sequence[Target], access: Access) -> list[Plan]:
     """Return the plans, sorted by name. A service is skipped unless the nodes confirm that it has no node-local data."""
-    plans = {service["ID"]: _plan(snapshot, service) for service in snapshot.services}
-    names = {node["ID"]: nodes.name_of(node, hosts) or nodes.hostname_of(node) for node in snapshot.nodes}
-    moving = [one for one in snapshot.services if not plans[one["ID"]].untouched and not is_anywhere(one["Spec"])]
-    ready = {names[node["ID"]] for node in snapshot.nodes if nodes.is_ready(node)}
-    data = LocalData([one["Spec"] for one in moving], [host for host in hosts if host.node in ready], access)
+    plans = {service.id: _plan(snapshot, service) for service in snapshot.services}
+    names = {node.id: nodes.name_of(node, hosts) or node.hostname for node in snapshot.nodes}
+    moving = [one for one in snapshot.services if not plans[one.id].skip_reason and not is_anywhere(one.spec)]
+    ready = {names[node.id] for node in snapshot.nodes if node.is_ready}
+    data = LocalData([one.spec for one in moving], [host for host in hosts if host.node in ready], access)
     for service in moving:
-        spec, sources = service["Spec"], {names.get(task["NodeID"], "") for task in _running(snapshot, service)}
+        spec, sources = service.spec, {names.get(task.node_id, "") for task in snapshot.serving(service)}
         # A path that is shared on the tasks' nodes may be a plain folder on the node that a task moves to.
-        targets = {names[node["ID"]] for node in snapshot.nodes if placement.is_schedulable(spec, node)}
+        targets = {names[node.id] for node in snapshot.nodes if placement.is_schedulable(spec, node)}
         if local := data.local(spec, sources | targets):
             reason = f"uneven, but a moved task may start without the data in {', '.join(map(str, local))}"
         elif silent := data.silent(sources):
             reason = f"uneven, but {', '.join(silent)} could not be asked whether its tasks have data there"
         else:
             continue
-        reason += f"; to rebalance it anyway, add --service {spec['Name']}"
-        plans[service["ID"]] = replace(plans[service["ID"]], untouched=reason)
+        reason += f"; to rebalance it anyway, add --service {spec.name}"
+        plans[service.id] = replace(plans[service.id], skip_reason=reason)
     return sorted(plans.values(), key=lambda plan: plan.name)
 
 
-def _plan(snapshot: Snapshot, service: Json) -> Plan:
-    spec = service["Spec"]
-    mode = health.mode_of(service)
-    if mode != "replicated":
-        reason = "a job" if mode.endswith("-job") else "global: one task per node"
-        return Plan(service["ID"], spec["Name"], untouched=reason)
+def _plan(snapshot: Snapshot, service: Service) -> Plan:
+    spec = service.spec
+    if spec.mode != "replicated":
+        reason = "a job" if spec.is_job else "global: one task per node"
+        return Plan(service.id, spec.name, skip_reason=reason)
     eligible = [node for node in snapshot.nodes if placement.is_schedulable(spec, node)]
-    counts = Counter(task["NodeID"] for task in _running(snapshot, service))
-    rooms = {node["ID"]: placement.room(spec, node, _other_tasks(snapshot, service, node)) for node in eligible}
-    names = node_names.by_id(snapshot.nodes)
-    spread = {
-        names[node["ID"]]: counts[node["ID"]] for node in snapshot.nodes if node in eligible or counts.get(node["ID"])
+    counts = Counter(task.node_id for task in snapshot.serving(service))
+    rooms = {
+        node.id: placement.room(spec, node, [task for task in snapshot.tasks_on(node) if task.service_id != service.id])
+        for node in eligible
     }
+    names = node_names.by_id(snapshot.nodes)
+    spread = {names[node.id]: counts[node.id] for node in snapshot.nodes if node in eligible or counts.get(node.id)}
     reason = _skip_reason(snapshot, service, eligible, placement.is_even(spec, counts, rooms, eligible))
-    return Plan(service["ID"], spec["Name"], dict(sorted(spread.items())), _describe_policy(spec), reason)
+    return Plan(service.id, spec.name, dict(sorted(spread.items())), _describe_policy(spec), reason)
 
 
-def _skip_reason(snapshot: Snapshot, service: Json, eligible: Sequence[Json], even: bool) -> str:
+def _skip_reason(snapshot: Snapshot, service: Service, eligible: Sequence[Node], even: bool) -> str:
     (status,) = health.compute_statuses([service], snapshot.tasks, snapshot.nodes)
-    if health.update_of(service) in _UPDATING:
+    if service.update.in_progress:
         return "an update is in progress"
-    if not status.whole:
+    if not status.healthy:
         return f"not healthy: {status.progress}"
     if not eligible:
         return "no node can run its tasks at the moment"
     if len(eligible) == 1:
-        return f"only {nodes.hostname_of(eligible[0])} can run it"
+        return f"only {eligible[0].hostname} can run it"
     return EVEN if even else ""
 
 
-def _other_tasks(snapshot: Snapshot, service: Json, node: Json) -> list[Json]:
-    return [
-        task
-        for task in snapshot.tasks
-        if task.get("NodeID") == node["ID"] and task.get("ServiceID") != service["ID"] and is_on_node(task)
-    ]
-
-
-def _describe_policy(spec: Json) -> str:
+def _describe_policy(spec: ServiceSpec) -> str:
     """Describe the service's update policy, using the engine's defaults for missing values."""
-    update = spec.get("UpdateConfig") or {"Parallelism": 1}
-    parallel = int(update.get("Parallelism") or 0)
-    parts = [f"{parallel} at a time" if parallel else "all at once", update.get("Order") or "stop-first"]
-    if delay := int(update.get("Delay") or 0):
-        parts.append(f"{delay / _NANO:.0f} s apart")
+    policy = spec.update_policy
+    parts = [
+        f"{policy.parallelism} at a time" if policy.parallelism else "all at once",
+        "start-first" if policy.starts_first else "stop-first",
+    ]
+    if policy.delay:
+        parts.append(f"{policy.delay:.0f} s apart")
     return ", ".join(parts)
 
 
-def _update_error(snapshot: Snapshot, chosen: Plan, message: str) -> SwarmError:
-    (status,) = health.compute_statuses([_find(snapshot, chosen)], snapshot.tasks, snapshot.nodes)
-    # The status reason of a paused update already contains the engine's message.
-    cause = status.reason if message in status.reason else "; ".join(filter(None, (message, status.reason)))
+def _update_error(snapshot: Snapshot, chosen: Plan, error: ServiceNotConverged, deadline: Deadline) -> SwarmError:
+    """Return the error for a failed rebalance. A deployment's advice does not apply, because no version has changed."""
+    service = _find(snapshot, chosen)
+    update, cause = service.update, error.cause
+    message = update.message or update.state or "the update has not started"
+    if update.is_paused or update.state == "rollback_completed":
+        (status,) = health.compute_statuses([service], snapshot.tasks, snapshot.nodes)
+        # The status reason of a paused update already contains the engine's message.
+        cause = status.reason if message in status.reason else "; ".join(filter(None, (message, status.reason)))
+    elif deadline.over:
+        return SwarmError(
+            f"rebalancing service {chosen.name}",
+            cause=f"the update is still in progress after {deadline.seconds:.0f} s: {message}",
+            hint=f"The swarm continues the update; `docker service ps {chosen.name}` on a manager shows its progress.",
+        )
     return SwarmError(
         f"rebalancing service {chosen.name}",
         cause=cause,

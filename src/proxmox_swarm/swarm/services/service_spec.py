@@ -11,17 +11,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Literal
+from typing import Any
 
-Json = dict[str, Any]
-Mode = Literal["replicated", "global", "replicated-job", "global-job"]
-#: Service modes by their keys in the engine's spec.
-MODES: dict[str, Mode] = {
-    "Replicated": "replicated",
-    "Global": "global",
-    "ReplicatedJob": "replicated-job",
-    "GlobalJob": "global-job",
-}
+from proxmox_swarm.swarm.engine.service_view import MODES
+from proxmox_swarm.swarm.engine.view import Json
 
 _SECOND = 1_000_000_000
 

@@ -15,13 +15,15 @@ from typing import Any, Literal
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.services import last_deployment
 from proxmox_swarm.swarm.services.drift import live_fields
-from proxmox_swarm.swarm.services.labels import ACCEPT, has_external_replicas
+from proxmox_swarm.swarm.services.labels import accepted_tasks, has_external_replicas
 from proxmox_swarm.swarm.services.last_deployment import Change, Record
 from proxmox_swarm.swarm.services.rollout import health, lifetime, rollback
 from proxmox_swarm.swarm.services.rollout.converge import REPORT, has_converged
@@ -74,13 +76,11 @@ class Result:
 
 def plan(swarm: Swarm, names: Sequence[str], records: Mapping[str, Record]) -> Plan:
     """Plan the rollback of the last deployment that changed any of these services. Raises SwarmError."""
-    limit = swarm.deadline(MANAGER_TIMEOUT)
-    engine = swarm.manager(limit).engine
-    services = retry_until(engine.services, limit)
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    services = retry_until(engine.services, deadline)
     changes = [
-        last_deployment.change_of(service, records.get(service["Spec"]["Name"]))
-        for service in services
-        if service["Spec"]["Name"] in names
+        last_deployment.change_of(service, records.get(service.name)) for service in services if service.name in names
     ]
     if not changes:
         raise SwarmError(
@@ -89,7 +89,7 @@ def plan(swarm: Swarm, names: Sequence[str], records: Mapping[str, Record]) -> P
             hint=f"Run `up` to deploy {form(names, 'it', 'them')}.",
         )
     last = last_deployment.newest(changes)
-    existing = retry_until(partial(_object_ids, engine), limit)
+    existing = retry_until(partial(_object_ids, engine), deadline)
     steps = tuple(_step(change, existing, services) for change in last)
     others = sorted({change.name for change in changes} - {step.name for step in steps})
     return Plan(min(change.begun for change in last), steps, tuple(others))
@@ -100,21 +100,21 @@ def run(swarm: Swarm, steps: Sequence[Step], timeout: float, report: Callable[[s
 
     Raises SwarmError before any change if a service has changed since the plan was made.
     """
-    limit = swarm.deadline(timeout)
-    engine = swarm.manager(limit).engine
-    live = {service["ID"]: service["Spec"] for service in retry_until(engine.services, limit)}
-    if changed := [s.name for s in steps if live.get(s.change.service["ID"]) != s.change.service["Spec"]]:
+    deadline = swarm.deadline(timeout)
+    engine = swarm.manager(deadline).engine
+    live = {service.id: service.spec for service in retry_until(engine.services, deadline)}
+    if changed := [s.name for s in steps if live.get(s.change.service.id) != s.change.service.spec]:
         raise SwarmError(
             f"rolling back {', '.join(changed)}",
             cause=f"another command changed the {form(changed, 'service')} after the rollback was planned",
             hint="Nothing was rolled back. Run this command again to see the new plan.",
         )
     for step in steps:
-        rollback.start(engine, step.change.service["ID"], limit)
-    waiting, reported = {step.change.service["ID"] for step in steps}, swarm.clock.now()
+        rollback.start(engine, step.change.service.id, deadline)
+    waiting, reported = {step.change.service.id for step in steps}, swarm.clock.now()
     while waiting:
-        last_round, due = limit.over, swarm.clock.now() - reported >= REPORT
-        for result, ended in _results(engine, waiting, limit):
+        last_round, due = deadline.over, swarm.clock.now() - reported >= REPORT
+        for result, ended in _results(engine, waiting, deadline):
             if ended or last_round:
                 waiting.remove(result.status.service_id)
                 yield result
@@ -125,33 +125,33 @@ def run(swarm: Swarm, steps: Sequence[Step], timeout: float, report: Callable[[s
             swarm.clock.sleep(rollback.POLL)
 
 
-def _results(engine: EngineApi, ids: set[str], limit: Deadline) -> list[tuple[Result, bool]]:
+def _results(engine: EngineApi, ids: set[str], deadline: Deadline) -> list[tuple[Result, bool]]:
     """Return each service's current result, and whether its rollback has ended."""
-    listed, nodes, tasks = retry_until(lambda: (engine.services(), engine.nodes(), engine.tasks({})), limit)
-    services = [service for service in listed if service["ID"] in ids]
+    snapshot = retry_until(lambda: Snapshot.read(engine), deadline)
+    services = [service for service in snapshot.services if service.id in ids]
     if len(services) < len(ids):
         raise SwarmError(
             "rolling back", cause="a service was removed during the rollback", hint="Run `up` to deploy it again."
         )
     found = []
     for service in services:
-        (status,) = health.compute_statuses([service], tasks, nodes)
-        accept, update = (service["Spec"].get("Labels") or {}).get(ACCEPT), health.update_of(service)
-        ok = update == "rollback_completed" and has_converged(status, int(accept) if accept else None)
+        (status,) = health.compute_statuses([service], snapshot.tasks, snapshot.nodes)
+        update = service.update.state
+        ok = update == "rollback_completed" and has_converged(status, accepted_tasks(service.spec))
         found.append((Result(status, ok), ok or update not in ("rollback_started", "rollback_completed")))
     return found
 
 
-def _step(change: Change, existing: set[str], services: Sequence[Json]) -> Step:
+def _step(change: Change, existing: set[str], services: Sequence[Service]) -> Step:
     service, record = change.service, change.record
-    if health.is_rolled_back(service):
+    if service.update.is_rollback:
         return Step(change, "done")
-    if not service.get("PreviousSpec"):
+    if (restored := service.previous_spec) is None:
         return Step(change, "new")
-    spec = (lifetime.as_long_running(service) if record and record.kept_running else service)["Spec"]
-    current, previous = live_fields(service["Spec"]), live_fields(service["PreviousSpec"])
+    spec = (lifetime.as_long_running(service) if record and record.kept_running else service).spec
+    current, previous = live_fields(service.spec), live_fields(restored)
     runs_once = lifetime.is_one_shot(spec) and not lifetime.is_scheduled(spec) and not has_external_replicas(current)
-    if health.mode_of(service).endswith("-job") or runs_once:
+    if spec.is_job or runs_once:
         return Step(change, "job")
     changed = [name for name in sorted({*current, *previous}) if current.get(name) != previous.get(name)]
     scaled = has_external_replicas(current) or (
@@ -159,7 +159,7 @@ def _step(change: Change, existing: set[str], services: Sequence[Json]) -> Step:
     )
     if not changed or (changed == ["replicas"] and scaled):
         return Step(change, "overwritten")
-    if obstacles := [*_removed_references(service["PreviousSpec"], existing), *_taken_ports(service, services)]:
+    if obstacles := [*_removed_references(restored, existing), *_taken_ports(restored, services)]:
         return Step(change, "unusable", tuple(obstacles))
     described = (
         _difference(name, current.get(name), previous.get(name), record) for name in changed if name != "platforms"
@@ -183,33 +183,22 @@ def _shorten_digest(value: object) -> str:
 
 
 def _object_ids(engine: EngineApi) -> set[str]:
-    listed = (one for kind in ("secrets", "configs", "networks") for one in engine.listing(kind))
-    return {one.get("ID") or one["Id"] for one in listed}
+    stored = {one.id for kind in ("secrets", "configs") for one in engine.stored_files(kind)}
+    return stored | {network.id for network in engine.networks()}
 
 
-def _removed_references(spec: Json, existing: set[str]) -> Iterator[str]:
+def _removed_references(spec: ServiceSpec, existing: set[str]) -> Iterator[str]:
     """Describe the secrets, configs and networks of a spec whose ids no longer exist. A recreated object has a new id."""
-    template = spec["TaskTemplate"]
-    for key in ("Secret", "Config"):
-        for used in (template.get("ContainerSpec") or {}).get(f"{key}s") or ():
-            if used[f"{key}ID"] not in existing:
-                yield f"{key.lower()} {used[f'{key}Name']} was removed"
-    for network in template.get("Networks") or ():
-        if network["Target"] not in existing:
-            yield f"network {network['Target']} was removed"
+    for used in spec.template.references:
+        if used.id not in existing:
+            yield f"{used.kind} {used.name} was removed"
+    for network in spec.networks:
+        if network not in existing:
+            yield f"network {network} was removed"
 
 
-def _taken_ports(service: Json, services: Sequence[Json]) -> Iterator[str]:
-    def published(spec: Json) -> dict[str, str]:
-        ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
-        return {
-            f"{port['PublishedPort']}/{port.get('Protocol') or 'tcp'}": port.get("PublishMode") or "ingress"
-            for port in ports
-            if port.get("PublishedPort")
-        }
-
-    for port, mode in published(service["PreviousSpec"]).items():
+def _taken_ports(spec: ServiceSpec, services: Sequence[Service]) -> Iterator[str]:
+    for port in spec.fixed_ports:
         for other in services:
-            other_mode = published(other["Spec"]).get(port)
-            if other["ID"] != service["ID"] and other_mode and {mode, other_mode} != {"host"}:
-                yield f"port {port} is now published by {other['Spec']['Name']}"
+            if other.name != spec.name and any(map(port.conflicts_with, other.spec.fixed_ports)):
+                yield f"port {port.number} is now published by {other.name}"

@@ -79,7 +79,7 @@ def test_an_image_on_a_node_that_may_not_run_the_service_does_not_count(world, r
 def test_an_unchanged_image_is_not_refused(world, run):
     world.refusals = {"web:1": NO_DNS}
     run.to(declared())
-    assert run.to(declared(ContainerSpec={"Env": ["A=1"]}), renew=False).whole
+    assert run.to(declared(ContainerSpec={"Env": ["A=1"]}), renew=False).healthy
 
 
 def test_a_failed_update_is_rolled_back_without_a_change_of_the_spec(world, run):
@@ -134,9 +134,9 @@ def test_a_task_waits_for_its_node_while_that_is_down(world, run):
 
 def write(world, run, fields, **more):
     """Deploy without waiting; the waiter, and what it reports."""
-    limit = deploy.Deadline.after(600, world.clock)
+    deadline = deploy.Deadline.after(600, world.clock)
     run.fields = fields
-    run.written, waiting = deploy.write(Swarm(world.targets("a"), run.swarm.id, world), fields, limit=limit)
+    run.written, waiting = deploy.write(Swarm(world.targets("a"), run.swarm.id, world), fields, deadline=deadline)
     reports = []
     waiting.report = reports.append
     vars(waiting).update(more)
@@ -162,7 +162,7 @@ def test_a_task_that_is_pending_from_before_beside_a_free_node_is_replaced(world
     run.to(declared(mode=ONE))
     tasks(run)[0].update(DesiredState="shutdown", Status={"State": "shutdown"})
     world.add_task(run.live(), None, 1, Status={"State": "pending", "Err": "no suitable node (host-mode port in use)"})
-    assert run.to(declared(mode=ONE)).whole
+    assert run.to(declared(mode=ONE)).healthy
     assert run.live()["Spec"]["TaskTemplate"]["ForceUpdate"] == 1
 
 
@@ -265,7 +265,7 @@ def test_a_server_that_waits_for_a_long_restart_delay_is_started_now(world, run)
     for other in run.swarm.nodes.values():
         other.tasks[:] = other.tasks if other is node else []
     begun = world.now
-    assert waiting.wait()[1].whole and world.now - begun < 30
+    assert waiting.wait()[1].healthy and world.now - begun < 30
 
 
 def test_a_job_s_task_waits_for_the_place_of_another_that_runs(world, run):

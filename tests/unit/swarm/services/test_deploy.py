@@ -51,9 +51,11 @@ class Deploys:
 
     def __call__(self, fields: dict[str, Any], *, timeout: float = 120, **options: Any) -> ServiceStatus:
         self.fields = fields
-        limit = Deadline.after(timeout, self.world.clock)
+        deadline = Deadline.after(timeout, self.world.clock)
         targets = self.world.targets("a", "b")
-        self.written, waiting = deploy.write(Swarm(targets, self.swarm.id, self.world), fields, limit=limit, **options)
+        self.written, waiting = deploy.write(
+            Swarm(targets, self.swarm.id, self.world), fields, deadline=deadline, **options
+        )
         return waiting.wait()[1]
 
     def seen(self, **options: Any) -> deploy.Observed:
@@ -234,7 +236,7 @@ def test_a_service_may_crash_until_the_rest_of_its_stack_runs(world: World, depl
     world.images = {"web:1": f"crashes until {world.now + 30}"}
     fields = declared(stack="lemp")
     database = declared("db:1", stack="lemp", Name="lemp_db", Placement={"Constraints": ["node.labels.db==yes"]})
-    deploy.write(Swarm(world.targets("a"), deploys.swarm.id, world), database, limit=Deadline.after(9, world.clock))
+    deploy.write(Swarm(world.targets("a"), deploys.swarm.id, world), database, deadline=Deadline.after(9, world.clock))
     pending = deploys.swarm.unplaced[0]
     pending["Status"] = {"State": "preparing"}  # a large image
     golden.check(deploys(fields).progress, "2 of 2")
@@ -248,7 +250,7 @@ def test_a_failed_update_is_reported_and_its_policy_is_obeyed(world: World, depl
     deploys(declared())
     with golden.raises(ServiceNotConverged, "task: non-zero exit (1)"):
         deploys(declared("web:2", UpdateConfig={"Parallelism": 1, "FailureAction": "rollback"}))
-    assert deploys(declared("web:3")).whole
+    assert deploys(declared("web:3")).healthy
 
 
 def test_tasks_without_a_node_are_an_error_at_the_deadline_unless_enough_others_run(
@@ -266,7 +268,7 @@ def test_a_node_lost_during_the_deployment_is_no_failure(world: World, deploys: 
     world.events.append((world.now + 0.3, lambda: setattr(world["a"], "on", False)))
     assert deploys(
         declared(mode={"Replicated": {"Replicas": 1}}, Placement={"Constraints": ["node.hostname==d"]})
-    ).whole
+    ).healthy
     assert not world["a"].on
 
 
@@ -300,7 +302,7 @@ def test_an_update_does_not_wait_for_a_task_on_a_node_that_is_lost(
     world.events.append((world.now + 0.3, lose))
     changed = declared(mode=mode, Placement=anywhere, ContainerSpec={"Env": ["COLOUR=grey"]})
     began = world.now
-    assert deploys(changed).whole
+    assert deploys(changed).healthy
     assert lost and world.now - began < 30
     assert deploys.seen().fields == changed
     assert refused or deploys.live()["PreviousSpec"] == before, "what a rollback goes back to"
@@ -322,7 +324,7 @@ def test_a_service_is_deployed_whatever_happens_to_the_manager(world: World, dep
         asked[0] = 0
         world.on_call = disturb
         fields = declared(f"web:{failing}", mode={"Replicated": {"Replicas": 1}}, **ON_D)
-        assert deploys(fields).whole, f"{event} at call {failing}"
+        assert deploys(fields).healthy, f"{event} at call {failing}"
         world.on_call = lambda node, call: None
         for machine in world.machines.values():
             machine.on = True
@@ -361,7 +363,7 @@ def test_an_update_in_progress_continues_and_keeps_its_rollback(world: World, de
     changed = declared("web:2")
     with pytest.raises(ServiceNotConverged):
         deploys(changed, timeout=1)
-    assert deploys(changed).whole
+    assert deploys(changed).healthy
     assert deploys.live()["PreviousSpec"] == before
     assert writes(world) == ["make", "service_update"]
 
@@ -394,7 +396,7 @@ def test_a_service_of_another_mode_is_created_again(world: World, deploys: Deplo
 def test_a_conflict_with_another_writer_is_retried(world: World, deploys: Deploys) -> None:
     deploys(declared())
     world.sequence_errors = 3
-    assert deploys(declared("web:2")).whole
+    assert deploys(declared("web:2")).healthy
     assert deploys.live()["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:2@sha256:d1"
 
 

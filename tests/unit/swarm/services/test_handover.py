@@ -37,7 +37,7 @@ class Site:
         self.where = Swarm(world.targets("a"), self.swarm.id, world)
 
     def write(self, name, more):
-        deploy.write(self.where, fields(name, more), limit=Deadline.after(60, self.world.clock))
+        deploy.write(self.where, fields(name, more), deadline=Deadline.after(60, self.world.clock))
 
     def change(self, before, after):
         """As Pulumi does it: the declared services first, without any deletion."""

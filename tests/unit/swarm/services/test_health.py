@@ -6,6 +6,9 @@ from typing import Any
 
 import pytest
 
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.services.deploy import outcome_of
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, compute_statuses, error_of
 from proxmox_swarm.swarm.services.rollout.lifetime import as_long_running
@@ -41,14 +44,16 @@ def task(
     return {**made, **({"NodeID": on} if on else {}), **({"Slot": slot} if slot else {}), **more}
 
 
-def judged(found: dict[str, Any], *tasks: dict[str, Any], nodes: list[dict[str, Any]] = NODES) -> ServiceStatus:
-    (status,) = compute_statuses([found], tasks, nodes)
+def judged(
+    found: dict[str, Any], *tasks: dict[str, Any], nodes: list[dict[str, Any]] = NODES, now: float | None = None
+) -> ServiceStatus:
+    (status,) = compute_statuses([Service(found)], [*map(Task, tasks)], [*map(Node, nodes)], now)
     return status
 
 
-def test_as_many_running_as_wanted_is_whole() -> None:
+def test_a_service_with_all_its_tasks_running_is_healthy() -> None:
     status = judged(service({"Replicated": {"Replicas": 2}}), task("running", "a", 1), task("running", "b", 2))
-    assert (status.running, status.wanted, status.whole, status.reason) == (2, 2, True, "")
+    assert (status.running, status.wanted, status.healthy, status.reason) == (2, 2, True, "")
 
 
 def test_an_update_that_starts_first_counts_a_slot_once() -> None:
@@ -61,7 +66,7 @@ def test_tasks_on_a_node_that_is_down_do_not_count_as_running() -> None:
     status = judged(
         service({"Replicated": {"Replicas": 2}}), task("running", "a", 1), task("running", "b", 2), nodes=nodes
     )
-    assert (status.running, status.whole, status.reason) == (1, False, "a is down")
+    assert (status.running, status.healthy, status.reason) == (1, False, "a is down")
 
 
 def test_the_newest_error_is_quoted_with_where_and_when() -> None:
@@ -72,7 +77,7 @@ def test_the_newest_error_is_quoted_with_where_and_when() -> None:
     ]
     status = judged(service({"Replicated": {"Replicas": 1}}), *tasks)
     golden.check(status.reason, "rejected", "b", "2026-11-21", "No such image: nowhere:1")
-    assert not status.whole
+    assert not status.healthy
 
 
 def test_errors_of_slots_that_run_again_are_past() -> None:
@@ -88,20 +93,20 @@ def test_a_task_without_a_node_says_why() -> None:
 
 
 def test_no_replicas_wanted_is_whole() -> None:
-    assert judged(service({"Replicated": {"Replicas": 0}})).whole
+    assert judged(service({"Replicated": {"Replicas": 0}})).healthy
 
 
 def test_a_completed_task_that_is_not_restarted_is_done() -> None:
     once = {"Replicated": {"Replicas": 1}}
     ended = task("complete", "a", 1, "shutdown")
-    assert judged(service(once, RestartPolicy={"Condition": "on-failure"}), ended).whole
-    assert not judged(service(once), ended).whole
+    assert judged(service(once, RestartPolicy={"Condition": "on-failure"}), ended).healthy
+    assert not judged(service(once), ended).healthy
 
 
 def test_a_paused_update_is_reported_even_if_all_tasks_run() -> None:
     paused = {"State": "paused", "Message": "update paused due to failure or early termination of task x"}
     status = judged(service({"Replicated": {"Replicas": 1}}, UpdateStatus=paused), task("running", "a", 1))
-    assert not status.whole
+    assert not status.healthy
     assert "update paused due to failure" in status.reason
 
 
@@ -113,7 +118,7 @@ def test_a_global_service_wants_a_task_on_each_node_that_the_swarm_made_one_for(
         task("shutdown", "e", desired="shutdown"),
     ]
     status = judged(service({"Global": {}}), *tasks, nodes=nodes)
-    assert (status.running, status.wanted, status.whole) == (3, 3, True)
+    assert (status.running, status.wanted, status.healthy) == (3, 3, True)
 
 
 def test_a_failed_global_task_that_is_not_restarted_counts_as_missing() -> None:
@@ -124,7 +129,7 @@ def test_a_failed_global_task_that_is_not_restarted_counts_as_missing() -> None:
         task({"State": "failed", "Err": "exit 1"}, "c", desired="shutdown"),
     ]
     status = judged(never, *tasks)
-    assert (status.running, status.wanted, status.whole) == (2, 3, False)
+    assert (status.running, status.wanted, status.healthy) == (2, 3, False)
     golden.check(status.reason, "failed", "c")
 
 
@@ -132,7 +137,7 @@ JOB = {"ReplicatedJob": {"MaxConcurrent": 2, "TotalCompletions": 3}}
 
 
 @pytest.mark.parametrize(
-    ("tasks", "completed", "whole"),
+    ("tasks", "completed", "healthy"),
     [
         ([("complete", 1), ("complete", 2), ("complete", 3)], 3, True),
         ([("complete", 1), ("running", 2), ("preparing", 3)], 1, True),
@@ -142,19 +147,19 @@ JOB = {"ReplicatedJob": {"MaxConcurrent": 2, "TotalCompletions": 3}}
     ],
 )
 def test_a_job_is_whole_while_nothing_failed_that_was_not_completed(
-    tasks: list[tuple[str, int]], completed: int, whole: bool
+    tasks: list[tuple[str, int]], completed: int, healthy: bool
 ) -> None:
     made = [task(state, "a", slot, "complete", JobIteration={}) for state, slot in tasks]
     status = judged(service(JOB, JobStatus={"JobIteration": {}}), *made)
-    assert (status.completed, status.wanted, status.whole) == (completed, 3, whole)
+    assert (status.completed, status.wanted, status.healthy) == (completed, 3, healthy)
     golden.check(status.progress, f"{completed} of 3")
-    assert bool(status.reason) is not whole
+    assert bool(status.reason) is not healthy
 
 
 def test_earlier_runs_of_a_job_do_not_count() -> None:
     old = [task("complete", "a", slot, "complete", JobIteration={}) for slot in (1, 2, 3)]
     status = judged(service(JOB, JobStatus={"JobIteration": {"Index": 40}}), *old)
-    assert (status.completed, status.whole) == (0, True)
+    assert (status.completed, status.healthy) == (0, True)
 
 
 def test_a_job_on_every_node_is_done_when_each_has_completed_it() -> None:
@@ -163,7 +168,7 @@ def test_a_job_on_every_node_is_done_when_each_has_completed_it() -> None:
         task({"State": "failed", "Err": "exit 1"}, "b", desired="complete"),
     ]
     status = judged(service({"GlobalJob": {}}, JobStatus={"JobIteration": {}}), *tasks)
-    assert (status.completed, status.wanted, status.whole) == (1, 2, False)
+    assert (status.completed, status.wanted, status.healthy) == (1, 2, False)
     golden.check(status.reason, "failed", "b")
 
 
@@ -203,20 +208,20 @@ def at(made, created, changed=None):
 )
 def test_a_server_that_exits_with_0_and_is_not_restarted_is_stopped(found, stopped):
     status = judged(found, task("complete", "a", 1, "shutdown"))
-    assert (status.whole, status.stopped, bool(status.reason)) == (not stopped, stopped, stopped)
+    assert (status.healthy, status.stopped, bool(status.reason)) == (not stopped, stopped, stopped)
 
 
 def test_on_failure_is_for_a_server_if_it_ran_when_deployed_or_for_long():
     ended = task("complete", "a", 1, "shutdown")
-    assert judged(as_long_running(with_policy("on-failure")), ended).stopped
+    assert judged(as_long_running(Service(with_policy("on-failure"))).raw, ended).stopped
     assert judged(with_policy("on-failure"), at(ended, "01:00:00", "09:00:00")).stopped
-    assert judged(with_policy("on-failure"), at(ended, "01:00:00", "01:02:00")).whole
+    assert judged(with_policy("on-failure"), at(ended, "01:00:00", "01:02:00")).healthy
     for one_shot in (
         with_policy("none"),
         with_policy("on-failure", labels={"proxmox-swarm.replicas": "external"}),
         with_policy("on-failure", labels={"proxmox-swarm.lifetime": "one-shot"}),
     ):
-        assert judged(as_long_running(one_shot), at(ended, "01:00:00", "09:00:00")).whole
+        assert judged(as_long_running(Service(one_shot)).raw, at(ended, "01:00:00", "09:00:00")).healthy
 
 
 def test_a_failed_task_is_stopped_only_if_no_other_will_come():
@@ -228,7 +233,7 @@ def test_a_failed_task_is_stopped_only_if_no_other_will_come():
 
 
 @pytest.mark.parametrize(
-    ("found", "last", "whole"),
+    ("found", "last", "healthy"),
     [
         (with_policy("any", Delay=HOUR), "complete", True),
         (with_policy("any", Delay=HOUR), "failed", False),
@@ -236,23 +241,23 @@ def test_a_failed_task_is_stopped_only_if_no_other_will_come():
         (with_policy("any", Delay=5 * 10**9), "complete", False),
     ],
 )
-def test_a_long_restart_delay_is_a_schedule(found, last, whole):
+def test_a_long_restart_delay_is_a_schedule(found, last, healthy):
     status = judged(found, task(last, "a", 1, "shutdown"), task("ready", "a", 1, "ready"))
-    assert (status.whole, status.scheduled, bool(status.note)) == (whole, whole, whole)
+    assert (status.healthy, status.scheduled, bool(status.note)) == (healthy, healthy, healthy)
 
 
 def test_a_scheduled_run_that_no_node_takes_is_not_healthy():
     waiting = task({"State": "pending", "Err": "no suitable node"}, slot=1, desired="ready")
     assert not judged(
         with_policy("any", Delay=HOUR), at(task("complete", "a", 1, "shutdown"), "01:00:00"), waiting
-    ).whole
+    ).healthy
 
 
 def test_an_update_paused_by_a_quick_good_run_is_no_fault():
     """The updater counts every task that ends within `monitor` as failed (swarmkit orchestrator/update/updater.go)."""
     found = with_policy("none", update={"State": "paused", "Message": "early termination of task x"})
-    assert judged(found, task("complete", "a", 1, "shutdown", Spec=found["Spec"]["TaskTemplate"])).whole
-    assert not judged(found, task("complete", "a", 1, "shutdown", Spec={"ForceUpdate": 7})).whole
+    assert judged(found, task("complete", "a", 1, "shutdown", Spec=found["Spec"]["TaskTemplate"])).healthy
+    assert not judged(found, task("complete", "a", 1, "shutdown", Spec={"ForceUpdate": 7})).healthy
 
 
 @pytest.mark.parametrize(
@@ -267,8 +272,8 @@ def test_an_update_paused_by_a_quick_good_run_is_no_fault():
 def test_an_update_whose_new_task_cannot_start_is_stuck(new, stuck):
     found = service(ONE, UpdateStatus={"State": "updating"})
     old = at(task("running", "a", 1), "01:00:00")
-    (status,) = compute_statuses([found], [old, new], [*NODES, node("d", "down")], now=1795266120)  # 13:02 that day
-    assert (status.running, status.stuck, status.whole, bool(status.reason)) == (1, stuck, not stuck, stuck)
+    status = judged(found, old, new, nodes=[*NODES, node("d", "down")], now=1795266120)  # 13:02 that day
+    assert (status.running, status.stuck, status.healthy, bool(status.reason)) == (1, stuck, not stuck, stuck)
 
 
 def test_a_task_that_stays_new_is_explained():
@@ -276,7 +281,7 @@ def test_a_task_that_stays_new_is_explained():
 
 
 def test_a_task_s_error_cannot_control_the_terminal() -> None:
-    reason = error_of({"Status": {"Err": "unable to find user \x1b]0;title\x07\x9b2Jweb"}})
+    reason = error_of(Task({"Status": {"Err": "unable to find user \x1b]0;title\x07\x9b2Jweb"}}))
     assert reason.isprintable() and "web" in reason
 
 
@@ -299,5 +304,5 @@ def test_only_tasks_that_an_offline_worker_would_take_may_wait(constraints, labe
     web = service({"Replicated": {"Replicas": 2}}, Placement={"Constraints": constraints})
     listed = [task(state, "a" * (state == "running"), slot) for slot, state in enumerate(tasks, 1)]
     status = judged(web, *listed, nodes=[node("a"), node("ida", "down", **labels)])
-    assert (status.awaits, status.whole) == (awaits, bool(awaits))
+    assert (status.awaits, status.healthy) == (awaits, bool(awaits))
     assert outcome_of(status) != "completed"

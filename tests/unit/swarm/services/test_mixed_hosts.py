@@ -75,5 +75,5 @@ def test_nodes_with_one_host_name_are_told_apart(world, run):
     names = dict(zip(sorted(run.pis), ("berta", "ida"), strict=True))
     assert overview.list_overviews(reached, names=names)[0].nodes == ("berta", "ida")
     engine = world.engine(world.targets("a")[0])
-    snapshot = rebalance.Snapshot(engine.services(), engine.tasks({}), engine.nodes())
+    snapshot = rebalance.Snapshot.read(engine)
     assert list(rebalance._plan(snapshot, snapshot.services[0]).spread.values()) == [1, 1]

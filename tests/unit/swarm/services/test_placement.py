@@ -6,11 +6,14 @@ from typing import Any
 
 import pytest
 
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.services.placement import NO_LIMIT, is_even, is_schedulable, may_run, room
 
 
-def node(name: str = "app-1", **labels: str) -> dict[str, Any]:
-    return {
+def node(name: str = "app-1", **labels: str) -> Node:
+    listed = {
         "ID": name,
         "Spec": {"Role": "worker", "Availability": "active", "Labels": labels},
         "Description": {
@@ -21,10 +24,11 @@ def node(name: str = "app-1", **labels: str) -> dict[str, Any]:
         },
         "Status": {"State": "ready", "Addr": "192.168.4.40"},
     }
+    return Node(listed)
 
 
-def spec(*constraints: str, **placement: Any) -> dict[str, Any]:
-    return {"TaskTemplate": {"Placement": {"Constraints": list(constraints), **placement}}}
+def spec(*constraints: str, **placement: Any) -> ServiceSpec:
+    return ServiceSpec({"TaskTemplate": {"Placement": {"Constraints": list(constraints), **placement}}})
 
 
 @pytest.mark.parametrize(
@@ -38,6 +42,10 @@ def spec(*constraints: str, **placement: Any) -> dict[str, Any]:
         ("node.id==app-1", True),
         ("node.labels.storage==ssd", True),
         ("node.labels.Storage==ssd", False),
+        ("node.Labels.storage==ssd", True),
+        ("NODE.LABELS.storage!=ssd", False),
+        ("Engine.Labels.disk==ssd", True),
+        ("node.labels.!=ssd", False),
         ("node.labels.zone!=b", True),
         ("engine.labels.disk==ssd", True),
         ("node.platform.os==linux", True),
@@ -45,6 +53,10 @@ def spec(*constraints: str, **placement: Any) -> dict[str, Any]:
         ("node.ip==192.168.4.40", True),
         ("node.ip==192.168.4.0/24", True),
         ("node.ip!=192.168.4.0/24", False),
+        ("node.ip==192.168.4.0/255.255.255.0", False),
+        ("node.ip==::ffff:192.168.4.40", True),
+        ("node.ip!=2001:db8::/32", True),
+        ("node.role=worker", False),
         ("node.ip==nonsense", False),
         ("node.ip!=nonsense", False),
         ("node.weather==rain", False),
@@ -53,6 +65,11 @@ def spec(*constraints: str, **placement: Any) -> dict[str, Any]:
 )
 def test_constraints(constraint: str, allowed: bool) -> None:
     assert may_run(spec(constraint), node(storage="ssd")) is allowed
+
+
+def test_node_ip_is_the_heartbeat_address_even_on_a_manager() -> None:
+    manager = Node({**node().raw, "ManagerStatus": {"Addr": "10.0.0.1:2377"}})
+    assert may_run(spec("node.ip==192.168.4.40", "node.ip!=10.0.0.1"), manager)
 
 
 def test_all_constraints_have_to_hold() -> None:
@@ -79,21 +96,24 @@ def test_nodes_that_are_down_drained_or_paused_take_nothing() -> None:
         {"Spec": {"Availability": "drain"}},
         {"Spec": {"Availability": "pause"}},
     ):
-        assert not is_schedulable(spec(), {**node(), **change})
+        assert not is_schedulable(spec(), Node({**node().raw, **change}))
 
 
 def test_room_is_what_reservations_a_maximum_and_ports_leave() -> None:
     assert room(spec(), node(), []) == NO_LIMIT
     assert room(spec(MaxReplicas=2), node(), []) == 2
-    reserved = {"TaskTemplate": {"Resources": {"Reservations": {"MemoryBytes": 2 << 30}}}}
-    other = {"Spec": {"Resources": {"Reservations": {"MemoryBytes": 3 << 30}}}}
+    reserved = ServiceSpec({"TaskTemplate": {"Resources": {"Reservations": {"MemoryBytes": 2 << 30}}}})
+    other = Task({"Spec": {"Resources": {"Reservations": {"MemoryBytes": 3 << 30}}}})
     assert room(reserved, node(), []) == 4
     assert room(reserved, node(), [other]) == 2
     port = {"PublishMode": "host", "Protocol": "tcp", "PublishedPort": 80}
-    published = {"EndpointSpec": {"Ports": [port]}}
+    published = ServiceSpec({"EndpointSpec": {"Ports": [port]}})
     assert room(published, node(), []) == 1
-    assert room(published, node(), [{"Status": {"PortStatus": {"Ports": [port]}}}]) == 0
-    assert room(published, node(), [{"Status": {"PortStatus": {"Ports": [{**port, "PublishMode": "ingress"}]}}}]) == 1
+    assert room(published, node(), [Task({"Status": {"PortStatus": {"Ports": [port]}}})]) == 0
+    assert (
+        room(published, node(), [Task({"Status": {"PortStatus": {"Ports": [{**port, "PublishMode": "ingress"}]}}})])
+        == 1
+    )
 
 
 @pytest.mark.parametrize(
@@ -112,10 +132,11 @@ def test_a_spread_is_even_when_no_move_improves_it(counts: dict[str, int], rooms
     assert is_even(spec(), counts, dict.fromkeys(counts, NO_LIMIT) | rooms, able) is even
 
 
-def test_preferences_come_before_nodes() -> None:
+@pytest.mark.parametrize("descriptor", ["node.labels.zone", "Node.Labels.zone"])
+def test_preferences_come_before_nodes(descriptor: str) -> None:
     able = [node("a", zone="x"), node("b", zone="x"), node("c", zone="y")]
     rooms = dict.fromkeys("abc", NO_LIMIT)
-    by_zone = spec(Preferences=[{"Spread": {"SpreadDescriptor": "node.labels.zone"}}])
+    by_zone = spec(Preferences=[{"Spread": {"SpreadDescriptor": descriptor}}])
     assert is_even(by_zone, {"a": 1, "b": 1, "c": 2}, rooms, able)
     assert not is_even(by_zone, {"a": 2, "b": 2, "c": 1}, rooms, able)
     assert is_even(spec(), {"a": 2, "b": 2, "c": 1}, rooms, able)

@@ -8,9 +8,9 @@ import pytest
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.services import rebalance
 from proxmox_swarm.swarm.services.rebalance import Outcome, Plan
-from proxmox_swarm.swarm.services.rollout.watch import Snapshot
 from tests import golden
 from tests.unit.swarm.fake.world import FakeSwarm, World
 
@@ -38,7 +38,7 @@ def updates(world: World) -> list[Any]:
 def test_an_uneven_service_is_restarted_once_and_moved_tasks_are_counted(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3, "e": 2})
     plan = planned(world, swarm)["web"]
-    assert (plan.untouched, plan.tasks) == ("", 5)
+    assert (plan.skip_reason, plan.tasks) == ("", 5)
     golden.check(plan.policy, "1", "stop-first")
     assert plan.spread == {"a": 0, "b": 0, "c": 0, "d": 3, "e": 2}
     done = rebalanced(world, swarm, plan)
@@ -47,7 +47,7 @@ def test_an_uneven_service_is_restarted_once_and_moved_tasks_are_counted(world: 
     assert done.moved == 4  # one was on e before and is there again
     ((_, spec),) = updates(world)
     assert spec["TaskTemplate"]["ForceUpdate"] == 1
-    assert planned(world, swarm)["web"].untouched == "even"
+    assert planned(world, swarm)["web"].skip_reason == "even"
 
 
 def test_a_conflict_with_another_writer_is_read_again_and_forced_once(world: World, swarm: FakeSwarm) -> None:
@@ -80,14 +80,14 @@ def test_what_is_skipped_and_why(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "busy", {"d": 2})["UpdateStatus"] = {"State": "updating"}
     for name, mode in (("agent", "Global"), ("once", "ReplicatedJob"), ("sweep", "GlobalJob")):
         world.add_service(swarm, name, {})["Spec"]["Mode"] = {mode: {}}
-    found = {name: plan.untouched for name, plan in planned(world, swarm).items()}
+    found = {name: plan.skip_reason for name, plan in planned(world, swarm).items()}
     golden.check(found.pop("db"), "volume data", "--service db")
     assert found.pop("files") == ""
     assert {name for name, why in found.items() if why} == {"agent", "busy", "even", "once", "pinned", "short", "sweep"}
     golden.check(found.pop("pinned"), "d")
     golden.check(found.pop("short"), "2 of 3")
     golden.check(found)
-    assert planned(world, swarm, "db")["db"].untouched == ""
+    assert planned(world, swarm, "db")["db"].skip_reason == ""
     assert updates(world) == []
 
 
@@ -102,7 +102,7 @@ def test_a_task_that_was_never_assigned_takes_no_room(world: World, swarm: FakeS
     engine = world.engine(world.target("a"))
     nodes = engine.nodes()
     for node in nodes:
-        node["Description"]["Resources"] = {"NanoCPUs": 4 * 10**9}
+        node.raw["Description"]["Resources"] = {"NanoCPUs": 4 * 10**9}
     snapshot = Snapshot(engine.services(), engine.tasks({}), nodes)
     assert [plan.name for plan in rebalance.uneven(snapshot, world.targets(*"abcde"), world)] == ["web"]
 
@@ -113,7 +113,7 @@ def test_a_drained_node_gets_no_tasks(world: World, swarm: FakeSwarm) -> None:
         assert node is not None
         node.spec["Availability"] = "drain"
     world.add_service(swarm, "web", {"d": 3})
-    golden.check(planned(world, swarm)["web"].untouched, "d")
+    golden.check(planned(world, swarm)["web"].skip_reason, "d")
 
 
 @pytest.mark.parametrize("state", ["paused", "rollback_completed"])

@@ -8,17 +8,18 @@ from dataclasses import dataclass, field, replace
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.steps import RESTARTING, UPDATE_FAILED
-from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import state_of
-from proxmox_swarm.swarm.services.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS, STACK
+from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.task_view import Task
+from proxmox_swarm.swarm.services.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS
 from proxmox_swarm.swarm.services.placement import is_schedulable
 from proxmox_swarm.swarm.services.rollout import blocked, failure, health, lifetime, rollback, stuck_update
 from proxmox_swarm.swarm.services.rollout.failure import NO_IMAGE, Ending, Failure, ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
-from proxmox_swarm.swarm.services.rollout.watch import Snapshot, watch_of
+from proxmox_swarm.swarm.services.rollout.watch import watch_of
 
 POLL = 0.2
 #: Seconds that a service must keep running if its update policy sets no ``monitor`` (docker/cli, service progress).
@@ -36,38 +37,37 @@ _ENDINGS: dict[str, Ending] = {
     "rollback_paused": "rollback_paused",
     "rollback_completed": "rolled_back",
 }
-_UPDATING = ("updating", "rollback_started")
 #: Endings after which the deployed version will never run. A service that is only late may be pulling a large image.
 _FATAL_ENDINGS = ("paused", "crashing", "blocked")
 
 
-def status_of(snapshot: Snapshot, service: Json) -> ServiceStatus:
+def status_of(snapshot: Snapshot, service: Service) -> ServiceStatus:
     """Return a service's status, counting only tasks of the current spec.
 
     For a global service, each eligible node that has no task yet counts as a missing task.
     """
     tasks = snapshot.tasks_of(service)
     (status,) = health.compute_statuses([service], tasks, snapshot.nodes)
-    if not status.mode.startswith("global"):
+    if not service.spec.is_global:
         return status
-    has_task = {task.get("NodeID") for task in tasks}
-    waiting = [node for node in snapshot.nodes if node["ID"] not in has_task and is_schedulable(service["Spec"], node)]
+    has_task = {task.node_id for task in tasks}
+    waiting = [node for node in snapshot.nodes if node.id not in has_task and is_schedulable(service.spec, node)]
     if not waiting:
         return status
-    reason = status.reason or f"no task yet on {', '.join(sorted(map(nodes.hostname_of, waiting)))}"
-    return replace(status, wanted=status.wanted + len(waiting), whole=False, unschedulable=False, reason=reason)
+    reason = status.reason or f"no task yet on {', '.join(sorted(node.hostname for node in waiting))}"
+    return replace(status, wanted=status.wanted + len(waiting), healthy=False, unschedulable=False, reason=reason)
 
 
 def has_converged(status: ServiceStatus, accept: int | None) -> bool:
     """Return whether all tasks are running, or at least ``accept`` tasks while no node can run the others."""
-    return status.whole or (accept is not None and status.unschedulable and status.running >= accept)
+    return status.healthy or (accept is not None and status.unschedulable and status.running >= accept)
 
 
-def missed_run(snapshot: Snapshot, service: Json, status: ServiceStatus) -> str:
+def missed_run(snapshot: Snapshot, service: Service, status: ServiceStatus) -> str:
     """Return a warning if a scheduled service's only problem is a failed run, otherwise "". It will run again anyway."""
     tasks = snapshot.tasks_of(service)
-    states = {state_of(task) for task in tasks}
-    if status.whole or not _is_scheduled(service) or health.update_of(service) in (*_UPDATING, *_ENDINGS):
+    states = {task.state for task in tasks}
+    if status.healthy or not _is_scheduled(service) or service.update.state not in ("", "completed"):
         return ""
     if "failed" not in states or "rejected" in states or blocked.tasks_of(snapshot, service):
         return ""
@@ -92,14 +92,12 @@ class Convergence:
 
     engine: EngineApi
     cluster_id: str
-    service_id: str
-    name: str
-    earlier: Sequence[Json]
-    limit: Deadline
+    deployed: Service
+    earlier: Sequence[Task]
+    deadline: Deadline
     accept: int | None = None
     registry_error: str = ""
     roll_back: bool = False
-    deployed: Json | None = None
     long_running: bool = False
     report: Callable[[str], None] = lambda _text: None
     _ignored: set[str] = field(default_factory=set)  # tasks whose failures do not count
@@ -112,15 +110,15 @@ class Convergence:
     _reported: tuple[str, float] = ("", 0.0)
     #: each failed task's slot or node, and whether its image could not be pulled
     _failed: dict[str, tuple[object, bool]] = field(default_factory=dict)
-    _last: tuple[Json, ServiceStatus] | OperationError | None = None
+    _last: tuple[Service, ServiceStatus] | OperationError | None = None
 
-    def wait(self) -> tuple[Json, ServiceStatus]:
+    def wait(self) -> tuple[Service, ServiceStatus]:
         """Wait until the service has converged, and return it with its status. Raises ServiceNotConverged, NoManager."""
-        self._after = self.limit.clock.now()
+        self._after = self.deadline.clock.now()
         self._reported = ("", self._after)
-        self._ignored = {task["ID"] for task in self.earlier}
+        self._ignored = {task.id for task in self.earlier}
         try:
-            found = self.limit.poll(self._check, POLL)
+            found = self.deadline.poll(self._check, POLL)
         except _Ended as end:
             raise self._give_up(end.ending) from None
         if found is not None:
@@ -129,75 +127,76 @@ class Convergence:
             raise self._last
         raise self._give_up("late")
 
-    def _check(self) -> tuple[Json, ServiceStatus] | None:
-        clock = self.limit.clock
+    def _check(self) -> tuple[Service, ServiceStatus] | None:
+        clock = self.deadline.clock
         try:
             snapshot = watch_of(self.cluster_id).since(self.engine, max(self._after, clock.now() - POLL), clock)
         except OperationError as error:  # The next poll tries another manager.
             self._last = error
             return None
         self._after = snapshot.at + POLL / 10
-        service = snapshot.service(self.service_id)
+        service = snapshot.service(self.deployed.id)
         if service is None:
             raise _Ended("removed")
         if self.long_running:
             service = lifetime.as_long_running(service)
         status = status_of(snapshot, service)
         self._last = service, status
-        update = health.update_of(service)
-        if not update.startswith("rollback"):
+        update = service.update
+        if not update.is_rollback:
             self.deployed = service
         if self._intervene(snapshot, service, status):
             self._after = clock.now()
             return None
-        if update in _ENDINGS:
-            raise _Ended(_ENDINGS[update])
+        if update.state in _ENDINGS:
+            raise _Ended(_ENDINGS[update.state])
         # During an update, the update policy handles failures, unless its failure action is "continue".
-        if (update not in _UPDATING or _continues_on_failure(service)) and self._is_crashing(snapshot, service):
+        engine_decides = update.in_progress and service.spec.update_policy.failure_action != "continue"
+        if not engine_decides and self._is_crashing(snapshot, service):
             raise _Ended("crashing")
         if not self._failed and (warning := missed_run(snapshot, service, status)):
             self.report(f"warning: {warning}")
             return service, status
         # The updater waits for a task that has no node, and continues when the worker is back.
-        if status.awaits and (update in _UPDATING or not status.running):
+        if status.awaits and (update.in_progress or not status.running):
             self.report(f"warning: {status.progress}; {status.note}")
             return service, status
         if status.is_job and status.completed >= status.wanted:
             return service, status
-        if status.is_job or update in _UPDATING or not has_converged(status, self.accept):
+        if status.is_job or update.in_progress or not has_converged(status, self.accept):
             self._steady_since = None
             self._watch_blocked(snapshot, service, status)
             self._report_waiting(snapshot, service, status)
             return None
         # The engine has already monitored a completed update, and tasks from before the deployment need no monitoring.
-        if update == "completed" or self._ran_before(snapshot.tasks_of(service), service):
+        if update.state == "completed" or self._ran_before(snapshot.tasks_of(service), service):
             return service, status
         if self._steady_since is None:
             self._steady_since = snapshot.at
         return (service, status) if snapshot.at - self._steady_since >= self._monitor_time(service) else None
 
-    def _intervene(self, snapshot: Snapshot, service: Json, status: ServiceStatus) -> bool:
+    def _intervene(self, snapshot: Snapshot, service: Service, status: ServiceStatus) -> bool:
         """Restart or resume an update that the engine will not continue. Return whether the service was changed."""
         if lost := stuck_update.lost_tasks(snapshot, service) - self._lost:
             # Do not retry this in the next poll: after an interruption, the service would look as if nothing had happened.
-            stuck_update.restart_update(self.engine, self.service_id, self.limit)
+            stuck_update.restart_update(self.engine, self.deployed.id, self.deadline)
             self._lost |= lost
             return True
-        update, new = health.update_of(service), self._new(snapshot.tasks_of(service))
+        update, new = service.update.state, self._new(snapshot.tasks_of(service))
         if update == "paused" and not any(health.has_failed(service, task) for task in new):
             # The engine treats any early exit as a failure, even the successful exit of a one-shot task.
-            completed = {task["ID"] for task in new if state_of(task) == "complete"} - self._completed
+            completed = {task.id for task in new if task.is_complete} - self._completed
             self._completed |= completed
             if completed:
-                stuck_update.resume(self.engine, self.service_id, self.limit)
+                stuck_update.resume(self.engine, self.deployed.id, self.deadline)
             return bool(completed)
-        if status.whole or status.is_job or update not in ("", "completed"):
+        if status.healthy or status.is_job or update not in ("", "completed"):
             return False
-        if any(state_of(task) in ("complete", "failed", "rejected") for task in new):
+        if any(task.is_complete or task.has_failed for task in new):
             return False  # A new task has already run in this deployment.
-        if lifetime.delay_of(service["Spec"]) >= lifetime.SCHEDULE and not missed_run(snapshot, service, status):
+        if service.spec.template.restart.delay >= lifetime.SCHEDULE and not missed_run(snapshot, service, status):
             tasks = snapshot.tasks_of(service)
-            if any(task.get("DesiredState") == "ready" and task not in new for task in tasks):
+            if any(task.desired_state == "ready" and task not in new for task in tasks):
                 return self._force("a task is waiting for its restart delay")
         if status.stopped and not _is_scheduled(service):
             return self._force(f"{status.reason}. If it is meant to exit, set the deploy label {LIFETIME}: {ONE_SHOT}")
@@ -209,30 +208,30 @@ class Convergence:
             return False
         self._forced = True
         self.report(f"{RESTARTING}{reason}")
-        stuck_update.force_update(self.engine, self.service_id, self.limit)
-        self._after = self.limit.clock.now()
+        stuck_update.force_update(self.engine, self.deployed.id, self.deadline)
+        self._after = self.deadline.clock.now()
         return True
 
-    def _watch_blocked(self, snapshot: Snapshot, service: Json, status: ServiceStatus) -> None:
+    def _watch_blocked(self, snapshot: Snapshot, service: Service, status: ServiceStatus) -> None:
         """Stop waiting if no missing task can start and nothing in the swarm is about to change that."""
         tasks = blocked.tasks_of(snapshot, service)
-        stopped = status.stopped and health.update_of(service) not in _UPDATING
+        stopped = status.stopped and not service.update.in_progress
         if not (tasks or stopped) or (self.accept is not None and has_converged(status, self.accept)):
             self._blocked = None
             return
         circumstances = blocked.circumstances(snapshot, service)
         if self._blocked is None or self._blocked[0] != circumstances:
             self._blocked = circumstances, snapshot.at
-        pause = float((service["Spec"].get("UpdateConfig") or {}).get("Delay") or 0) / 1e9
+        pause = service.spec.update_policy.delay
         # The update's next step may free capacity, so allow for its delay.
-        if snapshot.at - self._blocked[1] < BLOCKED_TIMEOUT + (pause if health.update_of(service) in _UPDATING else 0):
+        if snapshot.at - self._blocked[1] < BLOCKED_TIMEOUT + (pause if service.update.in_progress else 0):
             return
         self._blocked = None
         if not tasks:
             raise _Ended("crashing")
-        all_tasks = retry_until(lambda: self.engine.tasks({}), self.limit)
+        all_tasks = retry_until(lambda: self.engine.tasks({}), self.deadline)
         # The scheduler does not reconsider a pending task when only its service has changed.
-        overlooked = any(state_of(task) == "pending" for task in tasks) and len(self._new(tasks)) < len(tasks)
+        overlooked = any(task.state == "pending" for task in tasks) and len(self._new(tasks)) < len(tasks)
         if (
             overlooked
             and blocked.has_room(snapshot, service, all_tasks)
@@ -242,50 +241,51 @@ class Convergence:
         if not blocked.may_clear(snapshot, service, all_tasks):
             raise _Ended("blocked")
 
-    def _report_waiting(self, snapshot: Snapshot, service: Json, status: ServiceStatus) -> None:
+    def _report_waiting(self, snapshot: Snapshot, service: Service, status: ServiceStatus) -> None:
         last, at = self._reported
         if snapshot.at - at < REPORT:
             return
-        progress = failure.progress_of(status, failure.count_serving(self.engine, self.service_id))
+        progress = failure.progress_of(status, failure.count_serving(self.engine, self.deployed.id))
         reason = failure.awaited_home(self.engine, service, status) or status.reason
         text = f"{progress}: {reason or 'waiting for its tasks'}"
         self._reported = text, snapshot.at
         if text != last:
             self.report(text)
 
-    def _new(self, tasks: Iterable[Json]) -> list[Json]:
-        earlier = {task["ID"] for task in self.earlier}
-        return [task for task in tasks if task["ID"] not in earlier]
+    def _new(self, tasks: Iterable[Task]) -> list[Task]:
+        earlier = {task.id for task in self.earlier}
+        return [task for task in tasks if task.id not in earlier]
 
-    def _monitor_time(self, service: Json) -> float:
+    def _monitor_time(self, service: Service) -> float:
         """Return how many seconds the service must keep running to count as converged.
 
         A new service has no update to monitor, so it needs at most 5 s. With a health check it needs no time at all,
         because a task counts as running only when its container is healthy.
         """
-        declared = _monitor(service)
+        declared = service.spec.update_policy.monitor or MONITOR
         if self.earlier:
             return declared
-        check = (service["Spec"]["TaskTemplate"].get("ContainerSpec") or {}).get("Healthcheck") or {}
-        return 0.0 if check.get("Test", ["NONE"])[:1] != ["NONE"] else min(declared, MONITOR)
+        return 0.0 if service.spec.template.has_health_check else min(declared, MONITOR)
 
-    def _ran_before(self, tasks: Sequence[Json], service: Json) -> bool:
+    def _ran_before(self, tasks: Sequence[Task], service: Service) -> bool:
         """Return whether all tasks predate the deployment and none had failed. A crash-looping task also runs briefly."""
         return not self._new(tasks) and not any(health.has_failed(service, task) for task in self.earlier)
 
-    def _is_crashing(self, snapshot: Snapshot, service: Json) -> bool:
+    def _is_crashing(self, snapshot: Snapshot, service: Service) -> bool:
         """Return whether the service's tasks have failed so often that waiting longer is pointless."""
         for task in snapshot.tasks_of(service):
-            if task["ID"] not in self._ignored and health.has_failed(service, task):
-                no_image = NO_IMAGE in str(task["Status"].get("Err"))
-                self._failed.setdefault(task["ID"], (blocked.place_of(task), no_image))
+            if task.id not in self._ignored and health.has_failed(service, task):
+                no_image = NO_IMAGE in task.error
+                self._failed.setdefault(task.id, (task.place, no_image))
         if not self._failed:
             return False
         if _max_count(slot for slot, no_image in self._failed.values() if no_image) >= FAILED_PULLS:
             return True
-        spec = service["Spec"]
-        too_late = lifetime.is_scheduled(spec) or lifetime.delay_of(spec) > max(self.limit.left, lifetime.SCHEDULE)
-        attempts = 1 if too_late else _attempts(service)
+        spec = service.spec
+        too_late = lifetime.is_scheduled(spec) or spec.template.restart.delay > max(
+            self.deadline.left, lifetime.SCHEDULE
+        )
+        attempts = 1 if too_late else spec.template.restart.starts
         if attempts is None and _others_are_starting(snapshot, service):
             # Many services exit until their database is up, so count failures only after the rest of the stack has started.
             self._ignored |= self._failed.keys()
@@ -296,20 +296,20 @@ class Convergence:
     def _give_up(self, ending: Ending) -> ServiceNotConverged:
         """Find the cause, roll back where that helps, and return the error."""
         if ending == "removed" or not isinstance(self._last, tuple):
-            return failure.explain(self.name, None, ending, Failure(), None)
+            return failure.explain(self.deployed.name, None, ending, Failure(), None)
         service, status = self._last
-        earlier = {task["ID"] for task in self.earlier}
-        found = failure.find(self.engine, self.deployed or service, earlier, status, ending, self.registry_error)
+        earlier = {task.id for task in self.earlier}
+        found = failure.find(self.engine, self.deployed, earlier, status, ending, self.registry_error)
         is_fatal = ending in _FATAL_ENDINGS or (ending == "late" and status.unschedulable)
         if self.roll_back and is_fatal and rollback.is_possible(service, self.earlier):
             self.report(f"{UPDATE_FAILED}rolling back")
             try:
-                ending = rollback.run(self.engine, self.service_id, self.limit)
+                ending = rollback.run(self.engine, self.deployed.id, self.deadline)
             except OperationError as error:
                 found = replace(found, reason=f"{found.reason}; the rollback failed: {error.cause}")
         crashing = {place for place, _ in self._failed.values()}
         return failure.explain(
-            self.name, status, ending, found, failure.count_serving(self.engine, self.service_id, crashing)
+            self.deployed.name, status, ending, found, failure.count_serving(self.engine, self.deployed.id, crashing)
         )
 
 
@@ -318,46 +318,24 @@ def _max_count(slots: Iterable[object]) -> int:
     return max(Counter(slots).values(), default=0)
 
 
-def _monitor(service: Json) -> float:
-    """Return how many seconds the update policy monitors each task."""
-    nanoseconds = (service["Spec"].get("UpdateConfig") or {}).get("Monitor")
-    return float(nanoseconds) / 1e9 if nanoseconds else MONITOR
-
-
-def _continues_on_failure(service: Json) -> bool:
-    return (service["Spec"].get("UpdateConfig") or {}).get("FailureAction") == "continue"
-
-
-def _restart_policy(service: Json) -> Json:
-    return service["Spec"]["TaskTemplate"].get("RestartPolicy") or {}
-
-
-def _is_scheduled(service: Json) -> bool:
+def _is_scheduled(service: Service) -> bool:
     """Return whether the service's tasks are one-shots that a long restart delay or an external scheduler runs again."""
-    spec = service["Spec"]
-    if health.mode_of(service).endswith("-job") or not lifetime.is_one_shot(spec):
+    spec = service.spec
+    if spec.is_job or not lifetime.is_one_shot(spec):
         return False
-    return lifetime.is_scheduled(spec) or (spec.get("Labels") or {}).get(REPLICAS) == EXTERNAL
+    return lifetime.is_scheduled(spec) or spec.labels.get(REPLICAS) == EXTERNAL
 
 
-def _attempts(service: Json) -> int | None:
-    """Return how many times a task is started in one slot, or None if there is no limit."""
-    if _restart_policy(service).get("Condition") == "none":
-        return 1
-    restarts = _restart_policy(service).get("MaxAttempts")
-    return int(restarts) + 1 if restarts else None
-
-
-def _others_are_starting(snapshot: Snapshot, service: Json) -> bool:
+def _others_are_starting(snapshot: Snapshot, service: Service) -> bool:
     """Return whether other services of the same Docker stack are still starting and are not in a crash loop."""
-    stack = (service["Spec"].get("Labels") or {}).get(STACK)
+    stack = service.spec.stack
     if not stack:
         return False
     for other in snapshot.services:
-        if other["ID"] == service["ID"] or (other["Spec"].get("Labels") or {}).get(STACK) != stack:
+        if other.id == service.id or other.spec.stack != stack:
             continue
         status = status_of(snapshot, other)
         failures = sum(health.has_failed(other, task) for task in snapshot.tasks_of(other))
-        if not status.whole and not status.unschedulable and failures < CRASH_LOOP_FAILURES:
+        if not status.healthy and not status.unschedulable and failures < CRASH_LOOP_FAILURES:
             return True
     return False

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import homes, locations, mounts
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.locations import Location
 from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.home_choice import is_job, needing_home
+from proxmox_swarm.swarm.services.home_choice import needing_home
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room
 from proxmox_swarm.swarm.services.rollout.data_problem import Cause, DataProblem
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -52,7 +52,7 @@ def with_data(statuses: Sequence[ServiceStatus], survey: Survey) -> tuple[Servic
     return tuple(_with_data(status, separated.get(status.name), survey) for status in statuses)
 
 
-def waiting(spec: Json, known: Sequence[Home], by_name: Mapping[str, Json]) -> DataProblem | None:
+def waiting(spec: ServiceSpec, known: Sequence[Home], by_name: Mapping[str, Node]) -> DataProblem | None:
     """Return why a live service's homes prevent a new task, or None if they do not."""
     held, own = homes.holding(spec, known), homes.with_constraints(spec)
     for home in sorted(held, key=lambda home: not home.moving_to):
@@ -60,22 +60,22 @@ def waiting(spec: Json, known: Sequence[Home], by_name: Mapping[str, Json]) -> D
         if cause := _obstacle(home, node, own):
             keys = tuple(one.key for one in held if (one.node, one.moving_to) == (home.node, home.moving_to))
             others = [name for name in sorted(by_name) if name != home.node and is_schedulable(own, by_name[name])]
-            other = min(others, key=lambda name: nodes.role_of(by_name[name]) != "worker", default="")
-            manual = node is not None and MANUAL_DRAIN in nodes.labels_of(node)
+            other = min(others, key=lambda name: by_name[name].is_manager, default="")
+            manual = node is not None and MANUAL_DRAIN in node.labels
             return DataProblem(cause, keys, home.node, home.moving_to or other, manual, _ambiguous(keys, known))
     return None
 
 
-def _obstacle(home: Home, node: Json | None, own: Json) -> Cause | None:
+def _obstacle(home: Home, node: Node | None, own: ServiceSpec) -> Cause | None:
     if home.moving_to:
         return "moving"
     if node is None:
         return "missing"
     obstacles: dict[Cause, bool] = {
-        "down": not nodes.is_ready(node),
-        "drained": nodes.availability_of(node) == "drain",
-        "paused": nodes.availability_of(node) == "pause",
-        "unlabeled": home.label not in nodes.labels_of(node),
+        "down": not node.is_ready,
+        "drained": node.availability == "drain",
+        "paused": node.availability == "pause",
+        "unlabeled": home.label not in node.labels,
         "ineligible": not may_run(own, node),
     }
     return next((cause for cause, applies in obstacles.items() if applies), None)
@@ -89,25 +89,25 @@ def _with_data(status: ServiceStatus, separated: DataProblem | None, survey: Sur
     spec = survey.services[status.name]
     if separated:
         reason = "; ".join(filter(None, (str(separated), status.reason)))
-        return replace(status, whole=False, reason=reason, data=separated)
-    if status.running or (status.whole and not status.awaits):
+        return replace(status, healthy=False, reason=reason, data=separated)
+    if status.running or (status.healthy and not status.awaits):
         return status
     problem = waiting(spec, survey.homes, survey.nodes)
     if problem is None:
         return replace(status, starting=status.starting | _returning_to(status, spec, survey))
     if status.awaits and not problem.other:  # The user has confined the service to workers that may be offline.
         return replace(status, data=problem)
-    return replace(status, whole=False, reason=str(problem), data=problem, awaits=(), starting=frozenset())
+    return replace(status, healthy=False, reason=str(problem), data=problem, awaits=(), starting=frozenset())
 
 
-def _returning_to(status: ServiceStatus, spec: Json, survey: Survey) -> set[str]:
+def _returning_to(status: ServiceStatus, spec: ServiceSpec, survey: Survey) -> set[str]:
     """Return the id of a service's available home, if only the scheduler or the restart delay holds up its task."""
     held = homes.holding(spec, survey.homes)
     if not held or not status.queued:
         return set()
-    others = [t.raw for t in survey.tasks if t.current and t.node == held[0].node and t.service != status.name]
+    others = [t.task for t in survey.tasks if t.current and t.node == held[0].node and t.service != status.name]
     node = survey.nodes[held[0].node]
-    return {node["ID"]} if is_schedulable(spec, node) and room(spec, node, others) else set()
+    return {node.id} if is_schedulable(spec, node) and room(spec, node, others) else set()
 
 
 def _separated(survey: Survey) -> dict[str, DataProblem]:
@@ -125,9 +125,9 @@ def _separated(survey: Survey) -> dict[str, DataProblem]:
     return found
 
 
-def _suspicions(spec: Json, survey: Survey) -> Iterator[_Suspicion]:
-    name, held = spec["Name"], {home.key for home in homes.holding(spec, survey.homes)}
-    for mount in () if is_job(spec) else needing_home(spec):
+def _suspicions(spec: ServiceSpec, survey: Survey) -> Iterator[_Suspicion]:
+    name, held = spec.name, {home.key for home in homes.holding(spec, survey.homes)}
+    for mount in () if spec.is_job else needing_home(spec):
         running = [] if mount.read_only or mount.key in held else survey.nodes_using(mount.key, name)
         if not running:
             continue

@@ -9,12 +9,13 @@ from typing import Literal
 
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.common.steps import OUTPUT
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.swarm.engine import node_names, nodes
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
-from proxmox_swarm.swarm.engine.tasks import matches_spec, state_of, time_of
+from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects import homes
-from proxmox_swarm.swarm.services import images
 from proxmox_swarm.swarm.services.placement import BUILT_FOR, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import blocked, data_health, health
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
@@ -95,7 +96,7 @@ class ServiceNotConverged(SwarmError):
 
 def find(
     engine: EngineApi,
-    service: Json,
+    service: Service,
     earlier: Collection[str],
     status: ServiceStatus,
     ending: Ending,
@@ -106,26 +107,26 @@ def find(
     ``earlier`` are the ids of tasks from before the deployment, whose errors are ignored. ``registry_error`` is the error
     from resolving the image's tag, if any.
     """
-    image = images.image_of(service["Spec"]).partition("@")[0]
+    image = service.spec.image.partition("@")[0]
     if waits := awaited_home(engine, service, status):
         return Failure(reason=str(waits), data=waits)
     node, reason, output = "", status.reason, ""
     try:
-        tasks = engine.tasks({"service": [service["ID"]]})
-        new = [task for task in tasks if task["ID"] not in earlier and matches_spec(task, service["Spec"])]
+        tasks = engine.tasks({"service": [service.id]})
+        new = [task for task in tasks if task.id not in earlier and task.matches(service.spec)]
         exits = ending != "late" and not status.is_job
-        failed = [task for task in new if health.error_of(task) or (exits and state_of(task) == "complete")]
-        unfinished = [task for task in new if health.is_task_starting(task)]
-        if last := max(failed or unfinished or new, key=time_of, default=None):
-            node = node_names.by_id(engine.nodes()).get(last["NodeID"], "") if last.get("NodeID") else ""
-            where, output = f"{state_of(last)}{f' on {node}' if node else ''}", _output(engine, last)
+        failed = [task for task in new if health.error_of(task) or (exits and task.is_complete)]
+        unfinished = [task for task in new if task.is_starting]
+        if last := max(failed or unfinished or new, key=lambda task: task.changed_at, default=None):
+            node = node_names.by_id(engine.nodes()).get(last.node_id, "") if last.node_id else ""
+            where, output = f"{last.state}{f' on {node}' if node else ''}", _output(engine, last)
             if failed:
                 reason = f"{where}: {health.error_of(last) or 'its command exited with status 0'}"
             elif node:
                 reason = f"still {where}"
-            if failed and not node and (mismatch := wrong_architecture(service["Spec"], engine.nodes())):
+            if failed and not node and (mismatch := wrong_architecture(service.spec, engine.nodes())):
                 reason += f"; {mismatch}"
-        unallocated = any(state_of(task) == "new" and task.get("DesiredState") != "shutdown" for task in tasks)
+        unallocated = any(task.state == "new" and task.desired_state != "shutdown" for task in tasks)
         if (blocked.EXHAUSTED in reason or (unallocated and not failed)) and (
             network := blocked.networks_at_fault(engine, service)
         ):
@@ -137,15 +138,15 @@ def find(
     return Failure(image, node, reason, output)
 
 
-def awaited_home(engine: EngineApi, service: Json, status: ServiceStatus) -> DataProblem | None:
+def awaited_home(engine: EngineApi, service: Service, status: ServiceStatus) -> DataProblem | None:
     """Return why the service waits for the home of its data, or None if it does not or no manager responds."""
-    if status.running or not homes.is_constrained(service["Spec"]):
+    if status.running or not homes.is_constrained(service.spec):
         return None
     try:
         known, by_name = homes.of_swarm(engine.swarm_inspect()), nodes.by_name(engine.nodes())
     except OperationError:
         return None
-    return data_health.waiting(service["Spec"], known, by_name)
+    return data_health.waiting(service.spec, known, by_name)
 
 
 def count_serving(engine: EngineApi, service_id: str, crashing: Collection[object] = ()) -> Serving | None:
@@ -154,15 +155,15 @@ def count_serving(engine: EngineApi, service_id: str, crashing: Collection[objec
     New tasks in the ``crashing`` slots or nodes are not counted, because they run only briefly.
     """
     try:
-        down = {node["ID"] for node in engine.nodes() if nodes.state_of(node) == "down"}
+        down = {node.id for node in engine.nodes() if node.is_down}
         tasks = engine.tasks({"service": [service_id]})
-        current = {task["ID"] for task in engine.tasks({"service": [service_id], "_up-to-date": ["true"]})}
-        rolled_back = health.update_of(engine.service(service_id)).startswith("rollback")
+        current = {task.id for task in engine.tasks({"service": [service_id], "_up-to-date": ["true"]})}
+        rolled_back = engine.service(service_id).update.is_rollback
     except OperationError:
         return None
-    running = [task for task in tasks if health.is_task_running(task, down)]
-    old = [task for task in running if (task["ID"] in current) == rolled_back]
-    new = [task for task in running if task not in old and blocked.place_of(task) not in crashing]
+    running = [task for task in tasks if task.is_serving(down)]
+    old = [task for task in running if (task.id in current) == rolled_back]
+    new = [task for task in running if task not in old and task.place not in crashing]
     return Serving(len(old) + len(new), len(old))
 
 
@@ -217,13 +218,13 @@ def _describe_serving(serving: Serving | None) -> str:
     )
 
 
-def _output(engine: EngineApi, task: Json) -> str:
-    if not task.get("NodeID") or state_of(task) in ("rejected", "pending", "assigned", "preparing"):
+def _output(engine: EngineApi, task: Task) -> str:
+    if not task.node_id or task.state in ("rejected", "pending", "assigned", "preparing"):
         return ""  # no container ran
     try:
-        text = engine.task_logs(task["ID"], lines=LINES)
+        text = engine.task_logs(task.id, lines=LINES)
     except OperationError:
         return ""
     lines = [_ESCAPES.sub("", line).rstrip()[:_MAX_LINE_LENGTH] for line in text.splitlines()[-LINES:]]
-    printable = ["".join(c for c in line if c.isprintable() or c == "\t") for line in lines]
-    return "".join(f"\n  {OUTPUT}{line}" for line in printable if line)
+    shown = [printable(line, keep="\t", replacement="") for line in lines]
+    return "".join(f"\n  {OUTPUT}{line}" for line in shown if line)

@@ -11,29 +11,28 @@ import time
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.common.redact import redact
-from proxmox_swarm.common.steps import printable
-from proxmox_swarm.swarm.engine import node_names, nodes, offline_label
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, matches_spec, state_of, time_of
+from proxmox_swarm.common.text import printable
+from proxmox_swarm.swarm.engine import node_names, offline_label
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.service_view import Mode, Service
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
-from proxmox_swarm.swarm.services.service_spec import MODES, Mode
 
-_FAILED = ("failed", "rejected")
-_STOPPED = ("shutdown", "remove")
-#: The states of a task between its assignment to a node and running, which includes passing its health check.
-_STARTING = ("assigned", "accepted", "preparing", "ready", "starting")
 #: The error of a task that no node can run (swarmkit manager/scheduler/scheduler.go, noSuitableNode).
 _NO_NODE = "no suitable node"
 #: Longer errors are truncated. `docker service ps --no-trunc` shows them in full.
 _MAX_QUOTE_LENGTH = 240
-#: Seconds in each state after which a task of an update counts as stuck. A task is "new" until it has its IP addresses.
-_STUCK_AFTER = {"new": 30.0, **dict.fromkeys(("pending", *_STARTING), 1800.0)}
+#: Seconds after which a task of an update counts as stuck: without IP addresses ("new"), and in each later state.
+_STUCK_WITHOUT_ADDRESS = 30.0
+_STUCK_STARTING = 1800.0
+
+#: The tasks of each slot, or of each node for a global service, newest first.
+_Slots = Mapping[int | str, list[Task]]
 
 
 @dataclass(frozen=True)
@@ -42,7 +41,7 @@ class ServiceStatus:
 
     - ``wanted``: the number of tasks that should run, or the number of completions that a job requires.
     - ``completed``: the number of a job's completions; 0 for other services.
-    - ``whole``: all tasks are running. For a job: no task has failed without being completed later.
+    - ``healthy``: all tasks are running. For a job: no task has failed without being completed later.
     - ``unschedulable``: all missing tasks are waiting for a suitable node.
     - ``starting``: the ids of nodes on which a missing task is starting, unless that task keeps failing.
     - ``stopped``: a task is missing, and the restart policy will not replace it.
@@ -61,7 +60,7 @@ class ServiceStatus:
     running: int
     wanted: int
     completed: int
-    whole: bool
+    healthy: bool
     reason: str
     unschedulable: bool = False
     starting: frozenset[str] = frozenset()
@@ -89,107 +88,79 @@ class ServiceStatus:
         return f"{self.running} of {self.wanted} running"
 
 
-def mode_of(service: Json) -> Mode:
-    """Return the mode of a service."""
-    return next(mode for key, mode in MODES.items() if key in (service["Spec"].get("Mode") or {"Replicated": {}}))
-
-
-def replicas_of(service: Json) -> int:
-    """Return the number of tasks that a replicated service should have."""
-    replicas = ((service["Spec"].get("Mode") or {}).get("Replicated") or {}).get("Replicas")
-    return 1 if replicas is None else int(replicas)
-
-
-def update_of(service: Json) -> str:
-    """Return the state of a service's last update (updating, completed, paused, …), or "" if it replaced no tasks."""
-    return str((service.get("UpdateStatus") or {}).get("State") or "")
-
-
-def is_rolled_back(service: Json) -> bool:
-    """Return whether a service's last update was rolled back, or is being rolled back."""
-    return update_of(service).startswith("rollback")
-
-
-def is_task_starting(task: Json) -> bool:
-    """Return whether a task is starting on its node."""
-    return state_of(task) in _STARTING
-
-
-def is_task_running(task: Json, down: Collection[str]) -> bool:
-    """Return whether a task is running and should be. A task on a ``down`` node is not, despite its stale state."""
-    return task.get("DesiredState") == "running" and state_of(task) == "running" and str(task.get("NodeID")) not in down
-
-
-def has_failed(service: Json, task: Json) -> bool:
+def has_failed(service: Service, task: Task) -> bool:
     """Return whether a task ended with an error, or ended at all although its service is long-running."""
-    if state_of(task) != "complete":
-        return state_of(task) in _FAILED
-    return not mode_of(service).endswith("-job") and not lifetime.is_one_shot(service["Spec"], task)
+    if not task.is_complete:
+        return task.has_failed
+    return not service.spec.is_job and not lifetime.is_one_shot(service.spec, task)
 
 
 def compute_statuses(
-    services: Sequence[Json], tasks: Sequence[Json], all_nodes: Sequence[Json], now: float | None = None
+    services: Sequence[Service], tasks: Sequence[Task], all_nodes: Sequence[Node], now: float | None = None
 ) -> tuple[ServiceStatus, ...]:
     """Return the status of each service, sorted by name, given all tasks and nodes. ``now`` is a Unix timestamp."""
     now = time.time() if now is None else now
-    by_id = {node["ID"]: node for node in all_nodes}
-    by_service: dict[str, list[Json]] = {}
+    by_id = {node.id: node for node in all_nodes}
+    by_service: dict[str, list[Task]] = {}
     for task in tasks:
-        by_service.setdefault(task.get("ServiceID") or "", []).append(task)
-    found = [_judge(service, by_service.get(service["ID"], []), by_id, now) for service in services]
+        by_service.setdefault(task.service_id, []).append(task)
+    found = [_judge(service, by_service.get(service.id, []), by_id, now) for service in services]
     return tuple(sorted(found, key=lambda service: service.name))
 
 
-def _judge(service: Json, tasks: list[Json], by_id: Mapping[str, Json], now: float) -> ServiceStatus:
-    mode = mode_of(service)
-    down = {t["NodeID"] for t in tasks if t.get("NodeID") and _is_down(by_id.get(t["NodeID"]))}
-    if mode.endswith("-job"):
-        iteration = _index((service.get("JobStatus") or {}).get("JobIteration"))
-        tasks = [task for task in tasks if _index(task.get("JobIteration")) == iteration]
-    slots: dict[Any, list[Json]] = {}  # The tasks of each slot, or of each node for a global service, newest first.
-    for task in sorted(tasks, key=lambda task: str(task.get("CreatedAt") or ""), reverse=True):
-        slots.setdefault(task.get("NodeID") if mode.startswith("global") else task.get("Slot", 0), []).append(task)
-    if mode.startswith("global"):
-        slots = {
-            node: history for node, history in slots.items() if _should_have_task(service, history, by_id.get(node))
-        }
-    if mode.endswith("-job"):
+def _slots_of(service: Service, tasks: Sequence[Task], by_id: Mapping[str, Node]) -> _Slots:
+    """Group the tasks that count: those of a job's current run, and those on the nodes that a global service needs."""
+    is_global = service.spec.is_global
+    if service.spec.is_job:
+        tasks = [task for task in tasks if task.job_iteration == service.job_iteration]
+    slots: dict[int | str, list[Task]] = {}
+    for task in sorted(tasks, key=lambda task: task.created_at, reverse=True):
+        slots.setdefault(task.node_id if is_global else task.slot, []).append(task)
+    return {
+        place: history
+        for place, history in slots.items()
+        if not is_global or _should_have_task(service, history, by_id.get(history[0].node_id))
+    }
+
+
+def _judge(service: Service, tasks: list[Task], by_id: Mapping[str, Node], now: float) -> ServiceStatus:
+    mode, slots = service.spec.mode, _slots_of(service, tasks, by_id)
+    down = {t.node_id for t in tasks if t.node_id and (t.node_id not in by_id or by_id[t.node_id].is_down)}
+    if service.spec.is_job:
         return _judge_job(service, mode, slots, down, by_id)
-    running = sum(any(is_task_running(task, down) for task in history) for history in slots.values())
-    wanted = replicas_of(service) if mode == "replicated" else len(slots)
-    absent = [history for history in slots.values() if not any(is_task_running(task, down) for task in history)]
+    running = sum(any(task.is_serving(down) for task in history) for history in slots.values())
+    wanted = service.spec.replicas if mode == "replicated" else len(slots)
+    absent = [history for history in slots.values() if not any(task.is_serving(down) for task in history)]
     idle = [history for history in absent if _is_between_runs(service, history, down)]
     missing = [history for history in absent if history not in idle]
-    no_place = bool(absent) and all(_NO_NODE in error_of(history[0]) for history in absent)
+    unschedulable = bool(absent) and all(_NO_NODE in error_of(history[0]) for history in absent)
     # The updater treats a successful exit during its monitoring period as a failure (swarmkit orchestrator/update).
-    ran_successfully = (
-        idle and not missing and all(matches_spec(history[0], service["Spec"]) for history in slots.values())
-    )
+    ran_successfully = idle and not missing and all(history[0].matches(service.spec) for history in slots.values())
     paused = "" if ran_successfully else _pause_reason(service)
     stuck = _stuck_reason(service, slots, down, by_id, now)
-    awaits = _awaited_workers(service, by_id.values(), running, wanted - len(absent)) if no_place else ()
+    awaits = _awaited_workers(service, by_id.values(), running, wanted - len(absent)) if unschedulable else ()
     lacks_tasks = running + len(idle) < wanted and not awaits
-    whole = not (lacks_tasks or paused or stuck)
-    last = [history[0] for history in missing if lacks_tasks and lifetime.is_last(service["Spec"], history[0])]
-    ended = _describe_exit(service, last[0], by_id) if last and state_of(last[0]) == "complete" else ""
+    healthy = not (lacks_tasks or paused or stuck)
+    last = [history[0] for history in missing if lacks_tasks and lifetime.is_last(service.spec, history[0])]
+    ended = _describe_exit(service, last[0], by_id) if last and last[0].is_complete else ""
     task_reason = ended or (
         _reason([task for history in missing for task in history], down, by_id) if lacks_tasks else ""
     )
     unplaced = any(_NO_NODE in error_of(history[0]) for history in slots.values())
-    platform = wrong_architecture(service["Spec"], by_id.values()) if unplaced and not whole else ""
+    platform = wrong_architecture(service.spec, by_id.values()) if unplaced and not healthy else ""
     waiting = f"waiting for offline {form(awaits, 'worker')}: {', '.join(awaits)}" if awaits else ""
-    scheduled = whole and bool(idle) and lifetime.is_scheduled(service["Spec"])
+    scheduled = healthy and bool(idle) and lifetime.is_scheduled(service.spec)
     return ServiceStatus(
-        service["ID"],
-        service["Spec"]["Name"],
+        service.id,
+        service.name,
         mode,
         running,
         wanted,
         0,
-        whole,
+        healthy,
         "; ".join(filter(None, (paused, stuck, task_reason, platform))),
-        no_place,
-        starting=frozenset(str(history[0]["NodeID"]) for history in missing if not whole and _is_starting(history)),
+        unschedulable,
+        starting=frozenset(history[0].node_id for history in missing if not healthy and _is_starting(history)),
         stopped=bool(last),
         exited=bool(ended),
         stuck=bool(stuck),
@@ -197,141 +168,134 @@ def _judge(service: Json, tasks: list[Json], by_id: Mapping[str, Json], now: flo
         note="; ".join(
             filter(None, (waiting, _rollback_note(service), _next_run(service, idle, now) if scheduled else ""))
         ),
-        rolled_back=is_rolled_back(service),
-        awaits=awaits if whole else (),
+        rolled_back=service.update.is_rollback,
+        awaits=awaits if healthy else (),
         queued=any(_is_queued(history) for history in missing),
     )
 
 
-def _awaited_workers(service: Json, all_nodes: Collection[Json], running: int, placed: int) -> tuple[str, ...]:
+def _awaited_workers(service: Service, all_nodes: Collection[Node], running: int, placed: int) -> tuple[str, ...]:
     """Return the offline workers that could run the service's unassigned tasks. ``placed`` counts the other tasks.
 
     If other nodes may run the service, the result is empty unless it is running on them. Otherwise an offline worker
     would hide that the service is down.
     """
-    spec = service["Spec"]
-    eligible = [node for node in all_nodes if nodes.availability_of(node) == "active" and may_run(spec, node)]
+    spec = service.spec
+    eligible = [node for node in all_nodes if node.is_active and may_run(spec, node)]
     offline = [node for node in eligible if offline_label.is_offline(node)]
     others = [node for node in eligible if node not in offline]
-    if others and not (0 < running == placed and all(map(nodes.is_ready, others))):
+    if others and not (0 < running == placed and all(node.is_ready for node in others)):
         return ()
-    return tuple(sorted(nodes.hostname_of(node) for node in offline if room(spec, node, ())))
+    return tuple(sorted(node.hostname for node in offline if room(spec, node, ())))
 
 
-def _judge_job(
-    service: Json, mode: Mode, slots: Mapping[Any, list[Json]], down: set[str], by_id: Mapping[str, Json]
-) -> ServiceStatus:
-    open_slots = [history for history in slots.values() if not any(state_of(task) == "complete" for task in history)]
+def _judge_job(service: Service, mode: Mode, slots: _Slots, down: set[str], by_id: Mapping[str, Node]) -> ServiceStatus:
+    open_slots = [history for history in slots.values() if not any(task.is_complete for task in history)]
     completed = len(slots) - len(open_slots)
-    total = ((service["Spec"].get("Mode") or {}).get("ReplicatedJob") or {}).get("TotalCompletions", 1)
-    wanted = int(total) if mode == "replicated-job" else len(slots)
-    running = sum(state_of(t) == "running" and t.get("NodeID") not in down for history in open_slots for t in history)
+    wanted = service.spec.total_completions if mode == "replicated-job" else len(slots)
+    running = sum(t.is_running and t.node_id not in down for history in open_slots for t in history)
     failing = [t for history in open_slots if any(error_of(task) for task in history) for t in history]
-    whole = completed >= wanted or not failing
-    reason = "" if whole else _reason(failing, down, by_id)
-    return ServiceStatus(service["ID"], service["Spec"]["Name"], mode, running, wanted, completed, whole, reason)
+    healthy = completed >= wanted or not failing
+    reason = "" if healthy else _reason(failing, down, by_id)
+    return ServiceStatus(service.id, service.name, mode, running, wanted, completed, healthy, reason)
 
 
-def _should_have_task(service: Json, history: Sequence[Json], node: Json | None) -> bool:
+def _should_have_task(service: Service, history: Sequence[Task], node: Node | None) -> bool:
     """Return whether a global service should have a task on this node, based on the node's task history."""
-    if node is None or _is_down(node):
-        return any(state_of(task) == "complete" for task in history)
-    if any(task.get("DesiredState") not in _STOPPED for task in history):
+    if node is None or node.is_down:
+        return any(task.is_complete for task in history)
+    if any(task.is_wanted for task in history):
         return True
     # The task ended and the restart policy does not replace it. A task that the swarm stopped has the state "shutdown".
-    return state_of(history[0]) in (*_FAILED, "complete") and is_schedulable(service["Spec"], node)
+    return (history[0].has_failed or history[0].is_complete) and is_schedulable(service.spec, node)
 
 
-def _is_starting(history: Sequence[Json]) -> bool:
+def _is_starting(history: Sequence[Task]) -> bool:
     """Return whether the newest task of a slot will probably run soon.
 
     The result is false if the task is waiting for its restart delay, or if the two previous tasks failed (or the only
     previous task in the history).
     """
-    newest, before = history[0], [state_of(task) in _FAILED for task in history[1:3]]
-    soon = newest.get("DesiredState") == "running" and is_task_starting(newest) and newest.get("NodeID")
+    newest, before = history[0], [task.has_failed for task in history[1:3]]
+    soon = newest.desired_state == "running" and newest.is_starting and newest.node_id
     return bool(soon) and not error_of(newest) and not (before and all(before))
 
 
-def _is_queued(history: Sequence[Json]) -> bool:
+def _is_queued(history: Sequence[Task]) -> bool:
     """Return whether a slot's newest task has yet to start. The failure of a task that the swarm gave up does not count.
 
     After an outage, the node reports its old task as failed, which is later than the creation of the new task.
     """
     newest = history[0]
-    failed = any(state_of(task) in _FAILED and time_of(task) <= newest.get("CreatedAt", "") for task in history[1:2])
-    return newest.get("DesiredState") not in _STOPPED and state_of(newest) in ("pending", *_STARTING) and not failed
+    failed = any(task.has_failed and task.changed_at <= newest.created_at for task in history[1:2])
+    return newest.is_wanted and (newest.state == "pending" or newest.is_starting) and not failed
 
 
-def _is_between_runs(service: Json, history: Sequence[Json], down: Collection[str]) -> bool:
+def _is_between_runs(service: Service, history: Sequence[Task], down: Collection[str]) -> bool:
     """Return whether a slot's last run completed as intended, and nothing blocks the next run."""
     newest = history[0]
-    if state_of(newest) != "complete":
-        waits = state_of(newest) in (*UNASSIGNED, *_STARTING) and not error_of(newest)
-        if not waits or newest.get("NodeID") in down or len(history) == 1:
+    if not newest.is_complete:
+        waits = (newest.is_unassigned or newest.is_starting) and not error_of(newest)
+        if not waits or newest.node_id in down or len(history) == 1:
             return False
         newest = history[1]
-    return state_of(newest) == "complete" and not has_failed(service, newest)
+    return newest.is_complete and not has_failed(service, newest)
 
 
-def _next_run(service: Json, idle: Sequence[Sequence[Json]], now: float) -> str:
-    ends = [lifetime.changed_at(next(t for t in history if state_of(t) == "complete")) or now for history in idle]
-    remaining = max(0.0, min(ends) + lifetime.delay_of(service["Spec"]) - now)
+def _next_run(service: Service, idle: Sequence[Sequence[Task]], now: float) -> str:
+    ends = [lifetime.changed_at(next(t for t in history if t.is_complete)) or now for history in idle]
+    remaining = max(0.0, min(ends) + service.spec.template.restart.delay - now)
     return f"last run succeeded, next in {math.ceil(remaining / 60)} min"
 
 
-def _describe_exit(service: Json, task: Json, by_id: Mapping[str, Json]) -> str:
-    condition = lifetime.condition_of(service["Spec"])
+def _describe_exit(service: Service, task: Task, by_id: Mapping[str, Node]) -> str:
+    condition = service.spec.template.restart.condition
     policy = "max_attempts is exhausted" if condition == "any" else f"restart_policy {condition} does not restart it"
     return f"exited with 0{_where_and_when(task, by_id)}, and {policy}"
 
 
-def _stuck_reason(
-    service: Json, slots: Mapping[Any, list[Json]], down: set[str], by_id: Mapping[str, Json], now: float
-) -> str:
+def _stuck_reason(service: Service, slots: _Slots, down: set[str], by_id: Mapping[str, Node], now: float) -> str:
     """Return why an update in progress cannot continue, or "". The updater waits for each new task indefinitely."""
-    if update_of(service) not in ("updating", "rollback_started"):
+    if not service.update.in_progress:
         return ""
     for history in slots.values():
         # Where the old task has been stopped, the slot is reported as missing instead.
-        serving = any(is_task_running(task, down) for task in history)
+        serving = any(task.is_serving(down) for task in history)
         for task in history if serving else ():
-            if is_task_starting(task) and task.get("NodeID") in down:
+            if task.is_starting and task.node_id in down:
                 return f"update is stuck: its new task is on {_hostname(task, by_id)}, which is down"
         newest = history[0]
-        if serving and newest.get("DesiredState") not in _STOPPED and state_of(newest) in _STUCK_AFTER:
-            late = now - (lifetime.changed_at(newest) or now) > _STUCK_AFTER[state_of(newest)]
+        if serving and newest.is_wanted and (newest.is_unassigned or newest.is_starting):
+            timeout = _STUCK_WITHOUT_ADDRESS if newest.state == "new" else _STUCK_STARTING
+            late = now - (lifetime.changed_at(newest) or now) > timeout
             if late or _NO_NODE in error_of(newest):
                 return f"update is stuck: {_reason([newest], down, by_id)}"
     return ""
 
 
-def _rollback_note(service: Json) -> str:
+def _rollback_note(service: Service) -> str:
     """Return the note for a service that was rolled back, or "" for any other service."""
-    if not is_rolled_back(service):
+    if not service.update.is_rollback:
         return ""
-    if update_of(service) == "rollback_started":
+    if service.update.state == "rollback_started":
         return "is being rolled back"
-    when = str(service["UpdateStatus"].get("StartedAt") or "")[:16].replace("T", " ")
+    when = service.update.started_at[:16].replace("T", " ")
     return f"rolled back{f' at {when} UTC' if when else ''}; `plan` shows whether `up` would change it again"
 
 
-def _pause_reason(service: Json) -> str:
+def _pause_reason(service: Service) -> str:
     """Return why the service's update is paused, or "" if it is not paused."""
-    update = service.get("UpdateStatus") or {}
-    if update.get("State") not in ("paused", "rollback_paused"):
-        return ""
-    return _quoted(str(update.get("Message") or "update paused"))
+    return _quoted(service.update.message or "update paused") if service.update.is_paused else ""
 
 
-def _reason(tasks: Sequence[Json], down: set[str], by_id: Mapping[str, Json]) -> str:
+def _reason(tasks: Sequence[Task], down: set[str], by_id: Mapping[str, Node]) -> str:
     """Explain why tasks are not running: by their newest error or, without an error, by their states."""
     failed = [task for task in tasks if error_of(task)]
     if failed:
-        newest = max(failed, key=lambda task: str((task.get("Status") or {}).get("Timestamp") or ""))
-        return f"{state_of(newest)}{_where_and_when(newest, by_id)}: {error_of(newest)}"
-    lost = sorted({_hostname(task, by_id) for task in tasks if task.get("NodeID") in down})
-    states = Counter(state_of(task) for task in tasks if task.get("DesiredState") not in _STOPPED)
+        newest = max(failed, key=lambda task: task.changed_at)
+        return f"{newest.state}{_where_and_when(newest, by_id)}: {error_of(newest)}"
+    lost = sorted({_hostname(task, by_id) for task in tasks if task.node_id in down})
+    states = Counter(task.state for task in tasks if task.is_wanted)
     parts = [f"{', '.join(lost)} {form(lost, 'is', 'are')} down"] if lost else []
     parts += [f"{count} {state}" for state, count in sorted(states.items()) if state != "running"]
     if states["new"]:
@@ -339,18 +303,17 @@ def _reason(tasks: Sequence[Json], down: set[str], by_id: Mapping[str, Json]) ->
     return ", ".join(parts) or "no task created yet"
 
 
-def _where_and_when(task: Json, by_id: Mapping[str, Json]) -> str:
-    where = f" on {_hostname(task, by_id)}" if task.get("NodeID") else ""
-    when = str((task.get("Status") or {}).get("Timestamp") or "")[:19].replace("T", " ")
+def _where_and_when(task: Task, by_id: Mapping[str, Node]) -> str:
+    where = f" on {_hostname(task, by_id)}" if task.node_id else ""
+    when = task.changed_at[:19].replace("T", " ")
     return f"{where} at {when} UTC" if when else where
 
 
-def error_of(task: Json) -> str:
+def error_of(task: Task) -> str:
     """Return why a task failed or is pending, quoted and on one line, or "" if the task has no error."""
-    status = task.get("Status") or {}
-    if status.get("Err"):
-        return _quoted(str(status["Err"]))
-    return str(status.get("Message") or "no reason given") if state_of(task) in _FAILED else ""
+    if task.error:
+        return _quoted(task.error)
+    return (task.message or "no reason given") if task.has_failed else ""
 
 
 def _quoted(text: str) -> str:
@@ -358,13 +321,5 @@ def _quoted(text: str) -> str:
     return f'"{line}"' if len(line) <= _MAX_QUOTE_LENGTH else f'"{line[:_MAX_QUOTE_LENGTH]}…"'
 
 
-def _hostname(task: Json, by_id: Mapping[str, Json]) -> str:
-    return node_names.by_id(by_id.values()).get(task.get("NodeID") or "", "a removed node")
-
-
-def _is_down(node: Json | None) -> bool:
-    return node is None or nodes.state_of(node) == "down"
-
-
-def _index(version: Json | None) -> int:
-    return int((version or {}).get("Index") or 0)  # The engine omits an index of 0.
+def _hostname(task: Task, by_id: Mapping[str, Node]) -> str:
+    return node_names.by_id(by_id.values()).get(task.node_id, "a removed node")

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.services.labels import EXTERNAL, LIFETIME, LONG_RUNNING, ONE_SHOT, REPLICAS
 
 #: A restart delay of at least this many seconds is treated as a schedule.
@@ -18,79 +18,64 @@ SCHEDULE = 60.0
 LONG_LIVED = 3600.0
 
 
-def condition_of(spec: Json) -> str:
-    """Return the condition of the restart policy: any, on-failure or none."""
-    return str(_policy(spec).get("Condition") or "any")
-
-
-def delay_of(spec: Json) -> float:
-    """Return the restart delay in seconds."""
-    return float(_policy(spec).get("Delay") or 0) / 1e9
-
-
-def is_one_shot(spec: Json, task: Json | None = None) -> bool:
+def is_one_shot(spec: ServiceSpec, task: Task | None = None) -> bool:
     """Return whether exit status 0 is the normal end of the service's tasks, or of this ``task``."""
-    if declared := (spec.get("Labels") or {}).get(LIFETIME):
-        return bool(declared == ONE_SHOT)
-    if (spec.get("EndpointSpec") or {}).get("Ports"):
+    if declared := spec.labels.get(LIFETIME):
+        return declared == ONE_SHOT
+    if spec.ports:
         return False
-    if condition_of(spec) == "any":
-        return delay_of(spec) >= SCHEDULE
+    if spec.template.restart.condition == "any":
+        return spec.template.restart.delay >= SCHEDULE
     return not (task is not None and _is_ambiguous(spec) and _lived(task) > LONG_LIVED)
 
 
-def is_scheduled(spec: Json) -> bool:
+def is_scheduled(spec: ServiceSpec) -> bool:
     """Return whether the restart policy runs the service periodically, with a delay between the runs."""
-    return condition_of(spec) == "any" and is_one_shot(spec)
+    return spec.template.restart.condition == "any" and is_one_shot(spec)
 
 
-def as_long_running(service: Json) -> Json:
+def as_long_running(service: Service) -> Service:
     """Return the service marked as long-running, for a service whose tasks kept running after its deployment.
 
     An explicit lifetime label takes precedence, and a spec that is not ambiguous is left unchanged.
     """
-    spec = service["Spec"]
+    spec = service.spec
     if not _is_ambiguous(spec):
         return service
-    return {**service, "Spec": {**spec, "Labels": {LIFETIME: LONG_RUNNING, **(spec.get("Labels") or {})}}}
+    return service.with_spec(spec.with_labels({LIFETIME: LONG_RUNNING, **spec.labels}))
 
 
-def is_last(spec: Json, newest: Json) -> bool:
+def is_last(spec: ServiceSpec, newest: Task) -> bool:
     """Return whether the newest task of a slot has stopped and will not be replaced.
 
     The swarm shuts a task down and creates its successor in one transaction (swarmkit orchestrator/restart/restart.go).
     """
-    if newest.get("DesiredState") != "shutdown":
+    if newest.desired_state != "shutdown":
         return False
-    if condition_of(spec) == "none" or _policy(spec).get("MaxAttempts"):
-        return True
-    return condition_of(spec) == "on-failure" and state_of(newest) == "complete"
+    restart = spec.template.restart
+    return restart.starts is not None or (restart.condition == "on-failure" and newest.is_complete)
 
 
-def changed_at(task: Json) -> float | None:
+def changed_at(task: Task) -> float | None:
     """Return when a task entered its current state, as a Unix timestamp, or None if that is unknown."""
-    return _seconds((task.get("Status") or {}).get("Timestamp"))
+    return _seconds(task.changed_at)
 
 
-def _is_ambiguous(spec: Json) -> bool:
+def _is_ambiguous(spec: ServiceSpec) -> bool:
     """Return whether the spec could be either a server or a one-shot, since both commonly use on-failure.
 
     An externally scaled service is assumed to be a one-shot.
     """
-    return condition_of(spec) == "on-failure" and (spec.get("Labels") or {}).get(REPLICAS) != EXTERNAL
+    return spec.template.restart.condition == "on-failure" and spec.labels.get(REPLICAS) != EXTERNAL
 
 
-def _policy(spec: Json) -> Json:
-    return (spec.get("TaskTemplate") or {}).get("RestartPolicy") or {}
-
-
-def _lived(task: Json) -> float:
-    created, ended = _seconds(task.get("CreatedAt")), changed_at(task)
+def _lived(task: Task) -> float:
+    created, ended = _seconds(task.created_at), changed_at(task)
     return 0.0 if created is None or ended is None else ended - created
 
 
-def _seconds(moment: object) -> float | None:
+def _seconds(moment: str) -> float | None:
     try:
-        return datetime.fromisoformat(f"{str(moment)[:19]}+00:00").timestamp()
+        return datetime.fromisoformat(f"{moment[:19]}+00:00").timestamp()
     except ValueError:
         return None

@@ -10,11 +10,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import matches_spec, state_of
-from proxmox_swarm.swarm.services.rollout import health
+from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.task_view import Task
 
 #: The minimum number of seconds to wait for a rollback, even if the deployment's own timeout has expired.
 TIMEOUT = 120.0
@@ -29,44 +29,40 @@ def is_rollback_enabled(fields: Mapping[str, Any]) -> bool:
     return (fields.get("update_config") or {}).get("failure_action") in (None, "", "rollback")
 
 
-def is_possible(service: Json, earlier: Sequence[Json]) -> bool:
+def is_possible(service: Service, earlier: Sequence[Task]) -> bool:
     """Return whether an update replaced a version that was running. ``earlier`` are the tasks before the deployment.
 
     A job or a one-shot is never rolled back, because its old version would run a second time.
     """
-    previous = service.get("PreviousSpec")
-    if not previous or health.update_of(service) not in ("updating", "paused", "completed"):
+    previous = service.previous_spec
+    if not previous or service.update.state not in ("updating", "paused", "completed"):
         return False
-    if health.mode_of(service).endswith("-job") or _version(previous) == _version(service["Spec"]):
+    if service.spec.is_job or previous.is_same_version(service.spec):
         return False
-    states = {state_of(task) for task in earlier if matches_spec(task, previous)}
+    states = {task.state for task in earlier if task.matches(previous)}
     return "running" in states or states == {"shutdown"}  # All shut down: an interrupted run began this update.
 
 
-def start(engine: EngineApi, service_id: str, limit: Deadline) -> None:
+def start(engine: EngineApi, service_id: str, deadline: Deadline) -> None:
     """Start a rollback unless one has already started, since a second would undo the first. Raises OperationError."""
 
     def attempt() -> None:
         service = engine.service(service_id)
-        if not health.is_rolled_back(service):
-            engine.service_rollback(service_id, service["Version"]["Index"], service["Spec"])
+        if not service.update.is_rollback:
+            engine.service_rollback(service_id, service.version, service.spec.raw)
 
-    retry_until(attempt, limit)
+    retry_until(attempt, deadline)
 
 
-def run(engine: EngineApi, service_id: str, limit: Deadline) -> Outcome:
+def run(engine: EngineApi, service_id: str, deadline: Deadline) -> Outcome:
     """Roll back and wait for the result. Raises OperationError if the engine does not start the rollback."""
-    limit = Deadline.after(max(limit.left, TIMEOUT), limit.clock)
+    deadline = Deadline.after(max(deadline.left, TIMEOUT), deadline.clock)
 
     def outcome() -> Outcome | None:
         try:
-            return _OUTCOMES.get(health.update_of(engine.service(service_id)))
+            return _OUTCOMES.get(engine.service(service_id).update.state)
         except OperationError:
             return None
 
-    start(engine, service_id, limit)
-    return limit.poll(outcome, POLL) or "rolling_back"
-
-
-def _version(spec: Json) -> tuple[Json, Json | None]:
-    return {**spec["TaskTemplate"], "ForceUpdate": 0}, spec.get("EndpointSpec")
+    start(engine, service_id, deadline)
+    return deadline.poll(outcome, POLL) or "rolling_back"

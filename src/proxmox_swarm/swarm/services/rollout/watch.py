@@ -6,32 +6,14 @@ Without sharing, a hundred services that are deployed at once would request the 
 from __future__ import annotations
 
 import threading
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from proxmox_swarm.common.deadline import Clock
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 
 #: Seconds to find a manager and wait for its responses, including a leader election.
 MANAGER_TIMEOUT = 30.0
-
-
-@dataclass(frozen=True)
-class Snapshot:
-    """All services, tasks and nodes of a swarm at one moment."""
-
-    services: Sequence[Json]
-    tasks: Sequence[Json]
-    nodes: Sequence[Json]
-    at: float = 0.0
-
-    def service(self, service_id: str) -> Json | None:
-        """Return the service with this id, or None if it does not exist."""
-        return next((service for service in self.services if service["ID"] == service_id), None)
-
-    def tasks_of(self, service: Json) -> list[Json]:
-        """Return the tasks of one service."""
-        return [task for task in self.tasks if task.get("ServiceID") == service["ID"]]
 
 
 @dataclass
@@ -45,10 +27,7 @@ class Watch:
         """Return a snapshot taken at or after ``moment``, reading a new one if needed. Raises EngineError, NoManager."""
         with self._lock:
             if self._last is None or self._last.at < moment:
-                at = clock.now()
-                # Read the tasks last, so that every running task belongs to a listed service and a listed node.
-                services, nodes = engine.services(), engine.nodes()
-                self._last = Snapshot(services, engine.tasks({"_up-to-date": ["true"]}), nodes, at)
+                self._last = Snapshot.read(engine, up_to_date=True, at=clock.now())
             return self._last
 
 
