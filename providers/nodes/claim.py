@@ -13,8 +13,10 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.effects import Effect, Impact
-from proxmox_swarm.providers.support.base import Provider, announce, say
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.support.base import announce, say
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 if TYPE_CHECKING:
@@ -58,25 +60,26 @@ class State(Inputs):
 class ClaimProvider(Provider[State]):
     """The provider that refuses a VM ID or address that is in use. It marks the VM with a random token, the claim."""
 
+    __module__ = state_name(__name__)
     watched = ("vm_ids", "addresses", "owner", "data_size")
 
-    def check(self, _olds: State, news: State) -> CheckResult:
+    def on_check(self, _olds: State, news: State) -> CheckResult:
         """Record the settings that a rebuild's delete needs. Pulumi checks the claim before it runs that delete."""
         if not news.get("startup"):
-            declared_now.run.without_start_order.add(news["node"])
+            provider_run.current.declared.without_start_order.add(news["node"])
         if not news.get("purge"):
-            declared_now.run.without_purge.add(news["node"])
-        declared_now.run.devices[news["node"]] = news.get("devices") or []
+            provider_run.current.declared.without_purge.add(news["node"])
+        provider_run.current.declared.devices[news["node"]] = news.get("devices") or []
         return CheckResult({**news}, [])
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, and refuse a change that would destroy an imported VM, or import a VM that this stack created.
 
         Also report a data disk that will be deleted, because no other provider of the node sees that change.
 
         Raises AdoptionError, also in a preview, because the resources after the claim would destroy the VM.
         """
-        result = super().diff(_id, olds, news)
+        result = super().on_diff(_id, olds, news)
         before, after = olds["vm_ids"], news["vm_ids"]
         if not is_unknown(after) and (removed := before[len(after) :]):
             text = f"LOST with all its volumes and files: the data disk in holder VM {removed[0]}"
@@ -100,14 +103,14 @@ class ClaimProvider(Provider[State]):
             result.changes = True
         return result
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Claim the VM IDs and addresses, or import the VM that has them."""
         claim = secrets.token_hex(8)
         if props.get("adopted"):
             return CreateResult(props["node"], _adopt(props, claim))
         return CreateResult(props["node"], _claim(props, claim, held=[]))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Record the owner of the VM IDs, and whether a VM has lost the stack's tag. A free ID counts as ``ours``.
 
         If Proxmox VE does not respond, the recorded outputs are kept.
@@ -139,7 +142,7 @@ class ClaimProvider(Provider[State]):
                 props["disks"] = adoption.own_disks(guest, found.configs[vm_id])
         return ReadResult(id_, {**props, "owner": owner})
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Claim the changed VM IDs and addresses with the same token, and grow the data disk if needed."""
         from proxmox_swarm.proxmox import adoption, ownership
 

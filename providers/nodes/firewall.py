@@ -10,6 +10,7 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, Resource
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import Address, Addresses, OnNode, Props, log_in, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
@@ -41,6 +42,7 @@ class FirewallProvider(HostFeatureProvider[State]):
     Nodes join and leave in the same `up` that changes the other nodes' rules, so such nodes are admitted for an hour.
     """
 
+    __module__ = state_name(__name__)
     feature = title = "firewall"
     cleanup = "If the node comes back online, delete /etc/proxmox-swarm-firewall on it and reboot it"
     watched = ("open", "nodes", "data_path_port", "shared_address", "files")
@@ -67,25 +69,25 @@ class FirewallProvider(HostFeatureProvider[State]):
 
         firewall.remove(ssh)
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Report the open ports of a new firewall."""
         if not olds:
             say(news["node"], _summary(news))
-        return super().check(olds, news)
+        return super().on_check(olds, news)
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Report drift and changes of the open ports."""
         if olds.get("in_force") is False:
             say(news["node"], "its firewall has drifted: the declared rules will be restored")
         if self._differs("open", olds, news):
             say(news["node"], _summary(news))
-        return super().diff(_id, olds, news)
+        return super().on_diff(_id, olds, news)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Apply the firewall, and make the managers admit the new node, because their own rules may be updated later."""
         from proxmox_swarm.host.features import firewall
 
-        created = super().create(props)
+        created = super().on_create(props)
         for manager in props.get("managers") or ():
             try:
                 with log_in(manager) as ssh:

@@ -9,8 +9,10 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import Unreachable
-from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, Provider, target
-from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, target
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
@@ -46,23 +48,24 @@ class FirstBootProvider(Provider[State]):
     first start. ``HostState`` applies later changes of daemon.json, and this provider ignores them.
     """
 
+    __module__ = state_name(__name__)
     watched = ("generation",)
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Record that a host key will be generated, and how the node's data is guarded."""
         if not olds and not news.get("former"):
-            unknown_outputs.expect_change("host_key", news["node"])
-        declared_now.run.data_guards[news["node"]] = plain(news.get("data_guard")) or {}
+            provider_run.current.changing.host_key.add(news["node"])
+        provider_run.current.declared.data_guards[news["node"]] = plain(news.get("data_guard")) or {}
         return CheckResult({key: value for key, value in news.items() if key != "data_guard"}, [])
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Generate a host key, or keep the key of an imported VM that is being rebuilt. Then render the user-data."""
         from proxmox_swarm.host import first_boot
 
         key = _existing_host_key(props) if props.get("former") else first_boot.new_host_key()
         return CreateResult(props["node"], _render(props, key))
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Render the user-data again for the node's next VM, with the same host key."""
         from proxmox_swarm.host import first_boot
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, TypedDict, Unpack
 from pulumi import ResourceOptions
 from pulumi.dynamic import Resource
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import Address, OnNode, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
@@ -32,6 +33,7 @@ class State(OnNode[str], Inputs):
 class GlusterServerProvider(HostFeatureProvider[State]):
     """The provider that runs glusterd on a node."""
 
+    __module__ = state_name(__name__)
     feature, title = "glusterfs", "GlusterFS"
     watched = ("folder", "servers", "bricks")
 

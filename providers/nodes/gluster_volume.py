@@ -10,7 +10,9 @@ from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, Updat
 
 from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
 from proxmox_swarm.common.plural import counted
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, log_in, say
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support.base import Addresses, Props, log_in, say
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
@@ -37,9 +39,10 @@ class State(Inputs):
 class GlusterVolumeProvider(Provider[State]):
     """The provider of ``GlusterVolume``. Each operation runs on the first server that is online."""
 
+    __module__ = state_name(__name__)
     watched = ("bricks", "clients", "folders", "in_force")
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare the inputs. Raises HostError if bricks would have to move."""
         old, new = set(plain(olds["bricks"])), set(plain(news["bricks"]))
         if old != new:
@@ -51,13 +54,13 @@ class GlusterVolumeProvider(Provider[State]):
                 "lost node, keep its name and address; you can declare it on another host. If the bricks use the network "
                 "`storage`, every node must be on that network, which an existing host cannot be. Nothing was changed.",
             )
-        return super().diff(_id, olds, news)
+        return super().on_diff(_id, olds, news)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Create and start the volume. A volume that was stopped earlier still has its files."""
         return CreateResult(props["volume"], _start(props))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Check the volume. Nothing changes if all servers are offline."""
         from proxmox_swarm.host.features import glusterfs
 
@@ -68,11 +71,11 @@ class GlusterVolumeProvider(Provider[State]):
             say("swarm", f"could not check GlusterFS volume {props['volume']}: {str(error).splitlines()[0]}")
         return ReadResult(id_, outputs, inputs=outputs)
 
-    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Apply the new options and folders."""
         return UpdateResult(_start(news))
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Stop the volume, which fails while it is mounted. Its files stay."""
         from proxmox_swarm.host.features import glusterfs
 

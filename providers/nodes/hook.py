@@ -9,8 +9,10 @@ import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, OperationError
-from proxmox_swarm.providers.support.base import Address, OnNode, Provider, say, target
-from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.support.base import Address, OnNode, say, target
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 #: The number of lines that are shown from the end of a hook's output.
@@ -36,28 +38,29 @@ class State(OnNode[str]):
 class HookProvider(Provider[State]):
     """The provider that runs a hook, and again when the hook or the machine changes. A hook never reports drift."""
 
+    __module__ = state_name(__name__)
     watched = (*TRIGGERS, "undo", "timeout", "machine")
     replacing = ("machine",)
 
     def _differs(self, key: str, olds: State, news: State) -> bool:
         if key == "there" and is_unknown(news.get(key)):  # It is also unknown if an updated member keeps its ID.
-            return super()._differs("parts", olds, news) or bool(unknown_outputs.changing("node_id"))
+            return super()._differs("parts", olds, news) or bool(provider_run.current.changing.node_id)
         return super()._differs(key, olds, news)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Run the hook. Raises CommandFailed, and the resources that depend on the hook then wait for the next `up`."""
         _run(props, "run")
         return CreateResult(props["node"], {**props})
 
-    def update(self, _id: str, _olds: State, _news: State) -> UpdateResult:
+    def on_update(self, _id: str, _olds: State, _news: State) -> UpdateResult:
         """Run the hook again if its script, its variables or its trigger changed."""
         if any(self._differs(key, _olds, _news) for key in TRIGGERS):
             _run(_news, "run")
         return UpdateResult({**_news})
 
-    def delete(self, _id: str, _props: State) -> None:
+    def on_delete(self, _id: str, _props: State) -> None:
         """Run the ``undo`` script if the node is leaving. A failure is reported, and does not block the node's removal."""
-        if _props["node"] in declared_now.run.members:
+        if _props["node"] in provider_run.current.declared.members:
             return
         try:
             _run(_props, "undo")

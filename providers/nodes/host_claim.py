@@ -9,8 +9,10 @@ from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import OperationError, Unreachable
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support import logins
-from proxmox_swarm.providers.support.base import Address, OnNode, Provider, log_in, say, target
+from proxmox_swarm.providers.support.base import Address, OnNode, log_in, say, target
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 
@@ -29,25 +31,26 @@ class State(OnNode[str]):
 class HostClaimProvider(Provider[State]):
     """The provider of ``HostClaim``. The host's other resources depend on it, so it is created first and deleted last."""
 
+    __module__ = state_name(__name__)
     watched = ("host_key", "may_be_offline")
 
-    def check(self, _olds: State, news: State) -> CheckResult:
+    def on_check(self, _olds: State, news: State) -> CheckResult:
         """Remember the host's login for this run's deletes."""
         logins.declare(news)
         return CheckResult({**news}, [])
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Refuse a host that cannot join. Otherwise record the host's original configuration."""
         _claim(props)
         return CreateResult(props["node"], {**props})
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Check a host with a changed host key like a new host, because it may have been reinstalled."""
         if olds["host_key"] != news["host_key"]:
             _claim(news)
         return UpdateResult({**news})
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Undo the stack's changes on the host. An unreachable host does not block its own removal."""
         from proxmox_swarm.host import claim
 

@@ -12,20 +12,22 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import CommandFailed, HostError, OperationError, Unreachable
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import drained, node_data, node_keys
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import drained, node_data, node_keys, provider_run
 from proxmox_swarm.providers.support.base import (
     CONNECT_TIMEOUT,
     OnNode,
     Props,
-    Provider,
     S,
     announce,
     inputs_of,
+    leaving_managers,
     say,
     target,
 )
 from proxmox_swarm.providers.support.power_cycle import is_booting, is_deleted
-from proxmox_swarm.providers.workarounds import changed_keys, declared_now, unknown_outputs
+from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.workarounds import changed_keys
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 if TYPE_CHECKING:
@@ -72,6 +74,7 @@ class HostStateProvider(Provider[State]):
     therefore sets ``deleted`` until the new VM is set up. The output ``recreated`` then updates the node's other resources.
     """
 
+    __module__ = state_name(__name__)
     watched = ("wanted", "disk", "machine", "deleted", "repository")
     replacing = ("machine",)
     defaults: ClassVar[Props] = {"adopted": False, "disk": {}, "managers": (), "replaced_engine": ""}
@@ -81,21 +84,21 @@ class HostStateProvider(Provider[State]):
         watched = (*self.watched, "host_key", "user") if news.get("shared") else self.watched
         return (*watched, "replaced_engine") if news.get("replaced_engine") else watched
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Report the SSH keys that an imported VM gets, because a preview calls no ``diff`` for a new resource."""
         if not olds and news.get("adopted"):
             node_keys.announce({}, news)
         return CheckResult({**news}, [])
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, and report a restart of the engine and the data that is lost with tasks or with the machine.
 
         Raises OperationError for a rebuild that needs permission, and HostError if the data disk would be recreated
         elsewhere, which would detach it from a machine that is writing to it.
         """
-        result = super().diff(_id, olds, news)
+        result = super().on_diff(_id, olds, news)
         if _is_new_system(olds, news):
-            unknown_outputs.expect_change("recreated", news["node"])
+            provider_run.current.changing.recreated.add(news["node"])
         disk = plain(olds["disk"])
         if disk and is_unknown(news.get("disk")):
             raise HostError(
@@ -123,14 +126,14 @@ class HostStateProvider(Provider[State]):
             return DiffResult(changes=True, replaces=[], delete_before_replace=self.delete_before_replace)
         return result
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Wait for SSH, then apply the settings. The dockerd of an imported VM is not changed yet.
 
         The actual settings of such a VM are recorded, so the next preview shows how they differ from the declared ones.
         """
         return CreateResult(props["node"], _set_up(props))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Read the actual values of the declared settings. If the node is unreachable, keep the recorded values."""
         from proxmox_swarm.host import state as host_state
         from proxmox_swarm.host.ssh import connection
@@ -150,7 +153,7 @@ class HostStateProvider(Provider[State]):
         outputs = {**props, "wanted": actual}
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "first_keys"))
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Flush the data disk, because the VM is about to be stopped without a shutdown."""
         from proxmox_swarm.host.ssh import connection
 
@@ -162,12 +165,12 @@ class HostStateProvider(Provider[State]):
         except OperationError as error:
             say(props["node"], f"data disk not flushed: {str(error).splitlines()[0]}")
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Apply the changes. If dockerd must restart, drain the node first and activate it afterwards."""
         if _is_new_system(olds, news):
             return UpdateResult({**_set_up(news), "recreated": datetime.now(UTC).isoformat()})
         former = plain(olds["disk"]).get("mount")
-        leaving = declared_now.run.leaving(olds["managers"])
+        leaving = leaving_managers(olds)
         moved = plain(olds.get("repository")) != plain(news.get("repository"))
         outputs = _apply(news, former_mount=former, leaving=leaving, new_repository=moved)
         if recreated := olds.get("recreated"):

@@ -9,6 +9,7 @@ from pulumi import Output, ResourceOptions
 from pulumi.dynamic import Resource
 
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import Address, OnNode, Props, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 from proxmox_swarm.providers.workarounds.wire_values import plain
@@ -33,6 +34,7 @@ class State(OnNode[str], Inputs):
 class LdapProvider(HostFeatureProvider[State]):
     """The provider that runs SSSD on a node."""
 
+    __module__ = state_name(__name__)
     feature, title = "ldap", "LDAP logins"
     watched = ("directory", "password", "user")
     strict = True

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, Unpack
 from pulumi import Output, ResourceOptions
 from pulumi.dynamic import Resource
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import Address, OnNode, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
@@ -35,6 +36,7 @@ class State(OnNode[str], Inputs):
 class MountProvider(HostFeatureProvider[State]):
     """The provider that manages a systemd automount."""
 
+    __module__ = state_name(__name__)
     feature, title = "mount", "mount {path}"
     watched = ("source", "type", "options", "client", "key")
     strict = True

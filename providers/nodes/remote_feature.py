@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 from pulumi.dynamic import Resource
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import Address, OnNode, Props
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
@@ -25,6 +26,7 @@ class State(OnNode[str]):
 class RemoteFeatureProvider(HostFeatureProvider[State]):
     """The provider that runs the program's ``apply``, ``check`` and ``remove`` actions on a node."""
 
+    __module__ = state_name(__name__)
     feature, title = "remote", "{program}"
     watched = ("config",)
 

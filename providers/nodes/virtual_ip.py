@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 from pulumi import ResourceOptions
 from pulumi.dynamic import Resource
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import Address, OnNode, say
 from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
@@ -31,6 +32,7 @@ class State(OnNode[str], Inputs):
 class VirtualIpProvider(HostFeatureProvider[State]):
     """The provider that runs keepalived on a manager."""
 
+    __module__ = state_name(__name__)
     feature, title = "virtual_ip", "virtual IP"
     watched = ("virtual", "prefix", "port", "peers", "address")
 

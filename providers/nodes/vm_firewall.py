@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any, Generic, TypedDict, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Provider, S, say
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support.base import S, say
+from proxmox_swarm.providers.support.provider import Provider
 
 if TYPE_CHECKING:
     from proxmox_swarm.proxmox import firewall, firewall_rules
@@ -51,15 +53,16 @@ class State(Inputs[str]):
 class VmFirewallProvider(Provider[State]):
     """The provider of ``VmFirewall``. A refresh sets ``in_force`` to false on drift. Deleting a VM deletes its firewall."""
 
+    __module__ = state_name(__name__)
     watched = ("open", "nodes", "data_path_port", "shared_address", "files", "machine", "proxmox", "in_force")
     replacing = ("machine",)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Write the VM's firewall rules, before the node joins."""
         _firewalls(props).put(*_declared_rules(props))
         return CreateResult(props["node"], {**props})
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Check whether the firewall is as declared. If the Proxmox VE host does not respond, keep the recorded result."""
         from proxmox_swarm.proxmox.api import client
 
@@ -70,12 +73,12 @@ class VmFirewallProvider(Provider[State]):
             say(props["node"], f"could not check the firewall in Proxmox VE: {error}")
         return ReadResult(id_, outputs, inputs=outputs)
 
-    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Write the declared firewall rules."""
         _firewalls(news).put(*_declared_rules(news))
         return UpdateResult({**news})
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Remove all managed firewall settings from the VM."""
         _firewalls(props).remove(int(props["proxmox"]["vm_id"]))
 
@@ -87,21 +90,22 @@ class FirewallPeerProvider(Provider[PeerInputs]):
     they have the VM's boot time to admit it.
     """
 
+    __module__ = state_name(__name__)
     watched = ("addresses", "proxmox")
     replacing = ("addresses",)
     #: A node whose addresses change still needs the old addresses to leave the swarm.
     delete_before_replace = False
 
-    def create(self, props: PeerInputs) -> CreateResult:
+    def on_create(self, props: PeerInputs) -> CreateResult:
         """Admit the node's addresses in the firewalls of all VMs."""
         _firewalls(props).admit(props["addresses"])
         return CreateResult(",".join(props["addresses"]), {**props})
 
-    def update(self, _id: str, _olds: PeerInputs, news: PeerInputs) -> UpdateResult:
+    def on_update(self, _id: str, _olds: PeerInputs, news: PeerInputs) -> UpdateResult:
         """Record the API endpoints, because a delete gets only the recorded outputs."""
         return UpdateResult({**news})
 
-    def delete(self, _id: str, props: PeerInputs) -> None:
+    def on_delete(self, _id: str, props: PeerInputs) -> None:
         """Remove the addresses from all firewalls, so that the next machine with one of them is not admitted."""
         _firewalls(props).remove_addresses(props["addresses"])
 

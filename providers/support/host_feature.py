@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, ClassVar, TypeVar
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, UpdateResult
 
 from proxmox_swarm.common.errors import HostKeyMismatch, OperationError, Unreachable
-from proxmox_swarm.providers.support.base import OnNode, Props, Provider, log_in, say
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.support.base import OnNode, Props, log_in, say
+from proxmox_swarm.providers.support.provider import Provider
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.ssh.connection import Connection
@@ -58,24 +59,24 @@ class HostFeatureProvider(Provider[F]):
         """Return the feature's own watched inputs, and the inputs that all features have."""
         return (*self.watched, "machine", "recreated", *self.drift([]))
 
-    def check(self, _olds: F, news: F, /) -> CheckResult:
+    def on_check(self, _olds: F, news: F, /) -> CheckResult:
         """Record that the feature is still declared, for :meth:`delete`."""
-        declared_now.run.features.add((self.feature, news["node"], self.instance(news)))
+        provider_run.current.declared.features.add((self.feature, news["node"], self.instance(news)))
         return CheckResult({**news}, [])
 
-    def create(self, props: F, /) -> CreateResult:
+    def on_create(self, props: F, /) -> CreateResult:
         """Apply the feature."""
         with log_in(props) as ssh:
             self.apply_on(ssh, props, None)
         return CreateResult(":".join(filter(None, (props["node"], self.instance(props)))), {**props, **self.drift([])})
 
-    def update(self, _id: str, olds: F, news: F, /) -> UpdateResult:
+    def on_update(self, _id: str, olds: F, news: F, /) -> UpdateResult:
         """Apply the feature again."""
         with log_in(news) as ssh:
             self.apply_on(ssh, news, olds)
         return UpdateResult({**news, **self.drift([])})
 
-    def read(self, id_: str, props: F, /) -> ReadResult:
+    def on_read(self, id_: str, props: F, /) -> ReadResult:
         """Check the feature."""
         outputs = {**props}
         try:
@@ -85,16 +86,16 @@ class HostFeatureProvider(Provider[F]):
             say(props["node"], f"could not check {self.title.format_map(props)}: {str(error).splitlines()[0]}")
         return ReadResult(id_, outputs, inputs=outputs)
 
-    def delete(self, _id: str, props: F, /) -> None:
+    def on_delete(self, _id: str, props: F, /) -> None:
         """Remove the feature. A failure is a warning if the node is rebuilt or, unless ``strict``, removed."""
         node = props["node"]
         try:
             with log_in(props) as ssh:
                 self.remove_from(ssh, props)
         except OperationError as error:
-            replaced = (self.feature, node, self.instance(props)) in declared_now.run.features
+            replaced = (self.feature, node, self.instance(props)) in provider_run.current.declared.features
             # Neither `destroy` nor, at this point, a rebuild declares the node. A damaged node must not block either.
-            leaving = node not in declared_now.run.members
+            leaving = node not in provider_run.current.declared.members
             offline = bool(props.get("may_be_offline")) and isinstance(error, Unreachable | HostKeyMismatch)
             if not replaced and ((self.strict and not offline) or not leaving):
                 raise

@@ -7,14 +7,11 @@ A resource that is deleted in the same run gets no update, so its delete is give
 
 from __future__ import annotations
 
-import functools
 import hashlib
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
-from pulumi.dynamic import DiffResult, UpdateResult
-
-from proxmox_swarm.providers.workarounds import changed_keys
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 Props = Mapping[str, Any]
@@ -23,15 +20,10 @@ PORT = "ssh_port"
 _LOGIN = ("address", "user", PORT, "host_key", "may_be_offline")
 _LISTS = ("managers", "nodes", "servers")
 
-#: The updates whose diff found only a changed login. Pulumi sends the diff and the update to the same process.
-_only_logins: set[bytes] = set()
-#: The login of each existing host that this run declares, by node.
-_declared: dict[str, Props] = {}
-
 
 def declare(props: Props) -> None:
     """Record a host's login. Pulumi checks the declared resources before it deletes the others."""
-    _declared[props["node"]] = {key: props.get(key) for key in _LOGIN}
+    provider_run.current.declared.logins[props["node"]] = {key: props.get(key) for key in _LOGIN}
 
 
 def changed(olds: Props, news: Props) -> list[str]:
@@ -44,50 +36,15 @@ def changed(olds: Props, news: Props) -> list[str]:
     return keys
 
 
-def wrap_diff(owner: type, diff: Callable[..., DiffResult]) -> Callable[..., DiffResult]:
-    """Wrap a provider's ``diff``, so that it reports a changed login."""
-
-    @functools.wraps(diff)
-    def call(self: Any, id_: str, olds: Props, news: Props) -> DiffResult:
-        found = diff(self, id_, olds, news)
-        # Only the most derived class has the whole result, because it adds to the result of super().diff.
-        if found.changes or type(self) is not owner or not (keys := changed(olds, news)):
-            return found
-        _only_logins.add(_digest(self, id_, news))
-        return DiffResult(changes=True, replaces=changed_keys.Replaces((), changed=keys))
-
-    return call
+def as_declared(props: Props) -> Props:
+    """Return recorded properties with the logins that this run declares."""
+    lists = {key: [*map(_with_declared_login, props[key])] for key in _LISTS if isinstance(props.get(key), list)}
+    return {**_with_declared_login(props), **lists}
 
 
-def wrap_update(update: Callable[..., UpdateResult]) -> Callable[..., UpdateResult]:
-    """Wrap a provider's ``update``, so that it is skipped if only a login has changed.
-
-    Pulumi also updates a service with recorded ``trouble``, whatever its diff says. That update must run.
-    """
-
-    @functools.wraps(update)
-    def call(self: Any, id_: str, olds: Props, news: Props) -> UpdateResult:
-        if (keys := changed(olds, news)) and _digest(self, id_, news) in _only_logins and not olds.get("trouble"):
-            return UpdateResult({**olds, **{key: news.get(key) for key in keys}})
-        return update(self, id_, olds, news)
-
-    return call
-
-
-def wrap_delete(delete: Callable[..., None]) -> Callable[..., None]:
-    """Wrap a provider's ``delete``, so that it uses the currently declared logins."""
-
-    @functools.wraps(delete)
-    def call(self: Any, id_: str, props: Props) -> None:
-        lists = {key: [*map(_as_declared, props[key])] for key in _LISTS if isinstance(props.get(key), list)}
-        return delete(self, id_, self.load({**_as_declared(props), **lists}))
-
-    return call
-
-
-def _as_declared(entry: Any) -> Any:
+def _with_declared_login(entry: Any) -> Any:
     is_host = isinstance(entry, Mapping) and entry.get(PORT)
-    return {**entry, **_declared.get(entry["node"], {})} if is_host else entry
+    return {**entry, **provider_run.current.declared.logins.get(entry["node"], {})} if is_host else entry
 
 
 def _differing(old: Props, new: Props) -> list[str]:
@@ -101,7 +58,7 @@ def _entries(props: Props, key: str) -> list[Props]:
     return [entry for entry in value if isinstance(entry, Mapping)] if isinstance(value, list) else []
 
 
-def _digest(provider: object, id_: str, news: Props) -> bytes:
+def update_key(provider: object, id_: str, news: Props) -> bytes:
     """Return a key for one update. It includes the inputs, because several resources may have the same ID."""
     return hashlib.sha256(repr((type(provider), id_, _ordered(plain(news)))).encode()).digest()
 

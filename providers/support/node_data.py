@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.support.base import Props, announce, target, targets
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ def check_rebuild(host: Props) -> None:
 
     node, run = host["node"], RunOptions.of(os.environ)
     # With --target, Pulumi does not pass the settings on, so all data is guarded.
-    guard = declared_now.run.data_guards.get(node, {"volumes": True})
+    guard = provider_run.current.declared.data_guards.get(node, {"volumes": True})
     if guard.get("examined"):
         return
     event = Event(VM_DELETED, missing=BOOT_DISK) if host.get("deleted") else Event("the node is rebuilt", BOOT_DISK)
@@ -108,7 +108,7 @@ def _announce(props: Props, event: Event) -> NodeData:
     from proxmox_swarm.swarm.services.node_data import NodeData
 
     survey = read_swarm(props["managers"], [props]) or Survey()
-    shared = declared_now.run.data_guards.get(props["node"], {}).get("shared", ())
+    shared = provider_run.current.declared.data_guards.get(props["node"], {}).get("shared", ())
     data = NodeData(props["node"], survey, shared=shared, data_disk=data_disk_of(props))
     for effect in data.read(None if props.get("deleted") else login_of(props)).effects(event):
         announce(effect)

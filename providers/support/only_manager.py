@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import HostError, OperationError
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.support.base import Props, target
 from proxmox_swarm.providers.support.power_cycle import is_deleted
 from proxmox_swarm.swarm.engine.errors import RebuildRefused
@@ -41,20 +42,19 @@ class Declared:
     problem: OperationError | None = None
 
 
-declared: Declared | None = None
-
-
 def is_only_manager(member: Props) -> bool:
     """Return whether a recorded member is, or will be, the only manager. False for an existing host: it is not rebuilt."""
     if member.get("shared"):
         return False
     node = member["node"]
+    declared = provider_run.current.only_manager
     alone = [manager["node"] for manager in member["managers"]] == [node]
     return member["role"] == "manager" and (alone or (declared is not None and declared.node == node))
 
 
 def forget_used_copy(copy_id: str) -> None:
     """Discard the copy with this ID. It is out of date, because the swarm has run since the copy was made."""
+    declared = provider_run.current.only_manager
     if declared is not None and declared.copy_id == copy_id:
         declared.copy = None
 
@@ -62,6 +62,7 @@ def forget_used_copy(copy_id: str) -> None:
 def require_saved(recorded: Props) -> str:
     """Return a description of the rebuild. Raises RebuildRefused if deleting the manager's VM would lose the swarm."""
     node = recorded["node"]
+    declared = provider_run.current.only_manager
     plan = declared if declared is not None and declared.node == node else None
     if (plan is None or plan.copy is None) and is_deleted(recorded):
         return NOTHING_TO_KEEP
@@ -111,6 +112,7 @@ def stop_for_rebuild(member: Props) -> None:
     from proxmox_swarm.swarm.recovery import rebuild
 
     require_saved(member)
+    declared = provider_run.current.only_manager
     if declared is not None and declared.copy is not None and not is_deleted(member):
         rebuild.stop(target(member), declared.copy)
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from proxmox_swarm.common.errors import OperationError, Unreachable
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.support.base import Props, log_in, say, target
 from proxmox_swarm.providers.support.machine_control import control_of
-from proxmox_swarm.providers.workarounds import declared_now
 
 
 def is_booting(props: Props) -> bool:
@@ -55,7 +55,7 @@ def wait_until_free(props: Props) -> None:
 
     if machine := control_of(props):
         machine.wait_until_free(report_wait)
-    if ("glusterfs", props["node"], "") in declared_now.run.features:
+    if ("glusterfs", props["node"], "") in provider_run.current.declared.features:
         from proxmox_swarm.host.features import glusterfs
 
         glusterfs.wait_for_healing(target(props), float(props["deadlines"]["drain"]), report_wait)

@@ -10,15 +10,15 @@ from typing import Any
 
 from pulumi.dynamic import CheckFailure
 
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.support.base import Props, say
-from proxmox_swarm.providers.workarounds import declared_now
 
 KEY = "predecessors"
 
 
 def objections(name: str, others: Mapping[str, object]) -> list[CheckFailure]:
     """Return a failure if a run with ``--target`` would change other resources, which that option promises not to do."""
-    if not others or declared_now.run.is_whole_run():
+    if not others or provider_run.current.declared.is_whole_run():
         return []
     reason = f"{name} takes over from {', '.join(sorted(others))}, which --target cannot do. Run `up` without --target."
     return [CheckFailure("", reason)]

@@ -6,7 +6,8 @@ from typing import ClassVar, TypedDict, TypeVar
 
 from pulumi.dynamic import CheckFailure, CheckResult, DiffResult
 
-from proxmox_swarm.providers.support.base import Provider, say
+from proxmox_swarm.providers.support.base import say
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 
@@ -32,7 +33,7 @@ class Rotating(Provider[N]):
         """Return the effect of a change for the preview, or "" if there is nothing to report."""
         raise NotImplementedError
 
-    def check(self, olds: N, news: N) -> CheckResult:
+    def on_check(self, olds: N, news: N) -> CheckResult:
         """Refuse a lower number, because a rotation cannot be undone."""
         new = news["generation"]
         if "generation" not in olds or is_unknown(new) or new >= (old := olds["generation"]):
@@ -43,9 +44,9 @@ class Rotating(Provider[N]):
         )
         return CheckResult({**news}, [CheckFailure("generation", reason)])
 
-    def diff(self, _id: str, olds: N, news: N) -> DiffResult:
+    def on_diff(self, _id: str, olds: N, news: N) -> DiffResult:
         """Compare, and describe the change."""
-        found = super().diff(_id, olds, news)
+        found = super().on_diff(_id, olds, news)
         if found.changes and (description := self.describe_change(olds, news)):
             say("swarm", description)
         return found

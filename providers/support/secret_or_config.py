@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, cast
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, ReadResult, UpdateResult
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.providers.support import takeover
-from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, announce, say, swarm_of
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support import provider_run, takeover
+from proxmox_swarm.providers.support.base import Props, S, Workload, announce, say, swarm_of
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 from proxmox_swarm.swarm.objects.versioned_names import engine_name
 
@@ -50,7 +50,7 @@ class SecretOrConfigProvider(Provider[State]):
         """Return the content in base64."""
         raise NotImplementedError
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Refuse in the preview a size that Docker Engine would reject, and record that this version is declared."""
         if not is_unknown(news.get("version")):
             version = self._declare_version(news)
@@ -62,10 +62,10 @@ class SecretOrConfigProvider(Provider[State]):
         size = len(self.encoded(str(content or "")).rstrip("=")) * 3 // 4
         return CheckResult({**news}, [CheckFailure("", reason) for reason in self.objections(self._name(news), size)])
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, and record that the object is in the state."""
-        declared_now.run.compared.add((self.kind, self._name(olds)))
-        return super().diff(_id, olds, news)
+        provider_run.current.compared.add((self.kind, self._name(olds)))
+        return super().on_diff(_id, olds, news)
 
     @classmethod
     def objections(cls, name: str, size: int) -> list[str]:
@@ -75,25 +75,25 @@ class SecretOrConfigProvider(Provider[State]):
         problem = "is too large for Docker Engine" if size else "is empty"
         return [f"{name} {problem}: its content must have 1 to {cls.limit - 1} bytes."]
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Create this version, unless it exists already."""
         return CreateResult(self._declare_version(props), self._put(props))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Return the recorded outputs, unless the swarm reports that this version no longer exists."""
         from proxmox_swarm.swarm.objects import secrets_configs
 
         exists = secrets_configs.exists(swarm_of(props), self.kind, id_)
         return ReadResult(None if exists is False else id_, dict(props))
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Create the same version if the swarm has changed, and remove old versions if ``keep`` has decreased."""
         outs = self._put(news)
         if news["keep"] < olds["keep"]:
             self._remove_old_versions(news)
         return UpdateResult(outs)
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Remove undeclared versions beyond ``keep``. If no version is declared, remove all."""
         self._remove_old_versions(props)
 
@@ -111,7 +111,7 @@ class SecretOrConfigProvider(Provider[State]):
         from proxmox_swarm.swarm.objects import secrets_configs
 
         name = self._name(props)
-        declared = declared_now.run.versions.get((self.kind, name), {}).copy()
+        declared = provider_run.current.declared.versions.get((self.kind, name), {}).copy()
         remaining = secrets_configs.collect(
             swarm_of(props), self.kind, name, besides=declared, keep=max(declared.values(), default=0)
         )
@@ -120,7 +120,7 @@ class SecretOrConfigProvider(Provider[State]):
 
     def _declare_version(self, props: State) -> str:
         name = engine_name(self._name(props), props["version"])
-        declared_now.run.versions.setdefault((self.kind, self._name(props)), {})[name] = props["keep"]
+        provider_run.current.declared.versions.setdefault((self.kind, self._name(props)), {})[name] = props["keep"]
         return name
 
     def _put(self, props: State) -> dict[str, Any]:

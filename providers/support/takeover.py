@@ -12,10 +12,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support import logins
+from proxmox_swarm.providers.support import logins, provider_run
 from proxmox_swarm.providers.support.base import Props, say, targets
 from proxmox_swarm.providers.support.machine_control import has_vm_credentials
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:
@@ -30,13 +29,13 @@ def find_swarm(props: Props) -> Swarm | None:
     """Return the swarm that the declared managers are in already. Remember it, because a preview hides its ID."""
     is_vm = any(not manager.get(logins.PORT) for manager in _known_managers(props))
     found = None if is_vm and not has_vm_credentials() else _reach(props)
-    declared_now.run.swarms[""] = found
+    provider_run.current.swarms[""] = found
     return found
 
 
 def look_up(props: Props, read: Callable[[Swarm], T]) -> T | None:
     """Return what ``read`` finds in a resource's swarm, or None if that swarm is new or does not respond."""
-    swarms = declared_now.run.swarms
+    swarms = provider_run.current.swarms
     key = "" if is_unknown(props.get("cluster_id")) else props.get("cluster_id") or ""
     if key and key not in swarms:
         swarms[key] = _reach(props, key)
@@ -49,7 +48,7 @@ def look_up(props: Props, read: Callable[[Swarm], T]) -> T | None:
 
 def is_new(kind: str, name: str, olds: Props) -> bool:
     """Return whether a resource is not in the state. A replacement is checked without ``olds`` too, after its diff."""
-    return not olds and (kind, name) not in declared_now.run.compared
+    return not olds and (kind, name) not in provider_run.current.compared
 
 
 def _known_managers(props: Props) -> list[Props]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.support.base import Props, say, target
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power, removal
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.proxmox.endpoint import has_credentials as has_credentials
@@ -61,11 +61,11 @@ class VmControl:
             self._endpoints,
             insecure=self._insecure,
             adopted=bool(self._props.get("adopted")),
-            own_startup=self._node in declared_now.run.without_start_order,
-            purge=self._node not in declared_now.run.without_purge,
-            rebuilt=self._node in declared_now.run.devices,  # It has every VM node that is still declared.
+            own_startup=self._node in provider_run.current.declared.without_start_order,
+            purge=self._node not in provider_run.current.declared.without_purge,
+            rebuilt=self._node in provider_run.current.declared.devices,  # It has every VM node that is still declared.
             must_answer=not quiet,
-            devices=declared_now.run.devices.get(self._node, ()),
+            devices=provider_run.current.declared.devices.get(self._node, ()),
         )
         if command and not quiet:
             text = (

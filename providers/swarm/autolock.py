@@ -7,6 +7,7 @@ from typing import Any, Generic, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import InSwarm, Props, S, inputs_of, say, swarm_of
 from proxmox_swarm.providers.support.rotating import Numbered, Rotating, has_increased
 
@@ -33,6 +34,7 @@ class State(Inputs[str], Numbered):
 class AutolockProvider(Rotating[State]):
     """The provider that sets autolock, rotates the key and unlocks managers. Everything that needs a quorum follows it."""
 
+    __module__ = state_name(__name__)
     watched = ("enabled", "generation", "verdict", "managers", "cluster_id")
 
     def setting(self, news: State) -> str:
@@ -49,7 +51,7 @@ class AutolockProvider(Rotating[State]):
             steps.append("new unlock key")
         return "; ".join(steps)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Enable autolock if it is declared. Otherwise refuse a swarm that has autolock enabled."""
         from proxmox_swarm.swarm.cluster import autolock
 
@@ -60,7 +62,7 @@ class AutolockProvider(Rotating[State]):
         say("swarm", "autolock is on")
         return CreateResult("autolock", _outputs(props, key=lock.key))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Read the autolock setting and key, or keep the recorded values if no manager responds.
 
         The verdict is ``locked`` if a manager waits for the key. It is also ``locked`` if autolock is on and no manager
@@ -83,7 +85,7 @@ class AutolockProvider(Rotating[State]):
             )
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "generation", "verdict"))
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Unlock the locked managers with the keys from the Pulumi state, then apply the declared setting."""
         from proxmox_swarm.swarm.cluster import autolock
 

@@ -8,6 +8,7 @@ import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import InSwarm, S, say, swarm_of
 from proxmox_swarm.providers.support.rotating import Numbered, Rotating, has_increased
 
@@ -30,6 +31,8 @@ class State(Inputs[str], Numbered):
 class CaRotationProvider(Rotating[State]):
     """The provider that rotates the root CA, and waits until every node has a certificate from the new CA."""
 
+    __module__ = state_name(__name__)
+
     def setting(self, news: State) -> str:
         """Return the settings key of the rotation number."""
         return "cluster.rotate.ca"
@@ -43,14 +46,14 @@ class CaRotationProvider(Rotating[State]):
             else ""
         )
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Record the rotation number and the current CA, without rotating."""
         from proxmox_swarm.swarm.cluster import rotation
 
         digest = rotation.ca_digest(swarm_of(props))
         return CreateResult("ca", _outputs(props, digest))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Read the digest of the current CA, or keep the recorded digest if no manager responds."""
         from proxmox_swarm.swarm.cluster import rotation
 
@@ -61,7 +64,7 @@ class CaRotationProvider(Rotating[State]):
             digest = props["ca_digest"]
         return ReadResult(id_, _outputs(props, digest))
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Rotate once, however far the number has increased. A rotation that is in progress is completed."""
         from proxmox_swarm.swarm.cluster import rotation
 

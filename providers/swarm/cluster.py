@@ -10,9 +10,10 @@ from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, Upda
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.providers.nodes import lost_mount
-from proxmox_swarm.providers.support import logins, takeover
-from proxmox_swarm.providers.support.base import Address, InSwarm, Provider, announce, say, swarm_of, targets
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import logins, provider_run, takeover
+from proxmox_swarm.providers.support.base import Address, InSwarm, announce, say, swarm_of, targets
+from proxmox_swarm.providers.support.provider import Provider
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import bootstrap
@@ -39,16 +40,17 @@ class State(InSwarm[str]):
 class ClusterProvider(Provider[State]):
     """The provider that adopts or initializes the swarm. Ordinary changes to the settings do not affect it."""
 
+    __module__ = state_name(__name__)
     watched = ("managers", "verdict")
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Announce the takeover of a swarm that is not in the state."""
         if not olds and (swarm := takeover.find_swarm(news)):
             text = f"taken over: the managers are already in swarm {swarm.id[:4]}"
             announce(Effect("swarm", "", Impact.CHANGE, text, Topic.TAKEOVER))
         return CheckResult({**news}, [])
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Probe every declared manager. Adopt the swarm that they agree on, or initialize a swarm on the first manager."""
         from proxmox_swarm.swarm.cluster import bootstrap
 
@@ -56,14 +58,14 @@ class ClusterProvider(Provider[State]):
         say(facts.init_node, f"swarm {facts.cluster_id[:4]} {'initialised' if facts.created else 'adopted'}")
         outputs = _outputs(props, facts.cluster_id, "ok")
         if facts.created:
-            declared_now.run.swarms[facts.cluster_id] = None
+            provider_run.current.swarms[facts.cluster_id] = None
         if facts.created and any(
             manager["node"] == facts.init_node and manager.get(logins.PORT) for manager in props["managers"]
         ):
             outputs["init_host"] = facts.init_node
         return CreateResult(facts.cluster_id, outputs)
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Query the managers for their swarm. Unreachable managers change the verdict, and never mark the swarm as deleted.
 
         Locked managers leave the verdict ``ok``, because ``Autolock`` unlocks them after this resource.
@@ -73,7 +75,7 @@ class ClusterProvider(Provider[State]):
         view = bootstrap.read_cluster(swarm_of({**props, "cluster_id": id_}))
         return ReadResult(id_, _outputs(props, id_, "ok" if view.verdict == "locked" else view.verdict))
 
-    def update(self, id_: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, id_: str, olds: State, news: State) -> UpdateResult:
         """Record the currently declared managers. They must be in the same swarm, or locked until ``Autolock`` runs."""
         from proxmox_swarm.swarm.cluster import bootstrap
 
@@ -86,7 +88,7 @@ class ClusterProvider(Provider[State]):
         kept = {"init_host": olds["init_host"]} if olds.get("init_host") else {}
         return UpdateResult(_outputs(news, id_, "ok") | kept)
 
-    def delete(self, id_: str, props: State) -> None:
+    def on_delete(self, id_: str, props: State) -> None:
         """Make ``init_host`` leave the swarm. It has no ``Departure`` if the first `up` failed soon after the init."""
         for host in targets(manager for manager in props["managers"] if manager["node"] == props.get("init_host")):
             from proxmox_swarm.swarm.membership import removal

@@ -14,9 +14,10 @@ from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, 
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
-from proxmox_swarm.providers.support import takeover
-from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, announce, swarm_of
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import provider_run, takeover
+from proxmox_swarm.providers.support.base import InSwarm, Props, S, announce, swarm_of
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 if TYPE_CHECKING:
@@ -48,10 +49,11 @@ class State(Inputs[str]):
 class ClusterSettingsProvider(Provider[State]):
     """The provider that reads the swarm's whole spec, changes the declared fields, and writes the spec back."""
 
+    __module__ = state_name(__name__)
     watched = ("fields", "managers")
     defaults: ClassVar[Props] = {"guards": {}, "init": {}, "away": ()}
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Refuse in the preview what no ``up`` could do: see :func:`_init_only_changes` and :func:`plan_guard.objections`.
 
         The failures name no property, because Pulumi would print the property's whole value before the reason.
@@ -59,7 +61,8 @@ class ClusterSettingsProvider(Provider[State]):
         from proxmox_swarm.swarm.quorum import plan_guard
 
         if managers := _addresses(news):
-            declared_now.run.managers, declared_now.run.offline_managers = managers, set(olds["away"])
+            provider_run.current.declared.managers = managers
+            provider_run.current.offline_managers = set(olds["away"])
         if not olds and (fields := plain(news.get("fields"))):
             takeover.look_up(news, partial(_announce_takeover, fields))
         reasons = [
@@ -68,11 +71,11 @@ class ClusterSettingsProvider(Provider[State]):
         ]
         return CheckResult({**news}, [CheckFailure("", reason) for reason in reasons])
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Apply the declared fields."""
         return CreateResult("settings", _apply(props))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Read the actual values of the declared fields, or keep the recorded values if no manager responds.
 
         Unreachable managers are recorded as ``away``, so that a preview can describe the quorum.
@@ -89,7 +92,7 @@ class ClusterSettingsProvider(Provider[State]):
                 outputs["away"] = unreachable
         return ReadResult(id_, outputs, inputs=outputs)
 
-    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Apply the declared fields."""
         return UpdateResult(_apply(news))
 

@@ -11,8 +11,10 @@ from collections.abc import Sequence
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import Address, InSwarm, OnNode, Provider, say, swarm_of, target
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.support.base import Address, InSwarm, OnNode, say, swarm_of, target
+from proxmox_swarm.providers.support.provider import Provider
 
 
 class State(OnNode[str], InSwarm[str]):
@@ -24,17 +26,18 @@ class State(OnNode[str], InSwarm[str]):
 class DepartureProvider(Provider[State]):
     """The provider of ``Departure``. Only its delete contacts the host."""
 
+    __module__ = state_name(__name__)
     watched = ("host_key", "may_be_offline", "managers", "cluster_id")
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Record the host and its swarm."""
         return CreateResult(props["node"], {**props})
 
-    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Record the host and its swarm."""
         return UpdateResult({**news})
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Make the host leave, if it is still in this swarm. The ``HostClaim`` reports an unreachable host."""
         from proxmox_swarm.swarm.membership import removal
         from proxmox_swarm.swarm.membership.member import MemberSpec
@@ -42,7 +45,8 @@ class DepartureProvider(Provider[State]):
         swarm, host = swarm_of(props), target(props)
         if (node_id := removal.membership(swarm, host)) is None:
             return
-        if node_id and declared_now.run.is_whole_run():  # A join failed halfway, and the swarm must keep its quorum.
+        # If a join failed halfway, the swarm must keep its quorum.
+        if node_id and provider_run.current.declared.is_whole_run():
             limits = props["deadlines"]
             spec = MemberSpec(host, "worker")
             removal.remove(swarm, spec, node_id, drain_timeout=limits["drain"], role_timeout=limits["role"])

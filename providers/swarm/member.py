@@ -13,15 +13,16 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
 from proxmox_swarm.common.steps import LEAVING
-from proxmox_swarm.providers.support import member_facts, node_data, only_manager, plan_words, takeover
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import member_facts, node_data, only_manager, plan_words, provider_run, takeover
 from proxmox_swarm.providers.support.base import (
     InSwarm,
     OnNode,
     Props,
-    Provider,
     S,
     announce,
     inputs_of,
+    leaving_managers,
     say,
     swarm_of,
     target,
@@ -34,7 +35,7 @@ from proxmox_swarm.providers.support.power_cycle import (
     wait_for_boot,
     wait_until_free,
 )
-from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.membership.member import Availability, MemberSpec, MemberState, Role, Verdict
@@ -88,6 +89,7 @@ class MemberProvider(Provider[State]):
     ``name_label`` is the value of the label ``proxmox-swarm.node``. A state without it gets one update that adds the label.
     """
 
+    __module__ = state_name(__name__)
     watched = (
         "role",
         "availability",
@@ -127,24 +129,24 @@ class MemberProvider(Provider[State]):
             labels.mark_may_be_offline(swarm.manager(limit).engine, found["node_id"], limit)
         return {**found, "verdict": "ok", "detail": ""} if found.get("verdict") == "unreachable" else found
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Record that the node is still declared, and whether it may join as a new, rebuilt or unhealthy member."""
-        declared_now.run.members.add(news["node"])
+        provider_run.current.declared.members.add(news["node"])
         if takeover.is_new("node", news["node"], olds) and not is_unknown([news.get("host_key"), news.get("labels")]):
             takeover.look_up(news, partial(_announce_takeover, news))
         if plan_words.is_rekeyed(olds, news) or olds.get("verdict") not in ("ok", "drifted"):
-            unknown_outputs.expect_change("node_id", news["node"])
+            provider_run.current.changing.node_id.add(news["node"])
         return CheckResult({**news}, [])
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, and describe the node's steps for the preview.
 
         Before Pulumi deletes a VM, it calls this method with an unknown ``machine``, in a preview and in `up`. Raises
         RebuildRefused if the swarm would be lost with that VM, and VmNotFree if the VM must not be deleted.
         """
         news = self.load(member_facts.with_last_labels(olds, news))
-        declared_now.run.compared.add(("node", news["node"]))
-        found = super().diff(_id, olds, news)
+        provider_run.current.compared.add(("node", news["node"]))
+        found = super().on_diff(_id, olds, news)
         if is_unknown(news.get("machine")) and has_vm_credentials():
             require_removable(olds, quiet=True)
         if is_unknown(news.get("machine")) and only_manager.is_only_manager(olds):
@@ -152,14 +154,14 @@ class MemberProvider(Provider[State]):
             return found
         if found.changes:
             same_node = member_facts.is_node(news, olds["node_id"]) if plan_words.is_rekeyed(olds, news) else None
-            offline = declared_now.run.offline_managers.copy()
+            offline = provider_run.current.offline_managers.copy()
             for effect in plan_words.member_effects(olds, news, offline, same_node=same_node):
                 announce(effect)
             node_data.announce_member_change(olds, news)
-            declared_now.run.offline_managers.discard(news["node"])
+            provider_run.current.offline_managers.discard(news["node"])
         return found
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Join the node with a freshly read token, or adopt a node that is already in this swarm."""
         from proxmox_swarm.swarm.membership import lifecycle
 
@@ -175,7 +177,7 @@ class MemberProvider(Provider[State]):
             props["node"], _outputs_with_declared(props, state) | member_facts.description(props, state.verdict, {})
         )
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Read the member's state and verdict. An unreachable node gets a verdict, and is never marked as deleted."""
         from proxmox_swarm.swarm.membership import lifecycle
 
@@ -186,7 +188,7 @@ class MemberProvider(Provider[State]):
             outputs["hardware"] = member_facts.hardware(props)
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "verdict", "name_label"))
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Bring the member to its declared state in place, whatever its current state is.
 
         A new list of managers and a missing name label do not involve the node itself, which may be offline.
@@ -201,7 +203,7 @@ class MemberProvider(Provider[State]):
             if "name_label" in differing:
                 _add_name_label(news, olds["node_id"])
             return UpdateResult(_outputs_with_declared(news, _state(olds)) | member_facts.last_description(olds))
-        leaving = declared_now.run.leaving(olds["managers"])
+        leaving = leaving_managers(olds)
         if olds["verdict"] == "unreachable":  # This run may have started the VM.
             wait_for_boot(news)
         if _needs_power_cycle(olds, news):
@@ -228,7 +230,7 @@ class MemberProvider(Provider[State]):
         )
         return UpdateResult(_outputs_with_declared(news, state) | member_facts.description(news, state.verdict, olds))
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Drain the node, wait for its tasks, demote it, make it leave and remove it. Every step can be retried.
 
         The only manager does not leave: its engine is stopped, and its next VM continues as the same node.
@@ -238,7 +240,7 @@ class MemberProvider(Provider[State]):
         # Check first: the VM is deleted next, and a node that has left can return only through a rebuild.
         require_removable(props)
         wait_until_free(props)
-        leaving = declared_now.run.leaving(props["managers"])
+        leaving = leaving_managers(props)
         if only_manager.is_only_manager(props) and target(props) not in leaving:
             only_manager.stop_for_rebuild(props)
             return

@@ -8,9 +8,11 @@ import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support import only_manager
-from proxmox_swarm.providers.support.base import Address, OnNode, Provider, S, say, target
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import only_manager, provider_run
+from proxmox_swarm.providers.support.base import Address, OnNode, S, say, target
 from proxmox_swarm.providers.support.power_cycle import is_booting, wait_for_boot
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 
@@ -32,29 +34,30 @@ class State(Inputs[str], OnNode[str]):
 class RestoredStateProvider(Provider[State]):
     """The provider that restores each copy from ``SavedState`` once. Everything that needs a manager depends on it."""
 
+    __module__ = state_name(__name__)
     watched = ("machine", "copy_id", "verdict")
     replacing = ("machine",)
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare the inputs. Raises RebuildRefused before Pulumi deletes a VM that has the only copy of the Raft state."""
         if is_unknown(news.get("machine")):
             only_manager.forget_used_copy(olds["copy_id"])
             only_manager.require_saved(olds)
-        return super().diff(_id, olds, news)
+        return super().on_diff(_id, olds, news)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Restore the saved Raft state on a new machine, if a copy exists."""
         _start(props, restore=True)
         return CreateResult(props["node"], {**props})
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Set the verdict ``unreachable`` if the engine does not respond, so that `up` waits for a VM that it starts."""
         from proxmox_swarm.swarm.engine import access
 
         responds = access.get_local_swarm_info(access.SSH, target(props)) is not None
         return ReadResult(id_, {**props, "verdict": "ok" if responds else "unreachable"})
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Wait for a machine that is booting. If the state was saved but the VM was not replaced, end that rebuild."""
         _start(news, restore=olds["copy_id"] != news["copy_id"])
         return UpdateResult({**news})
@@ -64,7 +67,8 @@ def _start(props: State, *, restore: bool) -> None:
     from proxmox_swarm.swarm.recovery import rebuild
 
     manager, deadlines = target(props), props["deadlines"]
-    copy = only_manager.declared.copy if restore and only_manager.declared is not None else None
+    declared = provider_run.current.only_manager
+    copy = declared.copy if restore and declared is not None else None
     wait_for_boot(props)
     if copy is None:
         if is_booting(props):

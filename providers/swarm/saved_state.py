@@ -12,9 +12,11 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 
 from proxmox_swarm.common.errors import HostError, HostKeyMismatch, OperationError
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import only_manager
-from proxmox_swarm.providers.support.base import Address, OnNode, Props, Provider, say, target
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import only_manager, provider_run
+from proxmox_swarm.providers.support.base import Address, OnNode, Props, say, target
 from proxmox_swarm.providers.support.power_cycle import is_deleted, power_of
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:
@@ -48,25 +50,26 @@ class SavedStateProvider(Provider[State]):
     whether the VM is really replaced. An unneeded copy does no harm.
     """
 
+    __module__ = state_name(__name__)
     watched = ("rebuilt_for",)
     defaults: ClassVar[Props] = {"data_path": ""}
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Record the declared manager. For a new resource, test that the state can be saved: a preview calls no create."""
         declared = only_manager.Declared(news["node"], news["address"], news["data_path"])
-        only_manager.declared = declared
+        provider_run.current.only_manager = declared
         if not olds and news["established"]:
             _save(declared, news, news, mark=False)
         return CheckResult({**news}, [])
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare the inputs. Also report a change if an earlier run saved the state but did not replace the VM.
 
         Raises RebuildRefused.
         """
-        found = super().diff(_id, olds, news)
+        found = super().on_diff(_id, olds, news)
         changes = bool(found.changes)
-        declared = only_manager.declared
+        declared = provider_run.current.only_manager
         if declared is None:  # A refresh calls no check.
             return DiffResult(changes=changes)
         _load_recorded_copy(declared, olds)
@@ -83,16 +86,17 @@ class SavedStateProvider(Provider[State]):
                 _refuse_early(declared, olds)
         return DiffResult(changes=changes, replaces=found.replaces)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Save the Raft state of an existing swarm, because it is unknown whether this run also replaces the VM."""
         empty = {**props, COPY: "", "copy_id": ""}
         if not props["established"]:
             return CreateResult(props["node"], empty)
         outputs = _record(self.load(empty), props)
-        unread = only_manager.declared is not None and isinstance(only_manager.declared.problem, HostError)
+        declared = provider_run.current.only_manager
+        unread = declared is not None and isinstance(declared.problem, HostError)
         return CreateResult(props["node"], {**outputs, "rebuilt_for": None} if unread else outputs)
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Drop the copy once the swarm is running again and no longer needs it."""
         from proxmox_swarm.swarm.recovery import rebuild
 
@@ -102,7 +106,7 @@ class SavedStateProvider(Provider[State]):
             finished = False
         return ReadResult(id_, {**props, COPY: ""} if finished else {**props})
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Save the Raft state."""
         return UpdateResult(_record(olds, news))
 
@@ -121,7 +125,7 @@ def _refuse_early(declared: only_manager.Declared, olds: State) -> None:
 
 def _record(olds: State, news: State) -> dict[str, Any]:
     """Return the outputs with a new copy. If there is no new copy, keep the old one. The next run retries a failure."""
-    declared = only_manager.declared
+    declared = provider_run.current.only_manager
     assert declared is not None  # noqa: S101 - Pulumi checks first
     _load_recorded_copy(declared, olds)  # A copy that was taken for the preview exists only in memory.
     copy = _save(declared, olds, news, mark=True)

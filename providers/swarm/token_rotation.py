@@ -7,6 +7,7 @@ from typing import Generic, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.base import InSwarm, S, say, swarm_of
 from proxmox_swarm.providers.support.rotating import Numbered, Rotating, has_increased
 
@@ -24,6 +25,8 @@ class State(Inputs[str], Numbered):
 class TokenRotationProvider(Rotating[State]):
     """The provider that rotates a join token. It stores no token or digest: a joining node reads the current token."""
 
+    __module__ = state_name(__name__)
+
     def setting(self, news: State) -> str:
         """Return the settings key of the rotation number."""
         return f"cluster.rotate.{news.get('role')}"
@@ -32,11 +35,11 @@ class TokenRotationProvider(Rotating[State]):
         """Return the effect of a change for the preview."""
         return f"new join token for {news['role']}s; the old token stops working" if has_increased(olds, news) else ""
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Record the number without rotating: a new swarm has new tokens, and an adopted swarm keeps its own."""
         return CreateResult(props["role"], dict(props))
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Rotate once, however far the number has increased."""
         from proxmox_swarm.swarm.cluster import rotation
 

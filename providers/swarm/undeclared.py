@@ -8,7 +8,9 @@ from typing import ClassVar, Generic, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.support.base import InSwarm, Props, Provider, S, inputs_of, say, swarm_of
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support.base import InSwarm, Props, S, inputs_of, say, swarm_of
+from proxmox_swarm.providers.support.provider import Provider
 
 REMOVE = "remove"
 
@@ -32,12 +34,13 @@ class State(Inputs[str]):
 class UndeclaredProvider(Provider[State]):
     """The provider of ``Undeclared``. It removes only nodes in the recorded ``nodes`` output, which a preview can show."""
 
+    __module__ = state_name(__name__)
     watched = ("policy", "removing", "addresses")
     defaults: ClassVar[Props] = {"nodes": []}
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare the inputs, and report each node that will be removed."""
-        found = super().diff(_id, olds, news)
+        found = super().on_diff(_id, olds, news)
         if found.changes and news.get("policy") == REMOVE:
             for node in _removable(olds["nodes"]):
                 demote = "demote, " if node["role"] == "manager" else ""
@@ -47,11 +50,11 @@ class UndeclaredProvider(Provider[State]):
                 )
         return found
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Record the unmanaged nodes. Remove none, because no preview has shown them yet."""
         return CreateResult("undeclared", {**props, "nodes": _find_undeclared(props) or []})
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Find the unmanaged nodes again, or keep the recorded list if no manager responds."""
         nodes = _find_undeclared(props)
         if nodes is None:
@@ -60,7 +63,7 @@ class UndeclaredProvider(Provider[State]):
         outputs = {**props, "nodes": nodes, "removing": removing}
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "removing"))
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Remove the recorded nodes if the policy is ``remove``, then find the unmanaged nodes again."""
         from proxmox_swarm.swarm.membership import undeclared
 

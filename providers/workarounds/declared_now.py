@@ -1,4 +1,4 @@
-"""Pulumi gives a delete only the recorded outputs, so each ``check`` records its declaration here, in the process.
+"""Pulumi gives a delete only the recorded outputs, so each ``check`` records its declaration in the provider process.
 
 A delete must know what the program declares now: whether it is a removal or half of a replacement, which managers stay,
 and which versions of a secret are in use. An input cannot carry that, because a delete gets the inputs of the last run,
@@ -9,15 +9,9 @@ checked. A ``destroy`` checks nothing, so nothing is declared.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
-
-from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support.base import Props, targets
-
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.engine.managers import Swarm
+from typing import Any
 
 
 @dataclass
@@ -26,10 +20,10 @@ class Declarations:
 
     #: The managers' addresses by name. None in a ``destroy``, and with ``--target``, where Pulumi checks only the targets.
     managers: dict[str, str] | None = None
-    #: The managers that the last refresh found unreachable. Each is dropped at its member's diff. Used only for previews.
-    offline_managers: set[str] = field(default_factory=set)
     #: The declared nodes. A rebuild deletes a node's resources before the node's member is checked.
     members: set[str] = field(default_factory=set)
+    #: The login of each existing host, by node.
+    logins: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     #: The declared host features, as (feature, node, instance). The instance is "" if a node can have only one.
     features: set[tuple[str, str, str]] = field(default_factory=set)
     #: The nodes that are declared without a start order. A start order on such a VM was set manually.
@@ -39,35 +33,14 @@ class Declarations:
     #: The devices of each node, such as ``usb/zigbee``.
     devices: dict[str, list[str]] = field(default_factory=dict)
     #: How each VM's data is guarded in a rebuild; see ``support.node_data.guard_input``.
-    data_guards: dict[str, Props] = field(default_factory=dict)
+    data_guards: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     networks: set[str] = field(default_factory=set)
-    #: The ID of each network whose diff found no change. A preview hides the ID if the network records a changed login.
-    kept_networks: dict[str, str] = field(default_factory=dict)
     external_networks: set[str] = field(default_factory=set)
     #: For each secret or config, by kind and name: its versions, each with the number of old versions to keep.
     versions: dict[tuple[str, str], dict[str, int]] = field(default_factory=dict)
     #: The volumes that each stack owns or mounts, by the stack's volume prefix.
     volumes: dict[str, set[str]] = field(default_factory=dict)
-    #: The kind and name of each member, network, secret and config that had a diff, and is therefore in the state.
-    compared: set[tuple[str, str]] = field(default_factory=set)
-    #: The swarms that may have objects to take over, by ID, or None for a swarm that is new or does not respond. The key
-    #: "" stands for the ID that the first preview does not know.
-    swarms: dict[str, Swarm | None] = field(default_factory=dict)
 
     def is_whole_run(self) -> bool:
         """Return whether Pulumi checks every resource. ``ClusterSettings`` is checked early, and records the managers."""
         return self.managers is not None
-
-    def leaving(self, recorded: Sequence[Props]) -> list[Target]:
-        """Return the recorded managers whose name and address match no declared manager."""
-        if self.managers is None:
-            return []
-        names, addresses = set(self.managers), set(self.managers.values())
-        return [
-            target
-            for target in targets(recorded)
-            if target.node not in names and target.declared.address not in addresses
-        ]
-
-
-run = Declarations()

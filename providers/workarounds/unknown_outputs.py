@@ -8,19 +8,16 @@ So the provider of an output records here that the output gets a new value.
 
 from __future__ import annotations
 
-from typing import Literal
-
-#: ``FirstBoot.host_public_key``, ``HostState.recreated``, ``Member.node_id``.
-Output = Literal["host_key", "recreated", "node_id"]
-
-_changing: set[tuple[Output, str]] = set()
+from dataclasses import dataclass, field
 
 
-def expect_change(output: Output, node: str) -> None:
-    """Record that this run may give a node's output a new value."""
-    _changing.add((output, node))
+@dataclass
+class ChangingOutputs:
+    """For each output, the nodes for which this run may give it a new value."""
 
-
-def changing(output: Output) -> set[str]:
-    """Return the nodes for which this run may give the output a new value."""
-    return {node for name, node in _changing.copy() if name == output}
+    #: ``FirstBoot.host_public_key``
+    host_key: set[str] = field(default_factory=set)
+    #: ``HostState.recreated``
+    recreated: set[str] = field(default_factory=set)
+    #: ``Member.node_id``
+    node_id: set[str] = field(default_factory=set)

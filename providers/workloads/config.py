@@ -7,12 +7,14 @@ from typing import Unpack
 import pulumi
 from pulumi.dynamic import Resource
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.secret_or_config import Inputs, SecretOrConfigProvider
 
 
 class ConfigProvider(SecretOrConfigProvider):
     """The provider of ``Config``. The data can be any bytes, and arrives in base64."""
 
+    __module__ = state_name(__name__)
     watched = ("version", "config_name", "cluster_id", "keep")
     replacing = ("version", "config_name")
     kind = "configs"

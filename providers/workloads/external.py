@@ -9,8 +9,10 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, inputs_of, say, swarm_of
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.support.base import Props, S, Workload, inputs_of, say, swarm_of
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.swarm.objects import external_use
 
 
@@ -30,6 +32,7 @@ class State(Inputs[str]):
 class ExternalProvider(Provider[State]):
     """The provider that checks that the external objects exist. It never changes them."""
 
+    __module__ = state_name(__name__)
     watched = ("used", "cluster_id", "missing")
     defaults: ClassVar[Props] = {"missing": []}
 
@@ -38,11 +41,11 @@ class ExternalProvider(Provider[State]):
             return external_use.names(olds["used"]) != external_use.names(news["used"])
         return super()._differs(key, olds, news)
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Warn once about each object that must already exist. Keep a managed network that becomes external."""
         used = news["used"]
         for network in used.get("networks") or ():
-            declared_now.run.external_networks.add(network)
+            provider_run.current.declared.external_networks.add(network)
         known = external_use.names(olds.get("used") or {})
         if new := [item for item in external_use.names(used) if item not in known]:
             say(
@@ -52,7 +55,7 @@ class ExternalProvider(Provider[State]):
             )
         return CheckResult({**news}, [])
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, and report the missing objects."""
         used = news["used"]
         if missing := [item for item in olds["missing"] if item in external_use.names(used)]:
@@ -60,13 +63,13 @@ class ExternalProvider(Provider[State]):
                 news["stack"],
                 f"no longer in the swarm: {', '.join(missing)}. {external_use.creation_hint(used, missing)}",
             )
-        return super().diff(_id, olds, news)
+        return super().on_diff(_id, olds, news)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Check that the objects exist, before any part of the Docker stack is changed."""
         return CreateResult(props["stack"], _require_objects(props))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Find the missing objects, or keep the recorded list if no manager responds."""
         from proxmox_swarm.swarm.objects import external
 
@@ -74,11 +77,11 @@ class ExternalProvider(Provider[State]):
         outputs = {**props, "missing": props["missing"] if missing is None else missing}
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "missing"))
 
-    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Check that the currently used objects exist."""
         return UpdateResult(_require_objects(news))
 
-    def delete(self, _id: str, _props: State) -> None:
+    def on_delete(self, _id: str, _props: State) -> None:
         """Do nothing, because external objects are unmanaged."""
 
 

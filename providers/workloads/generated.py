@@ -9,6 +9,7 @@ from typing import Any
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.rotating import Numbered, Rotating
 
 #: Letters and digits only, because they need no escaping in a shell, a URL or a configuration file.
@@ -24,6 +25,7 @@ class State(Numbered):
 class GeneratedProvider(Rotating[State]):
     """The provider that generates a value on creation, and a new value for each higher number."""
 
+    __module__ = state_name(__name__)
     watched = ("generation", "length")
 
     def setting(self, news: State) -> str:
@@ -34,11 +36,11 @@ class GeneratedProvider(Rotating[State]):
         """Return "", because the resources that use the value show the change."""
         return ""
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Generate the first value."""
         return CreateResult("generated", _with_new_value(props))
 
-    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Generate a new value."""
         return UpdateResult(_with_new_value(news))
 

@@ -11,9 +11,10 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
-from proxmox_swarm.providers.support import predecessors, takeover
-from proxmox_swarm.providers.support.base import Props, Provider, S, Workload, announce, say, swarm_of
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import predecessors, provider_run, takeover
+from proxmox_swarm.providers.support.base import Props, S, Workload, announce, say, swarm_of
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, network_fields
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
@@ -41,24 +42,25 @@ class State(Inputs[str]):
 class NetworkProvider(Provider[State]):
     """The provider of ``Network``. Docker cannot update a network, so a change replaces it and the services on it."""
 
+    __module__ = state_name(__name__)
     watched = ("network_name", *FIELDS, "cluster_id")
     replacing = ("network_name", *FIELDS)
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Announce the takeover of a live network. Refuse to take over a subnet in a run with ``--target``."""
         if takeover.is_new("network", news["network_name"], olds) and not is_unknown([news.get(key) for key in FIELDS]):
             takeover.look_up(news, partial(_announce_takeover, news))
-        declared_now.run.networks.add(news["network_name"])
+        provider_run.current.declared.networks.add(news["network_name"])
         return CheckResult({**news}, predecessors.objections(news["network_name"], news.get("predecessors") or {}))
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, and record an unchanged network for the diffs of its services."""
-        declared_now.run.compared.add(("network", olds["network_name"]))
-        found = super().diff(_id, olds, news)
+        provider_run.current.compared.add(("network", olds["network_name"]))
+        found = super().on_diff(_id, olds, news)
         if found.changes:  # A refresh may already have recorded it as unchanged, based on the old inputs.
-            declared_now.run.kept_networks.pop(news["network_name"], None)
+            provider_run.current.kept_networks.pop(news["network_name"], None)
         else:
-            declared_now.run.kept_networks[news["network_name"]] = olds.get("network_id", "")
+            provider_run.current.kept_networks[news["network_name"]] = olds.get("network_id", "")
         return found
 
     def _differs(self, key: str, olds: State, news: State) -> bool:
@@ -69,11 +71,11 @@ class NetworkProvider(Provider[State]):
             olds, news = self.load(_without_stack_label(olds)), self.load(_without_stack_label(news))
         return super()._differs(key, olds, news)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Create the network, or adopt an existing network that matches the declaration."""
         return CreateResult(props["network_name"], _create(props))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Read the actual network, or keep the recorded outputs if no manager responds."""
         from proxmox_swarm.swarm.objects import networks
 
@@ -88,11 +90,11 @@ class NetworkProvider(Provider[State]):
             outputs["ipam_driver"] = fields.get("ipam_driver", IPAM)
         return ReadResult(id_ if network_id else None, outputs, inputs=inputs)
 
-    def update(self, _id: str, _olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, _olds: State, news: State) -> UpdateResult:
         """Create the same network after the swarm has changed."""
         return UpdateResult(_create(news))
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Remove the network once it is unused.
 
         Keep the ingress network, which the swarm needs to publish ports, and a network that is now declared as external.
@@ -101,11 +103,11 @@ class NetworkProvider(Provider[State]):
 
         if props["ingress"]:
             say(props["network_name"], "the ingress network is not removed")
-        elif props["network_name"] in declared_now.run.external_networks:
+        elif props["network_name"] in provider_run.current.declared.external_networks:
             say(props["network_name"], "this network is not removed, because a stack uses it as external")
         else:
             # If a service is on two replaced networks, Pulumi waits for its deletion only before deleting the first network.
-            replaced = props["network_name"] in declared_now.run.networks
+            replaced = props["network_name"] in provider_run.current.declared.networks
             networks.remove(swarm_of(props), props["network_id"], wait_for_services=replaced)
 
 

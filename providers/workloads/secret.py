@@ -7,6 +7,7 @@ from typing import Unpack
 import pulumi
 from pulumi.dynamic import Resource
 
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support.secret_or_config import Inputs, SecretOrConfigProvider
 from proxmox_swarm.swarm.objects import secret_text
 
@@ -14,6 +15,7 @@ from proxmox_swarm.swarm.objects import secret_text
 class SecretProvider(SecretOrConfigProvider):
     """The provider of ``Secret``. The value arrives as text: see :mod:`proxmox_swarm.swarm.objects.secret_text`."""
 
+    __module__ = state_name(__name__)
     watched = ("version", "secret_name", "cluster_id", "keep")
     replacing = ("version", "secret_name")
     kind = "secrets"

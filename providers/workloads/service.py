@@ -13,10 +13,12 @@ from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, 
 from proxmox_swarm.common import run_id
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support import predecessors
-from proxmox_swarm.providers.support.base import Addresses, Props, Provider, S, Workload, say, swarm_of, targets
-from proxmox_swarm.providers.workarounds import declared_now, init_failed
-from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import predecessors, provider_run
+from proxmox_swarm.providers.support.base import Addresses, Props, S, Workload, say, swarm_of, targets
+from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.workarounds import init_failed
+from proxmox_swarm.providers.workarounds.wire_values import PROVIDER_KEY, is_unknown, plain
 from proxmox_swarm.providers.workloads import service_data
 from proxmox_swarm.providers.workloads.service_data import HOMES, PROPOSED
 from proxmox_swarm.swarm.services import labels, service_spec
@@ -32,9 +34,6 @@ PREVIEW = "preview"
 #: The key of ``written`` that describes the deployment. Its ``change`` records which run last changed a field, and when.
 #: Its ``previous`` is the ``written`` value of the version that a rollback would restore.
 DEPLOYED = "deployed"
-
-#: The swarms that this preview could not reach. The preview does not wait for them again for each service.
-_unreachable: set[str] = set()
 
 
 class Inputs(Workload[S], Generic[S]):
@@ -64,10 +63,11 @@ class State(Inputs[str]):
 class ServiceProvider(Provider[State]):
     """The provider that writes a service's spec and waits for convergence. A failed service stays in the state."""
 
+    __module__ = state_name(__name__)
     replacing = ("name", "mode", "network_ids")
     defaults: ClassVar[Props] = {"accept": None, "nodes": (), "networks": (), "written": {}}
 
-    def check(self, olds: State, news: State) -> CheckResult:
+    def on_check(self, olds: State, news: State) -> CheckResult:
         """Refuse ``proxmox-swarm`` labels that would have no effect, and a changed image that no node can pull."""
         inputs = self.load({key: value for key, value in news.items() if key != PREVIEW})
         failures = [CheckFailure("labels", reason) for reason in labels.objections(news.get("labels"))]
@@ -82,7 +82,7 @@ class ServiceProvider(Provider[State]):
                 failures.append(CheckFailure("image", reason))
         return CheckResult({**inputs}, failures)
 
-    def diff(self, _id: str, olds: State, news: State) -> DiffResult:
+    def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, print the warning that the last refresh recorded, and announce lost data and a changed digest."""
         if warning := olds.get("warning"):
             say(_id, f"warning: {warning}")
@@ -95,7 +95,7 @@ class ServiceProvider(Provider[State]):
         )
         if replaces_tasks or "constraints" in changed or _may_renew(olds):
             service_data.announce_change(olds, news, replaces_tasks=replaces_tasks, repair=_may_renew(olds))
-        return super().diff(_id, olds, news)
+        return super().on_diff(_id, olds, news)
 
     def _changed(self, olds: State, news: State) -> set[str]:
         return {key for key in self.watching(olds, news) if self._differs(key, olds, news)}
@@ -103,7 +103,7 @@ class ServiceProvider(Provider[State]):
     def watching(self, olds: State, news: State) -> Iterable[str]:
         """Return the watched inputs: every spec field, plus ``managers`` if none of the recorded managers remains."""
         ignored = {"replicas"} if labels.has_external_replicas(news) else set()
-        fields = sorted({*olds, *news} - {*NON_SPEC_INPUTS, *OUTPUT_ONLY, *OF_ONE_RUN, "__provider"} - ignored)
+        fields = sorted({*olds, *news} - {*NON_SPEC_INPUTS, *OUTPUT_ONLY, *OF_ONE_RUN, PROVIDER_KEY} - ignored)
         all_managers_changed = _manager_names(olds).isdisjoint(_manager_names(news))
         # A new registry login is applied without restarting tasks. Jobs are skipped, because they would run again.
         login = ["auth"] if news.get("auth") and not str(news.get("mode")).endswith("-job") else []
@@ -114,11 +114,11 @@ class ServiceProvider(Provider[State]):
             return service_data.lacks_home(olds, news)
         return _is_network_replaced(olds, news) if key == "network_ids" else super()._differs(key, olds, news)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Create the service, or update an existing service of that name. A known service keeps its image digest."""
         return CreateResult(props["name"], _apply(props, renew=False))
 
-    def read(self, id_: str, props: State) -> ReadResult:
+    def on_read(self, id_: str, props: State) -> ReadResult:
         """Read the actual service field by field, or keep the recorded outputs if no manager responds."""
         from proxmox_swarm.swarm.services import deploy
 
@@ -134,7 +134,7 @@ class ServiceProvider(Provider[State]):
             return ReadResult(id_, dict(props))
         if found.fields is None:
             return ReadResult(None, {})
-        other = {key: value for key, value in props.items() if key in (*NON_SPEC_INPUTS, "__provider")}
+        other = {key: value for key, value in props.items() if key in (*NON_SPEC_INPUTS, PROVIDER_KEY)}
         inputs = {**found.fields, **other}
         outputs = {**inputs, "written": props.get("written"), **service_data.refreshed(props, found.homes)}
         if found.warning:
@@ -144,7 +144,7 @@ class ServiceProvider(Provider[State]):
             init_failed.report(id_, outputs, f"service {id_}: {found.trouble}", inputs=inputs)
         return ReadResult(id_, outputs, inputs=inputs)
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Write the whole spec. Resolve the image tag again if it changed, or if its previous digest never ran."""
         only_homes = self._changed(olds, news) == {HOMES} and not olds.get("trouble")
         if only_homes and (homes := service_data.apply_homes(news)) is not None:
@@ -155,7 +155,7 @@ class ServiceProvider(Provider[State]):
         long_running = same and not renew and _was_running(olds)
         return UpdateResult(_apply(news, olds, renew=renew, repair=_may_renew(olds), long_running=long_running))
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Remove the service. Keep its volumes: they belong to the Docker stack, and a replacement also calls delete."""
         from proxmox_swarm.swarm.services import deploy
 
@@ -191,7 +191,7 @@ def _is_network_replaced(olds: State, news: State) -> bool:
     new = news.get("network_ids")
     if not isinstance(new, Sequence) or isinstance(new, str):
         return is_unknown(new)
-    kept = {declared_now.run.kept_networks.get(name) for name in news["networks"]}
+    kept = {provider_run.current.kept_networks.get(name) for name in news["networks"]}
     lost = {*(olds.get("network_ids") or ())} - kept - {network for network in new if not is_unknown(network)}
     detached = {*olds["networks"]} - {*news["networks"]}
     return len(lost) > len(detached)
@@ -224,7 +224,10 @@ def _image_problem(olds: State, news: State, *, replaced: bool) -> str:
     """Return why no node can pull the new image, or "" if a node can pull it or the check is not possible now."""
     from proxmox_swarm.swarm.services import image_check
 
-    if is_unknown([news.get("image"), news.get("auth")]) or olds["cluster_id"] in _unreachable:
+    if (
+        is_unknown([news.get("image"), news.get("auth")])
+        or olds["cluster_id"] in provider_run.current.unreachable_swarms
+    ):
         return ""
     known: dict[str, Any] = {**olds, **{key: value for key, value in news.items() if not is_unknown(value)}}
     fields = {key: known[key] for key in ("name", "image", "constraints") if key in news and key in known}
@@ -239,7 +242,7 @@ def _image_problem(olds: State, news: State, *, replaced: bool) -> str:
         say(known["name"], f"warning: {error.cause}. `up` will not change the service until this is fixed")
     except OperationError as error:
         if not replaced:
-            _unreachable.add(olds["cluster_id"])
+            provider_run.current.unreachable_swarms.add(olds["cluster_id"])
         say(known["name"], f"warning: image {news['image']} was not checked: {error.cause.partition(chr(10))[0]}")
     return ""
 

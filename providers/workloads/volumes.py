@@ -11,11 +11,12 @@ from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.support.base import (
     CONNECT_TIMEOUT,
     Addresses,
     Props,
-    Provider,
     S,
     Workload,
     announce,
@@ -23,7 +24,7 @@ from proxmox_swarm.providers.support.base import (
     swarm_of,
     targets,
 )
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 
@@ -47,13 +48,14 @@ class State(Inputs[str]):
 class VolumesProvider(Provider[State]):
     """The provider that records every volume that a stack has declared, and deletes them last. Nodes create the volumes."""
 
+    __module__ = state_name(__name__)
     defaults: ClassVar[Props] = {"owned": {}, "kept": (), "removed_services": ()}
 
-    def check(self, _olds: State, news: State) -> CheckResult:
+    def on_check(self, _olds: State, news: State) -> CheckResult:
         """Record which volumes are still declared, for the deletes of this run."""
         if not news["removed_services"]:
             names = [name for group in (news["owned"], news["kept"]) if not is_unknown(group) for name in group]
-            declared_now.run.volumes.setdefault(news["prefix"], set()).update(names)
+            provider_run.current.declared.volumes.setdefault(news["prefix"], set()).update(names)
         return CheckResult({**news}, [])
 
     def watching(self, _olds: State, news: State) -> Iterable[str]:
@@ -71,7 +73,7 @@ class VolumesProvider(Provider[State]):
             return not {*news["owned"]} <= {*olds["owned"]}
         return super()._differs(key, olds, news)
 
-    def create(self, props: State) -> CreateResult:
+    def on_create(self, props: State) -> CreateResult:
         """Record the volumes. If the stack is removed before it had this resource, delete its services and volumes."""
         from proxmox_swarm.swarm.services import deploy
 
@@ -81,22 +83,22 @@ class VolumesProvider(Provider[State]):
             _remove(props, props["kept"])
         return CreateResult(props["stack"], {**props})
 
-    def update(self, _id: str, olds: State, news: State) -> UpdateResult:
+    def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
         """Add the new volumes to the record. A volume that is no longer mounted still belongs to the stack."""
         earlier = {} if olds["removed_services"] else olds["owned"]
         return UpdateResult({**news, "owned": {**earlier, **news["owned"]}})
 
-    def delete(self, _id: str, props: State) -> None:
+    def on_delete(self, _id: str, props: State) -> None:
         """Delete the volumes if ``remove`` is set, and forget the stack's digests, unless the stack was only renamed."""
         from proxmox_swarm.swarm.services import digests
 
-        if props["prefix"] in declared_now.run.volumes:
+        if props["prefix"] in provider_run.current.declared.volumes:
             return
         if props["remove"]:
             announce(
                 Effect("stack", props["stack"], Impact.DATA, "removed with the volumes that no other service uses")
             )
-            _remove(props, set().union(*declared_now.run.volumes.copy().values()))
+            _remove(props, set().union(*provider_run.current.declared.volumes.copy().values()))
         with suppress(OperationError):  # The recorded managers may be outdated, and a leftover record loses nothing.
             swarm = swarm_of(props)
             limit = swarm.deadline(CONNECT_TIMEOUT)

@@ -6,21 +6,21 @@ from typing import Any
 
 from pulumi.dynamic import CreateResult, ReadResult, UpdateResult
 
-from proxmox_swarm.providers.support.base import Provider
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds import init_failed
 
 
 class BrokenProvider(Provider):
     """Made, changed and found, each time out of order."""
 
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def on_create(self, props: dict[str, Any]) -> CreateResult:
         init_failed.report("web", {**props, "found": 1}, "service web: 0 of 1 running")
         raise AssertionError
 
-    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+    def on_read(self, id_: str, props: dict[str, Any]) -> ReadResult:
         init_failed.report(id_, props, "service web: 0 of 1 running", inputs={"size": 2})
         raise AssertionError
 
-    def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
+    def on_update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
         init_failed.report(_id, _news, "service web: 0 of 1 running")
         raise AssertionError

@@ -93,7 +93,7 @@ def test_init_failed_hands_over_what_there_is(plugin: Plugin) -> None:
 def test_slow_exit_a_provider_has_nothing_searched_at_the_end(configured: bool) -> None:
     script = (
         "import atexit, gc; atexit.register(lambda: print(gc.get_freeze_count()))\n"  # the first runs last
-        "from proxmox_swarm.providers.support.base import Provider\n"
+        "from proxmox_swarm.providers.support.provider import Provider\n"
         f"if {configured}: Provider().configure(None)"
     )
     frozen = int(subprocess.run([sys.executable, "-c", script], capture_output=True, check=True).stdout)

@@ -7,13 +7,13 @@ from typing import Any
 
 from pulumi.dynamic import CreateResult
 
-from proxmox_swarm.providers.support.base import Provider
+from proxmox_swarm.providers.support.provider import Provider
 
 CALLS = 16
 _all_started = threading.Barrier(CALLS, timeout=30)
 
 
 class WaitingProvider(Provider):
-    def create(self, props: dict[str, Any]) -> CreateResult:
+    def on_create(self, props: dict[str, Any]) -> CreateResult:
         _all_started.wait()
         return CreateResult("waited", {})

@@ -2,12 +2,10 @@
 
 import pytest
 
-from proxmox_swarm.providers.support import node_data
-from proxmox_swarm.providers.workarounds import declared_now, unknown_outputs
+from proxmox_swarm.providers.support import node_data, provider_run
 
 
 @pytest.fixture(autouse=True)
 def new_run(monkeypatch):
-    monkeypatch.setattr(unknown_outputs, "_changing", set())
-    monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
+    monkeypatch.setattr(provider_run, "current", provider_run.ProviderRun())
     monkeypatch.setattr(node_data, "has_key", lambda _: False)  # so that a diff contacts no node

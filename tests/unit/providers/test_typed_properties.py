@@ -2,14 +2,14 @@
 
 from pulumi.dynamic import ResourceProvider, UpdateResult
 
-from proxmox_swarm.providers.support.base import Provider
+from proxmox_swarm.providers.support.provider import Provider
 
 
 class Example(Provider):
     watched = ("size", "note")
     defaults = {"note": "none"}  # noqa: RUF012
 
-    def update(self, _id, olds, news):
+    def on_update(self, _id, olds, news):
         return UpdateResult({**news, "seen": (olds["note"], news["size"], news["limits"])})
 
 

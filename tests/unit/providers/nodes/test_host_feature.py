@@ -8,8 +8,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandFailed, HostError, Unreachable
 from proxmox_swarm.providers.nodes import firewall, gluster_server, ldap, mount, remote_feature, virtual_ip
-from proxmox_swarm.providers.support import host_feature
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support import host_feature, provider_run
 from tests.unit.providers.props import manager
 
 PROVIDERS = [firewall.FirewallProvider, gluster_server.GlusterServerProvider, ldap.LdapProvider, mount.MountProvider]
@@ -43,8 +42,8 @@ def test_a_failed_removal_is_an_error_unless_the_machine_goes(kind, run, online,
     fails = fails or (kind in (ldap.LdapProvider, mount.MountProvider) and run != "machine replaced")
     monkeypatch.setattr(host_feature, "log_in", log_in)
     monkeypatch.setattr(kind, "remove_from", remove_from)
-    declared_now.run.members = {"app-2"} if run in ("node stays", "machine replaced") else set()
-    declared_now.run.managers = None if run == "destroy or target" else {}
+    provider_run.current.declared.members = {"app-2"} if run in ("node stays", "machine replaced") else set()
+    provider_run.current.declared.managers = None if run == "destroy or target" else {}
     if run == "machine replaced":
         kind().check(PROPS, PROPS)
     with pytest.raises(HostError) if fails else nullcontext():

@@ -23,9 +23,8 @@ from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support import node_data
+from proxmox_swarm.providers.support import node_data, provider_run
 from proxmox_swarm.providers.support.base import plain
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.proxmox import power
 from proxmox_swarm.swarm.membership import maintenance
 from tests.unit.providers.props import KEY, MANAGERS, host
@@ -259,7 +258,7 @@ def test_a_restart_of_the_engine_drains_the_node_and_knows_which_managers_are_to
     machine.steps.clear()
     machine.restarts = True
     machine.leaving = [Target(MANAGERS[2]["node"], MANAGERS[2]["address"], "ops", KEY)]
-    monkeypatch.setattr(declared_now.run, "managers", {m["node"]: m["address"] for m in MANAGERS[:2]})
+    monkeypatch.setattr(provider_run.current.declared, "managers", {m["node"]: m["address"] for m in MANAGERS[:2]})
     PROVIDER.update("app-2", outputs, host(wanted={"daemon": {"debug": True}}))
     assert machine.steps[1:] == ["drain", "restart", "activate"]
 

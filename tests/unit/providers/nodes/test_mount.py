@@ -11,7 +11,7 @@ from proxmox_swarm.host import features
 from proxmox_swarm.host.features.mount import Mount
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.providers.nodes import mount
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support import provider_run
 from tests import golden
 from tests.unit.providers.props import manager
 
@@ -62,7 +62,7 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Node:
     there = Node()
     monkeypatch.setattr(connection, "connect", there.connect)
     monkeypatch.setattr(features, "mount", there, raising=False)
-    monkeypatch.setattr(declared_now.run, "members", {"app-2"})
+    monkeypatch.setattr(provider_run.current.declared, "members", {"app-2"})
     return there
 
 

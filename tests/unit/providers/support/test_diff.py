@@ -16,7 +16,8 @@ from pulumi.runtime.rpc import UNKNOWN
 from proxmox_swarm.providers.nodes.claim import ClaimProvider
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support.base import Provider, is_unknown, plain
+from proxmox_swarm.providers.support.base import is_unknown, plain
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.swarm.autolock import AutolockProvider
 from proxmox_swarm.providers.swarm.ca_rotation import CaRotationProvider
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider

@@ -7,9 +7,8 @@ from pulumi.dynamic import DiffResult, UpdateResult
 from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.providers.nodes.host_claim import HostClaimProvider
-from proxmox_swarm.providers.support import logins
-from proxmox_swarm.providers.support.base import Provider, target
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support.base import target
+from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.providers.workloads.service import ServiceProvider
 
@@ -20,18 +19,24 @@ HOST = {**VM, "ssh_port": "22"}
 class Thing(Provider):
     watched = ("value",)
 
-    def update(self, _id, _olds, news):
+    def on_update(self, _id, _olds, news):
         return UpdateResult({**news, "applied": True})
 
-    def delete(self, _id, props):
-        return dict(props)
+    def on_delete(self, _id, props):
+        self.deleted = props
+
+
+def deleted(props):
+    thing = Thing()
+    thing.delete("id", props)
+    return thing.deleted
 
 
 class Checked(Thing):
     """Finds a change of its own after its parent found none."""
 
-    def diff(self, id_, olds, news):
-        return DiffResult(changes=super().diff(id_, olds, news).changes or bool(olds.get("broken")))
+    def on_diff(self, id_, olds, news):
+        return DiffResult(changes=super().on_diff(id_, olds, news).changes or bool(olds.get("broken")))
 
 
 @pytest.mark.parametrize(
@@ -62,19 +67,17 @@ def test_providers_log_in_at_the_declared_port():
     assert (target(VM).port, target({**HOST, "ssh_port": "2222"}).port) == (22, 2222)
 
 
-def test_a_delete_uses_the_login_that_is_declared_now(monkeypatch):
-    monkeypatch.setattr(logins, "_declared", {})
+def test_a_delete_uses_the_login_that_is_declared_now():
     moved, removed = {**HOST, "address": "192.168.4.102", "ssh_port": "2222"}, {**HOST, "node": "otto"}
     HostClaimProvider().check(HOST, moved)
-    assert target(Thing().delete("id", HOST)) == target(moved)
-    found = Thing().delete("id", {**removed, "managers": [HOST, removed]})
+    assert target(deleted(HOST)) == target(moved)
+    found = deleted({**removed, "managers": [HOST, removed]})
     assert [*map(target, (found, *found["managers"]))] == [*map(target, (removed, moved, removed))]
 
 
 @pytest.mark.parametrize(("change", "replaced"), [({}, False), ({"attachable": True}, True)])
-def test_another_login_alone_recreates_no_service_in_a_preview(monkeypatch, change, replaced):
+def test_another_login_alone_recreates_no_service_in_a_preview(change, replaced):
     """The network is updated, so a preview does not know its id."""
-    monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
     before, after = {"managers": [HOST]}, {"managers": [{**HOST, "user": "root"}]}
     network = {"network_name": "net"}
     assert (

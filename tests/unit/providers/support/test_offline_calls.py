@@ -7,8 +7,8 @@ from pulumi.dynamic import CreateResult, ReadResult, UpdateResult
 
 from proxmox_swarm.common.errors import CommandFailed, Unreachable
 from proxmox_swarm.host import presence
-from proxmox_swarm.providers.support import offline
-from proxmox_swarm.providers.support.base import Provider
+from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.support.provider import Provider
 
 OFF = Unreachable("connecting by SSH", cause="no answer", hint="")
 AT = {"node": "ida", "address": "192.0.2.9", "user": "pi", "host_key": "key", "ssh_port": "22"}
@@ -28,19 +28,19 @@ class Robot(Provider):
         if self.failure:
             raise self.failure
 
-    def create(self, props):
+    def on_create(self, props):
         self._step("create")
         return CreateResult("ida", {**props})
 
-    def read(self, id_, props):
+    def on_read(self, id_, props):
         self._step("read")
         return ReadResult(id_, {**props, "value": 0})
 
-    def update(self, _id, _olds, news):
+    def on_update(self, _id, _olds, news):
         self._step("update")
         return UpdateResult({**news})
 
-    def delete(self, _id, _props):
+    def on_delete(self, _id, _props):
         self._step("delete")
 
 
@@ -48,9 +48,7 @@ class Robot(Provider):
 def robot(monkeypatch):
     made = Robot()
     made.calls = []
-    offline.wrap_provider(made)
     monkeypatch.setattr(presence, "offline_error", lambda _target, confirm=False: None if made.on else OFF)
-    monkeypatch.setattr(offline, "_lost", set())
     return made
 
 
@@ -90,7 +88,7 @@ def test_a_failure_on_a_worker_that_answers_is_an_error(robot):
 def test_a_resource_that_could_not_be_created_is_created_by_the_next_run(robot):
     robot.on = False
     deferred = robot.create(NEW).outs
-    offline._lost.clear()
+    provider_run.current.lost_workers.clear()
     robot.on = True
     assert robot.read("ida", deferred).outs == deferred
     robot.delete("ida", deferred)

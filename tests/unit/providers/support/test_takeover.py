@@ -7,10 +7,10 @@ from proxmox_swarm.common import effects
 from proxmox_swarm.common.effects import Impact
 from proxmox_swarm.common.fields import Field
 from proxmox_swarm.plan import pinned
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.swarm import member as member_module
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.member import MemberProvider
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.runner.state import MEMBER
 from proxmox_swarm.swarm.cluster import quick_look
@@ -28,7 +28,7 @@ def swarm(monkeypatch):
     world = World(["app-1", "app-2"])
     swarm = Swarm(world.targets("app-1"), world.build(["app-1"], ["app-2"]).id, world)
     monkeypatch.setenv("PROXMOX_SWARM_SSH_KEY", "unused")
-    monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
+    monkeypatch.setattr(provider_run, "current", provider_run.ProviderRun())
     monkeypatch.setattr(quick_look, "find", lambda *_: swarm)
     return swarm
 

@@ -6,10 +6,9 @@ import pytest
 
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.providers.nodes import host_claim
-from proxmox_swarm.providers.support import only_manager
+from proxmox_swarm.providers.support import only_manager, provider_run
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.departure import DepartureProvider
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.swarm.cluster import bootstrap
 from proxmox_swarm.swarm.membership import removal
 from tests.unit.providers import props
@@ -24,7 +23,7 @@ PROPS = {**AT, "managers": [AT], "cluster_id": "ours", "deadlines": {"drain": 1,
 )
 def test_a_host_leaves_by_force_only_in_a_destroy(monkeypatch, node_id, declared, expected):
     calls = []
-    monkeypatch.setattr(declared_now.run, "managers", declared)
+    monkeypatch.setattr(provider_run.current.declared, "managers", declared)
     monkeypatch.setattr(removal, "membership", lambda *_: node_id)
     for name in ("abandon", "remove"):
         monkeypatch.setattr(removal, name, lambda *_, name=name, **__: calls.append(name))

@@ -9,7 +9,7 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import offline, only_manager, vm_control
+from proxmox_swarm.providers.support import offline, vm_control
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.swarm.member import Inputs, Member, MemberProvider
 from proxmox_swarm.proxmox import power, removal
@@ -50,7 +50,6 @@ class Domain:
 @pytest.fixture(autouse=True)
 def nothing_declared(monkeypatch: pytest.MonkeyPatch) -> None:
     """What a run declares is kept for its process, which is this one."""
-    monkeypatch.setattr(only_manager, "declared", None)
 
 
 MARKER = str(Marker("swarm", "prod", "app-2", "c0ffee"))
@@ -459,6 +458,5 @@ def test_a_vm_that_runs_with_other_hardware_than_declared_is_restarted(domain, m
 
 def test_an_offline_worker_gets_its_name_label_when_it_is_online_again():
     provider, olds = MemberProvider(), member(role="worker", may_be_offline="true")
-    offline.wrap_provider(provider)
     assert not provider.diff("app-2", olds, {**olds, offline.OFFLINE: True}).changes
     assert provider.diff("app-2", olds, {**olds, "name_label": "app-2"}).changes

@@ -11,7 +11,7 @@ import pytest
 from pulumi.output import Unknown
 
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import only_manager
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.swarm import member as member_module
 from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.providers.swarm.restored_state import RestoredStateProvider
@@ -108,7 +108,7 @@ class Stack:
             if step == killed_after:
                 raise Killed
 
-        only_manager.declared = None
+        provider_run.current.only_manager = None
         SAVED.check(self.saved or {}, self.inputs)
         changes = self.saved is None or SAVED.diff("a", self.saved, self.inputs).changes
         if changes and not preview:
@@ -156,7 +156,6 @@ def stack(monkeypatch: pytest.MonkeyPatch) -> Stack:
         monkeypatch.setattr(member_module, name, lambda props: None)
     monkeypatch.setattr(power, "power_of", lambda *_, **__: {"a": made.power if made.vm_exists else "absent"})
     monkeypatch.setattr(power, "is_booting", lambda *_, **__: False)
-    monkeypatch.setattr(only_manager, "declared", None)
     return made
 
 

@@ -10,7 +10,7 @@ from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.plan.read import read as read_plan
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.workloads.external import ExternalProvider
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
@@ -159,7 +159,7 @@ def test_a_network_that_is_declared_no_more_stays_while_a_stack_calls_it_externa
     NETWORK.delete("shared", outs)
     golden.check(capsys.readouterr().err, "shared")
     assert outs["network_id"] in swarm.objects["networks"]
-    declared_now.run = declared_now.Declarations()
+    provider_run.current = provider_run.ProviderRun()
     NETWORK.delete("shared", outs)
     world.pass_time(2)
     assert outs["network_id"] not in swarm.objects["networks"]

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.support.secret_or_config import SecretOrConfigProvider
-from proxmox_swarm.providers.workarounds import declared_now
 from proxmox_swarm.providers.workloads.config import ConfigProvider
 from proxmox_swarm.providers.workloads.generated import GeneratedProvider
 from proxmox_swarm.providers.workloads.secret import SecretProvider
@@ -56,7 +56,7 @@ def names(swarm: FakeSwarm) -> set[str]:
 
 def new_run(*wanted: dict[str, Any]) -> None:
     """Another process: Pulumi checks all that the program declares before it deletes anything."""
-    declared_now.run = declared_now.Declarations()
+    provider_run.current = provider_run.ProviderRun()
     for props in wanted:
         assert not SECRET.check({}, props).failures
 

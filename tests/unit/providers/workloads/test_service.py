@@ -296,7 +296,6 @@ def test_a_missing_image_is_refused_in_a_preview_and_before_a_replacement(swarm,
 
 
 def test_a_preview_goes_on_where_no_manager_answers(swarm, world, monkeypatch):
-    monkeypatch.setattr(provider_module, "_unreachable", set())
     for machine in world.machines.values():
         machine.on = False
     assert not SERVICE.check(service(swarm), service(swarm, "web:2", preview=True)).failures
