@@ -9,6 +9,7 @@ import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, OperationError
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.support.base import Address, OnNode, say, target
@@ -105,7 +106,7 @@ def _safe_lines(text: str, secrets: Mapping[str, str]) -> list[str]:
     parts = {line.strip(): name for name, value in secrets.items() for line in value.splitlines() if line.strip()}
     for part in sorted(parts, key=len, reverse=True):
         text = text.replace(part, f"({parts[part]})")
-    return ["".join(char if char.isprintable() else " " for char in line) for line in text.strip().splitlines()]
+    return [printable(line, keep="") for line in text.strip().splitlines()]
 
 
 class _Hook(Resource):

@@ -7,41 +7,20 @@ Only a provider learns of a drain, of what a preview's refresh finds, and of ``p
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
-from contextlib import suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Props, announce, target, targets
+from proxmox_swarm.providers.support import live_swarm, provider_run
+from proxmox_swarm.providers.support.base import Props, announce, target
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
     from proxmox_swarm.settings.model import Settings
-    from proxmox_swarm.swarm.services.data_survey import Survey
     from proxmox_swarm.swarm.services.node_data import Event, NodeData
 
-#: The seconds that the managers have to respond.
-TIMEOUT = 10.0
 VM_DELETED, REINSTALLED = "its VM was deleted", "the machine was reinstalled"
-
-
-def read_swarm(managers: Sequence[Props], nodes: Sequence[Props], cluster_id: str = "") -> Survey | None:
-    """Read the swarm, or return None if no manager responds. Nodes whose name is not known are listed by their ID."""
-    from proxmox_swarm.swarm.cluster import quick_look
-    from proxmox_swarm.swarm.services.data_survey import Survey
-
-    with suppress(OperationError):
-        if managers and has_key(os.environ) and (swarm := quick_look.find(targets(managers), cluster_id)):
-            limit = swarm.deadline(TIMEOUT)
-            engine = swarm.manager(limit).engine
-            found = Survey.read(engine, targets(nodes), swarm.access, limit).after_renames()
-            named = {node["ID"] for node in found.nodes.values()}
-            return replace(found, nodes={**found.nodes, **{n["ID"]: n for n in engine.nodes() if n["ID"] not in named}})
-    return None
 
 
 def login_of(props: Props) -> Target | None:
@@ -107,7 +86,7 @@ def _announce(props: Props, event: Event) -> NodeData:
     from proxmox_swarm.swarm.services.data_survey import Survey
     from proxmox_swarm.swarm.services.node_data import NodeData
 
-    survey = read_swarm(props["managers"], [props]) or Survey()
+    survey = live_swarm.survey(props["managers"], [props], with_unnamed=True) or Survey()
     shared = provider_run.current.declared.data_guards.get(props["node"], {}).get("shared", ())
     data = NodeData(props["node"], survey, shared=shared, data_disk=data_disk_of(props))
     for effect in data.read(None if props.get("deleted") else login_of(props)).effects(event):

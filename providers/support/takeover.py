@@ -6,14 +6,13 @@ reached is tried once in a run, and never fails the check.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support import logins, provider_run
-from proxmox_swarm.providers.support.base import Props, say, targets
+from proxmox_swarm.providers.support import live_swarm, logins, provider_run
+from proxmox_swarm.providers.support.base import Props, say
 from proxmox_swarm.providers.support.machine_control import has_vm_credentials
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
@@ -28,7 +27,7 @@ TIMEOUT = 3.0
 def find_swarm(props: Props) -> Swarm | None:
     """Return the swarm that the declared managers are in already. Remember it, because a preview hides its ID."""
     is_vm = any(not manager.get(logins.PORT) for manager in _known_managers(props))
-    found = None if is_vm and not has_vm_credentials() else _reach(props)
+    found = None if is_vm and not has_vm_credentials() else live_swarm.reach(_known_managers(props))
     provider_run.current.swarms[""] = found
     return found
 
@@ -38,7 +37,7 @@ def look_up(props: Props, read: Callable[[Swarm], T]) -> T | None:
     swarms = provider_run.current.swarms
     key = "" if is_unknown(props.get("cluster_id")) else props.get("cluster_id") or ""
     if key and key not in swarms:
-        swarms[key] = _reach(props, key)
+        swarms[key] = live_swarm.reach(_known_managers(props), key)
         if swarms[key] is None:
             say("warning", "no manager responded, so the plan may lack takeovers, and data that only the nodes know of")
     with suppress(OperationError):
@@ -54,13 +53,3 @@ def is_new(kind: str, name: str, olds: Props) -> bool:
 def _known_managers(props: Props) -> list[Props]:
     listed = props.get("managers")
     return [manager for manager in listed if not is_unknown(manager)] if isinstance(listed, list) else []
-
-
-def _reach(props: Props, cluster_id: str = "") -> Swarm | None:
-    from proxmox_swarm.host.ssh.own_keys import has_key
-
-    if not (managers := _known_managers(props)) or not has_key(os.environ):
-        return None
-    from proxmox_swarm.swarm.cluster import quick_look
-
-    return quick_look.find(targets(managers), cluster_id)

@@ -5,20 +5,17 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from pulumi.runtime import settings
 from pulumi.runtime.proto import resource_pb2, resource_pb2_grpc
 
 #: For an invoke, the engine loads the package's default provider, which the dynamic resources then use
 #: (pkg/resource/deploy/source_eval.go, 3.259). That provider has no functions, and only the caller gets the error.
 FUNCTION = "pulumi-python:dynamic:start"
-#: The pending call. gRPC cancels a call when nothing refers to it.
-_calls: list[Any] = []
 
 
 def provider_process() -> None:
     """Request the provider process without waiting for it. Outside a Pulumi run, this does nothing."""
     monitor = settings.SETTINGS.monitor
-    if isinstance(monitor, resource_pb2_grpc.ResourceMonitorStub) and not _calls:
-        _calls.append(monitor.Invoke.future(resource_pb2.ResourceInvokeRequest(tok=FUNCTION)))
+    if isinstance(monitor, resource_pb2_grpc.ResourceMonitorStub):
+        call = monitor.Invoke.future(resource_pb2.ResourceInvokeRequest(tok=FUNCTION))
+        call.add_done_callback(lambda _: call)  # gRPC cancels a pending call when nothing refers to it.

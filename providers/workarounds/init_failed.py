@@ -16,7 +16,7 @@ from google.protobuf.any_pb2 import Any as Packed
 from pulumi.runtime import rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
-from proxmox_swarm.providers.support.base import Props
+from proxmox_swarm.providers.support.base import Props, say
 
 _METHODS = ("Create", "Update", "Read")
 #: The gRPC metadata key for a status with details.
@@ -34,10 +34,15 @@ class _Failed(NamedTuple):
 def report(id_: str, outputs: Props, reason: str, *, inputs: Props | None = None) -> None:
     """Abort the current Pulumi call: record the resource with these outputs, and report it as failed for ``reason``.
 
-    Pass ``inputs`` in a read. The function returns only if no Pulumi call is on the stack, as in tests.
+    Pass ``inputs`` in a read. If no Pulumi call is found on the stack, the function warns and returns.
     """
     context = _context()
     if context is None:
+        say(
+            id_,
+            "warning: could not record its failure with this version of Pulumi's Python SDK, so the next `up` may not "
+            "repair or remove it. Install the version of the package `pulumi` that proxmox-swarm requires",
+        )
         return
     failed = provider_pb2.ErrorResourceInitFailed(
         id=id_, properties=_struct(outputs), reasons=[reason], inputs=None if inputs is None else _struct(inputs)

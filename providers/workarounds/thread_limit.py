@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import inspect
 
+from proxmox_swarm.providers.support.base import say
+
 #: The size of the thread pool that Pulumi's SDK creates.
 SDK_THREADS = 4
 THREADS = 64
 
 
 def raise_limit() -> None:
-    """Let the thread pool that runs this call use up to 64 threads. This does nothing outside Pulumi's pool of four.
+    """Let the thread pool that runs this call use up to 64 threads. Warn if that is not Pulumi's pool of four.
 
     The alternative is several provider processes, each an explicit provider resource. The state would then record which
     process each resource belongs to, and every process would add its start-up time.
@@ -27,5 +29,11 @@ def raise_limit() -> None:
         frame = frame.f_back
     reference = frame.f_locals.get("executor_reference") if frame else None
     pool = reference() if reference else None
-    if pool and pool._max_workers == SDK_THREADS:
+    if pool and getattr(pool, "_max_workers", None) == SDK_THREADS:
         pool._max_workers = THREADS
+    else:
+        say(
+            "providers",
+            "warning: could not raise the thread limit of this version of Pulumi's Python SDK, so steps may wait for "
+            "each other. Install the version of the package `pulumi` that proxmox-swarm requires",
+        )

@@ -4,7 +4,6 @@
 The two links in this folder are for mypy, import-linter and editors. Nothing needs them at run time.
 """
 
-import gc
 import sys
 
 # Here, because the modules that are imported next fail on other systems with a traceback.
@@ -13,7 +12,3 @@ if sys.platform not in ("linux", "darwin"):
         f"error: proxmox-swarm runs on Linux and macOS, not on {sys.platform}. "
         "On Windows, use WSL 2; elsewhere, a Linux VM or container"
     )
-
-# Command, program and provider spend their first second on imports, which leave no garbage; by default Python looks for
-# some after every 700 objects. This is the one module that all three load first.
-gc.set_threshold(500_000)

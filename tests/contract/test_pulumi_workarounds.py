@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -87,14 +85,3 @@ def test_init_failed_hands_over_what_there_is(plugin: Plugin) -> None:
     assert (changed["id"], changed["properties"]["size"]) == ("web", 2)
     found = told(lambda: plugin.read(provider, "web", {"size": 2}))
     assert (found["id"], found["properties"]["size"], found["inputs"]) == ("web", 2, {"size": 2})
-
-
-@pytest.mark.parametrize("configured", [False, True])
-def test_slow_exit_a_provider_has_nothing_searched_at_the_end(configured: bool) -> None:
-    script = (
-        "import atexit, gc; atexit.register(lambda: print(gc.get_freeze_count()))\n"  # the first runs last
-        "from proxmox_swarm.providers.support.provider import Provider\n"
-        f"if {configured}: Provider().configure(None)"
-    )
-    frozen = int(subprocess.run([sys.executable, "-c", script], capture_output=True, check=True).stdout)
-    assert (frozen > 10_000) is configured

@@ -2,10 +2,11 @@
 
 import pytest
 
-from proxmox_swarm.providers.support import node_data, provider_run
+from proxmox_swarm.providers.support import live_swarm, node_data, provider_run
 
 
 @pytest.fixture(autouse=True)
 def new_run(monkeypatch):
     monkeypatch.setattr(provider_run, "current", provider_run.ProviderRun())
-    monkeypatch.setattr(node_data, "has_key", lambda _: False)  # so that a diff contacts no node
+    for module in (live_swarm, node_data):
+        monkeypatch.setattr(module, "has_key", lambda _: False)  # so that a diff contacts no node

@@ -119,6 +119,17 @@ def test_state_made_today_can_be_read_by_this_code(kind: str) -> None:
     assert vars(provider) == {}
 
 
+def test_every_provider_has_its_name_in_the_state() -> None:
+    """A provider that does not set ``__module__`` would store its folder in the state."""
+    resources()
+    classes, paths = [Provider], set()
+    for found in classes:
+        classes.extend(found.__subclasses__())
+        if found.__module__.startswith(state_paths.PACKAGE) and ".support." not in found.__module__:
+            paths.add(f"{found.__module__}.{found.__name__}")
+    assert paths == {*PINNED.values(), "proxmox_swarm.providers.remote_feature.RemoteFeatureProvider"}
+
+
 def test_a_name_that_no_file_has_is_not_found() -> None:
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("proxmox_swarm.providers.nothing")

@@ -15,8 +15,8 @@ from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.providers.nodes.claim import ClaimProvider
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support.base import plain
 from proxmox_swarm.providers.swarm.member import MemberProvider
+from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.proxmox import adoption, ownership
 from proxmox_swarm.proxmox.adoption import AdoptionError, DeclaredNic, DeclaredVm
 from proxmox_swarm.proxmox.api import client

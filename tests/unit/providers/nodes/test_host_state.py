@@ -24,7 +24,7 @@ from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
 from proxmox_swarm.providers.support import node_data, provider_run
-from proxmox_swarm.providers.support.base import plain
+from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.proxmox import power
 from proxmox_swarm.swarm.membership import maintenance
 from tests.unit.providers.props import KEY, MANAGERS, host

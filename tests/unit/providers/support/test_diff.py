@@ -16,7 +16,6 @@ from pulumi.runtime.rpc import UNKNOWN
 from proxmox_swarm.providers.nodes.claim import ClaimProvider
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support.base import is_unknown, plain
 from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.swarm.autolock import AutolockProvider
 from proxmox_swarm.providers.swarm.ca_rotation import CaRotationProvider
@@ -24,6 +23,7 @@ from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.providers.swarm.token_rotation import TokenRotationProvider
+from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from tests.unit.providers import props
 
 KINDS: list[tuple[Provider, Callable[..., dict[str, Any]]]] = [

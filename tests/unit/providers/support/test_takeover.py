@@ -6,8 +6,9 @@ from pulumi.runtime.rpc import UNKNOWN
 from proxmox_swarm.common import effects
 from proxmox_swarm.common.effects import Impact
 from proxmox_swarm.common.fields import Field
+from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.plan import pinned
-from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.support import live_swarm
 from proxmox_swarm.providers.swarm import member as member_module
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.member import MemberProvider
@@ -28,7 +29,7 @@ def swarm(monkeypatch):
     world = World(["app-1", "app-2"])
     swarm = Swarm(world.targets("app-1"), world.build(["app-1"], ["app-2"]).id, world)
     monkeypatch.setenv("PROXMOX_SWARM_SSH_KEY", "unused")
-    monkeypatch.setattr(provider_run, "current", provider_run.ProviderRun())
+    monkeypatch.setattr(live_swarm, "has_key", has_key)
     monkeypatch.setattr(quick_look, "find", lambda *_: swarm)
     return swarm
 
