@@ -11,7 +11,7 @@ from pathlib import Path
 
 import typer
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.default_stack import config_home
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
@@ -131,7 +131,7 @@ def make_backend(stack: str) -> None:
     config_home().mkdir(parents=True, exist_ok=True, mode=0o700)
     passphrase = config_home() / f"{stack}.passphrase"
     if not passphrase.exists():
-        _write_private(passphrase, secrets.token_urlsafe(32) + "\n")
+        atomic.write(passphrase, secrets.token_urlsafe(32) + "\n")
     # The URL includes metadata=skip for users of plain Pulumi. Our commands add it themselves (see backend_url).
     variables = {"PULUMI_BACKEND_URL": f"file://{state}?metadata=skip", PASSPHRASE[1]: str(passphrase)}
     if not has_proxmox_credentials(os.environ) and uses_proxmox(Path.cwd(), stack):
@@ -152,10 +152,3 @@ def make_backend(stack: str) -> None:
 
 def _ask_secret(question: str) -> str:
     return str(typer.prompt(question, default="", show_default=False, hide_input=True))
-
-
-def _write_private(file: Path, text: str) -> None:
-    """Write a file that only its owner can read. The mode is set before the content is written."""
-    file.touch(mode=0o600)
-    file.chmod(0o600)
-    file.write_text(text)

@@ -5,6 +5,7 @@ Commands modify ``os.environ`` itself, because code in this process also reads i
 
 from __future__ import annotations
 
+import io
 import os
 import socket
 import subprocess
@@ -12,11 +13,11 @@ import sys
 from collections.abc import Callable, Mapping, MutableMapping
 from pathlib import Path
 
-from dotenv import dotenv_values, set_key
-from dotenv.parser import parse_stream
+from dotenv.parser import Binding, parse_stream
+from dotenv.variables import parse_variables
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.default_stack import config_home
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import form
@@ -46,8 +47,9 @@ def use_environment(stack: str, environment: MutableMapping[str, str]) -> None:
         return
     file = environment_file(stack)
     if file.exists():
+        _require_valid(file)
         overridden = {name for group in ALTERNATIVES if any(other in environment for other in group) for name in group}
-        for name, value in _read(file).items():
+        for name, value in stored_variables(stack).items():
             if name not in overridden:
                 environment.setdefault(name, value)
         _use_key_for_hosts(environment)
@@ -70,29 +72,71 @@ def save_variables(stack: str, values: Mapping[str, str]) -> Path:
     """Set variables in the stack's private environment file, keeping its other lines."""
     file = environment_file(stack)
     file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    file.touch(mode=0o600)
-    file.chmod(0o600)
+    text = _text(file)
     for name, value in values.items():
-        set_key(file, name, value)
+        text = _with_variable(text, name, value)
+    atomic.write(file, text, mode=atomic.PRIVATE)
     return file
 
 
-def _read(file: Path) -> dict[str, str]:
+def _with_variable(text: str, name: str, value: str) -> str:
+    """Return the text of an environment file with each definition of a variable replaced, or with one appended."""
+    escaped = value.replace("\\", "\\\\").replace("'", "\\'")
+    line, entries = f"{name}='{escaped}'\n", _entries(text)
+    if not any(entry.key == name for entry in entries):
+        return f"{text}\n{line}" if text and not text.endswith("\n") else text + line
+    # The text of an entry starts with the blank lines before it.
+    parts = ((entry.key, entry.original.string) for entry in entries)
+    return "".join(old.removesuffix(old.lstrip()) + line if key == name else old for key, old in parts)
+
+
+def stored_variables(stack: str) -> dict[str, str]:
+    """Return the variables in the stack's environment file, or {} if it does not exist. Raises CommandError.
+
+    ``${NAME}`` is expanded except in single quotes. ``dotenv_values`` expands it there too, which changes passwords.
+    """
+    values: dict[str, str] = {}
+    for entry in _entries(_text(environment_file(stack))):
+        if entry.key is None or entry.value is None:
+            continue
+        if entry.original.string.partition("=")[2].lstrip().startswith("'"):
+            values[entry.key] = entry.value
+        else:
+            known = {**os.environ, **values}
+            values[entry.key] = "".join(part.resolve(known) for part in parse_variables(entry.value))
+    return values
+
+
+def _text(file: Path) -> str:
+    try:
+        return file.read_text(encoding="utf-8")
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        raise CommandError(f"{file} cannot be read: {error.strerror}") from None
+    except UnicodeDecodeError as error:
+        line = error.object[: error.start].count(b"\n") + 1
+        raise CommandError(f"{file} is not UTF-8: line {line} has another encoding. Save the file as UTF-8") from None
+
+
+def _entries(text: str) -> list[Binding]:
+    return list(parse_stream(io.StringIO(text)))
+
+
+def _require_valid(file: Path) -> None:
     if file.stat().st_mode & 0o077:
         raise CommandError(
             f"{file} contains credentials, and other users can read it. Run `chmod 600 {file}` and retry"
         )
-    with file.open() as stream:
-        # python-dotenv skips lines that it cannot parse, so a typo would only be noticed much later.
-        invalid_lines = [
-            str(entry.original.line) for entry in parse_stream(stream) if entry.error or (entry.key and not entry.value)
-        ]
+    # python-dotenv skips lines that it cannot parse, so a typo would only be noticed much later.
+    invalid_lines = [
+        str(entry.original.line) for entry in _entries(_text(file)) if entry.error or (entry.key and not entry.value)
+    ]
     if invalid_lines:
         raise CommandError(
             f"{file} has invalid syntax on {form(invalid_lines, 'line')} {', '.join(invalid_lines)}. "
             "Write each line as NAME=value"
         )
-    return {name: value for name, value in dotenv_values(file).items() if value is not None}
 
 
 def use_tools(

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import known_hosts_name
 from proxmox_swarm.runner.stack import Stack
@@ -15,6 +15,10 @@ from proxmox_swarm.runner.state import Json, known_hosts
 from proxmox_swarm.settings.model import Settings
 
 VARIABLE = "PROXMOX_SWARM_KNOWN_HOSTS"
+
+
+class NotWritable(CommandError):
+    """The known-hosts file cannot be written, for example because it links to a read-only file."""
 
 
 def known_hosts_file() -> Path:
@@ -67,11 +71,14 @@ def unpin_removed_nodes(stack: Stack, leaving: Collection[str]) -> Iterator[None
 
 
 def _lines(file: Path) -> list[str]:
-    return [line for line in file.read_text().splitlines() if line.strip()] if file.exists() else []
+    return [line for line in map(os.fsdecode, file.read_bytes().splitlines()) if line.strip()] if file.exists() else []
 
 
 def _write(file: Path, lines: Sequence[str]) -> None:
-    temporary = file.with_name(file.name + ".new")
-    temporary.touch(mode=0o600)
-    temporary.write_text("".join(f"{line}\n" for line in lines))
-    temporary.replace(file)
+    try:
+        atomic.write(file, os.fsencode("".join(f"{line}\n" for line in lines)))
+    except OSError as error:
+        raise NotWritable(
+            f"could not write the nodes' host keys to {file}: {error.strerror}. Set {VARIABLE} to a writable file, "
+            "and add that file to UserKnownHostsFile in ~/.ssh/config"
+        ) from None

@@ -146,3 +146,35 @@ def test_a_password_without_a_user_name_does_not_hide_the_token(
     shell = {"PROXMOX_VE_PASSWORD": "root's"}
     use_environment("prod", shell)
     assert shell["PROXMOX_VE_API_TOKEN"] == "swarm@pve!pulumi=1"
+
+
+@pytest.mark.parametrize("password", ["a${b}c", "${b:-x}", "it's ${b}\\", 'a="${b}" #c', "two\n${lines}", "Müller"])
+def test_a_saved_value_is_read_back_unchanged(file: Path, password: str) -> None:
+    save_variables("prod", {"P": password})
+    assert used(file, file.read_text()) == {"P": password}
+
+
+def test_variables_are_expanded_except_in_single_quotes(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("OUTER", "o")
+    text = "export A = '${OUTER}' # literal\nB=${OUTER}/${A}\nC=\"${UNSET:-x}='${OUTER}'\"\n"
+    assert used(file, text) == {"A": "${OUTER}", "B": "o/${OUTER}", "C": "x='o'"}
+
+
+def test_saving_follows_a_link_and_keeps_the_other_lines(file: Path, tmp_path: Path) -> None:
+    target = file.rename(tmp_path / "vault.env")
+    target.write_text("# mine\n\nA=old\nB=kept")
+    file.symlink_to(target)
+    save_variables("prod", {"A": "new", "C": "added"})
+    assert file.is_symlink()
+    assert target.read_text() == "# mine\n\nA='new'\nB=kept\nC='added'\n"
+    assert target.stat().st_mode & 0o777 == 0o600
+
+
+def test_a_file_that_is_not_utf_8_is_refused_and_kept(file: Path) -> None:
+    content = b"A=secret\n# M\xfcller\n"
+    file.write_bytes(content)
+    for action in (use_environment, save_variables):
+        with pytest.raises(CommandError, match=r"prod\.env is not UTF-8.* line 2") as error:
+            action("prod", {"B": "1"})
+        assert "secret" not in str(error.value)
+    assert file.read_bytes() == content

@@ -69,3 +69,20 @@ def test_outside_of_the_lab_it_is_the_users_own(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setenv("PROXMOX_SWARM_LAB", "/the/lab/of/this/shell")
     monkeypatch.setenv("HOME", str(tmp_path))
     assert known_hosts_file() == tmp_path / ".ssh" / "known_hosts"
+
+
+def test_a_linked_file_stays_a_link(file: Path, tmp_path: Path) -> None:
+    target = tmp_path / "dotfiles"
+    target.write_text("other ssh-ed25519 KEY\n")
+    file.parent.mkdir()
+    file.symlink_to(target)
+    write_known_hosts(Outputs({"sshKnownHosts": OURS}))
+    assert file.is_symlink()
+    assert target.read_text().splitlines() == ["other ssh-ed25519 KEY", *OURS]
+
+
+def test_a_comment_in_another_encoding_is_kept(file: Path) -> None:
+    file.parent.mkdir()
+    file.write_bytes(b"# M\xfcller\n")
+    write_known_hosts(Outputs({"sshKnownHosts": OURS}))
+    assert file.read_bytes().splitlines() == [b"# M\xfcller", *map(str.encode, OURS)]
