@@ -15,6 +15,7 @@ from typing import IO, Protocol
 
 from proxmox_swarm.common import effects, interrupts
 from proxmox_swarm.common.steps import BOARD
+from proxmox_swarm.providers.workarounds import event_log
 from proxmox_swarm.runner import sessions, temp_folder
 from proxmox_swarm.runner.lock import locked_error, locks_in
 from proxmox_swarm.runner.stack import Stack
@@ -50,9 +51,9 @@ def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> 
         recorded = folder / "effects"
         events.touch()
         recorded.touch(mode=0o600)
-        environment = {**stack.environment, "PULUMI_DEBUG_COMMANDS": "1"}  # enables --event-log
+        environment = {**stack.environment, **event_log.ENVIRONMENT}
         environment |= {"TMPDIR": str(folder), effects.VARIABLE: str(recorded)}
-        command = stack.command(*args, "--event-log", str(events))
+        command = stack.command(*args, *event_log.options(events))
         with (
             output.open("wb") as stdout,
             errors.open("wb") as stderr,
@@ -61,7 +62,9 @@ def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> 
         ):
             log = _EventLog(file, records, listener)
             try:
-                with sessions.session(record, command, stack, env=environment, stdout=stdout, stderr=stderr) as process:
+                with sessions.session(
+                    record, command, stack.project, environment, stdout=stdout, stderr=stderr
+                ) as process:
                     interrupted = _follow(process, log, is_preview=args[0] == "preview" or "--preview-only" in args)
             except KeyboardInterrupt:
                 log.read()  # steps that ended while Pulumi was being stopped

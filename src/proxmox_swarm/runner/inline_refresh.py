@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.common.steps import BOARD, Step
 from proxmox_swarm.runner import engine
 from proxmox_swarm.runner.stack import SIGNATURE, Stack
@@ -99,9 +100,7 @@ class InlineRefresh:
 
     def _decide(self, verdict: str) -> None:
         self._verdict = verdict
-        temporary = self._verdict_file.with_suffix(".new")
-        temporary.write_text(verdict)
-        temporary.replace(self._verdict_file)
+        atomic.write(self._verdict_file, verdict, durable=False)
         BOARD.end(self._verdict_file, silent=True)
         if verdict == CONTINUE or self._is_stored():
             self.refreshed()

@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.common.steps import OUTPUT, RESTARTING, UPDATE_FAILED, printable
+from proxmox_swarm.common.steps import OUTPUT, RESTARTING, UPDATE_FAILED
 from proxmox_swarm.common.steps import progress_line as progress_line
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise, reason
 from proxmox_swarm.runner.machines import advice
 from proxmox_swarm.runner.resource_steps import ResourceSteps

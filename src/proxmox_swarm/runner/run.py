@@ -98,7 +98,9 @@ def refresh_state(
     exclude_options = [*excluded.options, *exclusions.options_for(locked)]
     args = ("refresh", "--yes", "--skip-preview", "--clear-pending-creates", *exclude_options, *options)
     if shown:
-        with sessions.session(run.record, run.stack.command(*args), run.stack) as process:
+        with sessions.session(
+            run.record, run.stack.command(*args), run.stack.project, run.stack.environment
+        ) as process:
             return process.wait()
     with BOARD.phase("refresh", "reading nodes and services"):
         result = engine.run(run.stack, run.record, args, ResourceSteps(run.say))

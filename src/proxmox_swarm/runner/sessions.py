@@ -13,14 +13,11 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from proxmox_swarm.common import interrupts, processes
+from proxmox_swarm.common import atomic, interrupts, processes
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import form
-
-if TYPE_CHECKING:
-    from proxmox_swarm.runner.stack import Stack
 
 GRACE_PERIOD = 3.0
 STOPPING = "stopping  waiting for the running steps; press Ctrl-C again to stop immediately"
@@ -30,21 +27,17 @@ CAPTURED: Mapping[str, Any] = {"stdout": subprocess.PIPE, "stderr": subprocess.P
 
 def record_session(record: Path, pid: int) -> None:
     """Atomically record the session that process ``pid`` leads."""
-    temporary = record.with_name(record.name + ".new")
-    temporary.write_text(f"{pid} {processes.start_time(pid) or 0} {processes.boot_id()}")
-    temporary.replace(record)
+    atomic.write(record, f"{pid} {processes.start_time(pid) or 0} {processes.boot_id()}", durable=False)
 
 
 @contextlib.contextmanager
-def session(record: Path, command: Sequence[str], stack: Stack, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
+def session(
+    record: Path, command: Sequence[str], folder: Path, environment: Mapping[str, str], **options: Any
+) -> Iterator[subprocess.Popen[bytes]]:
     """Run a command in its own session, recorded in ``record``. Processes that it leaves behind are stopped."""
     with interrupts.deferred() as release:
         process = subprocess.Popen(
-            command,
-            cwd=stack.project,
-            stdin=subprocess.DEVNULL,
-            start_new_session=True,
-            **{"env": stack.environment, **options},
+            command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, start_new_session=True, **options
         )
         try:
             record_session(record, process.pid)

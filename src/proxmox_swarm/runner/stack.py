@@ -13,18 +13,18 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.default_stack import config_home, declared
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.providers.workarounds import file_backend
 from proxmox_swarm.runner import lock, sessions
 from proxmox_swarm.runner.backend_url import without_password
 from proxmox_swarm.runner.lock import Lock
+from proxmox_swarm.runner.stack_settings import project_name
+from proxmox_swarm.settings import edit
 from proxmox_swarm.settings.run_options import RunOptions, with_lenient_rules
+from proxmox_swarm.state import State
 
-STACKS = ".pulumi/stacks"
-LOCKS = ".pulumi/locks/organization"
-#: The checkpoint format version that can be read without the CLI.
-CHECKPOINT = 3
 #: The type of the resource that has a stack's outputs, and the key that marks a secret in a state.
 ROOT = "pulumi:pulumi:Stack"
 SIGNATURE = "4dabf18193072939515e22adb298388d"
@@ -99,7 +99,7 @@ class Stack:
     def exists(self) -> bool:
         """Return whether the backend has this stack."""
         if (state := self.state_folder()) is not None:
-            return (state / STACKS / _project_name(self.project) / f"{self.name}.json").exists()
+            return file_backend.has_stack(state, project_name(self.project), self.name)
         listed = self._run_unscoped("stack", "ls", "--json")
         if listed.returncode != 0:
             raise CommandError("could not list the Pulumi stacks", listed.stderr)
@@ -143,31 +143,37 @@ class Stack:
     def outputs(self, *, secrets: bool = False) -> dict[str, Any]:
         """Return the stack's outputs. Secret values are masked unless ``secrets`` is set."""
         if not secrets and (state := self._snapshot or self._state_in_file()) is not None:
-            root: dict[str, Any] = next((r for r in state.get("resources") or [] if r["type"] == ROOT), {})
-            return {name: _without_secrets(value) for name, value in root.get("outputs", {}).items()}
+            return State.from_deployment(state).outputs.masked()
         outputs: dict[str, Any] = json.loads(self.run("stack", "output", "--json", *["--show-secrets"] * secrets))
         return outputs
 
+    def state(self) -> State:
+        """Return the stack's state, with its secrets encrypted. Raises CommandError if it cannot be read."""
+        return State.from_deployment(self.deployment())
+
     def deployment(self) -> dict[str, Any]:
-        """Return the stack's state, with its secrets encrypted."""
+        """Load the document that :meth:`state` interprets, from the cache, a file backend or the CLI."""
         if (cached := self._snapshot or self._state_in_file()) is not None:
             return cached
-        exported: dict[str, Any] = json.loads(self.run("stack", "export"))
-        state: dict[str, Any] = exported.get("deployment") or {}
-        return state
+        return self.export().deployment
+
+    def export(self, *, secrets: bool = False) -> State:
+        """Return the state as the CLI exports it, decrypted if ``secrets`` is set. Raises CommandError."""
+        return State.from_export(self.run("stack", "export", *["--show-secrets"] * secrets))
 
     def _state_in_file(self) -> dict[str, Any] | None:
         """Read the state from a file backend, which saves two seconds. Returns None if the CLI must export it."""
         if "PULUMI_BACKEND_URL" not in self.environment or (folder := self.state_folder()) is None:
             return None
         try:
-            content = json.loads((folder / STACKS / _project_name(self.project) / f"{self.name}.json").read_bytes())
+            content = json.loads(file_backend.checkpoint(folder, project_name(self.project), self.name).read_bytes())
         except (OSError, ValueError):  # for example, the file is compressed
             return None
-        if content.get("version") != CHECKPOINT or "checkpoint" not in content:
-            return None
-        state: dict[str, Any] = content["checkpoint"].get("latest") or {}
-        return state
+        match content:
+            case {"version": file_backend.CHECKPOINT_VERSION, "checkpoint": dict(checkpoint)}:
+                state: dict[str, Any] = checkpoint.get("latest") or {}
+                return state
+        return None
 
     def edit(self, change: Callable[[dict[str, Any]], bool], *, keep: Path | None = None) -> bool:
         """Edit the stack's state; ``change`` returns whether it changed anything. Fails while the stack is locked.
@@ -175,21 +181,19 @@ class Stack:
         If ``keep`` is given, the original state is saved in that file (mode 0600) before it is replaced.
         """
         text = self.run("stack", "export")
-        exported: dict[str, Any] = json.loads(text)
-        changed = change(exported.get("deployment") or {})
+        state = State.from_export(text)
+        changed = change(state.deployment)
         if changed:
             if keep is not None:
-                keep.touch(mode=0o600)
-                keep.write_text(text)
-            self.replace_state(exported)
+                atomic.write(keep, text, mode=atomic.PRIVATE)
+            self.replace_state({**json.loads(text), "deployment": state.deployment})
         return changed
 
     def replace_state(self, exported: dict[str, Any]) -> None:
         """Replace the stack's state with an exported one."""
         with tempfile.TemporaryDirectory() as folder:
             file = Path(folder) / "state.json"
-            file.touch(mode=0o600)
-            file.write_text(json.dumps(exported))
+            atomic.write(file, json.dumps(exported), durable=False)
             self.run("stack", "import", "--file", str(file))
 
     def backend(self) -> str:
@@ -223,7 +227,7 @@ class Stack:
     def locks(self) -> list[Lock]:
         """Return the locks of an existing stack, or [] if the backend does not show them. Raises CommandError."""
         if (state := self.state_folder()) is not None:
-            folder = state / LOCKS / _project_name(self.project) / self.name
+            folder = file_backend.locks(state, project_name(self.project), self.name)
             return [Lock.of(json.loads(file.read_text())) for file in folder.glob("*.json")] if folder.is_dir() else []
         if not self.shows_locks():
             return []
@@ -246,24 +250,8 @@ def _errors(output: str) -> str:
     return output if os.environ.get("PROXMOX_SWARM_DEBUG") or not errors else "\n".join(errors)
 
 
-def _without_secrets(value: Any) -> Any:
-    """Return a state value with secrets masked, as ``pulumi stack output`` prints it."""
-    if isinstance(value, dict):
-        return "[secret]" if SIGNATURE in value else {name: _without_secrets(inner) for name, inner in value.items()}
-    return [_without_secrets(inner) for inner in value] if isinstance(value, list) else value
-
-
-def _project_name(project: Path) -> str:
-    for line in (project / "Pulumi.yaml").read_text().splitlines():
-        if line.startswith("name:"):
-            return line.split(":", 1)[1].strip()
-    raise CommandError(f"{project / 'Pulumi.yaml'} has no `name` key. Add the name of the Pulumi project")
-
-
 def move_salt_up(file: Path) -> None:
     """Move the salt that the CLI appends above ``config``, so that users can add settings at the end of the file."""
-    from proxmox_swarm.settings import edit
-
     if file.exists():
         text = edit.read(file)
         moved = re.sub(r"(?ms)^(config:.*)^(encryptionsalt: \S+\r?\n)\Z", r"\2\1", text)

@@ -42,6 +42,14 @@ def top_level(file: Path) -> dict[str, Any]:
     return content if isinstance(content, dict) else {}
 
 
+def project_name(project: Path) -> str:
+    """Return the name of the Pulumi project in the folder ``project``. Raises CommandError."""
+    file = project / "Pulumi.yaml"
+    if not (name := top_level(file).get("name")):
+        raise CommandError(f"{file} has no `name` key. Add the name of the Pulumi project")
+    return str(name)
+
+
 @contextmanager
 def file_errors(file: Path) -> Iterator[None]:
     """Turn the errors of reading a stack's file into a CommandError."""

@@ -15,7 +15,6 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import sessions
 from proxmox_swarm.runner.sessions import end_session, record_session
-from proxmox_swarm.runner.stack import Stack
 from tests import golden
 
 TWO = "sleep 60 & sleep 60 & wait"
@@ -153,10 +152,9 @@ INTERRUPTED = """
 import signal, sys
 from pathlib import Path
 from proxmox_swarm.runner.sessions import session
-from proxmox_swarm.runner.stack import Stack
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell in the background has it ignored
 script = "trap 'sleep 0.3; echo finished; exit 0' INT; echo begun; for i in $(seq 100); do sleep 0.1; done"
-with session(Path(sys.argv[1]), ["sh", "-c", script], Stack("prod", Path("/"), {"PATH": "/bin:/usr/bin"})) as process:
+with session(Path(sys.argv[1]), ["sh", "-c", script], Path("/"), {"PATH": "/bin:/usr/bin"}) as process:
     process.wait()
 """
 
@@ -181,9 +179,11 @@ def test_ctrl_c_while_the_process_is_started_leaves_none_running(record: Path, m
 
     before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell in the background has it ignored
     monkeypatch.setattr(sessions, "subprocess", SimpleNamespace(Popen=interrupted, DEVNULL=subprocess.DEVNULL))
-    stack = Stack("prod", Path("/"), {"PATH": "/bin:/usr/bin"})
     try:
-        with pytest.raises(KeyboardInterrupt), sessions.session(record, ["sleep", "60"], stack):
+        with (
+            pytest.raises(KeyboardInterrupt),
+            sessions.session(record, ["sleep", "60"], Path("/"), {"PATH": "/bin:/usr/bin"}),
+        ):
             pytest.fail("it was interrupted before")
         assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
     finally:

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import stack as module
 from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.state import UnreadableState
 from tests import golden
 
 
@@ -46,7 +48,7 @@ def test_a_state_that_is_kept_in_another_way_is_asked_of_the_cli(
     kept: bytes | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "Pulumi.yaml").write_text("name: swarm\n")
-    file = tmp_path / "state" / module.STACKS / "swarm" / "prod.json"
+    file = tmp_path / "state" / ".pulumi/stacks" / "swarm" / "prod.json"
     file.parent.mkdir(parents=True)
     if kept is not None:
         file.write_bytes(kept)
@@ -92,3 +94,45 @@ def test_in_the_lab_a_new_stack_gets_its_salt_above_the_settings(tmp_path, name,
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PULUMI_FALLBACK_TO_STATE_SECRETS_MANAGER": "true"}
     Stack(name, tmp_path, environment).create()
     assert file.read_text() == after + config
+
+
+def file_backed(project: Path, content: bytes, *, name: str = "name: swarm\n", suffix: str = ".json") -> Stack:
+    (project / "Pulumi.yaml").write_text(name)
+    file = project / "state" / ".pulumi/stacks" / "swarm" / f"prod{suffix}"
+    file.parent.mkdir(parents=True)
+    file.write_bytes(content)
+    return Stack("prod", project, {"PULUMI_BACKEND_URL": (project / "state").as_uri()})
+
+
+@pytest.mark.parametrize(
+    "name", ["name: swarm # ours\n", 'name: "swarm"\n', "name:\n  swarm\n", "{name: swarm}\n", "\ufeffname: swarm\r\n"]
+)
+def test_the_stack_is_found_with_any_yaml_spelling_of_the_project_name(tmp_path: Path, name: str) -> None:
+    stack = file_backed(tmp_path, b'{"version": 3, "checkpoint": {"latest": {"resources": []}}}', name=name)
+    lock = tmp_path / "state" / ".pulumi/locks/organization" / "swarm" / "prod" / "1.json"
+    lock.parent.mkdir(parents=True)
+    lock.write_text('{"pid": 7, "username": "me", "hostname": "here", "timestamp": "2026-01-01T00:00:00Z"}')
+    assert stack.exists()
+    assert stack.deployment() == {"resources": []}
+    assert [found.pid for found in stack.locks()] == [7]
+
+
+@pytest.mark.parametrize("name", ["runtime: python\n", "name:\n", "name: [swarm\n"])
+def test_a_project_without_a_readable_name_is_an_error(tmp_path: Path, name: str) -> None:
+    with pytest.raises(CommandError, match=r"Pulumi\.yaml"):
+        file_backed(tmp_path, b"", name=name).exists()
+
+
+@pytest.mark.parametrize("suffix", [".json.gz", ".json.zst"])
+def test_a_compressed_state_exists(tmp_path: Path, suffix: str) -> None:
+    assert file_backed(tmp_path, b"compressed", suffix=suffix).exists()
+
+
+@pytest.mark.parametrize("exported", ["", "[]", '{"version": 3}', '{"deployment": []}'])
+def test_an_unreadable_state_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, exported: str) -> None:
+    monkeypatch.setattr(Stack, "run", lambda *_: exported)
+    stack = file_backed(tmp_path, exported.encode())
+    with pytest.raises(UnreadableState):
+        stack.state()
+    with pytest.raises(UnreadableState):
+        stack.edit(lambda _: True)
