@@ -9,11 +9,11 @@ from proxmox_swarm.compose import succession
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import networks
 from proxmox_swarm.swarm.objects.network_spec import network_fields
 from proxmox_swarm.swarm.objects.network_users import NetworkInUse
 from proxmox_swarm.swarm.services import deploy, handover
-from proxmox_swarm.swarm.services.ports import published
 from proxmox_swarm.swarm.services.service_spec import spec_of
 
 DATA = {"/data": {"type": "volume", "source": "data"}}
@@ -28,7 +28,7 @@ def fields(name, more):
 
 
 def objects(services):
-    return succession.Objects({name: spec_of(fields(name, more)) for name, more in services.items()})
+    return succession.Objects({name: ServiceSpec(spec_of(fields(name, more))) for name, more in services.items()})
 
 
 class Site:
@@ -49,7 +49,9 @@ class Site:
             self.write(name, more)
 
     def ports(self):
-        return {s["Spec"]["Name"]: [*map(str, published(s["Spec"]))] for s in self.swarm.services.values()}
+        return {
+            s["Spec"]["Name"]: [*map(str, ServiceSpec(s["Spec"]).fixed_ports)] for s in self.swarm.services.values()
+        }
 
     def network(self):
         return networks.make(self.where, "back", network_fields({"subnet": "10.7.0.0/24"}))

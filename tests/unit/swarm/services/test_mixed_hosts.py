@@ -3,6 +3,7 @@
 import pytest
 
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.object_views import ImageManifest
 from proxmox_swarm.swarm.services import image_check, overview, rebalance
 from tests.unit.swarm.services.test_deploy import ON_D, declared, deploys, swarm, where, writes  # noqa: F401
 
@@ -29,7 +30,7 @@ def run(world, deploys, monkeypatch):  # noqa: F811
     def published(self, image, *, auth=""):
         architectures = IMAGES[image.partition("@")[0].partition(":")[0]]
         platforms = [{"architecture": one, "os": "linux"} for one in architectures]
-        return {**distribution(self, image, auth=auth), "Platforms": platforms}
+        return ImageManifest({**distribution(self, image, auth=auth).raw, "Platforms": platforms})
 
     monkeypatch.setattr(engine, "_shown", described)
     monkeypatch.setattr(engine, "distribution", published)

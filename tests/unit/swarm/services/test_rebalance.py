@@ -132,6 +132,23 @@ def test_an_update_that_does_not_end_is_an_error_at_the_deadline(world: World, s
     assert world.now - begun < 6
 
 
+def test_a_task_that_no_node_can_run_ends_the_wait_early(
+    world: World, swarm: FakeSwarm, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    service = world.add_service(swarm, "web", {"d": 3})
+
+    def blocked_update(*_: object) -> None:
+        service["Spec"]["TaskTemplate"]["ForceUpdate"] = 1
+        service["UpdateStatus"] = {"State": "updating"}
+        world.add_task(service, None, 1, Status={"State": "pending", "Err": "no suitable node"})
+
+    monkeypatch.setattr(rebalance, "force_update", blocked_update)
+    begun = world.now
+    with pytest.raises(SwarmError, match=r"rebalancing service web: .*no suitable node"):
+        rebalanced(world, swarm, planned(world, swarm)["web"], timeout=600)
+    assert world.now - begun < 60
+
+
 def test_a_manager_that_dies_meanwhile_is_replaced_by_another(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3})
     plan = planned(world, swarm)["web"]
