@@ -13,6 +13,7 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.swarm.engine.client import Engine
 from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.engine.local import local_swarm
 from tests import golden
 from tests.unit.host.ssh_server import FakeDocker, Server
 
@@ -28,7 +29,7 @@ def engine(server: Server, docker: FakeDocker) -> Engine:
 def test_all_requests_share_a_stream(engine: Engine, docker: FakeDocker) -> None:
     docker.answers |= {"GET /nodes": (200, "[]"), "POST /swarm/join": (200, ""), "GET /swarm": (200, '{"ID": "x"}')}
     for _ in range(3):
-        assert engine.info() == INFO
+        assert engine.info() == local_swarm(INFO)
         assert engine.nodes() == []
         assert engine.swarm_inspect() == {"ID": "x"}
         engine.swarm_join({"JoinToken": "SWMTKN-1-a-b"})
@@ -69,7 +70,7 @@ def test_answers_are_in_the_api_that_is_known_where_the_engine_has_it(
     docker.speaks = speaks
     docker.answers["POST /swarm/join"] = (200, "")
     engine.swarm_join({"JoinToken": "x"})
-    assert engine.info() == INFO
+    assert engine.info() == local_swarm(INFO)
     assert docker.asked == spoken
     assert [request for request, _ in docker.requests] == ["POST /swarm/join", "GET /info"]
 
@@ -78,7 +79,7 @@ def test_an_older_engine_is_understood_by_threads_that_ask_at_once(engine: Engin
     docker.speaks = ("1.24", "1.45")
     docker.together = threading.Barrier(3, timeout=20)
     with ThreadPoolExecutor(3) as threads:
-        assert list(threads.map(lambda _: engine.info(), range(3))) == [INFO] * 3
+        assert list(threads.map(lambda _: engine.info(), range(3))) == [local_swarm(INFO)] * 3
 
 
 def test_a_service_is_never_written_without_a_placement(engine: Engine, docker: FakeDocker) -> None:
@@ -94,7 +95,7 @@ def test_a_service_is_never_written_without_a_placement(engine: Engine, docker: 
 
 def test_many_threads_at_once_do_not_block_each_other(engine: Engine, docker: FakeDocker, server: Server) -> None:
     with ThreadPoolExecutor(12) as threads:
-        assert list(threads.map(lambda _: engine.info(), range(36))) == [INFO] * 36
+        assert list(threads.map(lambda _: engine.info(), range(36))) == [local_swarm(INFO)] * 36
     assert server.most_sessions <= 9 and server.logins == 1
 
 
@@ -106,10 +107,10 @@ def test_an_http_error_keeps_status_and_text_and_loses_tokens(engine: Engine, do
 
 
 def test_a_restart_of_dockerd_between_requests_is_not_noticed(engine: Engine, docker: FakeDocker) -> None:
-    assert engine.info() == INFO
+    assert engine.info() == local_swarm(INFO)
     docker.stop()
     docker.start()
-    assert engine.info() == INFO
+    assert engine.info() == local_swarm(INFO)
 
 
 def test_an_engine_that_is_down_says_what_the_host_said(engine: Engine, docker: FakeDocker, server: Server) -> None:
@@ -126,7 +127,7 @@ def test_an_answer_that_breaks_off_is_an_engine_that_does_not_answer(engine: Eng
     with golden.raises(Unreachable, "GET /info", "n1"):
         engine.info()
     docker.missing = 0
-    assert engine.info() == INFO
+    assert engine.info() == local_swarm(INFO)
 
 
 def test_a_host_that_is_down_is_told_as_such_and_at_once(engine: Engine, server: Server) -> None:
@@ -135,7 +136,7 @@ def test_a_host_that_is_down_is_told_as_such_and_at_once(engine: Engine, server:
     with golden.raises(Unreachable, "n1", "Connection refused", volatile=r"\b\d{5}\b"):
         engine.info()
     server.start()
-    assert engine.info() == INFO
+    assert engine.info() == local_swarm(INFO)
 
 
 def test_the_local_socket_is_ours_alone(engine: Engine) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
@@ -10,7 +9,6 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import Access, get_local_swarm_info
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import (
     EngineError,
     HostError,
@@ -23,15 +21,13 @@ from proxmox_swarm.swarm.engine.errors import (
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import map_parallel
-from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.retry import REPORT_TIMEOUT, retry_until
 
 TIMEOUT = 90.0
 #: Seconds to wait until an engine shows whether it accepted a key. Without a quorum, each /info takes 20 s.
 UNLOCK_RESULT_TIMEOUT = 60.0
 #: Seconds for an active engine's network agent to start, and the number of engine restarts if the agent does not start.
 AGENT_TIMEOUT, MAX_RESTARTS = 15.0, 2
-#: Seconds that a refresh waits for a leader election.
-ELECTION_TIMEOUT = 5.0
 #: The hint avoids `docker swarm leave`: a manager that leaves stays in Raft and still counts toward the quorum size.
 NO_KEY_HINT = (
     "Run `up`, which also tries the previous key. To use an older key, run "
@@ -60,11 +56,11 @@ class AutolockState:
 
 def observe(swarm: Swarm) -> AutolockState:
     """Return the actual autolock state. Host and engine errors are not raised."""
-    limit = swarm.deadline(ELECTION_TIMEOUT)
+    limit = swarm.deadline(REPORT_TIMEOUT)
     lock: Lock | None = None
     try:
         engine = swarm.manager(limit).engine
-        enabled = _is_enabled(retry_until(engine.swarm_inspect, limit))
+        enabled = retry_until(engine.swarm_inspect, limit).autolock
         lock = Lock(enabled, retry_until(engine.swarm_unlock_key, limit) if enabled else "")
     except OperationError:
         pass
@@ -85,12 +81,11 @@ def apply(swarm: Swarm, *, enabled: bool, rotate: bool = False, timeout: float =
 
         def attempt() -> None:
             inspected = engine.swarm_inspect()
-            spec = copy.deepcopy(inspected["Spec"])
-            spec["EncryptionConfig"] = {**(spec.get("EncryptionConfig") or {}), "AutoLockManagers": enabled}
+            spec = inspected.with_autolock(enabled=enabled).raw_spec
             # The first key needs no rotation. Compare keys, because a request that failed may still have been applied.
             needs_rotation = rotate and enabled and bool(before) and engine.swarm_unlock_key() == before
-            if needs_rotation or _is_enabled(inspected) != enabled:
-                engine.swarm_update(inspected["Version"]["Index"], spec, rotateManagerUnlockKey=needs_rotation)
+            if needs_rotation or inspected.autolock != enabled:
+                engine.swarm_update(inspected.version, spec, rotateManagerUnlockKey=needs_rotation)
 
         retry_until(attempt, limit)
         key = retry_until(engine.swarm_unlock_key, limit) if enabled else ""
@@ -108,7 +103,7 @@ def require_off(swarm: Swarm) -> None:
     """Raise SwarmError if autolock is on but not declared, so that it is never turned off as a side effect."""
     limit = swarm.deadline(TIMEOUT)
     manager = swarm.manager(limit)
-    if _is_enabled(retry_until(manager.engine.swarm_inspect, limit)):
+    if retry_until(manager.engine.swarm_inspect, limit).autolock:
         raise SwarmError(
             "taking over the swarm",
             target=str(manager.target),
@@ -142,7 +137,7 @@ def unlock_until_quorum(swarm: Swarm, keys: Sequence[str], *, timeout: float) ->
         unlocked, refused = _unlock_all(swarm, keys)
         names += unlocked
         try:
-            swarm.manager(swarm.deadline(min(ELECTION_TIMEOUT, limit.left)))
+            swarm.manager(swarm.deadline(min(REPORT_TIMEOUT, limit.left)))
         except NoManager as error:
             if limit.over:
                 raise (refused or error) from error
@@ -154,7 +149,7 @@ def unlock_until_quorum(swarm: Swarm, keys: Sequence[str], *, timeout: float) ->
 def live_key(swarm: Swarm) -> str:
     """Return the current unlock key from any working manager, or "" if none is working or autolock is off."""
     try:
-        limit = swarm.deadline(ELECTION_TIMEOUT)
+        limit = swarm.deadline(REPORT_TIMEOUT)
         return retry_until(swarm.manager(limit).engine.swarm_unlock_key, limit)
     except OperationError:
         return ""
@@ -258,7 +253,3 @@ def _is_in_swarm(swarm: Swarm, target: Target) -> bool:
         return local is not None and swarm.access.cluster_on_disk(target, local.root) == swarm.id
     except OperationError:
         return False
-
-
-def _is_enabled(inspected: Json) -> bool:
-    return bool((inspected["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers"))

@@ -21,12 +21,12 @@ from proxmox_swarm.swarm.engine.errors import (
     SwarmError,
     SwarmLocked,
 )
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm, with_port
+from proxmox_swarm.swarm.engine.local import LocalSwarm, with_port
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm, remember
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.ports import MANAGEMENT
-from proxmox_swarm.swarm.engine.retry import ELECTION_TIMEOUT, retry_until
+from proxmox_swarm.swarm.engine.retry import READ_TIMEOUT, retry_until
 
 #: Seconds to wait for unresponsive managers when other managers already have a working swarm.
 STRAGGLER_TIMEOUT = 5.0
@@ -136,7 +136,7 @@ def find_or_init(
 
 def read_cluster(swarm: Swarm) -> ClusterView:
     """Read the swarm from any manager. If none responds, return that as the verdict, with the reason in ``detail``."""
-    limit = swarm.deadline(ELECTION_TIMEOUT)
+    limit = swarm.deadline(READ_TIMEOUT)
     try:
         manager = swarm.manager(limit)
         facts = _read_facts(manager.engine, manager.target, created=False, deadline=limit)
@@ -150,7 +150,7 @@ def read_cluster(swarm: Swarm) -> ClusterView:
 def _probe(access: Access, target: Target) -> _Probe:
     engine = access.engine(target)
     try:
-        local = local_swarm(engine.info())
+        local = engine.info()
         cluster_id = local.cluster_id
         if local.state != "inactive" and not cluster_id:
             # On workers and on managers without a quorum, only the certificate contains the swarm id.
@@ -278,11 +278,11 @@ def _facts(probe: _Probe, *, created: bool, deadline: Deadline) -> ClusterFacts:
 def _read_facts(engine: EngineApi, target: Target, *, created: bool, deadline: Deadline) -> ClusterFacts:
     swarm = retry_until(engine.swarm_inspect, deadline)
     return ClusterFacts(
-        cluster_id=swarm["ID"],
-        ca_digest=ca_digest36(swarm["TLSInfo"]["TrustRoot"]),
+        cluster_id=swarm.id,
+        ca_digest=ca_digest36(swarm.root_ca),
         created=created,
         init_node=target.node,
-        address_pool=tuple(swarm.get("DefaultAddrPool") or ()),
-        subnet_size=int(swarm.get("SubnetSize") or 0),
-        data_path_port=int(swarm.get("DataPathPort") or 4789),
+        address_pool=swarm.address_pool,
+        subnet_size=swarm.subnet_size,
+        data_path_port=swarm.data_path_port,
     )

@@ -2,49 +2,36 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Mapping
 from typing import Any
 
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.swarm_view import SETTINGS, SwarmInfo
 from proxmox_swarm.swarm.objects import swarm_labels
 
 TIMEOUT = 90.0
-_SECOND = 1_000_000_000
-
-#: Each setting's path in the swarm spec, and the factor to the engine's unit (nanoseconds for durations).
-FIELDS: dict[str, tuple[tuple[str, ...], int]] = {
-    "election_tick": (("Raft", "ElectionTick"), 1),
-    "heartbeat_tick": (("Raft", "HeartbeatTick"), 1),
-    "snapshot_interval": (("Raft", "SnapshotInterval"), 1),
-    "keep_old_snapshots": (("Raft", "KeepOldSnapshots"), 1),
-    "task_history": (("Orchestration", "TaskHistoryRetentionLimit"), 1),
-    "certificate_expiry": (("CAConfig", "NodeCertExpiry"), _SECOND),
-    "dispatcher_heartbeat": (("Dispatcher", "HeartbeatPeriod"), _SECOND),
-}
 
 
 def apply(swarm: Swarm, declared: Mapping[str, Any]) -> dict[str, Any]:
     """Apply the settings that are not None, and return their resulting values.
 
     Durations are in seconds, and ``labels`` replaces all labels except our own records. Raises NoManager, EngineError,
-    and ValueError for a key that is neither in FIELDS nor ``labels``.
+    and ValueError for a key that is neither in SETTINGS nor ``labels``.
     """
     _check(declared)
     limit = swarm.deadline(TIMEOUT)
     engine = swarm.manager(limit).engine
 
     def attempt() -> dict[str, Any]:
-        inspected = engine.swarm_inspect()
-        spec = copy.deepcopy(inspected["Spec"])
+        wanted = current = engine.swarm_inspect()
         for name, value in declared.items():
             if value is not None:
-                _put(spec, name, value)
-        if spec != inspected["Spec"]:
-            engine.swarm_update(inspected["Version"]["Index"], spec)
-        return _pick(spec, declared)
+                wanted = _with_setting(wanted, name, value)
+        if wanted != current:
+            engine.swarm_update(current.version, wanted.raw_spec)
+        return _pick(wanted, declared)
 
     return retry_until(attempt, limit)
 
@@ -55,34 +42,23 @@ def observe(swarm: Swarm, declared: Mapping[str, Any]) -> dict[str, Any] | None:
     limit = swarm.deadline(20)
     try:
         engine = swarm.manager(limit).engine
-        return _pick(retry_until(engine.swarm_inspect, limit)["Spec"], declared)
+        return _pick(retry_until(engine.swarm_inspect, limit), declared)
     except OperationError:
         return None
 
 
 def _check(declared: Mapping[str, Any]) -> None:
-    unknown = sorted(set(declared) - {*FIELDS, "labels"})
+    unknown = sorted(set(declared) - {*SETTINGS, "labels"})
     if unknown:
         raise ValueError(f"unknown swarm settings: {', '.join(unknown)}")
 
 
-def _put(spec: dict[str, Any], name: str, value: Any) -> None:
+def _with_setting(info: SwarmInfo, name: str, value: Any) -> SwarmInfo:
     if name == "labels":
-        spec["Labels"] = {**value, **swarm_labels.records(spec)}
-        return
-    (section, key), unit = FIELDS[name]
-    spec.setdefault(section, {})[key] = int(value) * unit
+        return info.with_labels({**value, **swarm_labels.records(info)})
+    return info.with_setting(name, int(value))
 
 
-def _pick(spec: Mapping[str, Any], declared: Mapping[str, Any]) -> dict[str, Any]:
-    found: dict[str, Any] = {}
-    for name, value in declared.items():
-        if value is None:
-            found[name] = None
-        elif name == "labels":
-            found[name] = swarm_labels.declared(dict(spec))
-        else:
-            (section, key), unit = FIELDS[name]
-            actual = (spec.get(section) or {}).get(key) or 0
-            found[name] = actual // unit if actual % unit == 0 else actual / unit
-    return found
+def _pick(info: SwarmInfo, declared: Mapping[str, Any]) -> dict[str, Any]:
+    actual = {"labels": swarm_labels.declared(info), **{name: info.setting(name) for name in SETTINGS}}
+    return {name: None if value is None else actual[name] for name, value in declared.items()}

@@ -8,7 +8,7 @@ from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import SSH
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.managers import HEAD_START, Swarm
 from proxmox_swarm.swarm.engine.parallel import map_as_completed
 
@@ -27,6 +27,6 @@ def local_state(node: Target) -> LocalSwarm | None:
     """Return the swarm state that a node's engine reports, or None if it does not respond."""
     try:
         with connection.connect(node, CONNECT_TIMEOUT):
-            return local_swarm(SSH.engine(node).info())
+            return SSH.engine(node).info()
     except OperationError:
         return None

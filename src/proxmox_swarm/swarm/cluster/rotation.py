@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable
-from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
-from proxmox_swarm.swarm.engine import heartbeat, nodes
+from proxmox_swarm.swarm.engine import heartbeat
 from proxmox_swarm.swarm.engine.access import Access
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError, RotationFailed
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 
 TIMEOUT = 90.0
 #: After a leader change, a node's state is unknown until its next heartbeat. Extra seconds to wait for that heartbeat.
 SETTLE_MARGIN = 12.0
-#: For each role, the key in ``JoinTokens`` and the API flag that rotates that token.
-TOKENS = {"worker": ("Worker", "rotateWorkerToken"), "manager": ("Manager", "rotateManagerToken")}
+#: The API flag that rotates each role's token.
+ROTATE_FLAGS = {"worker": "rotateWorkerToken", "manager": "rotateManagerToken"}
 
 
 def rotate_token(swarm: Swarm, role: str) -> None:
@@ -28,21 +28,21 @@ def rotate_token(swarm: Swarm, role: str) -> None:
 
     Raises NoManager, EngineError, LockBusy, and RotationFailed if the engine kept the old token.
     """
-    kind, flag = TOKENS[role]
+    flag = ROTATE_FLAGS[role]
     with cluster_lock(swarm.id, f"rotating the join token of {role}s", swarm.clock):
         limit = swarm.deadline(TIMEOUT)
         manager = swarm.manager(limit)
         engine = manager.engine
-        before = _secret(retry_until(engine.swarm_inspect, limit), kind)
+        before = _secret(retry_until(engine.swarm_inspect, limit), role)
 
         def attempt() -> None:
             inspected = engine.swarm_inspect()
             # A request that failed may still have been applied.
-            if _secret(inspected, kind) == before:
-                engine.swarm_update(inspected["Version"]["Index"], inspected["Spec"], **{flag: True})
+            if _secret(inspected, role) == before:
+                engine.swarm_update(inspected.version, inspected.raw_spec, **{flag: True})
 
         retry_until(attempt, limit)
-        if _secret(retry_until(engine.swarm_inspect, limit), kind) == before:
+        if _secret(retry_until(engine.swarm_inspect, limit), role) == before:
             raise RotationFailed(
                 f"rotating the join token of {role}s",
                 target=str(manager.target),
@@ -54,7 +54,7 @@ def rotate_token(swarm: Swarm, role: str) -> None:
 def ca_digest(swarm: Swarm, *, timeout: float = TIMEOUT) -> str:
     """Return the digest of the swarm's root CA, in the format of join tokens. Raises NoManager, EngineError."""
     limit = swarm.deadline(timeout)
-    return _digest(retry_until(swarm.manager(limit).engine.swarm_inspect, limit))
+    return ca_digest36(retry_until(swarm.manager(limit).engine.swarm_inspect, limit).root_ca)
 
 
 def rotate_ca(swarm: Swarm, *, timeout: float, report: Callable[[str, str], None]) -> str:
@@ -70,28 +70,26 @@ def rotate_ca(swarm: Swarm, *, timeout: float, report: Callable[[str, str], None
         engine = swarm.manager(limit).engine
         _refuse_unless_all_are_up(engine, swarm.access)
         before = retry_until(engine.swarm_inspect, limit)
-        if before["RootRotationInProgress"]:
+        if before.is_rotating_ca:
             report("swarm", "a rotation of the root CA is already in progress; waiting for it to finish")
         else:
-            _start_rotation(engine, _force_rotate(before), limit)
+            _start_rotation(engine, before.ca_rotations, limit)
         return _await_end(swarm, limit, report)
 
 
 def _start_rotation(engine: EngineApi, count: int, limit: Deadline) -> None:
     def attempt() -> None:
         inspected = engine.swarm_inspect()
-        if inspected["RootRotationInProgress"] or _force_rotate(inspected) != count:
+        if inspected.is_rotating_ca or inspected.ca_rotations != count:
             return
-        spec = copy.deepcopy(inspected["Spec"])
-        spec["CAConfig"] = {**(spec.get("CAConfig") or {}), "ForceRotate": count + 1}
-        engine.swarm_update(inspected["Version"]["Index"], spec)
+        engine.swarm_update(inspected.version, inspected.with_ca_rotation().raw_spec)
 
     retry_until(attempt, limit)
 
 
 def _await_end(swarm: Swarm, limit: Deadline, report: Callable[[str, str], None]) -> str:
     done: set[str] = set()
-    missing: list[Json] = []
+    missing: list[Node] = []
 
     def new_digest() -> str | None:
         try:
@@ -99,17 +97,16 @@ def _await_end(swarm: Swarm, limit: Deadline, report: Callable[[str, str], None]
             inspected, all_nodes = engine.swarm_inspect(), engine.nodes()
         except OperationError:
             return None  # managers also get new certificates, and one of them may fail during the rotation
-        issuer = inspected["TLSInfo"]["CertIssuerPublicKey"]
-        missing[:] = [node for node in all_nodes if _issuer(node) != issuer]
+        missing[:] = [node for node in all_nodes if node.issuer_key != inspected.issuer_key]
         for node in all_nodes:
-            if node not in missing and node["ID"] not in done:
-                done.add(node["ID"])
-                report(nodes.hostname_of(node), "has a certificate from the new CA")
-        return None if inspected["RootRotationInProgress"] else _digest(inspected)
+            if node not in missing and node.id not in done:
+                done.add(node.id)
+                report(node.hostname, "has a certificate from the new CA")
+        return None if inspected.is_rotating_ca else ca_digest36(inspected.root_ca)
 
     digest = limit.poll(new_digest, 0.5)
     if digest is None:
-        names = ", ".join(f"{nodes.hostname_of(node)} ({nodes.state_of(node)})" for node in missing)
+        names = ", ".join(f"{node.hostname} ({node.state})" for node in missing)
         raise RotationFailed(
             "waiting for the new root CA to reach every node",
             cause=f"not finished after {limit.seconds:.0f} s; nodes without a new certificate: {names or 'none'}",
@@ -121,14 +118,14 @@ def _await_end(swarm: Swarm, limit: Deadline, report: Callable[[str, str], None]
 def _refuse_unless_all_are_up(engine: EngineApi, access: Access) -> None:
     limit = Deadline.after(heartbeat.missed_after(engine) + SETTLE_MARGIN, access.clock)
 
-    def not_ready() -> list[Json] | None:
-        found = [node for node in retry_until(engine.nodes, limit) if not nodes.is_ready(node)]
-        down = [node for node in found if nodes.state_of(node) == "down"]
+    def not_ready() -> list[Node] | None:
+        found = [node for node in retry_until(engine.nodes, limit) if not node.is_ready]
+        down = [node for node in found if node.is_down]
         return found if down or not found or limit.over else None
 
     found = limit.poll(not_ready, 0.5) or []
     if found:
-        names = ", ".join(f"{nodes.hostname_of(n)} ({nodes.address_of(n)}, {nodes.state_of(n)})" for n in found)
+        names = ", ".join(f"{n.hostname} ({n.address}, {n.state})" for n in found)
         raise RotationFailed(
             "rotating the root CA",
             cause=f"the rotation cannot finish while any node is down: {names}",
@@ -138,17 +135,5 @@ def _refuse_unless_all_are_up(engine: EngineApi, access: Access) -> None:
         )
 
 
-def _secret(inspected: Json, kind: str) -> str:
-    return str(inspected["JoinTokens"][kind]).rpartition("-")[2]
-
-
-def _digest(inspected: Json) -> str:
-    return ca_digest36(inspected["TLSInfo"]["TrustRoot"])
-
-
-def _force_rotate(inspected: Json) -> int:
-    return int((inspected["Spec"].get("CAConfig") or {}).get("ForceRotate") or 0)
-
-
-def _issuer(node: Json) -> Any:
-    return ((node.get("Description") or {}).get("TLSInfo") or {}).get("CertIssuerPublicKey")
+def _secret(inspected: SwarmInfo, role: str) -> str:
+    return inspected.join_token(role).rpartition("-")[2]

@@ -35,8 +35,8 @@ def join_token(manager: EngineApi, role: str, deadline: Deadline) -> str:
     the end of a CA rotation.
     """
     swarm = retry_until(manager.swarm_inspect, deadline)
-    token: str = swarm["JoinTokens"]["Manager" if role == "manager" else "Worker"]
-    digest = ca_digest36(swarm["TLSInfo"]["TrustRoot"])
+    token = swarm.join_token(role)
+    digest = ca_digest36(swarm.root_ca)
     if token.split("-")[-2] != digest:
         raise SwarmError(
             "checking the join token",

@@ -12,7 +12,7 @@ from proxmox_swarm.common.deadline import Clock
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.api import EngineApi
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.ports import PortSpec
 from proxmox_swarm.swarm.engine.ssh_access import DOCKERD_TIMEOUT, SshAccess
 
@@ -76,6 +76,6 @@ SSH: Access = SshAccess()
 def get_local_swarm_info(access: Access, target: Target) -> LocalSwarm | None:
     """Return the swarm state that a node's engine reports about itself, or None if the engine does not respond."""
     try:
-        return local_swarm(access.engine(target).info())
+        return access.engine(target).info()
     except OperationError:
         return None

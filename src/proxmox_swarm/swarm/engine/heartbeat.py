@@ -20,7 +20,7 @@ def missed_after(engine: EngineApi) -> float:
     A period below the default does not lower the result, because callers wait for more than heartbeats.
     """
     try:
-        period = (engine.swarm_inspect()["Spec"].get("Dispatcher") or {}).get("HeartbeatPeriod") or 0
+        period = engine.swarm_inspect().setting("dispatcher_heartbeat")
     except OperationError:
         period = 0
-    return min(MAX_WAIT, MISSED_PERIODS * (max(DEFAULT_PERIOD, period / 1e9) + TOLERANCE))
+    return min(MAX_WAIT, MISSED_PERIODS * (max(DEFAULT_PERIOD, period) + TOLERANCE))

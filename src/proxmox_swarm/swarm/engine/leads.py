@@ -9,7 +9,7 @@ from proxmox_swarm.host.locate import Leads
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_as_completed
 
 #: Seconds to wait for the first manager before also querying the others.
@@ -19,7 +19,7 @@ HEAD_START = 0.5
 def leads_from(managers: Sequence[Target], access: Access = SSH) -> Leads:
     """Return a function that looks up a ready node's address, using the first other manager that responds."""
 
-    def list_nodes(manager: Target) -> list[Json] | None:
+    def list_nodes(manager: Target) -> list[Node] | None:
         try:
             return access.engine(manager).nodes()
         except OperationError:
@@ -31,6 +31,6 @@ def leads_from(managers: Sequence[Target], access: Access = SSH) -> Leads:
             listed for _, listed in map_as_completed(list_nodes, others, head_start=HEAD_START) if listed is not None
         )
         matching = [node for node in next(answers, []) if nodes.belongs_to(node, target)]
-        return [nodes.address_of(node) for node in matching if nodes.is_ready(node)]
+        return [node.address for node in matching if node.is_ready]
 
     return leads

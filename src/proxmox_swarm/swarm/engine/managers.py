@@ -13,7 +13,7 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.parallel import map_as_completed
 from proxmox_swarm.swarm.engine.relay import Relay
 
@@ -148,7 +148,7 @@ def _hint(reasons: Sequence[str], *, alone: bool) -> str:
 def _probe(access: Access, target: Target, cluster_id: str, avoid: str) -> Manager | _Unavailable:
     engine = access.engine(target)
     try:
-        local = local_swarm(engine.info())
+        local = engine.info()
     except OperationError as error:
         return _Unavailable(error.cause.partition("\n")[0] or error.action)
     if local.state == "inactive":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.swarm.engine.local import host_of
 from proxmox_swarm.swarm.engine.view import Json, SwarmObject
 
@@ -171,7 +172,7 @@ class Node(SwarmObject):
 
     def _reported(self, *path: str) -> str:
         """Return text that the node reported about itself, made safe to print."""
-        return "".join(c if c.isprintable() else "?" for c in self._text("Description", *path))
+        return printable(self._text("Description", *path), keep="", replacement="?")
 
     def __str__(self) -> str:
         return f"{self.hostname} ({self.address}, id {self.id})"

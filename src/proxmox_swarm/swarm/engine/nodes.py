@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat
 from proxmox_swarm.swarm.engine.api import EngineApi
@@ -55,7 +56,7 @@ def target_of(node: Node, hosts: Iterable[Target]) -> Target | None:
 def name_of(node: Node, hosts: Iterable[Target] = ()) -> str:
     """Return a node's name in the settings, from its label or else from ``hosts``. Return "" for an unmanaged node."""
     if name := node.labels.get(NAME_LABEL):
-        return sanitize(name)
+        return printable(name, keep="", replacement="?")
     host = target_of(node, hosts)
     return host.node if host else ""
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.node_view import Node
 
 LABEL = "proxmox-swarm.may-be-offline"
 
 
-def is_offline(node: Json) -> bool:
+def is_offline(node: Node) -> bool:
     """Return whether a node is allowed to be offline and is currently not ready."""
-    return LABEL in nodes.labels_of(node) and not nodes.is_ready(node)
+    return LABEL in node.labels and not node.is_ready

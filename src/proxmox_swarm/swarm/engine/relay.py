@@ -17,7 +17,7 @@ class Relay:
     """A proxy for a manager's :class:`EngineApi`. If the manager fails during a call, that call raises NoManager.
 
     The following call goes to the engine that ``next_engine`` returns. The proxy never repeats a request: the caller
-    must check whether a write was applied, usually through :func:`~proxmox_swarm.swarm.engine.retry.persist`.
+    must check whether a write was applied, usually through :func:`~proxmox_swarm.swarm.engine.retry.retry_until`.
     """
 
     def __init__(self, engine: EngineApi, next_engine: Callable[[], EngineApi]) -> None:

@@ -17,7 +17,10 @@ SEQUENCE_RETRIES = 10
 #: An election takes a few election ticks. A swarm without a leader after this many seconds has lost its quorum.
 LEADER_TIMEOUT = 90.0
 #: Seconds that a read waits for a leader. An election takes 10 to 20 s unless the managers are short of CPU.
-ELECTION_TIMEOUT = 30.0
+READ_TIMEOUT = 30.0
+#: Seconds that `status` or a refresh waits for a leader before it reports that there is none.
+REPORT_TIMEOUT = 5.0
+ELECTION_TIMEOUT = READ_TIMEOUT  # transitional
 
 _LEADERLESS = (
     "does not have a leader",

@@ -16,30 +16,29 @@ from __future__ import annotations
 from contextlib import suppress
 
 from proxmox_swarm.common import manual
-from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import JoinFailed, OperationError
 from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.membership import join_request
 from proxmox_swarm.swarm.membership.member import MemberSpec
 
 
-def stale(access: Access, spec: MemberSpec, local: LocalSwarm, node: Json | None) -> str:
+def stale(access: Access, spec: MemberSpec, local: LocalSwarm, node: Node | None) -> str:
     """Return the node's advertise address if the host no longer has that address, otherwise "". Raises HostError.
 
     If the address differs from the one used for SSH, the host's interfaces are checked, because it may have several.
     """
     if not spec.adopted or local.state == "inactive":
         return ""
-    advertised = nodes.address_of(node) if node is not None and nodes.in_raft(node) else local.node_address
+    advertised = node.address if node is not None and node.in_raft else local.node_address
     if advertised in ("", spec.target.address) or advertised in access.addresses(spec.target):
         return ""
     return advertised
 
 
-def drift(access: Access, spec: MemberSpec, own: LocalSwarm | OperationError, node: Json | None) -> str:
+def drift(access: Access, spec: MemberSpec, own: LocalSwarm | OperationError, node: Node | None) -> str:
     """Describe a stale advertise address for a verdict. Return "" if there is none or the host does not respond."""
     with suppress(OperationError):
         if isinstance(own, LocalSwarm) and (address := stale(access, spec, own, node)):
@@ -49,7 +48,7 @@ def drift(access: Access, spec: MemberSpec, own: LocalSwarm | OperationError, no
 
 
 def repair(
-    swarm: Swarm, spec: MemberSpec, manager: Manager, node: Json, local: LocalSwarm, timeout: float
+    swarm: Swarm, spec: MemberSpec, manager: Manager, node: Node, local: LocalSwarm, timeout: float
 ) -> LocalSwarm:
     """Make a worker with a stale advertise address use its current address. Return the engine's resulting state.
 
@@ -58,7 +57,7 @@ def repair(
     """
     if not (address := stale(swarm.access, spec, local, node)):
         return local
-    if nodes.in_raft(node) or nodes.role_of(node) == "manager":
+    if node.may_manage:
         raise JoinFailed(
             "checking a manager's address", target=str(spec.target), cause=_cause(address), hint=_manager_hint(address)
         )

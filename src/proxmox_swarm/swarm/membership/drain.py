@@ -8,17 +8,19 @@ consists of such services.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import DrainTimeout, OperationError
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership.drain_forecast import Affected, forecast
 from proxmox_swarm.swarm.services import homing
@@ -30,12 +32,12 @@ SCHEDULING_DELAY = 3.0
 PREPARE_TIMEOUT = 60.0
 
 
-def _set_drain(spec: dict[str, Any]) -> None:
-    spec["Availability"] = "drain"
+def _drained(node: Node) -> Node:
+    return node.changed(availability="drain")
 
 
 def prepare(
-    swarm: Swarm, engine: EngineApi, node: Json, target: Target, report: Callable[[Affected], None] | None = None
+    swarm: Swarm, engine: EngineApi, node: Node, target: Target, report: Callable[[Affected], None] | None = None
 ) -> None:
     """Make the node's services wait for their data during a drain, and ``report`` its effects. Raises SwarmError."""
     homing.hold(swarm, engine, node, target, swarm.deadline(PREPARE_TIMEOUT))
@@ -47,15 +49,15 @@ def prepare(
 def drain(
     access: Access,
     engine: EngineApi,
-    node: Json,
+    node: Node,
     where: object,
     cluster_id: str,
     timeout: float,
-    mark: Callable[[dict[str, Any]], None] = _set_drain,
+    mark: Callable[[Node], Node] = _drained,
     *,
     careful: bool = True,
 ) -> None:
-    """Drain a node by applying ``mark`` to its spec, then wait until its tasks stop and their services recover.
+    """Drain a node by applying ``mark`` to it, then wait until its tasks stop and their services recover.
 
     Does not wait for a node that is down, a service that was already unhealthy, or a service whose missing tasks no
     other node can run. Drains in one swarm run one at a time, so that two drains cannot stop both tasks of a service.
@@ -66,22 +68,18 @@ def drain(
     """
     with cluster_lock(f"drains of {cluster_id}", f"draining {where}", access.clock):
         if careful:
-            _await_starts(engine, node["ID"], where, Deadline.after(timeout, access.clock))
+            _await_starts(engine, node.id, where, Deadline.after(timeout, access.clock))
         limit = Deadline.after(timeout, access.clock)
-        healthy = healthy_services_on(engine, node["ID"], limit)
-        nodes.update(engine, node["ID"], mark, limit)
-        _await_end_of_tasks(engine, node["ID"], where, limit)
+        healthy = healthy_services_on(engine, node.id, limit)
+        nodes.edit(engine, node.id, mark, limit)
+        _await_end_of_tasks(engine, node.id, where, limit)
         if healthy:
             await_services(engine, healthy, where, limit)
 
 
-def _service_health(engine: EngineApi, limit: Deadline) -> tuple[tuple[ServiceStatus, ...], list[Json]]:
-    def attempt() -> tuple[tuple[ServiceStatus, ...], list[Json]]:
-        listed = engine.services()
-        tasks = engine.tasks({}) if listed else []
-        return health.compute_statuses(listed, tasks, engine.nodes() if listed else []), tasks
-
-    return retry_until(attempt, limit)
+def _service_health(engine: EngineApi, limit: Deadline) -> tuple[tuple[ServiceStatus, ...], Snapshot]:
+    snapshot = retry_until(lambda: Snapshot.read(engine), limit)
+    return health.compute_statuses(snapshot.services, snapshot.tasks, snapshot.nodes), snapshot
 
 
 def _await_starts(engine: EngineApi, node_id: str, where: object, limit: Deadline) -> None:
@@ -91,7 +89,7 @@ def _await_starts(engine: EngineApi, node_id: str, where: object, limit: Deadlin
         statuses, _ = _service_health(engine, limit)
         remaining[:] = [service for service in statuses if service.starting - {node_id}]
         if not remaining and (
-            all(service.whole for service in statuses) or limit.seconds - limit.left >= SCHEDULING_DELAY
+            all(service.healthy for service in statuses) or limit.seconds - limit.left >= SCHEDULING_DELAY
         ):
             return True
         return None
@@ -107,15 +105,13 @@ def _await_starts(engine: EngineApi, node_id: str, where: object, limit: Deadlin
 
 def healthy_services_on(engine: EngineApi, node_id: str, limit: Deadline) -> set[str]:
     """Return the ids of the healthy services that have a task on this node."""
-    statuses, tasks = _service_health(engine, limit)
-    local_services = {
-        task.get("ServiceID") for task in tasks if task.get("NodeID") == node_id and health.is_task_running(task, ())
-    }
-    return {service.service_id for service in statuses if service.whole and service.service_id in local_services}
+    statuses, snapshot = _service_health(engine, limit)
+    local_services = {task.service_id for task in snapshot.tasks if task.node_id == node_id and task.is_serving()}
+    return {service.service_id for service in statuses if service.healthy and service.service_id in local_services}
 
 
 def _await_end_of_tasks(engine: EngineApi, node_id: str, where: object, limit: Deadline) -> None:
-    remaining: list[Json] = []
+    remaining: list[Task] = []
 
     def empty() -> bool | None:
         remaining[:] = unfinished_tasks(engine, node_id, limit)
@@ -123,11 +119,11 @@ def _await_end_of_tasks(engine: EngineApi, node_id: str, where: object, limit: D
             return True
         # The tasks of a node that is down are never stopped: the swarm lists them as "running" for a day.
         current = nodes.get(engine, node_id, limit)
-        return True if current is None or nodes.state_of(current) == "down" else None
+        return True if current is None or current.is_down else None
 
     if limit.poll(empty, 0.2) is None:
         names = _service_names(engine)
-        ids = [(task.get("ServiceID", "?"), task["Status"].get("State")) for task in remaining]
+        ids = [(task.service_id or "?", task.state) for task in remaining]
         services = sorted({f"{names.get(service, service)} ({state})" for service, state in ids})
         raise DrainTimeout(
             "draining the node",
@@ -141,7 +137,7 @@ def _await_end_of_tasks(engine: EngineApi, node_id: str, where: object, limit: D
 def _service_names(engine: EngineApi) -> dict[str, str]:
     """Return service names by id, or nothing if the manager fails, so that its error does not hide the timeout."""
     try:
-        return {service["ID"]: service["Spec"]["Name"] for service in engine.services()}
+        return {service.id: service.name for service in engine.services()}
     except OperationError:
         return {}
 
@@ -152,7 +148,7 @@ def await_services(engine: EngineApi, healthy: set[str], where: object, limit: D
 
     def recovered() -> bool | None:
         statuses, _ = _service_health(engine, limit)
-        remaining[:] = [s for s in statuses if s.service_id in healthy and not (s.whole or s.unschedulable)]
+        remaining[:] = [s for s in statuses if s.service_id in healthy and not (s.healthy or s.unschedulable)]
         return not remaining or None
 
     if limit.poll(recovered, 0.5) is None:

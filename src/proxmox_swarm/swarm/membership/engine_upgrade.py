@@ -16,12 +16,12 @@ from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import map_as_completed
-from proxmox_swarm.swarm.quorum import leadership
 
 CONNECT_TIMEOUT = 5.0
 #: Seconds to inspect a node, including the download of apt's package lists.
 INSPECT_TIMEOUT = 120.0
-ELECTION_TIMEOUT = 15.0
+#: Seconds to find out which manager is the leader.
+LEADER_LOOKUP_TIMEOUT = 15.0
 #: Version ranges that compute IPsec SPIs differently, so other versions drop their encrypted traffic (moby, buildSPI).
 INCOMPATIBLE_SPI_VERSIONS = (([25, 0, 13], [25, 0, 14]), ([29, 0, 0], [29, 2, 0]))
 #: The version shown for a node that did not report one.
@@ -148,12 +148,11 @@ def _manager_order(swarm: Swarm) -> Sequence[str]:
 
     Other declared managers stay ahead of the workers, so a broken manager is repaired first and a new one joins first.
     """
-    limit = swarm.deadline(ELECTION_TIMEOUT)
+    limit = swarm.deadline(LEADER_LOOKUP_TIMEOUT)
     try:
         all_nodes = nodes.list_nodes(swarm.manager(limit).engine, limit)
     except OperationError:  # without a manager nothing is drained, and a preview does not need the order
         return ()
-    leader = leadership.leader_of(all_nodes)
-    is_leader = {nodes.address_of(node): node["ID"] == leader for node in all_nodes if nodes.reachable(node)}
+    is_leader = {node.address: node.is_leader for node in all_nodes if node.is_reachable_manager}
     working = [manager for manager in swarm.managers if manager.address in is_leader]
     return [manager.node for manager in sorted(working, key=lambda manager: is_leader[manager.address])]

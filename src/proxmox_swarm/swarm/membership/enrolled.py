@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.node_view import Node
 
 #: The label for the enrollment method: stick or https.
 LABEL_WAY = "proxmox-swarm.enrolled"
@@ -10,11 +10,11 @@ LABEL_HOST_KEY = "proxmox-swarm.host-key"
 LABEL_MANAGER = "proxmox-swarm.can-become-manager"
 
 
-def engine_labels(node: Json) -> dict[str, str]:
+def engine_labels(node: Node) -> dict[str, str]:
     """Return the engine labels that a node reports."""
     return dict(((node.get("Description") or {}).get("Engine") or {}).get("Labels") or {})
 
 
-def is_enrolled(node: Json) -> bool:
+def is_enrolled(node: Node) -> bool:
     """Return whether the node's engine labels mark it as an enrolled host."""
-    return LABEL_WAY in engine_labels(node)
+    return LABEL_WAY in node.engine_labels

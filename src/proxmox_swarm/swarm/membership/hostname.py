@@ -31,7 +31,7 @@ def await_listed(access: Access, spec: MemberSpec, manager: EngineApi, node_id: 
 
     def listed_name() -> str:
         node = nodes.get(manager, node_id, limit)
-        return "" if node is None else nodes.hostname_of(node)
+        return "" if node is None else node.hostname
 
     if limit.poll(lambda: None if differs(spec, listed_name()) else True, 0.5) is None:
         raise JoinFailed(

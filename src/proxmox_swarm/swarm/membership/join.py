@@ -46,7 +46,7 @@ def await_ready(access: Access, spec: MemberSpec, manager: Manager, local: Local
 
     def ready() -> bool | None:
         node = nodes.get(manager.engine, local.node_id, limit)
-        return True if node is not None and nodes.is_ready(node) else None
+        return True if node is not None and node.is_ready else None
 
     if spec.role == "manager":
         await_manager(access, manager, spec.target, local.node_id, limit)
@@ -77,5 +77,5 @@ def _remove_former_nodes(swarm: Swarm, spec: MemberSpec, manager: Manager, forme
     is kept if another engine has taken its place in Raft.
     """
     for node in nodes.list_nodes(manager.engine, swarm.deadline(timeout)):
-        if nodes.belongs_to(node, spec.target) or (node["ID"] == former_id and not nodes.reachable(node)):
+        if nodes.belongs_to(node, spec.target) or (node.id == former_id and not node.is_reachable_manager):
             drop_node(swarm, node, timeout, surely_dead=True)

@@ -25,13 +25,12 @@ from proxmox_swarm.swarm.engine.errors import (
     PortsClosed,
     SwarmError,
 )
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm, with_port
+from proxmox_swarm.swarm.engine.local import LocalSwarm, with_port
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.ports import MANAGEMENT, PortSpec
 from proxmox_swarm.swarm.engine.retry import Retry, classify, retry_until
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.removal import drop_node
-from proxmox_swarm.swarm.objects import network_spec
 
 LEAVE_TIMEOUT = 30.0
 #: Seconds for which a busy dockerd keeps the swarm ports open after it leaves a swarm.
@@ -92,21 +91,21 @@ def _require_ports(access: Access, spec: MemberSpec, manager: Manager, peers: Se
 
 
 def _has_encrypted_networks(manager: Manager, limit: Deadline) -> bool:
-    networks = retry_until(lambda: manager.engine.listing("networks"), limit)
-    return any(network_spec.read(network)["encrypted"] for network in networks if network.get("Scope") == "swarm")
+    networks = retry_until(manager.engine.networks, limit)
+    return any(network.is_encrypted for network in networks if network.is_swarm_scoped)
 
 
 def _join_through(access: Access, engine: EngineApi, spec: MemberSpec, manager: Manager, limit: Deadline) -> LocalSwarm:
     peers = [manager.address]
     if spec.role == "manager":
         listed = nodes.list_nodes(manager.engine, limit)
-        peers = [nodes.address_of(node) for node in listed if nodes.reachable(node)] or peers
+        peers = [node.address for node in listed if node.is_reachable_manager] or peers
     _require_ports(access, spec, manager, peers, limit)
     refused = _request(engine, spec, manager, limit)
 
     def joined() -> LocalSwarm | None:
         try:
-            local = local_swarm(engine.info())
+            local = engine.info()
         except HostError:
             return None
         if local.state == "inactive" and refused is not None:
@@ -173,7 +172,7 @@ def leave(engine: EngineApi, target: Target, clock: Clock) -> None:
     except EngineError as error:
         if "not part of a swarm" not in error.message:
             raise
-    if limit.poll(lambda: True if local_swarm(engine.info()).state == "inactive" else None) is None:
+    if limit.poll(lambda: True if engine.info().state == "inactive" else None) is None:
         raise SwarmError(
             "leaving a swarm that no longer lists the node",
             target=str(target),

@@ -12,10 +12,11 @@ from proxmox_swarm.common.errors import AuthenticationFailed, HostKeyMismatch
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster import autolock
 from proxmox_swarm.swarm.engine import heartbeat, nodes
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import ForeignSwarm, HostError, OperationError, SwarmLocked
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership import addresses, hostname, join_request, labels
 from proxmox_swarm.swarm.membership.join import await_ready, join
@@ -81,7 +82,7 @@ def reconcile(
                 if spec.availability == "drain":
                     homing.hold(swarm, manager.engine, node, spec.target, limit)
                 labels.apply(manager.engine, local.node_id, spec, limit)
-                if hostname.differs(spec, local.hostname) or hostname.differs(spec, nodes.hostname_of(node)):
+                if hostname.differs(spec, local.hostname) or hostname.differs(spec, node.hostname):
                     hostname.await_listed(swarm.access, spec, manager.engine, local.node_id)
                     limit = swarm.deadline(role_timeout)
                 return replace(
@@ -107,7 +108,7 @@ def _await_engine(engine: EngineApi, limit: Deadline, settle: Deadline) -> Local
     def read_state() -> LocalSwarm | None:
         nonlocal last
         try:
-            last = local = local_swarm(engine.info())
+            last = local = engine.info()
         except (AuthenticationFailed, HostKeyMismatch):
             raise
         except OperationError as error:
@@ -141,9 +142,9 @@ def _unlock(swarm: Swarm, spec: MemberSpec, former_id: str, local: LocalSwarm, l
     matching = [
         node
         for node in nodes.list_nodes(manager.engine, limit)
-        if node["ID"] == former_id or nodes.belongs_to(node, spec.target)
+        if node.id == former_id or nodes.belongs_to(node, spec.target)
     ]
-    if not any(nodes.role_of(node) == "manager" for node in matching):
+    if not any(node.is_manager for node in matching):
         return False
     autolock.unlock(swarm.access, spec.target, retry_until(manager.engine.swarm_unlock_key, limit))
     return True
@@ -153,13 +154,13 @@ def _demote_unreachable(swarm: Swarm, spec: MemberSpec, node_id: str, timeout: f
     """Demote an unreachable manager that is now declared as a worker, because it still counts toward the quorum size."""
     manager = swarm.manager(swarm.deadline(SETTLE_TIMEOUT), avoid=node_id)
     node = nodes.get(manager.engine, node_id, swarm.deadline(SETTLE_TIMEOUT))
-    if node is not None and (nodes.in_raft(node) or nodes.role_of(node) == "manager"):
+    if node is not None and node.may_manage:
         demote(swarm, node_id, timeout, where=str(spec.target))
 
 
 def _find_own_node(
     swarm: Swarm, spec: MemberSpec, local: LocalSwarm, former_id: str, limit: Deadline
-) -> tuple[Manager, Json] | None:
+) -> tuple[Manager, Node] | None:
     """Return a manager and this engine's node object, or None if it has none in the swarm. Raises ForeignSwarm.
 
     An engine whose swarm component fails to start reports no node id, so ``former_id`` is used for it.
@@ -194,7 +195,7 @@ def _reconcile_role(
     swarm: Swarm,
     spec: MemberSpec,
     manager: Manager,
-    node: Json,
+    node: Node,
     local: LocalSwarm,
     timeout: float,
     former_id: str,
@@ -209,7 +210,7 @@ def _reconcile_role(
         stale.append(former)
     for ghost in stale:
         drop_node(swarm.through(managers), ghost, timeout, surely_dead=True)
-    if spec.role == "manager" and nodes.role_of(node) != "manager":
+    if spec.role == "manager" and not node.is_manager:
         promote(swarm, manager, spec.target, local.node_id, timeout)
     elif spec.role == "worker" and not is_worker(swarm.access, spec.target, node, local):
         demote(

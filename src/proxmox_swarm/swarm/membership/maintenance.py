@@ -6,18 +6,16 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster import autolock
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import MachineOff, OperationError, QuorumAtRisk, SwarmError
-from proxmox_swarm.swarm.engine.local import local_swarm
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership import labels
 from proxmox_swarm.swarm.membership.drain import drain, prepare
@@ -65,16 +63,16 @@ def with_node_drained(
             action()
             return
         maintenance = _Maintenance(swarm, target, node, key, back_timeout)
-        if nodes.in_raft(node):
+        if node.in_raft:
             known = [*swarm.managers, *retiring]
-            retire_dead(swarm.through(known), node["ID"], back_timeout, str(target), retiring)
+            retire_dead(swarm.through(known), node.id, back_timeout, str(target), retiring)
             maintenance.guard(manager)
         prepare(swarm, manager.engine, node, target, report)
         # A single-node swarm is not drained, because its tasks have nowhere to go.
-        drains = nodes.availability_of(node) != "drain" and nodes.is_ready(node) and len(all_nodes) > 1
+        drains = node.availability != "drain" and node.is_ready and len(all_nodes) > 1
         leader = maintenance.drain(manager, drain_timeout if drains else None)
         leader = maintenance.run(action, leader)
-        if nodes.in_raft(node):
+        if node.in_raft:
             manager = swarm.manager(swarm.deadline(back_timeout))
             leadership.settle(manager.engine, leader, swarm.clock)
 
@@ -144,19 +142,19 @@ class _Maintenance:
 
     swarm: Swarm
     target: Target
-    node: Json
+    node: Node
     key: str
     back_timeout: float
     drained: bool = False
 
     def guard(self, manager: Manager) -> str:
         """Raise QuorumAtRisk unless this manager can go down temporarily. Return the leader's id."""
-        node_id = self.node["ID"]
+        node_id = self.node.id
         all_nodes = reachability.list_nodes(
             self.swarm.access, manager.engine, self.swarm.managers, self._deadline(), besides=node_id
         )
         node = nodes.find(all_nodes, node_id) or self.node
-        reason = can_pause(quorum_of(all_nodes), reachable=nodes.reachable(node))
+        reason = can_pause(quorum_of(all_nodes), reachable=node.is_reachable_manager)
         if reason is not None:
             raise QuorumAtRisk(
                 "starting maintenance",
@@ -176,7 +174,7 @@ class _Maintenance:
             if drain_timeout is not None:
                 self.drained = True
                 drain(self.swarm.access, manager.engine, self.node, self.target, self.swarm.id, drain_timeout)
-            return self.guard(manager) if nodes.in_raft(self.node) else ""
+            return self.guard(manager) if self.node.in_raft else ""
         except BaseException:
             _ignoring_errors(self._restore_availability)
             raise
@@ -187,7 +185,7 @@ class _Maintenance:
         Returns the id of the node that was the leader while ``action`` ran.
         """
         others = [manager for manager in self.swarm.managers if manager.address != self.target.address]
-        steps_down = leader == self.node["ID"] and len(others) > 0
+        steps_down = leader == self.node.id and len(others) > 0
         try:
             if steps_down:
                 leader = leadership.step_down(self.swarm.through(others), self.target, leader)
@@ -206,7 +204,7 @@ class _Maintenance:
 
     def _await_and_restore(self) -> None:
         try:
-            _await_back(self.swarm, self.target, self.node["ID"], self.key, self._deadline())
+            _await_back(self.swarm, self.target, self.node.id, self.key, self._deadline())
         except OperationError:
             raise
         except BaseException:
@@ -215,10 +213,14 @@ class _Maintenance:
         self._restore_availability()
 
     def _restore_availability(self) -> None:
+        def restored(current: Node) -> Node:
+            # A user may have drained the node manually in the meantime.
+            return labels.with_declared(current, current.labels, self.node.availability)
+
         if self.drained:
             limit = self._deadline()
             manager = self.swarm.manager(limit)
-            nodes.update(manager.engine, self.node["ID"], _set_availability(nodes.availability_of(self.node)), limit)
+            nodes.edit(manager.engine, self.node.id, restored, limit)
 
     def _deadline(self) -> Deadline:
         return self.swarm.deadline(self.back_timeout)
@@ -239,7 +241,7 @@ def _manager(swarm: Swarm, target: Target, limit: Deadline) -> Manager:
         return swarm.manager(limit)
 
 
-def _find_node(access: Access, target: Target, all_nodes: Sequence[Json]) -> Json | None:
+def _find_node(access: Access, target: Target, all_nodes: Sequence[Node]) -> Node | None:
     local = get_local_swarm_info(access, target)
     if local is not None and local.state != "locked":  # a locked engine does not report its node id
         return (
@@ -268,7 +270,7 @@ def _await_back(swarm: Swarm, target: Target, node_id: str, key: str, limit: Dea
 def _not_ready_reason(swarm: Swarm, target: Target, node_id: str, key: str) -> str:
     """Return why the node is not ready yet, or "" if it is ready. Unlocks the engine if it is locked."""
     try:
-        local = local_swarm(swarm.access.engine(target).info())
+        local = swarm.access.engine(target).info()
     except OperationError as error:
         return f"its engine does not respond ({_first_line(error)})"
     if local.state == "locked":
@@ -281,18 +283,10 @@ def _not_ready_reason(swarm: Swarm, target: Target, node_id: str, key: str) -> s
         return f"no manager responds ({_first_line(error)})"
     if node is None:
         return f"the swarm no longer lists node {node_id}"
-    if not nodes.is_ready(node):
-        return f"the swarm lists it as {nodes.state_of(node)}"
-    return "the leader cannot reach this manager" if nodes.in_raft(node) and not nodes.reachable(node) else ""
+    if not node.is_ready:
+        return f"the swarm lists it as {node.state}"
+    return "the leader cannot reach this manager" if node.is_unreachable_manager else ""
 
 
 def _first_line(error: OperationError) -> str:
     return error.cause.partition("\n")[0] or error.action
-
-
-def _set_availability(value: str) -> Any:
-    def change(spec: dict[str, Any]) -> None:
-        # A user may have drained the node manually in the meantime.
-        labels.write(spec, spec.get("Labels") or {}, value)
-
-    return change

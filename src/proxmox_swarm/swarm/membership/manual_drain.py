@@ -6,14 +6,13 @@ The reason is stored in a node label, so every operator and every ``up`` sees it
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import get_local_swarm_info
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.membership.drain import drain as drain_node
 from proxmox_swarm.swarm.membership.drain import prepare
 from proxmox_swarm.swarm.membership.drain_forecast import Affected
@@ -23,9 +22,9 @@ LABEL = MANUAL_DRAIN
 TIMEOUT = 30.0
 
 
-def reason_of(node: Json) -> str | None:
+def reason_of(node: Node) -> str | None:
     """Return the reason for the node's manual drain, or None if it is not drained manually."""
-    return nodes.labels_of(node).get(LABEL)
+    return node.labels.get(LABEL)
 
 
 def drain(
@@ -39,9 +38,8 @@ def drain(
     manager, node = _find_node(swarm, target)
     prepare(swarm, manager.engine, node, target, report)
 
-    def mark(node_spec: dict[str, Any]) -> None:
-        node_spec["Labels"] = {**(node_spec.get("Labels") or {}), LABEL: reason}
-        node_spec["Availability"] = "drain"
+    def mark(current: Node) -> Node:
+        return current.changed(labels={**current.labels, LABEL: reason}, availability="drain")
 
     drain_node(swarm.access, manager.engine, node, target, swarm.id, timeout, mark, careful=False)
 
@@ -56,15 +54,15 @@ def undrain(swarm: Swarm, target: Target, availability: str) -> str | None:
     if reason is None:
         return None
 
-    def clear(node_spec: dict[str, Any]) -> None:
-        node_spec["Labels"] = {k: v for k, v in (node_spec.get("Labels") or {}).items() if k != LABEL}
-        node_spec["Availability"] = availability
+    def clear(current: Node) -> Node:
+        labels = {key: value for key, value in current.labels.items() if key != LABEL}
+        return current.changed(labels=labels, availability=availability)
 
-    nodes.update(manager.engine, node["ID"], clear, swarm.deadline(TIMEOUT))
+    nodes.edit(manager.engine, node.id, clear, swarm.deadline(TIMEOUT))
     return reason
 
 
-def _find_node(swarm: Swarm, target: Target) -> tuple[Manager, Json]:
+def _find_node(swarm: Swarm, target: Target) -> tuple[Manager, Node]:
     limit = swarm.deadline(TIMEOUT)
     manager = swarm.manager(limit)
     all_nodes = nodes.list_nodes(manager.engine, limit)
@@ -79,7 +77,7 @@ def _find_node(swarm: Swarm, target: Target) -> tuple[Manager, Json]:
         cause = f"the node's engine {problem}; nodes that {manager.target} lists at that address: {_describe(matching)}"
     else:
         # The engine reports no node id. If several nodes have this address, only heartbeats can identify the right one.
-        candidates = matching if len(matching) == 1 else [node for node in matching if nodes.is_ready(node)]
+        candidates = matching if len(matching) == 1 else [node for node in matching if node.is_ready]
         if len(candidates) == 1:
             return manager, candidates[0]
         problem = "does not respond" if local is None else f"is in state {local.state}"
@@ -92,5 +90,5 @@ def _find_node(swarm: Swarm, target: Target) -> tuple[Manager, Json]:
     )
 
 
-def _describe(found: Sequence[Json]) -> str:
-    return ", ".join(f"{node['ID']} ({nodes.state_of(node)})" for node in found) or "none"
+def _describe(found: Sequence[Node]) -> str:
+    return ", ".join(f"{node.id} ({node.state})" for node in found) or "none"

@@ -10,11 +10,12 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.access import Access, get_local_swarm_info
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, QuorumAtRisk, SwarmError
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.membership.drain import drain, prepare
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.quorum import reachability
@@ -24,7 +25,7 @@ from proxmox_swarm.swarm.quorum.roles import demote, guard, other_manager, retir
 DOWN_MARGIN = 12.0
 LEAVE_TIMEOUT = 60.0
 #: An election takes a few ticks. Managers without a leader after this many seconds have no quorum.
-ELECTION_TIMEOUT = 30.0
+QUORUM_TIMEOUT = 30.0
 
 
 def remove(
@@ -46,7 +47,7 @@ def remove(
     local = _identify(swarm, target, node_id)
     managers = [*swarm.managers, target]
     _require_other_manager(swarm, target, local, node_id)
-    limit = swarm.deadline(min(role_timeout, ELECTION_TIMEOUT))
+    limit = swarm.deadline(min(role_timeout, QUORUM_TIMEOUT))
     manager = other_manager(swarm.through(managers), node_id, limit, str(target))
     if local is not None and not _is_node(local, node_id):
         all_nodes = nodes.list_nodes(manager.engine, limit)
@@ -57,15 +58,15 @@ def remove(
         # The node was already removed. Its engine does not notice that, and may still act as a manager.
         _leave_if_node(swarm.access, target, local, node_id, force=True)
         return
-    if nodes.role_of(node) == "manager" or nodes.in_raft(node):
+    if node.may_manage:
         dead = _is_replaced(local, node_id)
         with cluster_lock(swarm.id, f"removing {target}", swarm.clock):
             retire_dead(swarm.through(managers), node_id, role_timeout, str(target), retiring)
             # Check again: another manager may have left while this one waited for the lock.
-            limit = swarm.deadline(ELECTION_TIMEOUT)
+            limit = swarm.deadline(QUORUM_TIMEOUT)
             all_nodes = reachability.list_nodes(swarm.access, manager.engine, managers, limit, besides=node_id)
             node = nodes.find(all_nodes, node_id) or node
-            if nodes.in_raft(node):
+            if node.in_raft:
                 guard(all_nodes, node, str(target), surely_dead=dead)
             _drain(swarm, manager, node, target, drain_timeout)
             confirming_target = target if _is_node(local, node_id) else None
@@ -96,20 +97,19 @@ def abandon(swarm: Swarm, target: Target, node_id: str) -> None:
     _leave(swarm.access, target, node_id, force=True)
 
 
-def drop_node(swarm: Swarm, node: Json, timeout: float, *, surely_dead: bool) -> None:
+def drop_node(swarm: Swarm, node: Node, timeout: float, *, surely_dead: bool) -> None:
     """Remove the node object of a deleted or replaced machine. Raises the same errors as :func:`remove`."""
-    where = f"{nodes.hostname_of(node)} ({nodes.address_of(node)}, id {node['ID']})"
     # A half-demoted node (a worker that is still in Raft) needs no demotion: the removal also takes it out of Raft.
-    if nodes.role_of(node) == "manager":
-        demote(swarm, node["ID"], timeout, where=where, surely_dead=surely_dead)
+    if node.is_manager:
+        demote(swarm, node.id, timeout, where=str(node), surely_dead=surely_dead)
     manager = swarm.manager(swarm.deadline(timeout))
-    nodes.remove(manager.engine, node["ID"], swarm.deadline(ELECTION_TIMEOUT))
+    nodes.remove(manager.engine, node.id, swarm.deadline(QUORUM_TIMEOUT))
 
 
-def _drain(swarm: Swarm, manager: Manager, node: Json, target: Target, timeout: float) -> None:
-    current = nodes.get(manager.engine, node["ID"], swarm.deadline(30))
+def _drain(swarm: Swarm, manager: Manager, node: Node, target: Target, timeout: float) -> None:
+    current = nodes.get(manager.engine, node.id, swarm.deadline(30))
     # The swarm itself reschedules the tasks of a node that is down.
-    if current is None or not nodes.is_ready(current):
+    if current is None or not current.is_ready:
         return
     prepare(swarm, manager.engine, current, target)  # a rebuilt node returns, and may still have its data disk
     drain(swarm.access, manager.engine, current, target, swarm.id, timeout)
@@ -147,8 +147,8 @@ def _require_other_manager(swarm: Swarm, target: Target, local: LocalSwarm | Non
         all_nodes = swarm.access.engine(target).nodes()
     except OperationError:
         return
-    if sum(nodes.in_raft(node) for node in all_nodes) == 1:
-        others = ", ".join(nodes.hostname_of(node) for node in all_nodes if node["ID"] != node_id)
+    if sum(node.in_raft for node in all_nodes) == 1:
+        others = ", ".join(node.hostname for node in all_nodes if node.id != node_id)
         raise QuorumAtRisk(
             "removing the last manager",
             target=str(target),
@@ -170,7 +170,7 @@ def _leave(access: Access, target: Target, node_id: str, *, force: bool) -> None
 
     def attempt() -> bool | None:
         try:
-            local = local_swarm(engine.info())
+            local = engine.info()
             if local.state == "inactive" or (local.node_id and local.node_id != node_id):
                 return True
             # A demoted manager may still have its old certificate. The engine then refuses to leave without force.
@@ -202,7 +202,7 @@ def _delete(access: Access, engine: EngineApi, node_id: str, target: Target, *, 
 
         def is_down() -> bool | None:
             node = nodes.get(engine, node_id, limit)
-            return True if node is None or not nodes.is_ready(node) else None
+            return True if node is None or not node.is_ready else None
 
         if limit.poll(is_down, 0.5) is None:
             raise SwarmError(
@@ -211,4 +211,4 @@ def _delete(access: Access, engine: EngineApi, node_id: str, target: Target, *, 
                 cause="the node is unreachable over SSH, but the swarm still receives its heartbeats",
                 hint="Restore SSH access to the node, or power its machine off. Then run `up` again.",
             )
-    nodes.remove(engine, node_id, Deadline.after(ELECTION_TIMEOUT, access.clock))
+    nodes.remove(engine, node_id, Deadline.after(QUORUM_TIMEOUT, access.clock))

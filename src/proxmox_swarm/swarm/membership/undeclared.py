@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership.drain import drain
 from proxmox_swarm.swarm.membership.enrolled import is_enrolled
@@ -31,10 +31,10 @@ def find(swarm: Swarm, addresses: Collection[str], members: Collection[str] = ()
         return None
     found = [
         {
-            "id": str(node["ID"]),
-            "hostname": nodes.hostname_of(node),
-            "address": nodes.address_of(node),
-            "role": nodes.role_of(node),
+            "id": node.id,
+            "hostname": node.hostname,
+            "address": node.address,
+            "role": node.role,
             **({"enrolled": "true"} if is_enrolled(node) else {}),
         }
         for node in all_nodes
@@ -65,16 +65,15 @@ def remove(
         node = nodes.get(manager.engine, node_id, limit)
         if node is None or is_enrolled(node) or not _is_unmanaged(node, addresses, members):
             continue
-        name = f"{nodes.hostname_of(node)} ({nodes.address_of(node)}, id {node_id})"
-        if nodes.is_ready(node):
-            drain(swarm.access, manager.engine, node, name, swarm.id, drain_timeout)
+        if node.is_ready:
+            drain(swarm.access, manager.engine, node, str(node), swarm.id, drain_timeout)
         drop_node(swarm, node, role_timeout, surely_dead=False)
-        removed.append(name)
+        removed.append(str(node))
     return removed
 
 
-def _is_unmanaged(node: Json, addresses: Collection[str], members: Collection[str]) -> bool:
+def _is_unmanaged(node: Node, addresses: Collection[str], members: Collection[str]) -> bool:
     # A node without a known address could be a declared node, so it never counts as unmanaged.
     # An existing host is identified by its host key, because its recorded id and address may both be out of date.
-    address = nodes.address_of(node)
-    return bool(address) and {address, nodes.key_of(node)}.isdisjoint(addresses) and node["ID"] not in members
+    address = node.address
+    return bool(address) and {address, node.fingerprint}.isdisjoint(addresses) and node.id not in members

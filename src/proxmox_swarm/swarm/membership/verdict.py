@@ -11,19 +11,18 @@ from typing import Literal, TypeVar, cast
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.access import Access
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import OperationError
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_parallel
+from proxmox_swarm.swarm.engine.retry import REPORT_TIMEOUT
 from proxmox_swarm.swarm.membership import addresses, hostname, labels, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState, Verdict
 
 #: After a leader change, a running node's state is unknown until its next heartbeat. A refresh waits for that heartbeat
 #: this many seconds longer than the managers do.
 SETTLE_MARGIN = 2.0
-#: Seconds that a refresh waits for a leader election before it reports the managers as unreachable.
-ELECTION_TIMEOUT = 5.0
 V = TypeVar("V", bound=str)
 
 
@@ -44,7 +43,7 @@ def observe(swarm: Swarm, spec: MemberSpec, node_id: str, *, last: MemberState |
 
 def _missed_after(swarm: Swarm) -> float:
     try:
-        manager = swarm.manager(swarm.deadline(ELECTION_TIMEOUT))
+        manager = swarm.manager(swarm.deadline(REPORT_TIMEOUT))
     except OperationError:
         return heartbeat.DEFAULT_MISSED_AFTER
     return heartbeat.missed_after(manager.engine)
@@ -57,8 +56,8 @@ def _observe_once(swarm: Swarm, spec: MemberSpec, node_id: str, last: MemberStat
     def query(side: str) -> LocalSwarm | Manager | OperationError:
         try:
             if side == "own":
-                return local_swarm(swarm.access.engine(spec.target).info())
-            return swarm.manager(swarm.deadline(ELECTION_TIMEOUT))
+                return swarm.access.engine(spec.target).info()
+            return swarm.manager(swarm.deadline(REPORT_TIMEOUT))
         except OperationError as error:
             return error
 
@@ -82,7 +81,7 @@ def _observe_once(swarm: Swarm, spec: MemberSpec, node_id: str, last: MemberStat
             cluster_on_disk=lambda root: swarm.access.cluster_on_disk(spec.target, root),
             recorded_id=node_id,
             recorded_engine=last.engine_id if last is not None else "",
-            ghosts=nodes.ghosts(all_nodes, node["ID"], spec.target) if node is not None else (),
+            ghosts=nodes.ghosts(all_nodes, node.id, spec.target) if node is not None else (),
         )
     )
     verdict, detail = with_stale_address(verdict, detail, addresses.drift(swarm.access, spec, own, node))
@@ -103,21 +102,21 @@ def _observe_once(swarm: Swarm, spec: MemberSpec, node_id: str, last: MemberStat
     return MemberState(
         verdict,
         detail,
-        node["ID"],
-        nodes.role_of(node),
+        node.id,
+        node.role,
         availability,
         actual_labels,
         engine_id,
-        spec.hostname or nodes.hostname_of(node),
+        spec.hostname or node.hostname,
     )
 
 
-def _list_nodes(manager: Manager | OperationError, access: Access) -> tuple[list[Json], OperationError | None]:
+def _list_nodes(manager: Manager | OperationError, access: Access) -> tuple[list[Node], OperationError | None]:
     """Return all nodes and None, or an empty list and the error if no manager could list them."""
     if isinstance(manager, OperationError):
         return [], manager
     try:
-        return nodes.list_nodes(manager.engine, Deadline.after(ELECTION_TIMEOUT, access.clock)), None
+        return nodes.list_nodes(manager.engine, Deadline.after(REPORT_TIMEOUT, access.clock)), None
     except OperationError as error:
         return [], error
 
@@ -126,13 +125,13 @@ def judge(
     spec: MemberSpec,
     cluster_id: str,
     own: LocalSwarm | OperationError,
-    node: Json | None,
+    node: Node | None,
     *,
     listed: bool,
     cluster_on_disk: Callable[[str], str],
     recorded_id: str = "",
     recorded_engine: str = "",
-    ghosts: Sequence[Json] = (),
+    ghosts: Sequence[Node] = (),
 ) -> tuple[Verdict | Literal["leaderless"], str]:
     """Return the verdict on a member, and the reason for it.
 
@@ -144,7 +143,7 @@ def judge(
     that is in no swarm and whose id is not ``recorded_engine`` indicates a rebuilt machine.
     """
     if isinstance(own, OperationError):
-        swarm_view = f"; the swarm lists it as {nodes.state_of(node)}" if node is not None else ""
+        swarm_view = f"; the swarm lists it as {node.state}" if node is not None else ""
         return "unreachable", (own.cause.partition("\n")[0] or own.action) + swarm_view
     if own.state == "inactive":
         if recorded_engine and own.engine_id != recorded_engine:
@@ -152,7 +151,7 @@ def judge(
         return "left", "the node's engine is in no swarm"
     if own.state == "locked":
         return "locked", "the node's engine is waiting for the unlock key"
-    is_member = node is not None and node["ID"] == own.node_id
+    is_member = node is not None and node.id == own.node_id
     if not is_member:
         try:
             actual_swarm = own.cluster_id or cluster_on_disk(own.root)
@@ -184,32 +183,32 @@ def with_stale_address(verdict: V, detail: str, stale: str) -> tuple[V | Literal
     return "drifted" if verdict == "ok" else verdict, "; ".join(filter(None, (detail, stale)))
 
 
-def taken_identity(other: Json) -> tuple[Verdict, str]:
+def taken_identity(other: Node) -> tuple[Verdict, str]:
     """Return the verdict on a member whose engine has another node's identity (see :func:`nodes.identity_owner`)."""
-    owner = f"{nodes.hostname_of(other)} at {nodes.address_of(other)}"
-    return "removed", f"the engine has the identity of node {other['ID']}, which is {owner}"
+    owner = f"{other.hostname} at {other.address}"
+    return "removed", f"the engine has the identity of node {other.id}, which is {owner}"
 
 
 def compare(
-    spec: MemberSpec, node: Json, recorded_id: str = "", ghosts: Sequence[Json] = (), own_name: str = ""
+    spec: MemberSpec, node: Node, recorded_id: str = "", ghosts: Sequence[Node] = (), own_name: str = ""
 ) -> tuple[Verdict, str]:
     """Compare a node object and the engine's host name ``own_name`` with the spec: ok, drifted or not_ready."""
-    if not nodes.is_ready(node):
-        message = (node.get("Status") or {}).get("Message") or ""
-        return "not_ready", f"the swarm lists the node as {nodes.state_of(node)}{f': {message}' if message else ''}"
-    if nodes.in_raft(node) and not nodes.reachable(node):
-        if nodes.role_of(node) == "worker":
+    if not node.is_ready:
+        message = node.state_reason
+        return "not_ready", f"the swarm lists the node as {node.state}{f': {message}' if message else ''}"
+    if node.is_unreachable_manager:
+        if node.is_being_demoted:
             return "not_ready", "a restart interrupted the demotion: the node is a worker but still a Raft member"
         return "not_ready", "the leader cannot reach this manager"
     differences = []
-    if recorded_id and node["ID"] != recorded_id:
-        differences.append(f"node id {node['ID']}, recorded {recorded_id}")
+    if recorded_id and node.id != recorded_id:
+        differences.append(f"node id {node.id}, recorded {recorded_id}")
     if ghosts:
-        differences.append(f"stale node of an earlier machine: {', '.join(ghost['ID'] for ghost in ghosts)}")
-    if other := next((name for name in (own_name, nodes.hostname_of(node)) if hostname.differs(spec, name)), ""):
+        differences.append(f"stale node of an earlier machine: {', '.join(ghost.id for ghost in ghosts)}")
+    if other := next((name for name in (own_name, node.hostname) if hostname.differs(spec, name)), ""):
         differences.append(f"host name {other}, declared {spec.hostname}")
-    if nodes.role_of(node) != spec.role:
-        differences.append(f"role {nodes.role_of(node)}, declared {spec.role}")
+    if node.role != spec.role:
+        differences.append(f"role {node.role}, declared {spec.role}")
     availability, actual_labels = labels.observed(node, spec)
     if availability != spec.availability:
         differences.append(f"availability {availability}, declared {spec.availability}")

@@ -14,14 +14,16 @@ from contextlib import AbstractContextManager, suppress
 from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 
 #: Seconds for all managers to learn of a new leader. Its first heartbeat takes one second, or more on a busy machine.
 SETTLE_TIME = 5.0
-ELECTION_TIMEOUT = 60.0
+#: Seconds for the managers to elect a new leader after the old one stops.
+NEW_LEADER_TIMEOUT = 60.0
 
 
 def lock_for_leader_change(swarm: Swarm, purpose: str) -> AbstractContextManager[None]:
@@ -37,21 +39,21 @@ def lock_stable_leader(swarm: Swarm, purpose: str) -> AbstractContextManager[Non
     return cluster_lock(_lock_name(swarm.id), purpose, swarm.clock, shared=True)
 
 
-def leader_of(all_nodes: list[Json]) -> str:
+def leader_of(all_nodes: list[Node]) -> str:
     """Return the leader's node id, or "" if there is no leader."""
-    return next((node["ID"] for node in all_nodes if (node.get("ManagerStatus") or {}).get("Leader")), "")
+    return next((node.id for node in all_nodes if node.is_leader), "")
 
 
 def address_of_leader(swarm: Swarm) -> str:
     """Return the leader's address, or "" if there is no leader. Raises NoManager, EngineError."""
-    limit = swarm.deadline(ELECTION_TIMEOUT)
+    limit = swarm.deadline(NEW_LEADER_TIMEOUT)
     all_nodes = nodes.list_nodes(swarm.manager(limit).engine, limit)
-    return next((nodes.address_of(node) for node in all_nodes if node["ID"] == leader_of(all_nodes)), "")
+    return next((node.address for node in all_nodes if node.is_leader), "")
 
 
 def settle(engine: EngineApi, former: str, clock: Clock) -> None:
     """If the leader is no longer node ``former``, wait until the new leader has been stable for a while. Never raises."""
-    limit = Deadline.after(ELECTION_TIMEOUT, clock)
+    limit = Deadline.after(NEW_LEADER_TIMEOUT, clock)
     with suppress(OperationError):
         leader, since = leader_of(nodes.list_nodes(engine, limit)), clock.now()
         while leader != former and clock.now() - since < SETTLE_TIME and not limit.over:
@@ -76,18 +78,18 @@ def step_down(swarm: Swarm, target: Target, node_id: str) -> str:
         except OperationError:
             return None
 
-    found = swarm.deadline(ELECTION_TIMEOUT).poll(manager_with_new_leader, 0.5)
+    found = swarm.deadline(NEW_LEADER_TIMEOUT).poll(manager_with_new_leader, 0.5)
     if found is None:
         swarm.access.start_engine(target)
         raise NoManager(
             "moving the leadership to another manager",
             target=str(target),
-            cause=f"the other managers did not elect a leader within {ELECTION_TIMEOUT:.0f} s",
+            cause=f"the other managers did not elect a leader within {NEW_LEADER_TIMEOUT:.0f} s",
             hint="Check that 2377/tcp is open between the managers, then run this command again. dockerd on this node "
             "was restarted; nothing else was changed.",
         )
     settle(found.engine, node_id, swarm.clock)
-    return leader_of(nodes.list_nodes(found.engine, swarm.deadline(ELECTION_TIMEOUT)))
+    return leader_of(nodes.list_nodes(found.engine, swarm.deadline(NEW_LEADER_TIMEOUT)))
 
 
 def _lock_name(cluster_id: str) -> str:

@@ -6,9 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from proxmox_swarm.common.plural import counted
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.nodes import in_raft
-from proxmox_swarm.swarm.engine.nodes import reachable as is_reachable
+from proxmox_swarm.swarm.engine.node_view import Node
 
 
 def majority(managers: int) -> int:
@@ -40,10 +38,10 @@ class Quorum:
         return f"{self.reachable} of {managers} reachable, {majority(self.managers)} needed, {self.tolerance}"
 
 
-def quorum_of(nodes: Iterable[Json]) -> Quorum:
+def quorum_of(nodes: Iterable[Node]) -> Quorum:
     """Count the Raft members and the reachable managers among the node objects."""
-    managers = [node for node in nodes if in_raft(node)]
-    return Quorum(len(managers), sum(is_reachable(node) for node in managers))
+    managers = [node for node in nodes if node.in_raft]
+    return Quorum(len(managers), sum(node.is_reachable_manager for node in managers))
 
 
 def can_remove(quorum: Quorum, *, reachable: bool) -> str | None:

@@ -13,8 +13,9 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access, get_local_swarm_info
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.local import LocalSwarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 
 #: Seconds for the leader to detect a dead manager. It sends a message every second, which fails after 2 s (swarmkit),
@@ -25,7 +26,7 @@ RESPONSE_TIMEOUT = 5.0
 
 def list_nodes(
     access: Access, engine: EngineApi, known: Sequence[Target], deadline: Deadline, besides: str = ""
-) -> list[Json]:
+) -> list[Node]:
     """Return all node objects, with dead and stale managers marked as unreachable.
 
     Queries every manager in ``known`` that the leader reports as reachable, except node ``besides``. If one does not
@@ -35,23 +36,23 @@ def list_nodes(
     targets = {target.address: target for target in known}
     while True:
         found = nodes.list_nodes(engine, deadline)
-        candidates = [n for n in found if nodes.reachable(n) and n["ID"] != besides and nodes.address_of(n) in targets]
+        candidates = [n for n in found if n.is_reachable_manager and n.id != besides and n.address in targets]
         states = map_with_timeout(
-            lambda node: get_local_swarm_info(access, targets[nodes.address_of(node)]), candidates, RESPONSE_TIMEOUT
+            lambda node: get_local_swarm_info(access, targets[node.address]), candidates, RESPONSE_TIMEOUT
         )
         reports = list(zip(candidates, states, strict=True))
         if detection.over or not any(_is_doubtful(node, local) for node, local in reports):
-            ghosts = [node["ID"] for node, local in reports if _is_other_node(node, local)]
-            return [node.as_unreachable() if node["ID"] in ghosts else node for node in found]
+            ghosts = [node.id for node, local in reports if _is_other_node(node, local)]
+            return [node.as_unreachable() if node.id in ghosts else node for node in found]
         access.clock.sleep(0.5)
 
 
-def _is_other_node(node: Json, local: LocalSwarm | None) -> bool:
+def _is_other_node(node: Node, local: LocalSwarm | None) -> bool:
     """Return whether the engine at this manager's address is certainly not this manager."""
-    return local is not None and (local.state == "inactive" or (bool(local.node_id) and local.node_id != node["ID"]))
+    return local is not None and (local.state == "inactive" or (bool(local.node_id) and local.node_id != node.id))
 
 
-def _is_doubtful(node: Json, local: LocalSwarm | None) -> bool:
+def _is_doubtful(node: Node, local: LocalSwarm | None) -> bool:
     if local is None:
         return True
     return not _is_other_node(node, local) and (not local.control or bool(local.error))

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access, get_local_swarm_info
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import (
     NoManager,
     OperationError,
@@ -21,6 +19,7 @@ from proxmox_swarm.swarm.engine.errors import (
 from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import AVOIDED, Manager, Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.quorum import leadership, reachability
 from proxmox_swarm.swarm.quorum.majority import Quorum, can_remove, quorum_of
 
@@ -37,7 +36,7 @@ def promote(swarm: Swarm, manager: Manager, target: Target, node_id: str, timeou
     """
     with cluster_lock(swarm.id, f"promoting {target}", swarm.clock):
         limit = swarm.deadline(timeout)
-        nodes.update(manager.engine, node_id, _set_role("manager"), limit)
+        nodes.edit(manager.engine, node_id, lambda current: current.changed(role="manager"), limit)
         await_manager(swarm.access, manager, target, node_id, limit)
 
 
@@ -46,7 +45,7 @@ def await_manager(access: Access, manager: Manager, target: Target, node_id: str
 
     def is_promoted() -> bool | None:
         node = nodes.get(manager.engine, node_id, limit)
-        if node is None or not nodes.reachable(node) or not nodes.is_ready(node):
+        if node is None or not node.is_reachable_manager or not node.is_ready:
             return None
         local = get_local_swarm_info(access, target)
         return True if local is not None and local.control and local.state == "active" else None
@@ -87,10 +86,12 @@ def demote(
         node = nodes.find(all_nodes, node_id)
         if node is None:
             return
-        if nodes.in_raft(node):
+        if node.in_raft:
             guard(all_nodes, node, where, surely_dead=surely_dead)
         # After force-new-cluster the node is no longer in Raft, so there is nothing to demote.
-        none_if_missing(lambda: nodes.update(manager.engine, node_id, _set_role("worker"), limit))
+        none_if_missing(
+            lambda: nodes.edit(manager.engine, node_id, lambda current: current.changed(role="worker"), limit)
+        )
         _await_worker(swarm.access, manager, target, node_id, limit, where, stays=stays)
         leadership.settle(manager.engine, leadership.leader_of(all_nodes), swarm.clock)
 
@@ -109,9 +110,8 @@ def retire_dead(swarm: Swarm, node_id: str, timeout: float, where: str, retiring
     for node in reachability.list_nodes(
         swarm.access, manager.engine, [*swarm.managers, *retiring], limit, besides=node_id
     ):
-        dead = nodes.in_raft(node) and not nodes.reachable(node)
-        if dead and node["ID"] != node_id and nodes.address_of(node) in addresses:
-            demote(swarm, node["ID"], timeout, where=f"{nodes.hostname_of(node)}, which is down")
+        if node.is_unreachable_manager and node.id != node_id and node.address in addresses:
+            demote(swarm, node.id, timeout, where=f"{node.hostname}, which is down")
 
 
 def other_manager(swarm: Swarm, node_id: str, limit: Deadline, where: str) -> Manager:
@@ -129,10 +129,10 @@ def other_manager(swarm: Swarm, node_id: str, limit: Deadline, where: str) -> Ma
         ) from error
 
 
-def guard(all_nodes: Sequence[Json], node: Json, where: str, *, surely_dead: bool = False) -> None:
+def guard(all_nodes: Sequence[Node], node: Node, where: str, *, surely_dead: bool = False) -> None:
     """Raise QuorumAtRisk unless this manager can leave Raft now. ``all_nodes`` must come from :mod:`reachability`."""
     quorum = quorum_of(all_nodes)
-    reachable = nodes.reachable(node)
+    reachable = node.is_reachable_manager
     if surely_dead and reachable:
         quorum = Quorum(quorum.managers, quorum.reachable - 1)
         reachable = False
@@ -146,13 +146,9 @@ def guard(all_nodes: Sequence[Json], node: Json, where: str, *, surely_dead: boo
         )
 
 
-def recovery_hint(all_nodes: Sequence[Json], node: Json) -> str:
+def recovery_hint(all_nodes: Sequence[Node], node: Node) -> str:
     """Return the hint for a quorum that cannot lose a manager: recover the managers that are down, or add one."""
-    down = [
-        nodes.hostname_of(other)
-        for other in all_nodes
-        if nodes.in_raft(other) and not nodes.reachable(other) and other["ID"] != node["ID"]
-    ]
+    down = [other.hostname for other in all_nodes if other.is_unreachable_manager and other.id != node.id]
     if not down:
         return "Add a manager first."
     subject, pronoun = form(down, "that manager is", "those managers are"), form(down, "it", "them")
@@ -176,7 +172,7 @@ def _await_worker(
 
     def is_demoted() -> bool | None:
         node = nodes.get(manager.engine, node_id, limit)
-        if node is not None and nodes.in_raft(node):
+        if node is not None and node.in_raft:
             return None
         local = get_local_swarm_info(access, target) if target is not None else None
         if local is None and target is not None:
@@ -196,9 +192,9 @@ def _await_worker(
         )
 
 
-def is_worker(access: Access, target: Target, node: Json, local: LocalSwarm) -> bool:
+def is_worker(access: Access, target: Target, node: Node, local: LocalSwarm) -> bool:
     """Return whether a node is fully demoted: in its spec, in Raft, in its engine and in its certificate."""
-    manages = nodes.role_of(node) == "manager" or nodes.in_raft(node) or local.control
+    manages = node.may_manage or local.control
     return not manages and _has_worker_certificate(access, target, local)
 
 
@@ -216,24 +212,17 @@ def _has_worker_certificate(access: Access, target: Target, local: LocalSwarm) -
         return False
 
 
-def is_half_demoted(manager: Manager, node: Json, clock: Clock) -> bool:
+def is_half_demoted(manager: Manager, node: Node, clock: Clock) -> bool:
     """Return whether a restart interrupted the node's demotion, leaving a worker that stays in Raft permanently.
 
     Waits for a demotion that is still in progress. Raises EngineError.
     """
-    if nodes.role_of(node) != "worker" or not nodes.in_raft(node):
+    if not node.is_being_demoted:
         return False
     limit = Deadline.after(DEMOTION_TIMEOUT, clock)
 
     def settled() -> bool | None:
-        current = nodes.get(manager.engine, node["ID"], limit)
-        return True if current is None or nodes.role_of(current) != "worker" or not nodes.in_raft(current) else None
+        current = nodes.get(manager.engine, node.id, limit)
+        return True if current is None or not current.is_being_demoted else None
 
     return limit.poll(settled, 0.5) is None
-
-
-def _set_role(role: str) -> Any:
-    def change(spec: dict[str, Any]) -> None:
-        spec["Role"] = role
-
-    return change

@@ -8,20 +8,20 @@ from datetime import UTC, datetime
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import NoManager, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.quorum.majority import quorum_of
 from proxmox_swarm.swarm.recovery.backup_file import Manifest
 from proxmox_swarm.swarm.recovery.state_files import SSH_FILES, Packed, StateFiles
 
 #: Seconds to wait for an election before the managers count as unavailable.
-ELECTION_TIMEOUT = 30.0
+MANAGER_TIMEOUT = 30.0
 #: Seconds for a manager's Raft log to catch up with the leader's.
 CATCH_UP_TIMEOUT = 30.0
-KINDS = ("services", "networks", "secrets", "configs")
+ELECTION_TIMEOUT = MANAGER_TIMEOUT  # transitional
 
 
 @dataclass(frozen=True)
@@ -37,21 +37,21 @@ def take(swarm: Swarm, *, node: str = "", files: StateFiles = SSH_FILES) -> Back
 
     The copy contains every change that was made before this call. Raises NoManager, SwarmError, HostError.
     """
-    limit = swarm.deadline(ELECTION_TIMEOUT)
+    limit = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(limit).engine
     target, found = _choose(swarm.managers, retry_until(engine.nodes, limit), node)
     contents = count(engine, limit)
-    committed = _flush(engine, found["ID"], limit)
+    committed = _flush(engine, found.id, limit)
     disk = files.look(target)
     if disk.recovering:
         raise _failed(target, "a recovery on this node has not finished", "Run `proxmox-swarm recover` again first.")
 
     def up_to_date_copy() -> Packed | None:
         packed = files.copy(target, disk.root, mark=False)
-        if packed.position is None or packed.position.node_id != found["ID"]:
+        if packed.position is None or packed.position.node_id != found.id:
             raise _failed(
                 target,
-                f"the Raft state on disk does not belong to node {found['ID']}, which the swarm lists at this address",
+                f"the Raft state on disk does not belong to node {found.id}, which the swarm lists at this address",
                 "Run `proxmox-swarm up`, then take the backup again.",
             )
         return packed if packed.position.commit >= committed else None
@@ -75,8 +75,8 @@ def _flush(engine: EngineApi, node_id: str, limit: Deadline) -> int:
 
     def attempt() -> int:
         node = engine.node(node_id)
-        engine.node_update(node_id, node["Version"]["Index"], node["Spec"])
-        return int(engine.node(node_id)["Version"]["Index"])
+        engine.node_update(node_id, node.version, node.raw_spec)
+        return engine.node(node_id).version
 
     return retry_until(attempt, limit)
 
@@ -85,15 +85,14 @@ def _failed(target: Target, cause: str, hint: str) -> SwarmError:
     return SwarmError("copying the Raft state", target=str(target), cause=cause, hint=hint)
 
 
-def describe(target: Target, cluster_id: str, packed: Packed, node: Json, contents: dict[str, int]) -> Manifest:
-    """Return the manifest of a backup. ``node`` is the manager's node object, or ``{}`` if there is no quorum."""
-    engine = (node.get("Description") or {}).get("Engine") or {}
+def describe(target: Target, cluster_id: str, packed: Packed, node: Node | None, contents: dict[str, int]) -> Manifest:
+    """Return the manifest of a backup. ``node`` is the manager's node object, or None if there is no quorum."""
     return Manifest(
         cluster_id=cluster_id,
         node=target.node,
         address=target.address,
         node_id=packed.position.node_id if packed.position else "",
-        engine=str(engine.get("EngineVersion") or ""),
+        engine=node.engine_version if node else "",
         taken=datetime.now(UTC).isoformat(timespec="seconds"),
         commit=packed.position.commit if packed.position else 0,
         autolock=packed.locked,
@@ -104,15 +103,22 @@ def describe(target: Target, cluster_id: str, packed: Packed, node: Json, conten
 
 def count(engine: EngineApi, limit: Deadline) -> dict[str, int]:
     """Count the swarm's services, networks, secrets, configs and nodes. Raises EngineError."""
-    found = {kind: retry_until(lambda kind=kind: engine.listing(kind), limit) for kind in KINDS}  # type: ignore[misc]
-    counts = {kind: len(listed) for kind, listed in found.items()}
-    counts["networks"] = sum(network.get("Scope") == "swarm" for network in found["networks"])
-    return {**counts, "nodes": len(retry_until(engine.nodes, limit))}
+
+    def attempt() -> dict[str, int]:
+        return {
+            "services": len(engine.services()),
+            "networks": sum(network.is_swarm_scoped for network in engine.networks()),
+            "secrets": len(engine.stored_files("secrets")),
+            "configs": len(engine.stored_files("configs")),
+            "nodes": len(engine.nodes()),
+        }
+
+    return retry_until(attempt, limit)
 
 
-def _choose(managers: Sequence[Target], all_nodes: Sequence[Json], requested: str) -> tuple[Target, Json]:
+def _choose(managers: Sequence[Target], all_nodes: Sequence[Node], requested: str) -> tuple[Target, Node]:
     """Return the manager to copy from, and its node object. Raises NoManager."""
-    reachable = {nodes.address_of(n): n for n in all_nodes if nodes.reachable(n)}
+    reachable = {n.address: n for n in all_nodes if n.is_reachable_manager}
     for target in managers:
         if target.address in reachable and requested in ("", target.node):
             return target, reachable[target.address]

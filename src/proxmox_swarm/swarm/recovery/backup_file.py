@@ -13,7 +13,7 @@ import json
 import os
 import tarfile
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.swarm.engine.errors import BackupUnusable
 
 CLEAR, ENCRYPTED = 1, 2
@@ -90,21 +91,15 @@ def write_backup(file: Path, contents: Contents, passphrase: str | None) -> Path
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     partial = file.with_name(f".{file.name}.new")
     partial.unlink(missing_ok=True)
-    handle = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    try:
-        with os.fdopen(handle, "wb") as target:
-            with tarfile.open(fileobj=target, mode="w") as archive:
-                for name, data in {MANIFEST: manifest, **body}.items():
-                    _add(archive, name, SavedFile(data))
-            target.flush()
-            os.fsync(target.fileno())
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as archive:
+        for name, data in {MANIFEST: manifest, **body}.items():
+            _add(archive, name, SavedFile(data))
+    with atomic.draft(partial, packed.getvalue()):
         read_backup(partial, passphrase)
         written = _reserve(file)
-        partial.replace(written)
-        _sync(file.parent)
-        return written
-    finally:
-        partial.unlink(missing_ok=True)
+        atomic.publish(partial, written)
+    return written
 
 
 def _reserve(file: Path) -> Path:
@@ -118,16 +113,6 @@ def _reserve(file: Path) -> Path:
             name = file.with_name(f"{file.name}.{number}")
         else:
             return name
-
-
-def _sync(folder: Path) -> None:
-    """Make a rename durable, if the file system supports syncing a directory."""
-    with suppress(OSError):
-        handle = os.open(folder, os.O_RDONLY)
-        try:
-            os.fsync(handle)
-        finally:
-            os.close(handle)
 
 
 def read_manifest(file: Path) -> tuple[Manifest, bool]:

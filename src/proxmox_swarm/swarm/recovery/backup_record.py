@@ -10,9 +10,10 @@ import secrets
 from dataclasses import dataclass
 from datetime import datetime
 
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.swarm.engine.errors import none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.object_views import StoredFile
 from proxmox_swarm.swarm.engine.retry import retry_until
 
 NAME = "proxmox-swarm-last-backup"
@@ -32,7 +33,7 @@ def write(swarm: Swarm, record: Record, timeout: float) -> None:
     """Replace the swarm's record of the last backup. Raises NoManager, EngineError."""
     limit = swarm.deadline(timeout)
     engine = swarm.manager(limit).engine
-    earlier = [c["ID"] for c in retry_until(lambda: engine.listing("configs"), limit) if TAKEN in _labels(c)]
+    earlier = [c.id for c in retry_until(lambda: engine.stored_files("configs"), limit) if TAKEN in c.labels]
     body = {
         "Labels": {TAKEN: record.taken.isoformat(), FILE: record.file},
         "Data": base64.b64encode(b"Written by `proxmox-swarm backup`, read by `proxmox-swarm status`.\n").decode(),
@@ -51,17 +52,13 @@ def read(swarm: Swarm, timeout: float) -> Record | None:
     """Return the record of the last backup, or None if there is none. Raises NoManager, EngineError."""
     limit = swarm.deadline(timeout)
     engine = swarm.manager(limit).engine
-    records = (_record(_labels(config)) for config in retry_until(lambda: engine.listing("configs"), limit))
+    records = (_record(config) for config in retry_until(lambda: engine.stored_files("configs"), limit))
     return max((record for record in records if record is not None), default=None)
 
 
-def _labels(config: Json) -> dict[str, str]:
-    return dict(config["Spec"].get("Labels") or {})
-
-
-def _record(labels: dict[str, str]) -> Record | None:
+def _record(config: StoredFile) -> Record | None:
     try:
-        taken = datetime.fromisoformat(labels[TAKEN]).astimezone()
+        taken = datetime.fromisoformat(config.labels[TAKEN]).astimezone()
     except (KeyError, ValueError, OverflowError):
         return None
-    return Record(taken, "".join(filter(str.isprintable, labels.get(FILE, ""))))
+    return Record(taken, printable(config.labels.get(FILE, ""), keep="", replacement=""))

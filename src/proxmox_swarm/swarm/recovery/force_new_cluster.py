@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster import autolock
-from proxmox_swarm.swarm.engine import heartbeat, nodes
+from proxmox_swarm.swarm.engine import heartbeat
 from proxmox_swarm.swarm.engine.access import SSH, Access, get_local_swarm_info
 from proxmox_swarm.swarm.engine.errors import OperationError, RecoveryRefused, SwarmError, SwarmLocked
 from proxmox_swarm.swarm.engine.local import with_port
@@ -170,13 +170,13 @@ def finish(
     contents = count(engine, limit)
 
     def settled() -> bool | None:
-        expected = [n for n in retry_until(engine.nodes, limit) if nodes.role_of(n) == "worker" or nodes.in_raft(n)]
-        return True if all(nodes.is_ready(node) for node in expected) else None
+        expected = [n for n in retry_until(engine.nodes, limit) if n.role == "worker" or n.in_raft]
+        return True if all(node.is_ready for node in expected) else None
 
     Deadline.after(heartbeat.missed_after(engine) + REATTACH_MARGIN, access.clock).poll(settled, 1.0)
-    all_nodes = sorted(retry_until(engine.nodes, limit), key=nodes.hostname_of)
-    ready = tuple(nodes.hostname_of(n) for n in all_nodes if nodes.is_ready(n))
-    return Outcome(contents, ready, tuple(nodes.hostname_of(n) for n in all_nodes if not nodes.is_ready(n)))
+    all_nodes = sorted(retry_until(engine.nodes, limit), key=lambda node: node.hostname)
+    ready = tuple(n.hostname for n in all_nodes if n.is_ready)
+    return Outcome(contents, ready, tuple(n.hostname for n in all_nodes if not n.is_ready))
 
 
 def abort(manager: ManagerObservation, *, files: StateFiles = SSH_FILES) -> str | None:

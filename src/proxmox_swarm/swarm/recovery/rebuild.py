@@ -176,12 +176,12 @@ def await_workload(target: Target, copy: Copy, *, timeout: float, access: Access
     def is_recovered() -> bool | None:
         listed = nodes.list_nodes(engine, limit)
         missing[:] = [
-            f"node {nodes.hostname_of(node)} is {nodes.state_of(node)}"
+            f"node {node.hostname} is {node.state}"
             for node in listed
-            if node["ID"] in copy.running.ready and not nodes.is_ready(node)
+            if node.id in copy.running.ready and not node.is_ready
         ]
-        old = [task for task in unfinished_tasks(engine, local.node_id, limit) if task["ID"] in copy.running.tasks]
-        missing.extend(f"task {task['ID']} of the old machine is not replaced" for task in old)
+        old = [task for task in unfinished_tasks(engine, local.node_id, limit) if task.id in copy.running.tasks]
+        missing.extend(f"task {task.id} of the old machine is not replaced" for task in old)
         return not missing or None
 
     if limit.poll(is_recovered, 0.5) is None:
@@ -215,20 +215,20 @@ def _read_running(access: Access, target: Target) -> LiveSwarm | None:
     return LiveSwarm(
         digest=retry_until(lambda: _digest(engine), limit),
         unlock_key=retry_until(engine.swarm_unlock_key, limit),
-        ready=[node["ID"] for node in nodes.list_nodes(engine, limit) if nodes.is_ready(node)],
-        tasks=[task["ID"] for task in unfinished_tasks(engine, local.node_id, limit)],
+        ready=[node.id for node in nodes.list_nodes(engine, limit) if node.is_ready],
+        tasks=[task.id for task in unfinished_tasks(engine, local.node_id, limit)],
         services=sorted(drain.healthy_services_on(engine, local.node_id, limit)),
     )
 
 
 def _digest(engine: EngineApi) -> str:
     """Return a digest of the swarm's objects and keys. Tasks are omitted, because the swarm derives them from services."""
-    listed = [*engine.nodes(), *(item for kind in ("services", "secrets", "configs") for item in engine.listing(kind))]
+    listed = [*engine.nodes(), *engine.services(), *engine.stored_files("secrets"), *engine.stored_files("configs")]
     swarm = engine.swarm_inspect()
     content = {
-        "specs": {item["ID"]: item["Spec"] for item in listed},
-        "networks": sorted(item["Id"] for item in engine.listing("networks") if item.get("Scope") == "swarm"),
-        "swarm": [swarm["Spec"], swarm["JoinTokens"], engine.swarm_unlock_key()],
+        "specs": {item.id: item.raw_spec for item in listed},
+        "networks": sorted(item.id for item in engine.networks() if item.is_swarm_scoped),
+        "swarm": [swarm.raw_spec, swarm.join_tokens, engine.swarm_unlock_key()],
     }
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
 

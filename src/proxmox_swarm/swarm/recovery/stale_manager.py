@@ -33,7 +33,7 @@ def set_aside_stale_log(swarm: Swarm, target: Target, files: StateFiles = SSH_FI
         # Ask the others too: restored from a time when it was the only manager, the node leads a swarm of its own.
         limit = swarm.deadline(TIMEOUT)
         listed = nodes.get(others.manager(limit, avoid=local.node_id).engine, local.node_id, limit)
-        return listed is not None and nodes.reachable(listed)
+        return listed is not None and listed.is_reachable_manager
 
     if swarm.deadline(TIMEOUT).poll(lambda: takes_part() or None):
         return None

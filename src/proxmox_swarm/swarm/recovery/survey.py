@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError, RecoveryRefused
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.quorum.majority import majority
@@ -174,7 +174,7 @@ def survey(swarm: Swarm, *, files: StateFiles = SSH_FILES) -> Survey:
         except OperationError as error:
             return ManagerObservation(target, why=error.cause.partition("\n")[0] or error.action)
         try:
-            local = local_swarm(swarm.access.engine(target).info())
+            local = swarm.access.engine(target).info()
         except OperationError as error:
             return ManagerObservation(target, None, disk, cluster, error.cause.partition("\n")[0])
         return ManagerObservation(target, local, disk, cluster)

@@ -15,14 +15,16 @@ from proxmox_swarm.host.presence import is_other_machine
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
 from proxmox_swarm.swarm.engine.leads import leads_from
-from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
+from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
-from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.retry import REPORT_TIMEOUT, retry_until
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.membership import addresses, manual_drain
+from proxmox_swarm.swarm.membership.enrolled import is_enrolled
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.verdict import compare, judge, taken_identity, with_stale_address
 from proxmox_swarm.swarm.objects import homes
@@ -30,23 +32,20 @@ from proxmox_swarm.swarm.services import rebalance
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.expected import ExpectedService, with_history
 from proxmox_swarm.swarm.services.rollout import data_health, health
-from proxmox_swarm.swarm.services.rollout.watch import Snapshot
-from proxmox_swarm.swarm.status.inventory import Inventory, NodeEntry, inventory_of
-from proxmox_swarm.swarm.status.report import DeclaredNode, NodeCertificate, NodeStatus, Status
+from proxmox_swarm.swarm.status.node_list import NodeList
+from proxmox_swarm.swarm.status.report import ExpectedNode, NodeCertificate, NodeStatus, Status
 
 #: Seconds after which collection stops waiting. A machine that is powered off takes 6 s to fail, and an engine that has
 #: lost its quorum takes 20 s for its first response.
 STATUS_TIMEOUT = 45.0
-#: Seconds to wait for a leader election.
-ELECTION_TIMEOUT = 5.0
+ELECTION_TIMEOUT = 5.0  # transitional
 
 
 @dataclass(frozen=True)
 class _Lists:
-    """The data read from a manager: the ``raw`` node objects, their inventory, the services and swarm-wide values."""
+    """The data read from a manager: the nodes, the services and swarm-wide values."""
 
-    raw: Sequence[Json]
-    inventory: Inventory
+    members: NodeList
     services: tuple[health.ServiceStatus, ...]
     uneven: tuple[str, ...]
     ca_rotation: bool
@@ -67,11 +66,11 @@ class _Query:
     """One query to one node. ``node`` is None for the query that any manager can serve."""
 
     kind: str
-    node: DeclaredNode | None = None
+    node: ExpectedNode | None = None
 
 
 def look(
-    declared: Sequence[DeclaredNode],
+    declared: Sequence[ExpectedNode],
     cluster_id: str,
     *,
     managers: Sequence[Target] = (),
@@ -103,7 +102,7 @@ def look(
             target = locate(node.target, leads_from(managers, access))
             if query.kind == "host":
                 return access.host_facts(target, node.mounts)
-            own = local_swarm(access.engine(target).info())
+            own = access.engine(target).info()
             spec = MemberSpec(target, node.role, adopted=node.adopted)
             stale_addresses[node.name] = addresses.drift(access, spec, own, None)
             return own
@@ -123,15 +122,15 @@ def look(
         for node in declared
     ]
     if view is not None:
-        stale = {raw["ID"] for raw in view.raw if any(_belongs_to(raw, node) for node in declared)}
-        members = {node.entry.node_id for node in found if node.entry is not None}
+        stale = {entry.id for entry in view.members.nodes if any(_belongs_to(entry, node) for node in declared)}
+        members = {node.entry.id for node in found if node.entry is not None}
         members |= {identity.node_id for identity in taken.values()}
-        others = [entry for entry in view.inventory.nodes if entry.node_id not in members]
-        found += [_undeclared(entry, entry.node_id in stale) for entry in others]
+        others = [entry for entry in view.members.nodes if entry.id not in members]
+        found += [_undeclared(entry, entry.id in stale) for entry in others]
     return Status(
         cluster_id,
         tuple(found),
-        view.inventory.quorum if view else None,
+        view.members.quorum if view else None,
         view.services if view else None,
         view.ca_rotation if view else None,
         uneven=view.uneven if view else (),
@@ -141,7 +140,7 @@ def look(
     )
 
 
-def _other_managers(declared: Sequence[DeclaredNode], answers: Mapping[tuple[str, str], object]) -> tuple[str, ...]:
+def _other_managers(declared: Sequence[ExpectedNode], answers: Mapping[tuple[str, str], object]) -> tuple[str, ...]:
     """Return the addresses of the undeclared managers that the declared managers list.
 
     The result is empty if a declared manager does not respond: if declared by DNS name, its address is unknown.
@@ -155,29 +154,23 @@ def _other_managers(declared: Sequence[DeclaredNode], answers: Mapping[tuple[str
 
 
 def _read_lists(swarm: Swarm, deployed: Sequence[ExpectedService], hosts: Sequence[Target], *, spread: bool) -> _Lists:
-    limit = swarm.deadline(ELECTION_TIMEOUT)
+    limit = swarm.deadline(REPORT_TIMEOUT)
     engine = swarm.manager(limit).engine
 
     def attempt() -> _Lists:
-        all_nodes = engine.nodes()
-        inspected = engine.swarm_inspect()
-        rotating = bool(inspected.get("RootRotationInProgress"))
-        # List services first. Tasks of a service that is created in between are then ignored, not seen as orphans.
-        listed = engine.services()
-        tasks = engine.tasks({}) if listed else []
-        statuses = health.compute_statuses(with_history(listed, deployed), tasks, all_nodes)
-        survey = Survey.of(listed, all_nodes, tasks, homes.of_swarm(inspected), hosts, swarm.access)
+        inspected, snapshot = engine.swarm_inspect(), Snapshot.read(engine)
+        statuses = health.compute_statuses(with_history(snapshot.services, deployed), snapshot.tasks, snapshot.nodes)
+        survey = Survey.of(snapshot, homes.of_swarm(inspected), hosts, swarm.access)
         statuses = data_health.with_data(statuses, survey)
-        plans = rebalance.uneven(Snapshot(listed, tasks, all_nodes), hosts, swarm.access) if spread else ()
-        uneven = tuple(plan.name for plan in plans)
-        inventory = inventory_of(swarm.id, all_nodes)
-        return _Lists(all_nodes, inventory, statuses, uneven, rotating, heartbeat.missed_after(engine))
+        uneven = tuple(plan.name for plan in rebalance.uneven(snapshot, hosts, swarm.access)) if spread else ()
+        members = NodeList.of(swarm.id, snapshot.nodes)
+        return _Lists(members, statuses, uneven, inspected.is_rotating_ca, heartbeat.missed_after(engine))
 
     return retry_until(attempt, limit)
 
 
 def _node_status(
-    node: DeclaredNode,
+    node: ExpectedNode,
     cluster_id: str,
     answers: Mapping[tuple[str, str], object],
     view: _Lists | None,
@@ -187,12 +180,11 @@ def _node_status(
     own = answers.get(("engine", node.name))
     facts = answers.get(("host", node.name))
     entry = _entry(node, own, view, taken)
-    raw = nodes.find(view.raw, entry.node_id) if view and entry else None
     certificate = read_certificate(facts.certificate, facts.now) if isinstance(facts, HostFacts) else None
     if taken is not None:
         verdict, detail = taken.verdict, taken.detail
     else:
-        verdict, detail = _verdict(node, cluster_id, own, certificate.cluster_id if certificate else "", raw, view)
+        verdict, detail = _verdict(node, cluster_id, own, certificate.cluster_id if certificate else "", entry, view)
     verdict, detail = with_stale_address(verdict, detail, stale_address)
     if node.may_be_offline and (reason := _offline_reason(node, verdict, own, facts)):
         verdict, detail = "offline", reason
@@ -209,7 +201,7 @@ def _node_status(
         detail,
         engine=own.state if isinstance(own, LocalSwarm) else "",
         answers=isinstance(facts, HostFacts) or isinstance(own, LocalSwarm),
-        drain_reason=manual_drain.reason_of(raw) if raw is not None else None,
+        drain_reason=manual_drain.reason_of(entry) if entry is not None else None,
         certificate=certificate,
         disks=facts.disks if isinstance(facts, HostFacts) else (),
         unit=facts.dockerd if isinstance(facts, HostFacts) else "",
@@ -217,7 +209,7 @@ def _node_status(
     )
 
 
-def _offline_reason(node: DeclaredNode, verdict: str, own: object, facts: object) -> str:
+def _offline_reason(node: ExpectedNode, verdict: str, own: object, facts: object) -> str:
     """Return why a may-be-offline worker counts as offline, or "" if its host responds, even by refusing the login."""
     if node.target is None:
         return "the node has not joined the swarm yet"
@@ -247,24 +239,24 @@ def read_certificate(pem: str, now: float) -> NodeCertificate | None:
 
 
 def _taken_identities(
-    declared: Sequence[DeclaredNode], engine_states: Mapping[str, object], view: _Lists | None
+    declared: Sequence[ExpectedNode], engine_states: Mapping[str, object], view: _Lists | None
 ) -> Mapping[str, _TakenIdentity]:
     """Return a verdict for each declared node whose engine has, or may have, the identity of another node."""
     if view is None:
         return {}
     engines = {node.name: own for node in declared if isinstance(own := engine_states.get(node.name), LocalSwarm)}
     found = {
-        node.name: _TakenIdentity(*taken_identity(other), other["ID"])
+        node.name: _TakenIdentity(*taken_identity(other), other.id)
         for node in declared
         if node.name in engines
         and (
             other := nodes.identity_owner(
-                view.raw, engines[node.name], node.node_id, lambda: view.missed_after, node.target
+                view.members.nodes, engines[node.name], node.node_id, lambda: view.missed_after, node.target
             )
         )
         is not None
     }
-    by_id: dict[str, list[DeclaredNode]] = {}
+    by_id: dict[str, list[ExpectedNode]] = {}
     for node in declared:
         own = engines.get(node.name)
         if own is not None and own.state != "inactive" and own.node_id and node.name not in found:
@@ -279,28 +271,27 @@ def _taken_identities(
     return found
 
 
-def _entry(node: DeclaredNode, own: object, view: _Lists | None, taken: _TakenIdentity | None) -> NodeEntry | None:
-    """Find the node's inventory entry by its engine's id, else by its machine or recorded id, preferring a ready one."""
+def _entry(node: ExpectedNode, own: object, view: _Lists | None, taken: _TakenIdentity | None) -> Node | None:
+    """Find the node's entry by its engine's id, else by its machine or recorded id, preferring a ready one."""
     if view is None:
         return None
-    listed = view.inventory.nodes
+    listed = view.members.nodes
     if taken is not None:
-        listed = tuple(entry for entry in listed if entry.node_id != taken.node_id)
+        listed = tuple(entry for entry in listed if entry.id != taken.node_id)
     elif isinstance(own, LocalSwarm) and own.state != "inactive" and own.node_id:
-        by_id = next((entry for entry in listed if entry.node_id == own.node_id), None)
+        by_id = nodes.find(listed, own.node_id)
         if by_id is not None:
             return by_id
-    ids = {node.node_id, *(raw["ID"] for raw in view.raw if _belongs_to(raw, node))}
-    matching = [entry for entry in listed if entry.node_id in ids]
-    return max(matching, key=lambda entry: (entry.state == "ready", entry.node_id == node.node_id), default=None)
+    matching = [entry for entry in listed if entry.id == node.node_id or _belongs_to(entry, node)]
+    return max(matching, key=lambda entry: (entry.is_ready, entry.id == node.node_id), default=None)
 
 
-def _belongs_to(raw: Json, node: DeclaredNode) -> bool:
-    return nodes.belongs_to(raw, node.target or Target(node.name, node.address, "", ""))
+def _belongs_to(entry: Node, node: ExpectedNode) -> bool:
+    return nodes.belongs_to(entry, node.target or Target(node.name, node.address, "", ""))
 
 
 def _verdict(
-    node: DeclaredNode, cluster_id: str, own: object, on_disk: str, raw: Json | None, view: _Lists | None
+    node: ExpectedNode, cluster_id: str, own: object, on_disk: str, entry: Node | None, view: _Lists | None
 ) -> tuple[str, str]:
     if node.target is None:
         return "absent", "the node is declared but was never created"
@@ -308,17 +299,17 @@ def _verdict(
         node.target, node.role, node.availability, node.labels, adopted=node.adopted, imported_as=node.imported_as
     )
     if own is None:  # the nodes were not queried
-        return compare(spec, raw) if raw is not None else ("absent", "the swarm does not list the node")
+        return compare(spec, entry) if entry is not None else ("absent", "the swarm does not list the node")
     assert isinstance(own, LocalSwarm | OperationError)  # noqa: S101
-    return judge(spec, cluster_id, own, raw, listed=view is not None, cluster_on_disk=lambda _: on_disk)
+    return judge(spec, cluster_id, own, entry, listed=view is not None, cluster_on_disk=lambda _: on_disk)
 
 
-def _undeclared(entry: NodeEntry, ghost: bool) -> NodeStatus:
+def _undeclared(entry: Node, ghost: bool) -> NodeStatus:
     """Return the status of an undeclared member. A ``ghost`` is a stale node at a declared node's address."""
     verdict = ("ghost", "stale node of an earlier machine") if ghost else ("undeclared", "not managed by this stack")
-    if entry.enrolled and not ghost:
+    if is_enrolled(entry) and not ghost:
         verdict = ("enrolled", "enrolled, and not in the settings yet")
-    reason = entry.labels.get(manual_drain.LABEL)
+    reason = manual_drain.reason_of(entry)
     return NodeStatus(entry.hostname, entry.address, entry.role, None, entry, *verdict, drain_reason=reason)
 
 

@@ -7,13 +7,10 @@ from dataclasses import dataclass, field
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.engine.local import local_swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership import manual_drain
-from proxmox_swarm.swarm.membership.enrolled import engine_labels
 from proxmox_swarm.swarm.objects import homes
 
 READ_TIMEOUT = 30.0
@@ -49,7 +46,7 @@ def read_swarm(manager: Target, *, access: Access = SSH) -> FoundSwarm:
     """Read the swarm from a manager. Raises SwarmError if the node is not a manager, EngineError, HostError."""
     limit = Deadline.after(READ_TIMEOUT, access.clock)
     engine = access.engine(manager)
-    local = local_swarm(engine.info())
+    local = engine.info()
     if local.state != "active" or not local.control:
         raise SwarmError(
             "reading the swarm",
@@ -60,26 +57,26 @@ def read_swarm(manager: Target, *, access: Access = SSH) -> FoundSwarm:
     swarm = retry_until(engine.swarm_inspect, limit)
     found = [
         FoundNode(
-            name=nodes.hostname_of(node),
-            address=nodes.address_of(node),
-            role=nodes.role_of(node),
-            availability=nodes.availability_of(node),
+            name=node.hostname,
+            address=node.address,
+            role=node.role,
+            availability=node.availability,
             labels={
                 key: value
-                for key, value in sorted(homes.without_own_labels(nodes.labels_of(node)).items())
+                for key, value in sorted(homes.without_own_labels(node.labels).items())
                 if key != manual_drain.LABEL
             },
-            state=nodes.state_of(node),
-            engine_labels=engine_labels(node),
+            state=node.state,
+            engine_labels=node.engine_labels,
             drained_manually=manual_drain.reason_of(node) is not None,
         )
         for node in retry_until(engine.nodes, limit)
     ]
     return FoundSwarm(
-        cluster_id=swarm["ID"],
-        address_pool=tuple(swarm.get("DefaultAddrPool") or ()),
-        subnet_size=int(swarm.get("SubnetSize") or 24),
-        data_path_port=int(swarm.get("DataPathPort") or 4789),
-        autolock=bool((swarm["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers")),
+        cluster_id=swarm.id,
+        address_pool=swarm.address_pool,
+        subnet_size=swarm.subnet_size or 24,
+        data_path_port=swarm.data_path_port,
+        autolock=swarm.autolock,
         nodes=tuple(sorted(found, key=lambda node: node.name)),
     )

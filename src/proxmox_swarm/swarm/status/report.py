@@ -12,9 +12,10 @@ from typing import Literal
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.host.facts import Disk
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.quorum.majority import Quorum, majority
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
-from proxmox_swarm.swarm.status.inventory import NodeEntry
 
 GIB = 1 << 30
 #: A disk is low on space if its free space is below both this fraction and this number of bytes.
@@ -72,8 +73,8 @@ class NodeCertificate:
 
 
 @dataclass(frozen=True)
-class DeclaredNode:
-    """A node as declared in the settings: VM ``vm_id`` on Proxmox VE host ``host``. An unmanaged machine has no id.
+class ExpectedNode:
+    """A node that the swarm should have: VM ``vm_id`` on Proxmox VE host ``host``. An unmanaged machine has no id.
 
     ``target`` is None if no host key is known, because the node was never created. ``mounts`` are the mount points of
     its separate disks. ``node_id`` is the last recorded swarm node id, or "" if none was recorded.
@@ -115,8 +116,8 @@ class NodeStatus:
     name: str
     address: str
     role: str
-    declared: DeclaredNode | None
-    entry: NodeEntry | None
+    declared: ExpectedNode | None
+    entry: Node | None
     verdict: str
     detail: str
     engine: str = ""
@@ -134,20 +135,20 @@ class NodeStatus:
         if self.entry is None or self.verdict == "offline":
             return self.verdict
         parts = [self.entry.state, self.entry.availability if self.entry.availability != "active" else ""]
-        parts.append("leader" if self.entry.leader else self.entry.reachability)
+        parts.append("leader" if self.entry.is_leader else self.entry.reachability)
         parts.append("" if self.drain_reason is None else f"by hand: {self.drain_reason}")
         text = " ".join(filter(None, parts))
         if self.declared is None:
             return f"{text}, {_UNDECLARED[self.verdict]}"
         # Add the verdict only if it says more than the swarm's own state.
-        if self.verdict in ("ok", "not_ready") or (self.verdict == "unreachable" and self.entry.state != "ready"):
+        if self.verdict in ("ok", "not_ready") or (self.verdict == "unreachable" and not self.entry.is_ready):
             return text
         return f"{text}, {'does not answer' if self.verdict == 'unreachable' else self.verdict}"
 
     @property
     def labels(self) -> dict[str, str]:
-        """The node's labels in the swarm."""
-        return self.entry.labels if self.entry is not None else {}
+        """The node's labels in the swarm, without the internal ones."""
+        return homes.without_own_labels(self.entry.labels) if self.entry is not None else {}
 
 
 @dataclass(frozen=True)
@@ -208,7 +209,7 @@ class Status:
         A manager whose VM is not running counts as unreachable, even if the leader has not detected that yet.
         """
         updated = tuple(replace(n, power=power.get(n.name, "") if n.declared else "") for n in self.nodes)
-        reported_reachable = [n for n in updated if n.entry is not None and n.entry.reachability == "reachable"]
+        reported_reachable = [n for n in updated if n.entry is not None and n.entry.is_reachable_manager]
         off = sum(n.power in ("stopped", "absent") for n in reported_reachable)
         quorum = self.quorum and replace(self.quorum, reachable=self.quorum.reachable - off)
         return replace(self, nodes=updated, quorum=quorum)
@@ -247,13 +248,13 @@ class Status:
         if self.offline:
             parts[-1] += f", {len(self.offline)} offline"
         if self.services is not None:
-            parts.append(f"services {sum(s.whole for s in self.services)} of {len(self.services)} healthy")
+            parts.append(f"services {sum(s.healthy for s in self.services)} of {len(self.services)} healthy")
         return "; ".join(parts)
 
     @property
     def leader(self) -> str:
         """The leader's name, or "" if no leader is known."""
-        return next((n.name for n in self.nodes if n.entry is not None and n.entry.leader), "")
+        return next((n.name for n in self.nodes if n.entry is not None and n.entry.is_leader), "")
 
     @property
     def problems(self) -> tuple[Problem, ...]:
@@ -312,7 +313,7 @@ def is_low_on_space(disk: Disk) -> bool:
 def _node_problems(node: NodeStatus) -> Iterator[Problem]:
     if node.verdict == "enrolled":
         # An enrolled worker may be powered off, but a manager counts toward the quorum.
-        if node.entry is not None and node.entry.reachability not in ("", "reachable"):
+        if node.entry is not None and node.entry.is_unreachable_manager:
             yield Problem("enrolled", node.name, f"the manager at {node.address} is {node.entry.reachability}")
         return
     if node.declared is None:
@@ -348,5 +349,8 @@ def _kind(node: NodeStatus) -> Kind:
 
 def _service_problems(services: Sequence[ServiceStatus]) -> Iterator[Problem]:
     for service in services:
-        if not service.whole:
+        if not service.healthy:
             yield Problem("service", service.name, f"{service.progress}: {service.reason}")
+
+
+DeclaredNode = ExpectedNode  # transitional

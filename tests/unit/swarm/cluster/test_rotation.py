@@ -106,7 +106,7 @@ def test_one_that_was_begun_before_is_taken_to_its_end_not_begun_anew(world: Wor
     swarm = world.build(MANAGERS, ["d"])
     engine = world.engine(world.target("a"))
     found = engine.swarm_inspect()
-    engine.swarm_update(found["Version"]["Index"], {**found["Spec"], "CAConfig": {"ForceRotate": 1}})
+    engine.swarm_update(found.version, {**found.raw_spec, "CAConfig": {"ForceRotate": 1}})
     wanted = swarm.next_pem
     world.calls.clear()
     digest, told = rotate(world, swarm.id)

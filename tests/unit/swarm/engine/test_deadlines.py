@@ -14,7 +14,7 @@ from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
-from proxmox_swarm.swarm.status.inventory import read_inventory
+from proxmox_swarm.swarm.status.node_list import read_node_list
 from tests import golden
 from tests.unit.swarm.fake.world import SEQUENCE, FakeEngine, FakeSwarm, World
 
@@ -65,7 +65,7 @@ def _undrain(world: World, swarm: FakeSwarm) -> None:
 
 
 def _list(world: World, swarm: FakeSwarm) -> Any:
-    return read_inventory(Swarm(world.targets(*KNOWN), swarm.id, world))
+    return read_node_list(Swarm(world.targets(*KNOWN), swarm.id, world))
 
 
 #: Each operation with the longest time its deadlines add up to.
@@ -135,7 +135,7 @@ def test_managers_that_fall_silent_in_the_middle(world: World, operation: str) -
     make = world.engine
 
     class Silent(Mute):
-        def info(self) -> dict[str, Any]:
+        def info(self):
             return make(self.target).info()
 
     world.engine = lambda target: Silent(world, target) if target.node in KNOWN else make(target)

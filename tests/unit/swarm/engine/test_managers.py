@@ -12,7 +12,7 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.status.inventory import read_inventory, unreachable_managers
+from proxmox_swarm.swarm.status.node_list import read_node_list, unreachable_managers
 from tests import golden
 from tests.unit.swarm.fake.world import World
 
@@ -87,6 +87,6 @@ def test_the_inventory_lists_all(world: World) -> None:
     world.engine(world.target("e")).swarm_join(
         {"RemoteAddrs": ["10.0.0.1:2377"], "JoinToken": swarm.token("worker"), "Availability": "active"}
     )
-    found = read_inventory(Swarm(world.targets("a"), swarm.id, world))
+    found = read_node_list(Swarm(world.targets("a"), swarm.id, world))
     assert [n.hostname for n in found.nodes] == ["a", "b", "c", "d", "e", "e"]
     assert (found.quorum.managers, found.quorum.margin) == (3, 1)

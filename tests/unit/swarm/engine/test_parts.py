@@ -19,10 +19,12 @@ from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36, join_token, redact
 from proxmox_swarm.swarm.engine.errors import EngineError, LockBusy, SwarmError
 from proxmox_swarm.swarm.engine.lock import cluster_lock, lock_folder
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_as_completed
 from proxmox_swarm.swarm.engine.port_check import describe
 from proxmox_swarm.swarm.engine.ports import PortSpec
 from proxmox_swarm.swarm.engine.retry import Retry, classify, retry_until
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.quorum import leadership
 from tests import golden
 from tests.unit.swarm.fake.world import NO_LEADER, SEQUENCE, TIMED_OUT, FakeEngine, World
@@ -62,8 +64,8 @@ def test_a_token_that_does_not_fit_the_root_ca_is_not_used(world: World) -> None
     assert join_token(engine, "manager", Deadline.after(5, world.clock)) == swarm.token("manager")
 
     class Rotating(FakeEngine):
-        def swarm_inspect(self) -> dict:
-            return {**super().swarm_inspect(), "TLSInfo": {"TrustRoot": "the next pem"}}
+        def swarm_inspect(self) -> SwarmInfo:
+            return SwarmInfo({**super().swarm_inspect().raw, "TLSInfo": {"TrustRoot": "the next pem"}})
 
     with golden.raises(SwarmError, "CA") as caught:
         join_token(Rotating(world, world.target("a")), "worker", Deadline.after(5, world.clock))
@@ -229,8 +231,8 @@ def test_after_a_change_of_leader_it_is_waited_until_the_new_one_stays(leaders: 
     seen = iter(leaders)
 
     class Engine:
-        def nodes(self) -> list[dict[str, object]]:
-            return [{"ID": next(seen), "ManagerStatus": {"Leader": True}}, {"ID": "d"}]
+        def nodes(self) -> list[Node]:
+            return [Node({"ID": next(seen), "ManagerStatus": {"Leader": True}}), Node({"ID": "d"})]
 
     leadership.settle(Engine(), "a", clock)  # type: ignore[arg-type]
     assert now[0] == seconds

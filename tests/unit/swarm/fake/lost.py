@@ -7,6 +7,7 @@ from typing import Any
 
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.recovery.state_files import Packed, RaftPosition, StateOnDisk
 from tests.unit.swarm.fake.world import FakeEngine, World
 
@@ -119,6 +120,9 @@ class ForcingEngine(FakeEngine):
         swarm.spec["EncryptionConfig"] = {"AutoLockManagers": False}
         swarm.spec["CAConfig"]["ForceRotate"] = 0
         return str(machine.certificate[1])
+
+    def services(self) -> list[Service]:
+        return [Service(one) for one in self.listing("services")]
 
     def listing(self, kind: str) -> list[dict[str, Any]]:
         self._manage("listing", kind)

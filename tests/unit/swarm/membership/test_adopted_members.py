@@ -11,7 +11,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.lifecycle import observe, reconcile
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.status import collect
-from proxmox_swarm.swarm.status.report import DeclaredNode
+from proxmox_swarm.swarm.status.report import ExpectedNode
 from tests import golden
 from tests.unit.swarm.fake.world import World
 
@@ -103,7 +103,7 @@ def test_a_member_that_advertises_another_address_is_refused(adopted: Adopted) -
 def test_status_takes_labels_that_were_found_for_no_drift(adopted: Adopted, as_found: bool, verdict: str) -> None:
     adopted.adopt()
     target = adopted.spec.target
-    node = DeclaredNode("d", target.address, "pve01", 104, "worker", "active", {"storage": "ssd"}, target)
-    managers = [DeclaredNode(t.node, t.address, "pve01", None, "manager", "active", {}, t) for t in adopted.managers]
+    node = ExpectedNode("d", target.address, "pve01", 104, "worker", "active", {"storage": "ssd"}, target)
+    managers = [ExpectedNode(t.node, t.address, "pve01", None, "manager", "active", {}, t) for t in adopted.managers]
     status = collect.look([*managers, replace(node, adopted=as_found)], adopted.swarm.id, access=adopted.world)
     assert {one.name: one.verdict for one in status.nodes} == {"a": "ok", "b": "ok", "c": "ok", "d": verdict}

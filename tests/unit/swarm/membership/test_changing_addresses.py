@@ -100,7 +100,7 @@ def test_a_stale_address_is_drift_and_is_repaired_as_the_same_node(robots, world
     found = robots.refresh("d")
     assert (found.verdict, former in found.detail) == ("drifted", True)
     assert robots.up("d") == before
-    assert (world.engine(world.target("d")).info()["Swarm"]["NodeAddr"], robots.refresh("d").verdict) == (NEW, "ok")
+    assert (world.engine(world.target("d")).info().node_address, robots.refresh("d").verdict) == (NEW, "ok")
 
 
 def test_after_a_failed_repair_the_next_run_joins_a_new_node(robots, world):
@@ -144,7 +144,7 @@ def test_a_manager_that_lost_its_address_is_no_survivor(robots, world):
 
 def test_named_workers_are_not_undeclared_although_their_recorded_ids_are_old(robots, world):
     declared = [*(one.address for one in robots.swarm.managers), "d.lab", "e.lab"]
-    keys = {nodes.hostname_of(node): nodes.key_of(node) for node in world.engine(world.target("a")).nodes()}
+    keys = {node.hostname: node.fingerprint for node in world.engine(world.target("a")).nodes()}
     assert undeclared.find(robots.swarm, [*declared, keys["d"], keys["e"]]) == []
     assert [node["hostname"] for node in undeclared.find(robots.swarm, [*declared, keys["d"]])] == ["e"]
 

@@ -167,7 +167,7 @@ def test_other_writers_in_between_are_not_in_the_way(operation: str) -> None:
 class Meddling(FakeEngine):
     """Each time a node is read, somebody else writes to it before we do."""
 
-    def node(self, node_id: str) -> dict[str, Any]:
+    def node(self, node_id: str):
         seen = super().node(node_id)
         node = self.world.swarm_of(self.world.reach(self.target)).nodes[node_id]
         if node.spec["Labels"].get("by") != "hand":
@@ -175,7 +175,7 @@ class Meddling(FakeEngine):
             node.version += 1
         return seen
 
-    def swarm_inspect(self) -> dict[str, Any]:
+    def swarm_inspect(self):
         seen = super().swarm_inspect()
         swarm = self.world.swarm_of(self.world.reach(self.target))
         if swarm.spec["Raft"]["SnapshotInterval"] != 77:

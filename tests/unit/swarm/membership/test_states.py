@@ -24,7 +24,7 @@ from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.objects import network_spec
 from tests import golden
-from tests.unit.swarm.fake.world import FakeSwarm, World
+from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, World
 
 MANAGERS = ("a", "b", "c")
 LABELS = {"storage": "ssd"}
@@ -111,7 +111,7 @@ def restarted_by_itself(world: World, name: str) -> None:
 def turn_lock_on(world: World) -> None:
     engine = world.engine(world.target("a"))
     swarm = engine.swarm_inspect()
-    engine.swarm_update(swarm["Version"]["Index"], {**swarm["Spec"], "EncryptionConfig": {"AutoLockManagers": True}})
+    engine.swarm_update(swarm.version, {**swarm.raw_spec, "EncryptionConfig": {"AutoLockManagers": True}})
     world.pass_time(1)
 
 
@@ -612,8 +612,8 @@ def test_a_worker_that_missed_the_replacement_of_all_managers_joins_again_at_onc
     swarm = world.build(["a"], ["e"])
     former = world["e"].certificate[1]
     world["e"].state = "pending"
-    told = lifecycle.local_swarm
-    monkeypatch.setattr(lifecycle, "local_swarm", lambda info: replace(told(info), managers=("192.0.2.250",)))
+    told = FakeEngine.info
+    monkeypatch.setattr(FakeEngine, "info", lambda engine: replace(told(engine), managers=("192.0.2.250",)))
     spec, begun = MemberSpec(replace(world.target("e"), may_be_offline=True), "worker"), world.now
     state = lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=120, role_timeout=60)
     assert state.node_id in swarm.nodes and former not in swarm.nodes

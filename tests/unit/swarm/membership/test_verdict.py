@@ -8,15 +8,18 @@ import pytest
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.local import local_swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.verdict import judge
 
 SPEC = MemberSpec(Target("d", "10.0.0.4", "ansible", "ssh-ed25519 d"), "worker")
-NODE = {
-    "ID": "n1",
-    "Spec": {"Role": "worker", "Availability": "active", "Labels": {}},
-    "Status": {"State": "ready", "Addr": "10.0.0.4"},
-}
+NODE = Node(
+    {
+        "ID": "n1",
+        "Spec": {"Role": "worker", "Availability": "active", "Labels": {}},
+        "Status": {"State": "ready", "Addr": "10.0.0.4"},
+    }
+)
 
 
 @pytest.mark.parametrize(

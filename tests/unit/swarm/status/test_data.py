@@ -135,7 +135,7 @@ def test_a_service_that_is_pinned_to_an_offline_worker_stays_healthy(cluster: Cl
     cluster.pending("node.hostname==d")
     cluster.nodes["d"].spec["Labels"][offline_label.LABEL] = "true"
     cluster.power_off("d")
-    assert cluster.status().services[0].whole
+    assert cluster.status().services[0].healthy
 
 
 def test_a_drained_home_is_reported_by_status_and_by_a_failed_deployment(cluster: Cluster) -> None:

@@ -11,7 +11,6 @@ from proxmox_swarm.cli.output.nodes_table import nodes_table
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import enrolled, undeclared
 from proxmox_swarm.swarm.status import collect
-from proxmox_swarm.swarm.status.inventory import inventory_of
 from tests.unit.swarm.status.test_status import declared, problems
 
 
@@ -70,9 +69,12 @@ def test_a_quorum_that_enrolled_managers_took_with_them_names_them(world, swarm)
 
 def test_what_a_declared_host_reports_cannot_control_the_terminal(world, swarm):
     text = "x\x1b[2J\nHEALTHY"
-    raw = world.engine(world.target("a")).nodes()[0]
-    raw["Description"] |= {"Hostname": text, "Platform": {"Architecture": text}, "Engine": {"EngineVersion": text}}
-    (entry,) = inventory_of(swarm.id, [raw]).nodes
+    entry = world.engine(world.target("a")).nodes()[0]
+    entry.raw["Description"] |= {
+        "Hostname": text,
+        "Platform": {"Architecture": text},
+        "Engine": {"EngineVersion": text},
+    }
     node = look(world, swarm).nodes[0]
     table = nodes_table([replace(node, entry=entry, declared=replace(node.declared, host=""))])
     assert all(cell.isprintable() for row in table.rows for cell in row)

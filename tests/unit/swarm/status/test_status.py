@@ -14,7 +14,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.status import collect, report
-from proxmox_swarm.swarm.status.report import GIB, DeclaredNode, Status
+from proxmox_swarm.swarm.status.report import GIB, ExpectedNode, Status
 from tests import golden
 from tests.unit.swarm.fake.world import FakeSwarm, World
 
@@ -23,9 +23,9 @@ NAMES = ("a", "b", "c", "d", "e")
 
 def declared(
     world: World, names: tuple[str, ...] = NAMES, ids: Mapping[str, str] = MappingProxyType({})
-) -> list[DeclaredNode]:
+) -> list[ExpectedNode]:
     return [
-        DeclaredNode(
+        ExpectedNode(
             name=name,
             address=world.target(name).address,
             host="pve01",
@@ -166,7 +166,7 @@ def test_a_node_that_is_not_as_declared_and_one_that_was_never_brought_up(world:
     assert node is not None
     node.spec["Availability"] = "pause"
     nodes = declared(world)
-    nodes.append(DeclaredNode("f", "10.0.0.9", "pve01", 109, "worker", "active", {}, None))
+    nodes.append(ExpectedNode("f", "10.0.0.9", "pve01", 109, "worker", "active", {}, None))
     status = collect.look(nodes, swarm.id, access=world)
     assert problems(status) == [("member", "f"), ("drifted", "d")]
     golden.check(status.problems[1].text, "pause", "active")
@@ -205,7 +205,7 @@ def test_a_worker_in_another_ones_name_is_told_in_the_words_of_a_refresh(world: 
     assert status.verdict == "degraded"
     assert problems(status) == [("member", "e")]
     e = status.nodes[4]
-    assert (e.verdict, e.entry and e.entry.node_id, len(status.nodes)) == ("removed", ids["e"], 5)
+    assert (e.verdict, e.entry and e.entry.id, len(status.nodes)) == ("removed", ids["e"], 5)
     spec = MemberSpec(world.target("e"), "worker")
     refreshed = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, ids["e"])
     assert (e.verdict, e.detail) == (refreshed.verdict, refreshed.detail)
@@ -223,7 +223,7 @@ def test_a_manager_whose_place_was_taken_is_told_in_the_words_of_a_refresh(world
         assert (c.verdict, d.verdict) == ("removed", "drifted")
         assert ids["c"] in c.detail
         golden.check(c.detail, "c", "10.0.0.4")
-        assert [(n.verdict, n.entry.node_id) for n in status.nodes[5:] if n.entry] == [("ghost", ids["d"])]
+        assert [(n.verdict, n.entry.id) for n in status.nodes[5:] if n.entry] == [("ghost", ids["d"])]
 
 
 def test_engines_that_are_one_node_are_told_where_nothing_is_left_to_tell_whose_it_is(
