@@ -31,9 +31,39 @@ def test_all_requests_share_a_stream(engine: Engine, docker: FakeDocker) -> None
     for _ in range(3):
         assert engine.info() == local_swarm(INFO)
         assert engine.nodes() == []
-        assert engine.swarm_inspect() == {"ID": "x"}
+        assert engine.swarm_inspect().raw == {"ID": "x"}
         engine.swarm_join({"JoinToken": "SWMTKN-1-a-b"})
     assert docker.connections == 1
+
+
+def test_responses_are_returned_as_views(engine: Engine, docker: FakeDocker) -> None:
+    stored, network, volume = {"ID": "x", "Spec": {"Name": "web"}}, {"Id": "x", "Scope": "swarm"}, {"Name": "x"}
+    objects = dict.fromkeys(("nodes", "services", "secrets", "configs"), stored) | {"networks": network}
+    answers = {
+        **{kind: [one] for kind, one in objects.items()},
+        **{f"{kind}/x": one for kind, one in objects.items()},
+        "volumes": {"Volumes": [volume]},
+        "volumes/x": volume,
+        "tasks?filters=%7B%7D": [{"NodeID": "x"}],
+        "containers/json": [{"Names": ["/db"]}],
+        "distribution/web/json": {"Descriptor": {"digest": "sha256:1"}},
+        "info": {"Name": "a", "NCPU": 2, "MemTotal": 1024},
+    }
+    docker.answers |= {f"GET /{path}": (200, json.dumps(answer)) for path, answer in answers.items()}
+    assert engine.nodes() == [engine.node("x")] and engine.node("x").role == "worker"
+    assert engine.services() == [engine.service("x")] and engine.service("x").spec.name == "web"
+    assert engine.networks() == [engine.network("x")] and engine.network("x").is_swarm_scoped
+    assert engine.volumes() == [engine.volume("x")] and engine.volume("x").driver == "local"
+    for kind in ("secrets", "configs"):
+        assert engine.stored_files(kind) == [engine.stored_file(kind, "x")]
+        assert engine.stored_file(kind, "x").name == "web"
+    assert [task.node_id for task in engine.tasks({})] == ["x"]
+    assert [container.name for container in engine.running_containers()] == ["db"]
+    assert engine.distribution("web").digest == "sha256:1"
+    info = engine.info()
+    assert (info.hostname, info.cpus, info.memory_bytes) == ("a", 2, 1024)
+    docker.answers["GET /volumes"] = (200, '{"Volumes": null}')
+    assert engine.volumes() == []
 
 
 def test_bodies_and_queries_arrive_as_the_api_wants_them(engine: Engine, docker: FakeDocker) -> None:

@@ -8,10 +8,9 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.swarm.cluster import rotation
-from proxmox_swarm.swarm.engine import heartbeat, nodes
+from proxmox_swarm.swarm.engine import heartbeat, node_view, nodes
 from proxmox_swarm.swarm.engine.local import local_swarm
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests.unit.swarm.fake.lost import Disks
@@ -105,6 +104,9 @@ def test_a_rebuilt_machine_is_not_taken_for_another_while_the_former_is_missed(
         moments = {"CreatedAt": f"2026-01-01T{made}+00:00", "UpdatedAt": f"2026-01-01T{changed}+00:00"}
         return {"ID": name, "Spec": {}, "Status": {"Addr": "10.0.0.4"}, **moments}
 
-    everyone = [Node(node("old", "10:00:00", "12:03:00")), Node(node("new", "12:00:10", "12:03:00"))]
+    everyone = [
+        node_view.Node(node("old", "10:00:00", "12:03:00")),
+        node_view.Node(node("new", "12:00:10", "12:03:00")),
+    ]
     own = local_swarm({"Swarm": {"LocalNodeState": "active", "NodeID": "new"}})
     assert (nodes.identity_owner(everyone, own, "old", lambda: missed_after) is not None) == taken
