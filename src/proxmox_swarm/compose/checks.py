@@ -8,7 +8,7 @@ from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.compose import capacity, policy
 from proxmox_swarm.compose.capacity.constraints import DeclaredNode, accept_host_names
-from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.compose.compose import StackSpec, services_of
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.objects import network_spec
 
@@ -20,26 +20,22 @@ def examine(
 
     The specs are first changed in place by :func:`accept_host_names`.
     """
-    services = {name: body for spec in specs.values() for name, body in spec.services.items()}
-    for body in services.values():
-        accept_host_names(body, nodes)
-    refused, advised = policy.judge(settings, specs)
-    verdicts = [*(Finding.refusal(text).blocking_if(enforce_policy) for text in refused), *map(Finding.note, advised)]
-    refusals = [
-        *map(Finding.refusal, capacity.objections(services, nodes)),
-        *(verdict for verdict in verdicts if verdict.blocks),
-    ]
+    for spec in specs.values():
+        for body in spec.services.values():
+            accept_host_names(body, nodes)
+    verdicts = [verdict.blocking_if(enforce_policy) for verdict in policy.judge(settings, specs)]
+    refusals = [*capacity.objections(services_of(specs.values()), nodes), *(one for one in verdicts if one.blocks)]
     if refusals := refusals or list(_unsupported_encryption(settings, specs)):
         return refusals
     as_read, shared = [node.with_last_labels() for node in nodes], [mount.path for mount in settings.mounts]
-    return [*map(Finding.note, capacity.risks(specs.values(), as_read, settings.docker.version, shared)), *verdicts]
+    return [*capacity.risks(specs.values(), as_read, settings.docker.version, shared), *verdicts]
 
 
 def _unsupported_encryption(settings: Settings, specs: Mapping[str, StackSpec]) -> Iterator[Finding]:
     """Refuse encrypted networks if the declared Docker Engine is too old. ``up`` checks the installed engines later."""
-    bodies = {name: body for spec in specs.values() for name, body in spec.networks.items()}
+    networks = {name: fields for spec in specs.values() for name, fields in spec.network_fields.items()}
     encrypted = [name for name, overlay in settings.overlays.items() if overlay.encrypted]
-    encrypted += [name for name, body in bodies.items() if network_spec.read(body)["encrypted"]]
+    encrypted += [name for name, fields in networks.items() if fields["encrypted"]]
     version = settings.docker.version
     if encrypted and version and network_spec.too_old_to_encrypt([version]):
         yield Finding.refusal(

@@ -37,7 +37,10 @@ from proxmox_swarm.compose.report import Report, Stop, redact_values
 from proxmox_swarm.settings import schema
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.engine.parallel import map_parallel
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import network_spec
 
 #: Networks that every engine has.
 BUILT_IN = frozenset({"host", "bridge", "none", "ingress"})
@@ -71,6 +74,16 @@ class StackSpec:
     written: tuple[Table, ...] = field(default=(), compare=False, repr=False)
     #: the values of secret variables, which must not appear in the state, in logs or in errors
     hidden: frozenset[str] = field(default=frozenset(), repr=False)
+
+    @property
+    def service_specs(self) -> dict[str, ServiceSpec]:
+        """The views of the request bodies in ``services``."""
+        return {name: ServiceSpec(body) for name, body in self.services.items()}
+
+    @property
+    def network_fields(self) -> dict[str, network_spec.Fields]:
+        """The fields of the request bodies in ``networks``."""
+        return {name: network_spec.read(Network(body)) for name, body in self.networks.items()}
 
     def hides(self, value: Any) -> bool:
         """Return whether a value contains the value of a secret variable, at any depth."""
@@ -156,11 +169,12 @@ def _read(
     run = partial(stack_deploy.run, name, env=env, docker=docker, base=base)
     outcome, incomplete = fault_search.search(documents, run, report)
     recorded = outcome.recorded
-    after = start_order.order(name, start_order.waits_of(written), recorded.made["services"], report)
+    sent = {service: ServiceSpec(body) for service, body in recorded.made["services"].items()}
+    after = start_order.order(name, start_order.waits_of(written), sent, report)
     # The CLI sends the objects in a different order each time.
     made = {kind: dict(sorted(bodies.items())) for kind, bodies in recorded.made.items()}
-    dialect.warn_dropped_subpaths(documents, made["services"], report)
-    networks.check(made["networks"], documents, report)
+    dialect.warn_dropped_subpaths(documents, sent, report)
+    networks.check({network: Network(body) for network, body in made["networks"].items()}, documents, report)
     secrets = {secret: _content(body) for secret, body in made["secrets"].items()}
     configs = {config: _content(body) for config, body in made["configs"].items()}
     for service, spec in made["services"].items():
@@ -234,10 +248,14 @@ def read_declared(
     return specs
 
 
+def services_of(stacks: Iterable[StackSpec]) -> dict[str, ServiceSpec]:
+    """Return the services of all these stacks, by full name."""
+    return {name: spec for stack in stacks for name, spec in stack.service_specs.items()}
+
+
 def images_of(specs: Iterable[StackSpec]) -> list[str]:
     """Return the images that the stacks use, sorted and without duplicates."""
-    used = {service["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs for service in spec.services.values()}
-    return sorted(used)
+    return sorted({service.image for spec in specs for service in spec.service_specs.values()})
 
 
 def _refuse_mount(report: Report, written: Sequence[Table], service: str, target: str, error: StackUnreadable) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 from proxmox_swarm.compose import restart, unsupported_keys
 from proxmox_swarm.compose.document import Items, Node, Scalar, Table, is_null
@@ -16,6 +15,8 @@ from proxmox_swarm.compose.fault_search import NO_IMAGE
 from proxmox_swarm.compose.project_files import MAX_SIZE
 from proxmox_swarm.compose.report import Report
 from proxmox_swarm.compose.value_types import typed
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import mounts
 
 #: The label that carries the inline content of a secret or config through the CLI, which interpolates its variables.
 CONTENT_LABEL = "proxmox-swarm.content"
@@ -130,13 +131,13 @@ def _translate_service(service: Table, base: Path, report: Report) -> dict[str, 
     return {key: _without_extensions(key, value) for key, value in entries.items()}
 
 
-def warn_dropped_subpaths(documents: Sequence[Table], specs: Mapping[str, Mapping[str, Any]], report: Report) -> None:
+def warn_dropped_subpaths(documents: Sequence[Table], specs: Mapping[str, ServiceSpec], report: Report) -> None:
     """Warn about each ``volume.subpath`` of a service whose spec has none. A Docker CLI before 28 drops the key."""
     for document in documents:
         for name, service in document.table("services").entries.items():
-            container = specs.get(f"{report.stack}_{name}", {}).get("TaskTemplate", {}).get("ContainerSpec", {})
-            options = [mount.get("VolumeOptions") or {} for mount in container.get("Mounts") or ()]
-            if options and not any(option.get("Subpath") for option in options):
+            spec = specs.get(f"{report.stack}_{name}")
+            mounted = mounts.entries(spec.template) if spec else []
+            if mounted and not any(entry.subpath for entry in mounted):
                 for value in _values_at(service, "volumes.*.volume.subpath"):
                     problem = "volume.subpath is ignored, so the whole volume is mounted"
                     report.warn(value.place, f"{problem}; use Docker CLI 28 or newer on this computer")

@@ -8,14 +8,14 @@ from ipaddress import ip_network
 
 from proxmox_swarm.compose.document import Scalar, Table
 from proxmox_swarm.compose.report import Report
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.object_views import Network
+from proxmox_swarm.swarm.objects.network_spec import MTU
 
-_MTU = "com.docker.network.driver.mtu"
 #: The size of the largest IP packet.
 _MAX_MTU = 65535
 
 
-def check(networks: Mapping[str, Json], documents: Sequence[Table], report: Report) -> None:
+def check(networks: Mapping[str, Network], documents: Sequence[Table], report: Report) -> None:
     """Report invalid MTUs and subnets. ``networks`` contains the interpolated network specs, by full name."""
     declared: dict[str, list[Table]] = {}
     for document in documents:
@@ -29,12 +29,12 @@ def check(networks: Mapping[str, Json], documents: Sequence[Table], report: Repo
             report.refuse(places[-1] if places else documents[-1].place, f"network {full_name}: {why}", hint)
 
 
-def _errors(body: Json) -> Iterator[tuple[str, str, str]]:
-    mtu = (body.get("Options") or {}).get(_MTU) or "0"
+def _errors(network: Network) -> Iterator[tuple[str, str, str]]:
+    mtu = network.options.get(MTU) or "0"
     if not re.fullmatch(r"\s*\+?[0-9]{1,9}\s*", mtu) or int(mtu) > _MAX_MTU:
-        yield "driver_opts", f"{_MTU} is {mtu!r}", "Use a number of bytes, such as 1450, or remove the option."
-    for pool in (body.get("IPAM") or {}).get("Config") or ():
-        if (subnet := pool.get("Subnet")) and not _is_subnet(subnet):
+        yield "driver_opts", f"{MTU} is {mtu!r}", "Use a number of bytes, such as 1450, or remove the option."
+    for subnet in network.subnets:
+        if not _is_subnet(subnet):
             yield "ipam", f"subnet is {subnet!r}", "Use CIDR notation, such as 10.20.0.0/24."
 
 

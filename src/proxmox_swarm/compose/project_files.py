@@ -17,6 +17,8 @@ from proxmox_swarm.compose import project_folders
 from proxmox_swarm.compose.project_folders import TOO_LARGE, ProjectMount
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import mounts
 from proxmox_swarm.swarm.services.labels import STACK
 
 #: The size in bytes at which the engine starts to reject a config (swarmkit manager/controlapi/config.go).
@@ -57,12 +59,12 @@ def convert_mounts(
     """
     container = spec["TaskTemplate"]["ContainerSpec"]
     kept, mounted = [], []
-    for mount in container.get("Mounts") or ():
-        source = Path(mount.get("Source") or "")
-        if mount.get("Type") == "bind" and source.is_relative_to(root):
+    for mount in mounts.entries(ServiceSpec(spec).template):
+        source = Path(mount.source)
+        if mount.type == "bind" and source.is_relative_to(root):
             mounted.append(_mounted(service, mount, Path("/") / source.relative_to(root), base, project or base))
         elif source.is_relative_to(root.parent):
-            target = mount.get("Target") or ""
+            target = mount.target
             refuse(
                 target,
                 project_folders.refused(service, target, "~ is not expanded on the nodes", "Use an absolute path."),
@@ -72,7 +74,7 @@ def convert_mounts(
     if not mounted:
         return {}
     try:
-        choice = project_folders.choice_of(service, spec)
+        choice = project_folders.choice_of(service, ServiceSpec(spec))
     except StackUnreadable as error:
         refuse("", error)
         choice = None
@@ -84,7 +86,7 @@ def convert_mounts(
         try:
             files = entry.files(warn)
             exact = choice == "exact" and entry.real.is_dir()
-            hiding = placed | {PurePosixPath(mount.get("Target") or "") for mount in kept} if exact else placed
+            hiding = placed | {PurePosixPath(mount.target) for mount in kept} if exact else placed
             for file, target in files:
                 within = {target, *(target.parents if exact else ())} - {entry.target, *entry.target.parents}
                 if not hiding.isdisjoint(within):
@@ -97,23 +99,23 @@ def convert_mounts(
         except StackUnreadable as error:
             refuse(str(entry.target), error)
             continue
-        if exact and str(entry.target) not in {mount.get("Target") for mount in kept}:
-            kept.append(project_folders.hiding_mount(entry))
+        if exact and str(entry.target) not in {mount.target for mount in kept}:
+            kept.append(mounts.MountEntry(project_folders.hiding_mount(entry)))
         for difference in project_folders.differences(entry, choice):
             warn(difference)
     container["Configs"] = configs
-    container["Mounts"] = kept
+    container["Mounts"] = [mount.raw for mount in kept]
     return contents
 
 
-def _mounted(service: str, mount: Json, real: Path, base: Path, project: Path) -> ProjectMount:
+def _mounted(service: str, mount: mounts.MountEntry, real: Path, base: Path, project: Path) -> ProjectMount:
     written = os.path.relpath(real, base)
     return ProjectMount(
         service,
         real,
         written if written.startswith(".") else f"./{written}",
-        PurePosixPath(mount.get("Target") or ""),
-        read_only=bool(mount.get("ReadOnly")),
+        PurePosixPath(mount.target),
+        read_only=mount.read_only,
         project=(base, base.resolve(), project.absolute(), project.resolve()),
     )
 

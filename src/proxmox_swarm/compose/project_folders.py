@@ -15,6 +15,7 @@ from typing import Literal
 
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 
 #: The file limit of a mounted folder. Each file becomes an object in the Raft state of every manager.
 MAX_FILES = 300
@@ -115,9 +116,9 @@ def refused(service: str, path: str, why: str, hint: str) -> StackUnreadable:
     return StackUnreadable(f"copying {path} into service {service}", cause=why, hint=hint)
 
 
-def choice_of(service: str, spec: Json) -> Choice | None:
+def choice_of(service: str, spec: ServiceSpec) -> Choice | None:
     """Return the value of the service's ``proxmox-swarm.folders`` label, or None. Raises StackUnreadable."""
-    value = (spec.get("Labels") or {}).get(FOLDERS)
+    value = spec.labels.get(FOLDERS)
     if value not in (None, "exact", "merged"):
         raise StackUnreadable(
             f"reading the labels of service {service}",

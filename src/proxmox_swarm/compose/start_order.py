@@ -10,7 +10,7 @@ from graphlib import CycleError, TopologicalSorter
 
 from proxmox_swarm.compose.document import Scalar, Table
 from proxmox_swarm.compose.report import Report
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 
 #: The conditions that delay a deployment. Other conditions and the plain list syntax have no effect.
 HEALTHY, ENDED = "service_healthy", "service_completed_successfully"
@@ -35,7 +35,7 @@ def waits_of(documents: Iterable[Table]) -> dict[str, dict[str, Scalar]]:
 def order(
     stack: str,
     waits: Mapping[str, Mapping[str, Scalar]],
-    services: Mapping[str, Json],
+    services: Mapping[str, ServiceSpec],
     report: Report,
 ) -> dict[str, tuple[str, ...]]:
     """Return the services to deploy before each dependent service, by full name. Report a cycle as an error."""
@@ -45,7 +45,7 @@ def order(
             f"{stack}_{other}": condition for other, condition in others.items() if f"{stack}_{other}" in services
         }
         for name, condition in dependencies.items():
-            if condition.text == ENDED and not any("Job" in mode for mode in services[name].get("Mode") or ()):
+            if condition.text == ENDED and not services[name].is_job:
                 report.warn(
                     condition.place,
                     f"{name} is not a job, so it never completes; add deploy: {{mode: replicated-job}} to it",

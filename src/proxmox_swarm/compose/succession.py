@@ -11,20 +11,23 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from proxmox_swarm.compose.capacity import DeclaredNode, conflicts
-from proxmox_swarm.compose.capacity.constraints import constraints_of
-from proxmox_swarm.compose.capacity.demand import demand_of, per_task
+from proxmox_swarm.compose.capacity.demand import demand_of
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import Port, ServiceSpec
 from proxmox_swarm.swarm.objects.network_spec import Fields
 from proxmox_swarm.swarm.services import shared_data
-from proxmox_swarm.swarm.services.ports import Port, published
 
 
 @dataclass(frozen=True)
 class Objects:
     """Service specs and network fields by name, either the deployed or the declared ones."""
 
-    services: Mapping[str, Json] = field(default_factory=dict)
+    services: Mapping[str, ServiceSpec] = field(default_factory=dict)
     networks: Mapping[str, Fields] = field(default_factory=dict)
+
+    def spec_of(self, service: str) -> ServiceSpec:
+        """Return a service's spec, or an empty spec if there is no such service."""
+        return self.services.get(service, ServiceSpec({}))
 
 
 def of_services(deployed: Objects, declared: Objects, nodes: Sequence[DeclaredNode] = ()) -> dict[str, Json]:
@@ -36,20 +39,20 @@ def of_services(deployed: Objects, declared: Objects, nodes: Sequence[DeclaredNo
     undeclared = {name: spec for name, spec in deployed.services.items() if name not in declared.services}
     released: dict[str, list[tuple[str, Port]]] = {}
     for name, spec in deployed.services.items():
-        for port in sorted({*published(spec)} - {*published(declared.services.get(name, {}))}):
+        for port in sorted({*spec.fixed_ports} - {*declared.spec_of(name).fixed_ports}, key=str):
             released.setdefault(port.number, []).append((name, port))
     crowding = _crowding(undeclared, declared, nodes)
     found = {}
     for name, spec in declared.services.items():
-        reserves_more = _reserved(spec) and _demand(spec) != _demand(deployed.services.get(name, {}))
+        reserves_more = _reserves(spec) and _demand(spec) != _demand(deployed.spec_of(name))
         removed = dict.fromkeys(crowding if reserves_more else (), "reservation")
         removed |= {
             other: "data"
             for other, old in undeclared.items()
-            if shared_data.is_shared(old, spec) and not shared_data.is_shared(old, deployed.services.get(name, {}))
+            if shared_data.is_shared(old, spec) and not shared_data.is_shared(old, deployed.spec_of(name))
         }
         ports: dict[str, list[str]] = {}
-        for number in sorted({port.number for port in published(spec)}):
+        for number in sorted({port.number for port in spec.fixed_ports}):
             for other, port in released.get(number, ()):
                 if other in undeclared:
                     removed[other] = "port"
@@ -69,31 +72,25 @@ def of_networks(deployed: Objects, declared: Objects, going: Collection[str]) ->
     return {name: olds for name, olds in found.items() if olds}
 
 
-def networks_of(spec: Json) -> set[str]:
-    """Return the networks that a service is attached to."""
-    return {network["Target"] for network in spec.get("TaskTemplate", {}).get("Networks") or ()}
-
-
-def _crowding(undeclared: Mapping[str, Json], declared: Objects, nodes: Sequence[DeclaredNode]) -> list[str]:
+def _crowding(undeclared: Mapping[str, ServiceSpec], declared: Objects, nodes: Sequence[DeclaredNode]) -> list[str]:
     """Return the undeclared services that reserve resources, if they do not fit on the nodes with the declared ones."""
-    reserving = {name: spec for name, spec in undeclared.items() if _reserved(spec)}
+    reserving = {name: spec for name, spec in undeclared.items() if _reserves(spec)}
     if not reserving or not nodes:
         return []
     demands = [
-        demand_of(name, spec, nodes) for name, spec in {**reserving, **declared.services}.items() if _reserved(spec)
+        demand_of(name, spec, nodes) for name, spec in {**reserving, **declared.services}.items() if _reserves(spec)
     ]
     placeable = [demand for demand in demands if frozenset() not in demand.tasks]
     return sorted(reserving) if conflicts.reservations(placeable, nodes) else []
 
 
-def _reserved(spec: Json) -> dict[str, int]:
-    """Return the resources that each task reserves. Jobs count as reserving nothing, because their tasks end."""
-    job = any(mode.endswith("Job") for mode in spec.get("Mode") or ())
-    return {} if job else {key: value for key, value in per_task(spec, "Reservations").items() if value}
+def _reserves(spec: ServiceSpec) -> bool:
+    """Return whether the tasks reserve resources. Jobs count as reserving nothing, because their tasks end."""
+    return not spec.is_job and any(spec.template.reservations)
 
 
-def _demand(spec: Json) -> tuple[object, ...]:
-    return _reserved(spec), spec.get("Mode"), constraints_of(spec)
+def _demand(spec: ServiceSpec) -> tuple[object, ...]:
+    return spec.template.reservations, spec.mode, spec.replicas, spec.constraints
 
 
 def _overlap(one: Fields, other: Fields) -> bool:

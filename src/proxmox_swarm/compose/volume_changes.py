@@ -7,15 +7,13 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from proxmox_swarm.common.effects import Effect, Impact
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import mounts, volume_names
 from proxmox_swarm.swarm.objects.locations import Location
 from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.home_choice import is_anywhere, lasting_data
 from proxmox_swarm.swarm.services.labels import EXTERNAL, REPLICAS
-from proxmox_swarm.swarm.services.placement import constraints_of
-from proxmox_swarm.swarm.services.rollout.health import mode_of, replicas_of
 
 
 @dataclass(frozen=True)
@@ -29,7 +27,7 @@ class StackVolumes:
     prefix: str
     remove: bool
     owned: Mapping[str, str]
-    services: Sequence[Json] = ()
+    services: Sequence[ServiceSpec] = ()
     #: true if the stack's services are declared but not deployed
     down: bool = False
 
@@ -49,9 +47,9 @@ class Declaration:
     deleted: Collection[str] = ()
 
     @cached_property
-    def services(self) -> dict[str, Json]:
+    def services(self) -> dict[str, ServiceSpec]:
         """The deployed services, by name."""
-        return {spec["Name"]: spec for stack in self.stacks.values() if not stack.down for spec in stack.services}
+        return {spec.name: spec for stack in self.stacks.values() if not stack.down for spec in stack.services}
 
     @cached_property
     def users(self) -> dict[str, dict[str, Mount]]:
@@ -77,10 +75,9 @@ class Declaration:
         """Return what decides where a service's tasks run and what they mount, or None if it is not deployed."""
         if (spec := self.services.get(service)) is None:
             return None
-        mode = mode_of({"Spec": spec})
-        counted = mode == "replicated" and (spec.get("Labels") or {}).get(REPLICAS) != EXTERNAL
-        replicas = replicas_of({"Spec": spec}) if counted else None
-        return mode, replicas, {*constraints_of(spec)}, {*mounts.of_service(spec)}, is_anywhere(spec)
+        counted = spec.mode == "replicated" and spec.labels.get(REPLICAS) != EXTERNAL
+        replicas = spec.replicas if counted else None
+        return spec.mode, replicas, {*spec.constraints}, {*mounts.of_service(spec)}, is_anywhere(spec)
 
     def predecessors(self, name: str, prefix: str, declared: Collection[str]) -> list[StackVolumes]:
         """Return the stacks in this declaration that a newly declared stack continues, under its name or a former one."""
@@ -132,7 +129,7 @@ class _Change:
         specs, old_places = [after.services[name] for name in after.users[key]], before.nodes_of(key)
         # A service whose only node is drained waits for it.
         places = after.nodes_of(key).difference(after.inactive) or after.nodes_of(key)
-        everywhere = any(mode_of({"Spec": spec}).startswith("global") for spec in specs)
+        everywhere = any(spec.is_global for spec in specs)
         same_services = all(before.scheduling(name) == after.scheduling(name) for name in after.users[key])
         keeps_nodes = old_places.difference(before.inactive) <= places and not (everywhere and places - old_places)
         if same_services and keeps_nodes:

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 
 from proxmox_swarm.compose.document import Table
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.objects.mounts import mounts_of
-from proxmox_swarm.swarm.objects.volume_names import OWNER
+from proxmox_swarm.swarm.engine.service_view import STACK, ServiceSpec
+from proxmox_swarm.swarm.objects import mounts
 
 
 def with_prefix(stack: str, prefix: str, services: Mapping[str, Json], written: Sequence[Table]) -> dict[str, Json]:
@@ -20,9 +20,8 @@ def with_prefix(stack: str, prefix: str, services: Mapping[str, Json], written: 
     fixed = {key for table in tables for key in table.entries if "name" in table.table(key).entries}
     names = {f"{stack}_{key}": f"{prefix}_{key}" for table in tables for key in table.entries if key not in fixed}
     found = copy.deepcopy(dict(services))
-    for mount in (mount for spec in found.values() for mount in mounts_of(spec)):
-        labels = (mount.get("VolumeOptions") or {}).get("Labels") or {}
-        if labels.get(OWNER) == stack:
-            labels[OWNER] = prefix
-            mount["Source"] = names.get(mount["Source"], mount["Source"])
+    for entry in (entry for body in found.values() for entry in mounts.entries(ServiceSpec(body).template)):
+        if entry.stack == stack:
+            entry.raw["VolumeOptions"]["Labels"][STACK] = prefix
+            entry.raw["Source"] = names.get(entry.source, entry.source)
     return found

@@ -4,6 +4,5 @@ from proxmox_swarm.compose.capacity.constraints import DeclaredNode, schedulable
 from proxmox_swarm.compose.capacity.objections import objections
 from proxmox_swarm.compose.capacity.risks import risks
 from proxmox_swarm.compose.capacity.totals import totals
-from proxmox_swarm.swarm.services.ports import published
 
-__all__ = ["DeclaredNode", "objections", "published", "risks", "schedulable_nodes", "totals"]
+__all__ = ["DeclaredNode", "objections", "risks", "schedulable_nodes", "totals"]

@@ -6,20 +6,19 @@ from collections.abc import Mapping, Sequence
 
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.compose.capacity.constraints import DeclaredNode, names
-from proxmox_swarm.compose.capacity.demand import RESOURCES, Demand, per_task
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.services.ports import published
+from proxmox_swarm.compose.capacity.demand import CPU, MEMORY, Demand
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 
 
-def ingress_ports(services: Mapping[str, Json]) -> list[str]:
+def ingress_ports(services: Mapping[str, ServiceSpec]) -> list[str]:
     """Return an error for each ingress port that a second service also publishes, which the engine would reject.
 
     Source: swarmkit manager/controlapi/service.go, checkPortConflicts.
     """
     users: dict[str, dict[str, bool]] = {}
     for name, spec in services.items():
-        for port, on_host in published(spec):
-            users.setdefault(port, {})[name] = on_host
+        for published in spec.fixed_ports:
+            users.setdefault(published.number, {})[name] = published.on_host
     found = []
     for port, by_name in users.items():
         owner = next((name for name, on_host in by_name.items() if not on_host), None)
@@ -35,7 +34,7 @@ def host_ports(demands: Sequence[Demand]) -> list[str]:
     """Return an error for each host-mode port whose tasks outnumber the nodes that can run them."""
     users: dict[str, list[Demand]] = {}
     for demand in demands:
-        for port in {port for port, on_host in published(demand.spec) if on_host}:
+        for port in {published.number for published in demand.spec.host_ports}:
             users.setdefault(port, []).append(demand)
     found = []
     for port, publishing in users.items():
@@ -56,12 +55,12 @@ def reservations(demands: Sequence[Demand], nodes: Sequence[DeclaredNode]) -> li
     everywhere = frozenset(node.name for node in nodes)
     groups = {everywhere, *(possible for demand in demands for possible in demand.tasks)}
     found = []
-    for key, (unit, unit_name) in RESOURCES.items():
+    for resource in (CPU, MEMORY):
         reported = set[frozenset[str]]()
         for group in sorted(groups, key=lambda group: (len(group), sorted(group))):
-            available = sum(_size(node, key) for node in nodes if node.name in group)
+            available = sum(resource.of(node.capacity) for node in nodes if node.name in group)
             needs = {
-                demand.name: per_task(demand.spec, "Reservations").get(key, 0)
+                demand.name: resource.of(demand.spec.template.reservations)
                 * sum(count for possible, count in demand.tasks.items() if possible <= group)
                 for demand in demands
             }
@@ -69,15 +68,11 @@ def reservations(demands: Sequence[Demand], nodes: Sequence[DeclaredNode]) -> li
             if sum(needs.values()) > available and frozenset(users) not in reported:
                 reported.add(frozenset(users))  # Global services overload every node alike, so report only one node.
                 found.append(
-                    f"{names(node for node in nodes if node.name in group)}: {sum(needs.values()) / unit:.4g} {unit_name} "
-                    f"reserved, but only {available / unit:.3g} available: "
-                    + names(f"{needs[name] / unit:.4g} by {name}" for name in users)
+                    f"{names(node for node in nodes if node.name in group)}: {resource.describe(sum(needs.values()))} "
+                    f"reserved, but only {available / resource.unit:.3g} available: "
+                    + names(f"{needs[name] / resource.unit:.4g} by {name}" for name in users)
                 )
     return found
-
-
-def _size(node: DeclaredNode, key: str) -> int:
-    return int(node.as_listed()["Description"]["Resources"][key])
 
 
 def _unplaceable(demands: Sequence[Demand]) -> tuple[set[str], set[str]]:

@@ -1,22 +1,23 @@
 """Evaluate a service's placement constraints against the declared nodes, before any node exists.
 
-The rules are the scheduler's (:mod:`proxmox_swarm.swarm.services.placement`). A constraint on something that only a running
+The rules are the scheduler's (:mod:`proxmox_swarm.swarm.engine.constraint`). A constraint on something that only a running
 node can report, such as its architecture, counts as satisfied.
 """
 
 from __future__ import annotations
 
 import difflib
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.constraint import Constraint
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
-from proxmox_swarm.swarm.services import placement
-from proxmox_swarm.swarm.services.placement import constraints_of as constraints_of
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.template_view import Resources
 
 NANO = 1_000_000_000
 GIB = 1 << 30
@@ -24,14 +25,6 @@ GIB = 1 << 30
 _KERNEL = 48 << 20
 #: The capacity assumed for a node of unknown size, so that no reservation is rejected because of it.
 _UNLIMITED = 1 << 62
-_CONSTRAINT = re.compile(
-    r"\s*(?P<key>node\.(?:id|ip|hostname|role|platform\.(?:os|arch))|(?:node|engine)\.labels\.(?P<label>[\w.-]+))"
-    r"\s*(?P<operator>==|!=)\s*(?P<value>\S(?:.*\S)?)\s*",
-    re.IGNORECASE | re.DOTALL,
-)
-#: The constraint syntax that the engine accepts, even if no node can match it (swarmkit manager/constraint/constraint.go).
-_KEY = re.compile(r"[a-zA-Z_][\w.-]+", re.ASCII)
-_VALUE = re.compile(r"[\w\t\n\f\r :.*()?+\[\]\\^$|/-]+", re.ASCII)
 _FORM = (
     "node.role, node.hostname, node.labels.<name>, node.id, node.ip, node.platform.os, node.platform.arch or "
     "engine.labels.<name>, then == or !=, then a value"
@@ -76,12 +69,17 @@ class DeclaredNode:
         read = {label: value for label, value in self.ruled.items() if value is not None}
         return replace(self, labels={**self.labels, **read}, ruled=dict.fromkeys(self.ruled.keys() - read.keys()))
 
-    def as_listed(self) -> Json:
-        """Return the node in the format of ``GET /nodes``, with the fields that are already known."""
-        cpu = memory = _UNLIMITED
-        if self.cpu is not None and self.memory is not None:
-            cpu, memory = self.cpu * NANO, int(self.memory * GIB) if self.measured else _usable_memory(self.memory)
-        return {
+    @property
+    def capacity(self) -> Resources:
+        """The resources that the node's engine reports, or will report."""
+        if self.cpu is None or self.memory is None:
+            return Resources(_UNLIMITED, _UNLIMITED)
+        return Resources(self.cpu * NANO, int(self.memory * GIB) if self.measured else _usable_memory(self.memory))
+
+    def as_listed(self) -> Node:
+        """Return the node as the managers will list it, with the fields that are already known."""
+        cpu, memory = self.capacity
+        listed = {
             "ID": self.name,
             "Spec": {
                 "Role": self.role,
@@ -94,107 +92,85 @@ class DeclaredNode:
             },
             "Status": {"State": "ready"},
         }
+        return Node(listed)
 
 
-def matching_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
+def matching_nodes(spec: ServiceSpec, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
     """Return the nodes that satisfy, or may satisfy, all of a service's constraints.
 
     If some node matches the host name constraints, nodes with an unknown host name are assumed not to match them.
     """
-    by_name = [constraint for constraint in constraints_of(spec) if _key(constraint) == "node.hostname"]
-    named = [node for node in nodes if all(_matches(constraint, node) for constraint in by_name)]
-    return [node for node in named or nodes if all(satisfies(constraint, node) for constraint in constraints_of(spec))]
+    constraints = spec.constraints
+    by_name = [constraint for constraint in constraints if constraint.key.attribute == "node.hostname"]
+    named = [node for node in nodes if all(constraint.matches(node.as_listed()) for constraint in by_name)]
+    return [node for node in named or nodes if all(satisfies(constraint, node) for constraint in constraints)]
 
 
-def schedulable_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
+def schedulable_nodes(spec: ServiceSpec, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
     """Return the matching nodes that are neither drained nor paused."""
     return [node for node in matching_nodes(spec, nodes) if node.availability == "active"]
 
 
-def likely_nodes(spec: Json, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
+def likely_nodes(spec: ServiceSpec, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:
     """Return the matching nodes, assuming that no declared label was also set manually on another node.
 
     The result is a guess, so never use it to reject a deployment.
     """
     declared = {label for node in nodes for label in node.labels}
-    parsed = (_CONSTRAINT.fullmatch(constraint) for constraint in constraints_of(spec))
-    decided = [found.string for found in parsed if found and found["label"] in declared]
+    decided = [constraint for constraint in spec.constraints if constraint.key.label in declared]
     matching = matching_nodes(spec, nodes)
     return [node for node in matching if all(satisfies(one, replace(node, adopted=False)) for one in decided)]
 
 
-def allowed_nodes(spec: Json, nodes: Sequence[DeclaredNode], live: Mapping[str, Json]) -> list[str]:
+def allowed_nodes(spec: ServiceSpec, nodes: Sequence[DeclaredNode], live: Mapping[str, Node]) -> list[str]:
     """Return the names of the matching nodes. A ``live`` node decides the constraints that the settings cannot."""
 
     def allows(node: DeclaredNode) -> bool:
-        unknown = [constraint for constraint in constraints_of(spec) if not is_known(constraint, node)]
-        rest = {"TaskTemplate": {"Placement": {"Constraints": unknown}}}
-        return node.name not in live or placement.may_run(rest, live[node.name])
+        unknown = [constraint for constraint in spec.constraints if not is_known(constraint, node)]
+        return node.name not in live or all(constraint.matches(live[node.name]) for constraint in unknown)
 
     return [node.name for node in matching_nodes(spec, nodes) if allows(node)]
 
 
-def accept_host_names(spec: Json, nodes: Sequence[DeclaredNode]) -> None:
+def accept_host_names(body: Json, nodes: Sequence[DeclaredNode]) -> None:
     """Change a constraint on the node's name, in place, to one on the host name if only a host has that name.
 
     Settings may give a host name for the node variables of the shipped stacks.
     """
     host_names = {node.hostname.casefold() for node in nodes} - {node.name.casefold() for node in nodes}
-    for index, constraint in enumerate(constraints_of(spec)):
-        found = _CONSTRAINT.fullmatch(constraint)
-        if found and found["label"] == NAME_LABEL and found["value"].casefold() in host_names:
-            placement.placement_of(spec)["Constraints"][index] = constraint.replace(found["key"], "node.hostname")
+    for index, constraint in enumerate(ServiceSpec(body).constraints):
+        if constraint.key.label == NAME_LABEL and constraint.value.casefold() in host_names:
+            body["TaskTemplate"]["Placement"]["Constraints"][index] = constraint.with_key("node.hostname").text
 
 
-def is_valid_constraint(constraint: str) -> bool:
-    """Return whether the engine accepts the constraint's syntax."""
-    key, _, value = constraint.partition("==" if "==" in constraint else "!=")
-    return bool(_KEY.fullmatch(key.strip()) and _VALUE.fullmatch(value.strip()))
-
-
-def explain_invalid(constraint: str) -> str:
+def explain_invalid(constraint: Constraint) -> str:
     """Describe the syntax that a constraint must have."""
-    return f"{constraint!r} is not a valid constraint. Expected {_FORM}"
+    return f"{constraint.text!r} is not a valid constraint. Expected {_FORM}"
 
 
-def is_possible(constraint: str) -> bool:
+def is_possible(constraint: Constraint) -> bool:
     """Return whether a node that is added or changed later could satisfy the constraint."""
-    found = _CONSTRAINT.fullmatch(constraint)
-    if found is None:
-        return False
-    is_role = found["key"].casefold() == "node.role" and found["operator"] == "=="
-    return not is_role or found["value"].casefold() in ("manager", "worker")
+    if constraint.key.attribute == "node.role" and constraint.equal:
+        return constraint.value.casefold() in ("manager", "worker")
+    return constraint.is_supported
 
 
-def is_known(constraint: str, node: DeclaredNode) -> bool:
+def is_known(constraint: Constraint, node: DeclaredNode) -> bool:
     """Return whether the settings are enough to decide if the node satisfies the constraint."""
-    found = _CONSTRAINT.fullmatch(constraint)
-    if found is None:
+    if not constraint.is_supported:
         return True  # the engine rejects it on any node
-    key = found["key"].casefold()
-    if key.startswith("node.labels.") and found["label"] == NAME_LABEL:
-        return True
-    if key.startswith("node.labels."):
-        return found["label"] not in node.ruled and (found["label"] in node.labels or not node.adopted)
+    if label := constraint.key.node_label:
+        return label == NAME_LABEL or (label not in node.ruled and (label in node.labels or not node.adopted))
+    key = constraint.key.attribute
     return key == "node.role" or (key == "node.hostname" and node.own_hostname != "")
 
 
-def satisfies(constraint: str, node: DeclaredNode) -> bool:
+def satisfies(constraint: Constraint, node: DeclaredNode) -> bool:
     """Return whether the node satisfies the constraint, or might satisfy it once it is running."""
-    return not is_known(constraint, node) or _matches(constraint, node)
+    return not is_known(constraint, node) or constraint.matches(node.as_listed())
 
 
-def _key(constraint: str) -> str:
-    found = _CONSTRAINT.fullmatch(constraint)
-    return found["key"].casefold() if found else ""
-
-
-def _matches(constraint: str, node: DeclaredNode) -> bool:
-    alone = {"TaskTemplate": {"Placement": {"Constraints": [constraint]}}}
-    return _CONSTRAINT.fullmatch(constraint) is not None and placement.may_run(alone, node.as_listed())
-
-
-def explain_no_match(constraints: Sequence[str], nodes: Sequence[DeclaredNode]) -> str:
+def explain_no_match(constraints: Sequence[Constraint], nodes: Sequence[DeclaredNode]) -> str:
     """Explain which constraint excludes all nodes, and what values the nodes have. Return "" if any node matches."""
     # Prefer a constraint that matches no node at all. Otherwise the constraints exclude each other: report the last one.
     ordered = sorted(constraints, key=lambda constraint: any(satisfies(constraint, node) for node in nodes))
@@ -204,7 +180,7 @@ def explain_no_match(constraints: Sequence[str], nodes: Sequence[DeclaredNode]) 
         if not matching:
             return _explain(constraint, remaining, earlier, nodes)
         if len(matching) < len(remaining):
-            earlier.append(constraint)
+            earlier.append(constraint.text)
         remaining = matching
     return ""
 
@@ -215,25 +191,24 @@ def names(nodes: Iterable[DeclaredNode | str]) -> str:
 
 
 def _explain(
-    constraint: str, remaining: Sequence[DeclaredNode], earlier: Sequence[str], nodes: Sequence[DeclaredNode]
+    constraint: Constraint, remaining: Sequence[DeclaredNode], earlier: Sequence[str], nodes: Sequence[DeclaredNode]
 ) -> str:
-    found = _CONSTRAINT.fullmatch(constraint)
-    if found is None:
+    if not constraint.is_supported:
         return explain_invalid(constraint)
-    if found["key"].casefold() == "node.hostname":
-        word, candidates = found["value"], {node.hostname for node in nodes}
+    if constraint.key.attribute == "node.hostname":
+        word, candidates = constraint.value, {node.hostname for node in nodes}
         actual = names(
             n.name if n.hostname == n.name else f"{n.name} has the host name {n.hostname}" for n in remaining
         )
         if any(node.name == word != node.hostname for node in remaining):
             # A similar host name would belong to another computer.
             actual, word = f"{actual}. To select that node, use node.labels.{NAME_LABEL} == {word}", ""
-    elif found["label"] == NAME_LABEL:
-        actual, word, candidates = names(remaining), found["value"], {node.name for node in nodes}
+    elif constraint.key.label == NAME_LABEL:
+        actual, word, candidates = names(remaining), constraint.value, {node.name for node in nodes}
     else:
         actual, word, candidates = (
-            _group_by_value(remaining, found["label"]),
-            found["label"],
+            _group_by_value(remaining, constraint.key.label),
+            constraint.key.label,
             {key for n in nodes for key in (*n.labels, *n.ruled)},
         )
     among = f" with {' and '.join(earlier)}" if earlier else ""
@@ -241,13 +216,11 @@ def _explain(
     return f"no node{among} matches {constraint}: {actual}{f'. Did you mean {close[0]}?' if close else ''}"
 
 
-def _group_by_value(nodes: Sequence[DeclaredNode], label: str | None) -> str:
-    """Describe the nodes grouped by their value of a label, or by their role if ``label`` is None."""
+def _group_by_value(nodes: Sequence[DeclaredNode], label: str) -> str:
+    """Describe the nodes grouped by their value of a label, or by their role if ``label`` is empty."""
     groups: dict[str, list[str]] = {}
     for node in nodes:
-        value = (
-            f"role {node.role}" if label is None else f"{label}={node.labels[label]}" if label in node.labels else ""
-        )
+        value = f"role {node.role}" if not label else f"{label}={node.labels[label]}" if label in node.labels else ""
         groups.setdefault(value or "no such label", []).append(node.name)
     return "; ".join(
         f"{names(members)} {form(members, 'has', 'have')} {description}" for description, members in groups.items()

@@ -8,18 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.compose.capacity import conflicts
-from proxmox_swarm.compose.capacity.constraints import DeclaredNode, constraints_of, explain_no_match, names
+from proxmox_swarm.compose.capacity.constraints import DeclaredNode, explain_no_match, names
 from proxmox_swarm.compose.capacity.demand import Demand, demand_of, needs_of
 from proxmox_swarm.compose.capacity.refusals import refusals
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services.labels import ACCEPT
 from proxmox_swarm.swarm.services.placement import room
-from proxmox_swarm.swarm.services.rollout.health import mode_of
 
 
-def objections(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> list[str]:
+def objections(services: Mapping[str, ServiceSpec], nodes: Sequence[DeclaredNode]) -> list[Finding]:
     """Return the reasons why services cannot run on these nodes, first individually and then together.
 
     ``services`` is keyed by full name. An empty list means that all services can run.
@@ -29,7 +29,7 @@ def objections(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> l
         if refused := refusals(name, spec):
             found += [f"{name}: {reason}" for reason in refused]
             continue
-        accept = (spec.get("Labels") or {}).get(ACCEPT, "0")
+        accept = spec.labels.get(ACCEPT, "0")
         if not accept.isdecimal():
             found.append(f"{name}: the deploy label {ACCEPT} is {accept!r}, but must be a number of tasks")
             continue
@@ -37,23 +37,23 @@ def objections(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> l
         reason = _why_not_alone(demand, nodes)
         if reason:
             found.append(f"{name}: {reason}")
-        elif not mode_of({"Spec": spec}).endswith("-job"):
+        elif not spec.is_job:
             demands.append(demand)
-    return [
-        *found,
+    found += [
         *conflicts.ingress_ports(services),
         *conflicts.host_ports(demands),
         *conflicts.reservations(demands, nodes),
     ]
+    return [Finding.refusal(message) for message in found]
 
 
 def _why_not_alone(demand: Demand, nodes: Sequence[DeclaredNode]) -> str:
     """Return why a service could not run even as the only service, or "" if it could."""
     if frozenset() in demand.tasks:
-        return explain_no_match(constraints_of(demand.spec), nodes)
+        return explain_no_match(demand.spec.constraints, nodes)
     listed = {node.name: node.as_listed() for node in nodes}
 
-    def count_fitting(spec: Json, possible: frozenset[str]) -> int:
+    def count_fitting(spec: ServiceSpec, possible: frozenset[str]) -> int:
         return sum(room(spec, listed[name], []) for name in possible)
 
     short = {

@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from proxmox_swarm.compose.capacity import placeholders
-from proxmox_swarm.compose.capacity.constraints import NANO, constraints_of, explain_invalid, is_valid_constraint, names
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.services.rollout.health import mode_of
+from proxmox_swarm.compose.capacity.constraints import NANO, explain_invalid, names
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import mounts
 
 _MAX_NAME_LENGTH = 63
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_-]*[A-Za-z0-9])?")
@@ -61,7 +61,7 @@ _MINIMUMS = {
 }
 
 
-def refusals(name: str, spec: Json) -> list[str]:
+def refusals(name: str, spec: ServiceSpec) -> list[str]:
     """Return the reasons why the engine would reject this service, each with a fix."""
     return [*_name(name), *(reason for rule in _RULES for reason in rule(spec))]
 
@@ -79,10 +79,10 @@ def _name(name: str) -> Iterator[str]:
         )
 
 
-def _ingress_with_dnsrr(spec: Json) -> Iterator[str]:
-    ports = [port for port in _at(spec, "EndpointSpec.Ports") or () if port.get("PublishMode") in (None, "", "ingress")]
-    if ports and _at(spec, "EndpointSpec.Mode") == "dnsrr":
-        inside, outside = ports[0]["TargetPort"], ports[0].get("PublishedPort")
+def _ingress_with_dnsrr(spec: ServiceSpec) -> Iterator[str]:
+    ports = [port for port in spec.ports if not port.on_host]
+    if ports and not spec.has_virtual_ip:
+        inside, outside = ports[0].target, ports[0].published
         yield (
             f"ports: {outside or inside} is published in mode ingress, which needs a virtual IP, but endpoint_mode: dnsrr "
             "has none. Set endpoint_mode: vip, or publish the port on the nodes that run a task: "
@@ -90,41 +90,39 @@ def _ingress_with_dnsrr(spec: Json) -> Iterator[str]:
         )
 
 
-def _duplicate_ports(spec: Json) -> Iterator[str]:
-    ports = _at(spec, "EndpointSpec.Ports") or ()
-    found = Counter((p["PublishedPort"], p.get("Protocol") or "tcp") for p in ports if p.get("PublishedPort"))
-    for (port, protocol), count in found.items():
+def _duplicate_ports(spec: ServiceSpec) -> Iterator[str]:
+    for port, count in Counter(port.number for port in spec.fixed_ports).items():
         if count > 1:
-            yield f"ports: {port}/{protocol} is published {count} times. Give each entry its own published port"
+            yield f"ports: {port} is published {count} times. Give each entry its own published port"
 
 
-def _job_with_update(spec: Json) -> Iterator[str]:
-    if _at(spec, "UpdateConfig") is not None and mode_of({"Spec": spec}).endswith("-job"):
+def _job_with_update(spec: ServiceSpec) -> Iterator[str]:
+    if _at(spec, "UpdateConfig") is not None and spec.is_job:
         yield "deploy.update_config is not allowed for a job. Remove it: a changed job always runs again from the start"
 
 
-def _invalid_choices(spec: Json) -> Iterator[str]:
+def _invalid_choices(spec: ServiceSpec) -> Iterator[str]:
     for path, (field, choices) in _CHOICES.items():
         value = _at(spec, path)
         if value and value not in choices:
             yield f"deploy.{field} is {value!r}. Use one of {names(choices)}"
 
 
-def _too_small(spec: Json) -> Iterator[str]:
+def _too_small(spec: ServiceSpec) -> Iterator[str]:
     for path, (field, unit, unit_name, minimum) in _MINIMUMS.items():
         value = _at(spec, path)
         if value and value / unit < minimum:
             yield f"{field} is {value / unit:.3g}{unit_name}. Use {minimum}{unit_name} or more"
 
 
-def _invalid_failure_ratio(spec: Json) -> Iterator[str]:
+def _invalid_failure_ratio(spec: ServiceSpec) -> Iterator[str]:
     ratio = _at(spec, "UpdateConfig.MaxFailureRatio") or 0
     if not 0 <= ratio <= 1:
         yield f"deploy.update_config.max_failure_ratio is {ratio:g}. Use a fraction from 0 to 1, such as 0.3 for 30%"
 
 
-def _mounts(spec: Json) -> Iterator[str]:
-    targets = [mount["Target"] for mount in _at(spec, f"{_CONTAINER}.Mounts") or ()]
+def _mounts(spec: ServiceSpec) -> Iterator[str]:
+    targets = [entry.target for entry in mounts.entries(spec.template)]
     for target, count in Counter(targets).items():
         if count > 1:
             yield f"volumes: {count} entries are mounted at {target}. Give each entry its own path"
@@ -136,44 +134,37 @@ def _mounts(spec: Json) -> Iterator[str]:
             )
 
 
-def _duplicate_file_targets(spec: Json) -> Iterator[str]:
-    for kind in ("Secrets", "Configs"):
-        files = Counter((used.get("File") or {}).get("Name") for used in _at(spec, f"{_CONTAINER}.{kind}") or ())
-        for target, count in files.items():
-            if target and count > 1:
-                yield f"{kind.lower()}: {count} entries have the target {target}. Give each entry its own target"
+def _duplicate_file_targets(spec: ServiceSpec) -> Iterator[str]:
+    for (kind, target), count in Counter((used.kind, used.file) for used in spec.template.references).items():
+        if target and count > 1:
+            yield f"{kind}s: {count} entries have the target {target}. Give each entry its own target"
 
 
-def _routing_mesh(spec: Json) -> Iterator[str]:
-    if any(network.get("Target") == "ingress" for network in _at(spec, "TaskTemplate.Networks") or ()):
+def _routing_mesh(spec: ServiceSpec) -> Iterator[str]:
+    if "ingress" in spec.networks:
         yield "networks: a service cannot join the ingress network. Remove it: published ports use it automatically"
 
 
-def _constraints(spec: Json) -> Iterator[str]:
-    for constraint in constraints_of(spec):
-        if not is_valid_constraint(constraint):
+def _constraints(spec: ServiceSpec) -> Iterator[str]:
+    for constraint in spec.constraints:
+        if not constraint.is_valid:
             yield explain_invalid(constraint)
 
 
-def _placeholders(spec: Json) -> Iterator[str]:
-    labels = spec.get("Labels") or {}
-    container = _at(spec, _CONTAINER) or {}
-    texts = [("hostname", container.get("Hostname") or "")]
-    texts += [
-        (f"environment: {entry.partition('=')[0]}", entry.partition("=")[2]) for entry in container.get("Env") or ()
-    ]
-    texts += [
-        ("volumes", mount.get(part) or "") for mount in container.get("Mounts") or () for part in ("Source", "Target")
-    ]
+def _placeholders(spec: ServiceSpec) -> Iterator[str]:
+    template = spec.template
+    texts = [("hostname", template.hostname)]
+    texts += [(f"environment: {entry.partition('=')[0]}", entry.partition("=")[2]) for entry in template.env]
+    texts += [("volumes", path) for entry in mounts.entries(template) for path in (entry.source, entry.target)]
     for field, text in texts:
-        if invalid := placeholders.unknown(text, labels):
+        if invalid := placeholders.unknown(text, spec.labels):
             yield (
                 f"{field} contains {invalid}, which the engine cannot expand. Use a supported placeholder, such as "
                 f"{{{{.Node.Hostname}}}}, or escape the text as {placeholders.escaped(invalid)}"
             )
 
 
-_RULES: tuple[Callable[[Json], Iterator[str]], ...] = (
+_RULES: tuple[Callable[[ServiceSpec], Iterator[str]], ...] = (
     _ingress_with_dnsrr,
     _duplicate_ports,
     _job_with_update,
@@ -188,9 +179,9 @@ _RULES: tuple[Callable[[Json], Iterator[str]], ...] = (
 )
 
 
-def _at(spec: Json, path: str) -> Any:
-    """Return the value at a dotted path, or None if a part of the path is missing."""
-    found: Any = spec
+def _at(spec: ServiceSpec, path: str) -> Any:
+    """Return the value at a dotted path as the engine would receive it, without a view's defaults, or None."""
+    found: Any = spec.raw
     for key in path.split("."):
         found = (found or {}).get(key)
     return found

@@ -12,24 +12,23 @@ from dataclasses import replace
 from proxmox_swarm.compose.capacity import conflicts
 from proxmox_swarm.compose.capacity.constraints import DeclaredNode, matching_nodes, schedulable_nodes
 from proxmox_swarm.compose.capacity.demand import demand_of, needs_of
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.services.placement import placement_of, room
-from proxmox_swarm.swarm.services.rollout.health import mode_of, replicas_of
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.services.placement import room
 
 
-def starts_first(spec: Json, key: str = "UpdateConfig") -> bool:
-    """Return whether a service has tasks and its updates (or rollbacks, with ``RollbackConfig``) are start-first."""
-    has_tasks = mode_of({"Spec": spec}) == "global" or replicas_of({"Spec": spec})
-    return bool((spec.get(key) or {}).get("Order") == "start-first" and has_tasks)
+def starts_first(spec: ServiceSpec, *, rollback: bool = False) -> bool:
+    """Return whether a service has tasks and its updates (or its rollbacks) are start-first."""
+    policy = spec.rollback_policy if rollback else spec.update_policy
+    return policy.starts_first and (spec.is_global or spec.replicas != 0)
 
 
-def without_room(spec: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
+def without_room(spec: ServiceSpec, nodes: Sequence[DeclaredNode]) -> list[str]:
     """Return why one more task would not fit while the service runs as declared, or an empty list if it would."""
     possible = [node.as_listed() for node in matching_nodes(spec, nodes)]
 
-    def is_full(part: Json) -> bool:
+    def is_full(part: ServiceSpec) -> bool:
         rooms = [room(part, node, []) for node in possible]
-        return min(rooms) < 2 if mode_of({"Spec": spec}) == "global" else sum(rooms) <= replicas_of({"Spec": spec})
+        return min(rooms) < 2 if spec.mode == "global" else sum(rooms) <= spec.replicas
 
     if not possible or not is_full(spec):
         return []
@@ -37,43 +36,40 @@ def without_room(spec: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
     return [text for text, part in needs.items() if is_full(part)] or list(needs)
 
 
-def blocked(old: Json, new: Json, nodes: Sequence[DeclaredNode]) -> list[str]:
+def blocked(old: ServiceSpec, new: ServiceSpec, nodes: Sequence[DeclaredNode]) -> list[str]:
     """Return why a ``new`` task cannot fit next to the ``old`` tasks in any placement, or an empty list if it may."""
     before, after = schedulable_nodes(old, nodes), schedulable_nodes(new, nodes)
-    task = {"Spec": old.get("TaskTemplate") or {}, "Status": {"PortStatus": old.get("EndpointSpec") or {}}}
-    limit = placement_of(new).get("MaxReplicas")
+    limit = new.template.max_per_node or None
 
     def tasks_to_fill(node: DeclaredNode, maximum: int) -> int:
         """Return how many old tasks leave no room for a new one on a node, or a huge number if ``maximum`` is too few."""
         listed = node.as_listed()
         maximum = min(maximum, room(old, listed, []))
-        full = (n for n in range(maximum + 1) if n == limit or not room(new, listed, [task] * n))
+        full = (n for n in range(maximum + 1) if n == limit or not room(new, listed, [old] * n))
         return next(full, 1 << 30)
 
-    if mode_of({"Spec": new}) == "global":
+    if new.mode == "global":
         limit = None
         # One full node blocks a global service, so ignore nodes that a rule-based label excludes.
         running = [node for node in after if node in before and matching_nodes(old, [node.with_last_labels()])]
         is_blocked = any(tasks_to_fill(node, 1) == 1 for node in running)
     else:
         # Tasks above the new count are removed, and so are those on nodes that the new constraints exclude.
-        staying = min(replicas_of({"Spec": old}), replicas_of({"Spec": new}))
+        staying = min(old.replicas, new.replicas)
         same_nodes = bool(after) and before == after and any(needs_of(new))
         is_blocked = same_nodes and _all_full([tasks_to_fill(node, staying) for node in after], old, after, staying)
     return (without_room(new, nodes) or [text for text, _ in needs_of(new)]) if is_blocked else []
 
 
-def crowded(name: str, old: Json, services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> list[str]:
+def crowded(
+    name: str, old: ServiceSpec, services: Mapping[str, ServiceSpec], nodes: Sequence[DeclaredNode]
+) -> list[str]:
     """Return why one more task of a service with unchanged requirements does not fit next to the other ``services``."""
     new = services[name]
     own, before = demand_of(name, new, nodes), demand_of(name, old, nodes)
     if not own.tasks or own.tasks != before.tasks or dict(needs_of(old)).keys() != dict(needs_of(new)).keys():
         return []
-    others = [
-        demand_of(other, spec, nodes)
-        for other, spec in services.items()
-        if other != name and not mode_of({"Spec": spec}).endswith("-job")
-    ]
+    others = [demand_of(other, spec, nodes) for other, spec in services.items() if other != name and not spec.is_job]
     # A global service has one group per node, and needs the extra room on one node at a time.
     for group in own.tasks if any(needs_of(new)) else ():
         demands = [*others, replace(own, tasks=own.tasks + Counter([group]))]
@@ -82,7 +78,7 @@ def crowded(name: str, old: Json, services: Mapping[str, Json], nodes: Sequence[
     return []
 
 
-def _all_full(filling: Sequence[int], old: Json, nodes: Sequence[DeclaredNode], tasks: int) -> bool:
+def _all_full(filling: Sequence[int], old: ServiceSpec, nodes: Sequence[DeclaredNode], tasks: int) -> bool:
     """Return whether every node has enough old tasks to be full, even if the other nodes run as many as they can."""
     rooms = [min(tasks, room(old, node.as_listed(), [])) for node in nodes]
     others = sum(rooms)

@@ -14,9 +14,8 @@ from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_network
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.compose.capacity.constraints import DeclaredNode, names, schedulable_nodes
 from proxmox_swarm.compose.capacity.demand import demand_of
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects.network_spec import IPAM, Fields
-from proxmox_swarm.swarm.services.rollout.health import mode_of
 
 INGRESS = "ingress"
 
@@ -95,10 +94,10 @@ def lacking_subnets(networks: Mapping[str, Fields], pools: Sequence[IPv4Network]
 
 
 def uses(
-    networks: Mapping[str, Fields], services: Mapping[str, Json], nodes: Sequence[DeclaredNode], size: int
+    networks: Mapping[str, Fields], services: Mapping[str, ServiceSpec], nodes: Sequence[DeclaredNode], size: int
 ) -> dict[str, Use]:
     """Return the address usage of each overlay network, including ingress. ``size`` is the default prefix length."""
-    attached: dict[str, dict[str, Json]] = {name: {} for name in (*networks, INGRESS)}
+    attached: dict[str, dict[str, ServiceSpec]] = {name: {} for name in (*networks, INGRESS)}
     for service, spec in services.items():
         for network in networks_of(spec) & attached.keys():
             attached[network][service] = spec
@@ -108,7 +107,7 @@ def uses(
         sizes = [subnet.num_addresses for subnet in subnets] or [1 << (32 - size)]
         tasks, spread, certain = 0, 0, set[str]()
         for service, spec in members.items():
-            if mode_of({"Spec": spec}).endswith("-job"):
+            if spec.is_job:
                 continue  # A job's tasks release their addresses when they finish.
             possible = schedulable_nodes(spec, nodes)
             count = sum(demand_of(service, spec, possible).tasks.values()) if possible else 0
@@ -121,18 +120,16 @@ def uses(
             subnets=names(map(str, subnets)) if subnets else f"a /{size} of cluster.addressPool",
             usable=sum((total - 2 if total > 2 else total) - 1 for total in sizes),
             tasks=tasks,
-            virtual=sum((spec.get("EndpointSpec") or {}).get("Mode") != "dnsrr" for spec in members.values()),
+            virtual=sum(spec.has_virtual_ip for spec in members.values()),
             nodes=len(nodes) if name == INGRESS else max(spread, len(certain)),
             services=tuple(sorted(members)),
         )
     return found
 
 
-def networks_of(spec: Json) -> set[str]:
+def networks_of(spec: ServiceSpec) -> set[str]:
     """Return the networks in which a service's tasks have an address, including ingress."""
-    found = {network["Target"] for network in (spec.get("TaskTemplate") or {}).get("Networks") or ()}
-    ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
-    return found | {INGRESS for port in ports if port.get("PublishMode") != "host"}
+    return {*spec.networks, INGRESS} if spec.uses_ingress else {*spec.networks}
 
 
 def too_small(name: str, use: Use) -> str:

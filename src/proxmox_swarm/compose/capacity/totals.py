@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from proxmox_swarm.compose.capacity.constraints import GIB, NANO, DeclaredNode, schedulable_nodes
-from proxmox_swarm.compose.capacity.demand import per_task, tasks_at_once
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.compose.capacity.constraints import DeclaredNode, schedulable_nodes
+from proxmox_swarm.compose.capacity.demand import CPU, MEMORY, Resource, tasks_at_once
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 
 
-def totals(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> dict[str, Any]:
+def totals(services: Mapping[str, ServiceSpec], nodes: Sequence[DeclaredNode]) -> dict[str, Any]:
     """Return the capacity of the active nodes, and the total reservations and limits of all tasks.
 
     The result is ``{"cpu": {"total", "reserved", "limited"}, "memory": {...}}``, in cores and GiB. A job counts with its
@@ -19,19 +19,18 @@ def totals(services: Mapping[str, Json], nodes: Sequence[DeclaredNode]) -> dict[
     active = [node for node in nodes if node.availability == "active"]
     tasks = {name: tasks_at_once(spec, len(schedulable_nodes(spec, nodes))) for name, spec in services.items()}
 
-    def total(kind: str, key: str) -> int:
-        return sum(per_task(spec, kind).get(key, 0) * tasks[name] for name, spec in services.items())
+    def summary(resource: Resource, capacity: float) -> dict[str, float]:
+        reserved = sum(resource.of(spec.template.reservations) * tasks[name] for name, spec in services.items())
+        limited = sum(resource.of(spec.template.limits) * tasks[name] for name, spec in services.items())
+        return {
+            "total": capacity,
+            "reserved": round(reserved / resource.unit, 3),
+            "limited": round(limited / resource.unit, 3),
+        }
 
     return {
-        resource: {
-            "total": capacity,
-            "reserved": round(total("Reservations", key) / unit, 3),
-            "limited": round(total("Limits", key) / unit, 3),
-        }
-        for resource, key, unit, capacity in (
-            ("cpu", "NanoCPUs", NANO, sum(node.cpu or 0 for node in active)),
-            ("memory", "MemoryBytes", GIB, sum(map(_memory, active))),
-        )
+        "cpu": summary(CPU, sum(node.cpu or 0 for node in active)),
+        "memory": summary(MEMORY, sum(map(_memory, active))),
     }
 
 

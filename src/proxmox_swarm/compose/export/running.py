@@ -7,10 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services.drift import live_fields
 from proxmox_swarm.swarm.services.labels import STACK
@@ -62,33 +64,33 @@ def stack_of(fields: Mapping[str, Any]) -> str:
 
 
 def _running(engine: EngineApi) -> Running:
-    listed = {network["Id"]: network for network in engine.listing("networks")}
+    listed = {network.id: network for network in engine.networks()}
     swarm = engine.swarm_inspect()
     services = {}
     for service in engine.services():
-        fields = live_fields(service["Spec"])
+        fields = live_fields(service.spec)
         if joined := fields.get("networks"):
             fields["networks"] = {_name(engine, listed, target): rest for target, rest in joined.items()}
         services[fields["name"]] = fields
     networks = {
-        network["Name"]: _explicit_fields(network, swarm) for network in listed.values() if network["Scope"] == "swarm"
+        network.name: _explicit_fields(network, swarm) for network in listed.values() if network.is_swarm_scoped
     }
     return Running(dict(sorted(services.items())), networks)
 
 
-def _name(engine: EngineApi, listed: Mapping[str, Json], target: str) -> str:
+def _name(engine: EngineApi, listed: Mapping[str, Network], target: str) -> str:
     """Return a network's name. Built-in networks such as `host` are listed with a different id than services use."""
     if target in listed:
-        return str(listed[target]["Name"])
-    found = none_if_missing(lambda: engine.look("networks", target))
-    return str(found["Name"]) if found else target
+        return listed[target].name
+    found = none_if_missing(lambda: engine.network(target))
+    return found.name if found else target
 
 
-def _explicit_fields(network: Json, swarm: Json) -> Fields:
+def _explicit_fields(network: Network, swarm: SwarmInfo) -> Fields:
     """Return a network's explicit settings, without those that the engine chose, such as a subnet from the pool."""
     fields = network_spec.read(network)
-    pools = [ipaddress.ip_network(pool) for pool in swarm.get("DefaultAddrPool") or ()]
-    chosen = {subnet for subnet in fields["subnets"] if _is_of_pool(subnet, pools, swarm.get("SubnetSize") or 24)}
+    pools = [ipaddress.ip_network(pool) for pool in swarm.address_pool]
+    chosen = {subnet for subnet in fields["subnets"] if _is_of_pool(subnet, pools, swarm.subnet_size or 24)}
     subnets = {subnet: gateway for subnet, gateway in fields["subnets"].items() if subnet not in chosen}
     first = {subnet: str(next(ipaddress.ip_network(subnet).hosts())) for subnet in subnets}
     own = {subnet: "" if gateway == first[subnet] else gateway for subnet, gateway in subnets.items()}

@@ -8,10 +8,9 @@ from os.path import normpath
 from pathlib import PurePosixPath
 
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.compose.capacity.demand import per_task
 from proxmox_swarm.settings.errors import listed, named
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.services.images import image_of
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import mounts
 
 #: The capabilities that a container has by default (moby daemon/pkg/oci/caps/defaults.go).
 _CAPABILITIES = {
@@ -25,8 +24,8 @@ _OLD_RUN = re.compile(r"^/var/run(?=/|$)")
 PROXY_PORTS = frozenset({80, 443})
 
 
-def _image(spec: Json) -> Iterator[str]:
-    image = image_of(spec)
+def _image(spec: ServiceSpec) -> Iterator[str]:
+    image = spec.image
     tag = image.rpartition("/")[2].partition(":")[2]
     if image and "@" not in image and tag in ("", "latest"):
         yield (
@@ -35,8 +34,8 @@ def _image(spec: Json) -> Iterator[str]:
         )
 
 
-def _capabilities(spec: Json) -> Iterator[str]:
-    added = {name.upper().removeprefix("CAP_") for name in _container(spec).get("CapabilityAdd") or ()}
+def _capabilities(spec: ServiceSpec) -> Iterator[str]:
+    added = {name.upper().removeprefix("CAP_") for name in spec.template.added_capabilities}
     if extra := sorted(added - _CAPABILITIES):
         yield (
             f"cap_add grants {listed(extra)}, with which a container can take over its node. "
@@ -44,18 +43,17 @@ def _capabilities(spec: Json) -> Iterator[str]:
         )
 
 
-def _host_network(spec: Json) -> Iterator[str]:
-    if any(network.get("Target") == "host" for network in spec["TaskTemplate"].get("Networks") or ()):
+def _host_network(spec: ServiceSpec) -> Iterator[str]:
+    if "host" in spec.networks:
         yield (
             "the service uses host networking, so it can reach everything that listens on its node, and other services "
             "cannot find it by name. Attach it to an overlay network instead"
         )
 
 
-def _socket(spec: Json) -> Iterator[str]:
-    for mount in _container(spec).get("Mounts") or ():
-        driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
-        source = mount.get("Source") if mount.get("Type") == "bind" else (driver.get("Options") or {}).get("device")
+def _socket(spec: ServiceSpec) -> Iterator[str]:
+    for entry in mounts.entries(spec.template):
+        source = entry.source if entry.type == "bind" else entry.options.get("device")
         if source and _SOCKET.is_relative_to(_OLD_RUN.sub("/run", normpath(source))):
             yield (
                 f"volumes: {named(source)} exposes the Docker socket, which grants root on the node, and on a manager "
@@ -63,8 +61,8 @@ def _socket(spec: Json) -> Iterator[str]:
             )
 
 
-def _limit(spec: Json) -> Iterator[str]:
-    if not per_task(spec, "Limits").get("MemoryBytes"):
+def _limit(spec: ServiceSpec) -> Iterator[str]:
+    if not spec.template.limits.memory_bytes:
         yield (
             "the service has no memory limit, so a leak can starve everything else on its node. "
             "Add deploy: {resources: {limits: {memory: 512M}}}"
@@ -72,7 +70,7 @@ def _limit(spec: Json) -> Iterator[str]:
 
 
 #: For each rule, the service key in the Compose file that it concerns, and its check.
-_RULES: Mapping[str, tuple[str, Callable[[Json], Iterator[str]]]] = {
+_RULES: Mapping[str, tuple[str, Callable[[ServiceSpec], Iterator[str]]]] = {
     "imagesPinned": ("image", _image),
     "privileged": ("cap_add", _capabilities),
     "hostNetwork": ("networks", _host_network),
@@ -81,11 +79,11 @@ _RULES: Mapping[str, tuple[str, Callable[[Json], Iterator[str]]]] = {
 }
 
 
-def breaches(spec: Json, proxy_ports: Collection[int]) -> Iterator[tuple[str, str, str]]:
+def breaches(spec: ServiceSpec, proxy_ports: Collection[int]) -> Iterator[tuple[str, str, str]]:
     """Yield a service's violations as rule, Compose key and message. Only ``proxy_ports`` may be published."""
     for rule, (key, found) in _RULES.items():
         yield from ((rule, key, text) for text in found(spec))
-    ports = [port.get("PublishedPort") for port in (spec.get("EndpointSpec") or {}).get("Ports") or ()]
+    ports = [port.published for port in spec.ports]
     if exposed := [str(port or "(random)") for port in ports if port not in proxy_ports]:
         yield (
             "publishedPorts",
@@ -94,8 +92,3 @@ def breaches(spec: Json, proxy_ports: Collection[int]) -> Iterator[tuple[str, st
             "network, bypassing the proxy's authentication and certificates. Put the service behind the proxy on ports "
             f"{', '.join(map(str, sorted(proxy_ports)))}",
         )
-
-
-def _container(spec: Json) -> Json:
-    found: Json = spec["TaskTemplate"].get("ContainerSpec") or {}
-    return found

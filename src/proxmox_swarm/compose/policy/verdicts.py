@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.policy import managers, services
 from proxmox_swarm.compose.policy.breach import Breach
@@ -12,11 +13,11 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.schema import Exempt, Policy
 
 
-def judge(settings: Settings, specs: Mapping[str, StackSpec]) -> tuple[list[str], list[str]]:
-    """Return the policy violations as a list of errors and a list of warnings."""
+def judge(settings: Settings, specs: Mapping[str, StackSpec]) -> list[Finding]:
+    """Return the policy violations: the refusals, and then the warnings."""
     policy = settings.policy
     if policy == Policy():
-        return [], []
+        return []
     levels: dict[str, str] = policy.model_dump(by_alias=True, exclude={"exceptions"})
     found = [*managers.breaches(settings), *_of_services(settings, specs.values())]
     names = {*settings.nodes, *(service for spec in specs.values() for service in spec.services)}
@@ -25,14 +26,15 @@ def judge(settings: Settings, specs: Mapping[str, StackSpec]) -> tuple[list[str]
     for breach in found:
         if (breach.rule, breach.service, breach.node) not in exempt:
             by_level[levels[breach.rule]].append(_text(breach))
-    return by_level["refuse"], [*by_level["advise"], *_unused_exceptions(policy.exceptions, found, names)]
+    advice = [*by_level["advise"], *_unused_exceptions(policy.exceptions, found, names)]
+    return [*map(Finding.refusal, by_level["refuse"]), *map(Finding.note, advice)]
 
 
 def _of_services(settings: Settings, specs: Iterable[StackSpec]) -> Iterator[Breach]:
     virtual = settings.cluster.virtual_ip
     proxy_ports = services.PROXY_PORTS | ({virtual.port} if virtual is not None and virtual.port is not None else set())
     for spec in specs:
-        for service, body in spec.services.items():
+        for service, body in spec.service_specs.items():
             for rule, key, text in services.breaches(body, proxy_ports):
                 place = spec.place(service, key)
                 where = f"stack {spec.name}" + (f", {place.file}, line {place.line}" if place else "")

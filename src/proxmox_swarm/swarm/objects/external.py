@@ -46,11 +46,13 @@ def _find_missing(engine: EngineApi, used: Used) -> dict[str, str]:
     for kind in KINDS:
         if not (users := used.get(kind)):
             continue
-        scopes: dict[str, set[str]] = {}
-        for listed in engine.listing(kind):
-            scopes.setdefault((listed.get("Spec") or listed)["Name"], set()).add(listed.get("Scope") or "swarm")
+        if kind == "networks":
+            listed = {(network.name, network.is_swarm_scoped) for network in engine.networks()}
+        else:
+            listed = {(file.name, True) for file in engine.stored_files(kind)}
+        in_swarm = {name for name, is_swarm_scoped in listed if is_swarm_scoped}
         for name, services in sorted(users.items()):
-            if "swarm" not in (scope := scopes.get(name, set())):
-                reason = "is local to that node, not an overlay network" if scope else "does not exist"
+            if name not in in_swarm:
+                reason = "is local to that node, not an overlay network" if name in dict(listed) else "does not exist"
                 found[object_label(kind, name)] = f"{reason}, used by {', '.join(services)}"
     return found

@@ -7,7 +7,6 @@ a renamed node therefore changes no service, and a rollback cannot send a servic
 
 from __future__ import annotations
 
-import copy
 import hashlib
 import json
 import re
@@ -17,12 +16,17 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 
 from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
+from proxmox_swarm.swarm.engine.constraint import Constraint
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.lock import cluster_lock
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.objects import swarm_labels
 
 #: The start of a home's label, both in the swarm's spec and on its node.
@@ -30,7 +34,6 @@ PREFIX = "proxmox-swarm.data."
 _VALUE = "home"
 #: The service label that contains the constraint which a job got for its data.
 _JOB_LABEL = "proxmox-swarm.follows-data"
-_CONSTRAINT = re.compile(rf"node\.labels\.({re.escape(PREFIX)}[\w.-]+)=={_VALUE}")
 
 
 @dataclass(frozen=True)
@@ -66,7 +69,7 @@ class Home:
     @property
     def constraint(self) -> str:
         """The placement constraint that keeps a service with this data."""
-        return f"node.labels.{self.label}=={_VALUE}"
+        return _constraint_on(self.label)
 
 
 def read(engine: EngineApi, limit: Deadline) -> list[Home]:
@@ -74,16 +77,17 @@ def read(engine: EngineApi, limit: Deadline) -> list[Home]:
     return of_swarm(retry_until(engine.swarm_inspect, limit))
 
 
-def of_swarm(swarm: Json) -> list[Home]:
+def of_swarm(swarm: SwarmInfo) -> list[Home]:
     """Return the homes in a swarm object. Raises SwarmError for a damaged record."""
     found = []
-    for label, text in sorted(swarm_labels.records(swarm.get("Spec") or {}, PREFIX).items()):
+    for label, text in sorted(swarm_labels.records(swarm, PREFIX).items()):
         try:
             found.append(Home(**{name: v for name, v in json.loads(text).items() if name in Home.__annotations__}))
         except (ValueError, TypeError, AttributeError):
+            shown = printable(text, keep="", replacement="?")
             raise SwarmError(
                 "reading the homes of the swarm's data",
-                cause=f"the swarm's label {label} is not a valid record: {nodes.sanitize(text)}",
+                cause=f"the swarm's label {label} is not a valid record: {shown}",
                 hint="Restore that label with the program that changed it, or restore a backup of the swarm.",
             ) from None
     return found
@@ -101,18 +105,18 @@ def write(
         return
     labels = {home.label for home in changed}
 
-    def relabel(name: str, spec: Json) -> None:
+    def relabel(name: str, node: Node) -> Node:
         wanted = {} if remove else labels_for(name, changed)
-        others = {key: value for key, value in (spec.get("Labels") or {}).items() if key not in labels}
-        spec["Labels"] = {**others, **wanted, **({nodes.NAME_LABEL: name} if wanted else {})}
+        others = {key: value for key, value in node.labels.items() if key not in labels}
+        return node.changed(labels={**others, **wanted, **({nodes.NAME_LABEL: name} if wanted else {})})
 
     with locked(limit):
         _record(engine, changed, limit, remove=remove)
         named = [(nodes.name_of(node, hosts), node) for node in nodes.list_nodes(engine, limit)]
         # Take labels away first, so that no two nodes are a home at the same time.
         for name, node in sorted(named, key=lambda entry: bool(labels_for(entry[0], changed))):
-            if labels & nodes.labels_of(node).keys() or labels_for(name, changed):
-                none_if_missing(partial(nodes.update, engine, node["ID"], partial(relabel, name), limit))
+            if labels & node.labels.keys() or labels_for(name, changed):
+                none_if_missing(partial(nodes.edit, engine, node.id, partial(relabel, name), limit))
 
 
 def rename_node(engine: EngineApi, old: str, new: str, limit: Deadline) -> None:
@@ -141,39 +145,44 @@ def find(key: str, service: str, known: Iterable[Home]) -> Home | None:
     return by_service.get(service) or by_service.get("")
 
 
-def holding(spec: Json, known: Iterable[Home]) -> list[Home]:
+def holding(spec: ServiceSpec, known: Iterable[Home]) -> list[Home]:
     """Return the homes that a live service's constraints keep it on."""
-    return [home for home in known if home.constraint in _constraints(spec)]
+    texts = {constraint.text for constraint in spec.constraints}
+    return [home for home in known if home.constraint in texts]
 
 
-def is_constrained(spec: Json) -> bool:
+def is_constrained(spec: ServiceSpec) -> bool:
     """Return whether a live service has the constraint of a home."""
-    return any(map(_CONSTRAINT.fullmatch, _constraints(spec)))
+    return any(map(_is_of_home, spec.constraints))
 
 
-def with_constraints(spec: Json, held: Iterable[Home] = ()) -> Json:
-    """Return a copy of a service spec with its own constraints and those of exactly these homes.
+def with_constraints(spec: ServiceSpec, held: Iterable[Home] = ()) -> ServiceSpec:
+    """Return a service spec with its own constraints and those of exactly these homes.
 
     A job is bound to the node's name instead. A move takes the home's label away, and the engine then rejects even a
     completed task, which runs the job again (swarmkit manager/orchestrator/constraintenforcer).
     """
-    result, held = copy.deepcopy(spec), list(held)
-    own = [constraint for constraint in _constraints(spec) if not _CONSTRAINT.fullmatch(constraint)]
-    if (added := (result.get("Labels") or {}).pop(_JOB_LABEL, None)) in own:
+    labels, held = dict(spec.labels), list(held)
+    own = [constraint.text for constraint in spec.constraints if not _is_of_home(constraint)]
+    if (added := labels.pop(_JOB_LABEL, None)) is not None and added in own:
         own.remove(added)
     wanted = [*own, *sorted({home.constraint for home in held})]
-    if held and "ReplicatedJob" in (spec.get("Mode") or {}):
-        wanted = [*own, f"node.labels.{nodes.NAME_LABEL}=={held[0].node}"]
-        result["Labels"] = {**(result.get("Labels") or {}), _JOB_LABEL: wanted[-1]}
-    if wanted != _constraints(spec):
-        template = result.setdefault("TaskTemplate", {})
-        placement = {**(template.get("Placement") or {}), "Constraints": wanted}
-        template["Placement"] = {key: value for key, value in placement.items() if value}
-    return result
+    if held and spec.mode == "replicated-job":
+        labels[_JOB_LABEL] = _constraint_on(nodes.NAME_LABEL, held[0].node)
+        wanted = [*own, labels[_JOB_LABEL]]
+    if labels != spec.labels:
+        spec = spec.with_labels(labels)
+    return spec if wanted == [constraint.text for constraint in spec.constraints] else spec.with_constraints(wanted)
 
 
-def _constraints(spec: Json) -> list[str]:
-    return list(((spec.get("TaskTemplate") or {}).get("Placement") or {}).get("Constraints") or ())
+def _constraint_on(label: str, value: str = _VALUE) -> str:
+    return f"node.labels.{label}=={value}"
+
+
+def _is_of_home(constraint: Constraint) -> bool:
+    """Return whether a home added this constraint. The same constraint in another spelling is the user's own."""
+    label = constraint.key.node_label
+    return label.startswith(PREFIX) and constraint.text == _constraint_on(label)
 
 
 def _record(engine: EngineApi, changed: Sequence[Home], limit: Deadline, *, remove: bool = False) -> None:

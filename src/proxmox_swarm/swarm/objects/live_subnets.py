@@ -11,4 +11,4 @@ TIMEOUT = 5.0
 def live_subnets(swarm: Swarm) -> dict[str, network_spec.Fields]:
     """Return the fields of each overlay network, by name. Raises NoManager, EngineError."""
     engine = swarm.manager(swarm.deadline(TIMEOUT)).engine
-    return {one["Name"]: network_spec.read(one) for one in engine.listing("networks") if one.get("Driver") == "overlay"}
+    return {one.name: network_spec.read(one) for one in engine.networks() if one.driver == "overlay"}

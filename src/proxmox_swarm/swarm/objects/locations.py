@@ -10,16 +10,14 @@ from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.storage import PathFacts
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import SSH, Access
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.local import local_swarm
+from proxmox_swarm.swarm.engine.object_views import Volume
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import mounts, volume_names
 from proxmox_swarm.swarm.objects.mounts import Mount, Place
 from proxmox_swarm.swarm.objects.volumes import RESPONSE_TIMEOUT
 
 T = TypeVar("T")
-#: The container label that names a task's service.
-SERVICE = "com.docker.swarm.service.name"
 #: File systems that may or may not keep their data on the node.
 _OPAQUE = ("fuse.", "autofs", "virtiofs", "9p")
 
@@ -55,24 +53,24 @@ def locate(node: Target, wanted: Iterable[Mount], *, access: Access = SSH) -> di
     """
     wanted = list(wanted)
     has_volumes = any(mount.kind not in ("bind", "tmpfs") for mount in wanted)
-    return _locate(node, wanted, access.engine(node).listing("volumes") if has_volumes else [], access)
+    return _locate(node, wanted, access.engine(node).volumes() if has_volumes else [], access)
 
 
 def volumes_on(node: Target, *, access: Access = SSH) -> dict[Mount, Location]:
     """Return all volumes of a node, used or not. Raises HostError, EngineError."""
-    listed = access.engine(node).listing("volumes")
+    listed = access.engine(node).volumes()
     return _locate(node, [mounts.of_volume(volume) for volume in listed], listed, access)
 
 
-def in_use(node: Target, specs: Iterable[Json] = (), *, access: Access = SSH) -> list[Use]:
+def in_use(node: Target, specs: Iterable[ServiceSpec] = (), *, access: Access = SSH) -> list[Use]:
     """Return the writable mounts of a node's running containers, including the volumes that their images declare.
 
     ``specs`` are the services' specs; see :func:`mounts.of_container`. Raises HostError, EngineError.
     """
-    engine, by_name = access.engine(node), {spec["Name"]: spec for spec in specs}
-    listed, found = engine.listing("volumes"), []
+    engine, by_name = access.engine(node), {spec.name: spec for spec in specs}
+    listed, found = engine.volumes(), []
     for container in engine.running_containers():
-        service, name = (container.get("Labels") or {}).get(SERVICE, ""), container["Names"][0].lstrip("/")
+        service, name = container.service, container.name
         found += [
             (service, name, mount)
             for mount in mounts.of_container(container, listed, by_name.get(service))
@@ -80,6 +78,20 @@ def in_use(node: Target, specs: Iterable[Json] = (), *, access: Access = SSH) ->
         ]
     located = _locate(node, [mount for _, _, mount in found], listed, access)
     return [Use(service, name, mount, located[mount]) for service, name, mount in found]
+
+
+def image_volumes(
+    node: Target, specs: Sequence[ServiceSpec], *, access: Access = SSH
+) -> dict[str, dict[Mount, Location]]:
+    """Return the volumes that each service's image declares, from its containers on a node. Raises HostError, EngineError.
+
+    A volume is empty only if it is empty in all of those containers.
+    """
+    found: dict[str, dict[Mount, Location]] = {spec.name: {} for spec in specs}
+    for use in sorted(in_use(node, specs, access=access), key=lambda use: not use.location.empty):
+        if use.mount.kind == "image":
+            found[use.service][Mount("image", "", use.mount.target)] = use.location
+    return found
 
 
 def ask_each(nodes: Sequence[Target], ask: Callable[[Target], T], timeout: float = RESPONSE_TIMEOUT) -> dict[str, T]:
@@ -95,10 +107,10 @@ def ask_each(nodes: Sequence[Target], ask: Callable[[Target], T], timeout: float
     return {node.node: found for node, found in zip(nodes, answers, strict=True) if found is not None}
 
 
-def _locate(node: Target, wanted: Sequence[Mount], listed: Sequence[Json], access: Access) -> dict[Mount, Location]:
+def _locate(node: Target, wanted: Sequence[Mount], listed: Sequence[Volume], access: Access) -> dict[Mount, Location]:
     found, paths, root = {}, {}, ""
     for mount in wanted:
-        volume = next((one for one in listed if volume_names.may_expand_to(mount.source, one["Name"])), None)
+        volume = next((one for one in listed if volume_names.may_expand_to(mount.source, one.name)), None)
         actual = mounts.of_volume(volume) if volume else mount
         is_plain = actual.driver == "local" and not actual.options
         if not actual.place().may_be_local or not (actual.path or is_plain):
@@ -109,7 +121,7 @@ def _locate(node: Target, wanted: Sequence[Mount], listed: Sequence[Json], acces
             fixed, template, _ = actual.path.partition("{{")
             paths[mount] = (fixed.rpartition("/")[0] or "/") if template else fixed
         else:
-            root = root or local_swarm(access.engine(node).info()).root
+            root = root or access.engine(node).info().root
             paths[mount] = f"{root}/volumes/{actual.source}/_data"
     facts = access.path_facts(node, list(paths.values())) if paths else []
     for (mount, path), fact in zip(paths.items(), facts, strict=True):

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Literal
 
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.object_views import Container, Volume
+from proxmox_swarm.swarm.engine.service_view import STACK, ServiceSpec
+from proxmox_swarm.swarm.engine.template_view import TaskTemplate
+from proxmox_swarm.swarm.engine.view import View
 
 #: ``image`` is a path that the image declares with ``VOLUME``, and that the service does not mount.
 Kind = Literal["named", "anonymous", "image", "bind", "tmpfs"]
@@ -71,6 +74,11 @@ class Mount:
     #: Whether the volume's driver serves the whole swarm.
     swarm_scope: bool = False
 
+    @staticmethod
+    def of_key(key: str) -> Mount:
+        """Return a plain mount of the data with this :attr:`key`."""
+        return Mount("bind" if kind_of(key) == "path" else "named", key)
+
     def __post_init__(self) -> None:
         # Without a type or a device, the local driver mounts nothing and uses an ordinary folder.
         if self.driver == "local" and not any(value for key, value in self.options if key in ("type", "device")):
@@ -113,6 +121,72 @@ class Mount:
         return describe(self.key)
 
 
+class MountEntry(View):
+    """A mount as a service's spec declares it, with its templates unexpanded."""
+
+    @property
+    def type(self) -> str:
+        """The engine's mount type: bind, volume, cluster, tmpfs and so on."""
+        return self._text("Type") or "bind"
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the source is known. In a service that is declared in Python, it may be a Pulumi output."""
+        return isinstance(self._at("Source") or "", str)
+
+    @property
+    def source(self) -> str:
+        """The volume's name or the path on the node, or "" if there is none or it is unknown."""
+        return self._text("Source") if self.is_known else ""
+
+    @property
+    def target(self) -> str:
+        """The path in the container."""
+        return self._at("Target") or ""
+
+    @property
+    def read_only(self) -> bool:
+        """Whether the container cannot write to the mount."""
+        return self._flag("ReadOnly")
+
+    @property
+    def subpath(self) -> str:
+        """The folder of the volume that is mounted, or "" for the whole volume."""
+        return self._text("VolumeOptions", "Subpath")
+
+    @property
+    def driver(self) -> str:
+        """The driver with which a node creates the volume."""
+        return self._at("VolumeOptions", "DriverConfig", "Name") or "local"
+
+    @property
+    def options(self) -> Mapping[str, str]:
+        """The driver's options."""
+        return self._object("VolumeOptions", "DriverConfig", "Options")
+
+    @property
+    def stack(self) -> str:
+        """The Docker stack for which a node creates the volume, or ""."""
+        return self._text("VolumeOptions", "Labels", STACK)
+
+    @property
+    def is_named_volume(self) -> bool:
+        """Whether the entry mounts a volume by a known name."""
+        return self.type == "volume" and bool(self.source)
+
+    @property
+    def defines_volume(self) -> bool:
+        """Whether the entry mounts a named volume that is not external. An external one has no driver and no labels."""
+        return self.is_named_volume and any(self._flag("VolumeOptions", key) for key in ("DriverConfig", "Labels"))
+
+    def for_service(self, name: str) -> Mount:
+        """Return the mount, with the service's name expanded in its source."""
+        source = expand(self.source, ".Service.Name", name)
+        kinds: dict[str, Kind] = {"bind": "bind", "volume": "named" if source else "anonymous", "cluster": "named"}
+        kind, options = kinds.get(self.type, "tmpfs"), tuple(sorted(self.options.items()))
+        return Mount(kind, source, self.target, self.read_only, self.driver, options, self.type == "cluster")
+
+
 def kind_of(key: str) -> Literal["path", "volume"]:
     """Return the noun for the data with this key."""
     return "path" if key.startswith("/") else "volume"
@@ -128,65 +202,56 @@ def is_within(path: str, folder: str) -> bool:
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
-def mounts_of(spec: Json) -> list[Json]:
-    """Return the mounts of a service spec in the engine's format."""
-    return ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Mounts") or []
+def overlap(key: str, other: str) -> bool:
+    """Return whether two keys name the same data, or one is a folder that contains the other."""
+    return is_within(key, other) or is_within(other, key)
 
 
-def of_service(spec: Json) -> list[Mount]:
+def entries(template: TaskTemplate) -> list[MountEntry]:
+    """Return the mounts of a task template as they are declared."""
+    return [MountEntry(entry) for entry in template.mount_entries]
+
+
+def of_template(template: TaskTemplate, service: str = "") -> list[Mount]:
+    """Return the mounts of a task template whose sources are known. ``service`` is the name to expand in them."""
+    return [entry.for_service(service) for entry in entries(template) if entry.is_known]
+
+
+def of_service(spec: ServiceSpec) -> list[Mount]:
     """Return the mounts that a service declares, with its name expanded in templates."""
-    found = []
-    for mount in mounts_of(spec):
-        source, declared = mount.get("Source") or "", mount.get("Type") or "bind"
-        if not isinstance(source, str):  # an unknown output in a service that is declared in Python
-            continue
-        source = expand(source, ".Service.Name", spec.get("Name") or "")
-        kinds: dict[str, Kind] = {"bind": "bind", "volume": "named" if source else "anonymous", "cluster": "named"}
-        driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
-        found.append(
-            Mount(
-                kinds.get(declared, "tmpfs"),
-                source,
-                mount.get("Target") or "",
-                bool(mount.get("ReadOnly")),
-                driver.get("Name") or "local",
-                tuple(sorted((driver.get("Options") or {}).items())),
-                swarm_scope=declared == "cluster",
-            )
-        )
-    return found
+    return of_template(spec.template, spec.name)
 
 
-def data_of(spec: Json, shared: Iterable[str] = ()) -> list[Mount]:
+def data_of(spec: ServiceSpec, shared: Iterable[str] = ()) -> list[Mount]:
     """Return a service's writable mounts whose data may be stored on one node. For ``shared``, see ``Mount.place``."""
     folders = list(shared)
     return [mount for mount in of_service(spec) if not mount.read_only and mount.place(folders).may_be_local]
 
 
-def of_volume(volume: Json) -> Mount:
+def of_volume(volume: Volume) -> Mount:
     """Return the mount for a volume that a node lists."""
     return Mount(
-        "anonymous" if _ANONYMOUS.fullmatch(volume["Name"]) else "named",
-        volume["Name"],
-        driver=volume.get("Driver") or "local",
-        options=tuple(sorted((volume.get("Options") or {}).items())),
-        swarm_scope=volume.get("Scope") == "global",
+        "anonymous" if _ANONYMOUS.fullmatch(volume.name) else "named",
+        volume.name,
+        driver=volume.driver,
+        options=tuple(sorted(volume.options.items())),
+        swarm_scope=volume.is_swarm_scoped,
     )
 
 
-def of_container(container: Json, volumes: Iterable[Json], spec: Json | None = None) -> list[Mount]:
+def of_container(container: Container, volumes: Iterable[Volume], spec: ServiceSpec | None = None) -> list[Mount]:
     """Return a listed container's mounts. Only its service's ``spec`` tells image volumes from anonymous volumes."""
-    by_name = {volume["Name"]: volume for volume in volumes}
-    declared = {posixpath.normpath(mount.target) for mount in of_service(spec or {})}
+    by_name = {volume.name: volume for volume in volumes}
+    declared = {posixpath.normpath(mount.target) for mount in of_service(spec)} if spec else set()
     found = []
-    for entry in container.get("Mounts") or ():
-        if name := entry.get("Name"):
-            mount = of_volume(by_name.get(name) or entry)
+    for entry in container.mounts:
+        if volume := entry.volume:
+            mount = of_volume(by_name.get(volume.name, volume))
         else:
-            mount = Mount("bind" if entry["Type"] == "bind" else "tmpfs", entry.get("Source") or "")
-        if mount.kind == "anonymous" and spec and entry["Destination"] not in declared:
+            mount = Mount("bind" if entry.is_bind else "tmpfs", entry.source)
+        if mount.kind == "anonymous" and spec and entry.target not in declared:
             mount = replace(mount, kind="image")
-        found.append(replace(mount, target=entry["Destination"], read_only=not entry.get("RW", True)))
+        found.append(replace(mount, target=entry.target, read_only=entry.read_only))
     return sorted(found, key=lambda mount: mount.target)
 
 

@@ -17,6 +17,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
 
 Fields = dict[str, Any]
@@ -28,7 +29,7 @@ FIELDS = (
 #: The engine's default IPAM driver.
 IPAM = "default"
 #: Options of the overlay driver that have a field of their own.
-_MTU = "com.docker.network.driver.mtu"
+MTU = "com.docker.network.driver.mtu"
 _ENCRYPTED = "encrypted"
 #: An option that the engine adds if it is not set.
 _VXLAN = "com.docker.network.driver.overlay.vxlanid_list"
@@ -59,23 +60,20 @@ def network_fields(body: Mapping[str, Any]) -> Fields:
     }
 
 
-def read(spec: Mapping[str, Any]) -> Fields:
+def read(network: Network) -> Fields:
     """Return the fields of a network in the engine's format: the body of a create request, or an inspect response."""
-    options = dict(spec.get("Options") or {})
-    ipam = spec.get("IPAM") or {}
-    pools = ipam.get("Config") or []
     return network_fields(
         {
-            "driver": spec.get("Driver"),
-            "attachable": spec.get("Attachable"),
-            "internal": spec.get("Internal"),
-            "ingress": spec.get("Ingress"),
-            "encrypted": options.pop(_ENCRYPTED, None) is not None,
-            "mtu": options.pop(_MTU, 0),
-            "subnets": {pool["Subnet"]: pool.get("Gateway") or "" for pool in pools if pool.get("Subnet")},
-            "options": options,
-            "labels": {key: value for key, value in (spec.get("Labels") or {}).items() if key != NAME_LABEL},
-            "ipam_driver": ipam.get("Driver"),
+            "driver": network.driver,
+            "attachable": network.is_attachable,
+            "internal": network.is_internal,
+            "ingress": network.is_ingress,
+            "encrypted": network.is_encrypted,
+            "mtu": network.options.get(MTU),
+            "subnets": network.subnets,
+            "options": {key: value for key, value in network.options.items() if key not in (_ENCRYPTED, MTU)},
+            "labels": {key: value for key, value in network.labels.items() if key != NAME_LABEL},
+            "ipam_driver": network.ipam_driver,
         }
     )
 
@@ -86,7 +84,7 @@ def request_body(name: str, fields: Fields) -> dict[str, Any]:
     if fields["encrypted"]:
         options[_ENCRYPTED] = ""
     if fields["mtu"]:
-        options[_MTU] = str(fields["mtu"])
+        options[MTU] = str(fields["mtu"])
     ipam = fields.get("ipam_driver", IPAM)
     pools = [
         {"Subnet": subnet, **({"Gateway": gateway} if gateway else {})} for subnet, gateway in fields["subnets"].items()

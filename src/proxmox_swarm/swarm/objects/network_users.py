@@ -10,7 +10,7 @@ from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
-from proxmox_swarm.swarm.engine.tasks import ENDED, state_of
+from proxmox_swarm.swarm.engine.object_views import Network
 
 
 class NetworkInUse(SwarmError):
@@ -26,9 +26,9 @@ class NetworkInUse(SwarmError):
         )
 
 
-def find(engine: EngineApi, network_id: str) -> Json | None:
+def find(engine: EngineApi, network_id: str) -> Network | None:
     """Return the network with this id, or None if it does not exist."""
-    return next((network for network in engine.listing("networks") if network["Id"] == network_id), None)
+    return next((network for network in engine.networks() if network.id == network_id), None)
 
 
 def require_only(engine: EngineApi, going: Mapping[str, Json], hosts: Sequence[Target], access: Access) -> None:
@@ -44,18 +44,13 @@ def require_only(engine: EngineApi, going: Mapping[str, Json], hosts: Sequence[T
             raise NetworkInUse(name, users)
 
 
-def services_on(engine: EngineApi, network: Json) -> list[str]:
+def services_on(engine: EngineApi, network: Network) -> list[str]:
     """Return the services that make the engine refuse to remove a network (swarmkit manager/controlapi/network.go)."""
-    found = []
-    for service in engine.services():
-        spec = service["Spec"]
-        joined = spec["TaskTemplate"].get("Networks") or spec.get("Networks") or []
-        ports = (spec.get("EndpointSpec") or {}).get("Ports") or []
-        if any(one["Target"] in (network["Id"], network["Name"]) for one in joined) or (
-            network.get("Ingress") and any(port.get("PublishMode", "ingress") == "ingress" for port in ports)
-        ):
-            found.append(spec["Name"])
-    return sorted(found)
+    return sorted(
+        service.name
+        for service in engine.services()
+        if {network.id, network.name} & {*service.spec.networks} or (network.is_ingress and service.spec.uses_ingress)
+    )
 
 
 def containers_on(engine: EngineApi, network_id: str, hosts: Sequence[Target], access: Access) -> list[str]:
@@ -67,16 +62,15 @@ def containers_on(engine: EngineApi, network_id: str, hosts: Sequence[Target], a
     tasks = [
         task
         for task in engine.tasks({"runtime": ["attachment"]})
-        if state_of(task) not in ENDED
-        and any(one["Network"]["ID"] == network_id for one in task.get("NetworksAttachments") or ())
+        if not task.has_ended and network_id in task.network_ids
     ]
-    by_id = {node["ID"]: node for node in engine.nodes()} if tasks else {}
+    by_id = {node.id: node for node in engine.nodes()} if tasks else {}
     found = []
     for task in tasks:
-        container, node = task["Spec"]["NetworkAttachmentSpec"]["ContainerID"], by_id.get(task["NodeID"])
+        container, node = task.container_id, by_id.get(task.node_id)
         name = container[:12]
-        if node and nodes.state_of(node) == "ready" and (host := nodes.target_of(node, hosts)):
-            with suppress(OperationError, KeyError):
-                name = access.engine(host).look("networks", network_id)["Containers"][container]["Name"]
-        found.append(f"container {name} on {nodes.hostname_of(node) if node else task['NodeID']}")
+        if node and node.is_ready and (host := nodes.target_of(node, hosts)):
+            with suppress(OperationError):
+                name = access.engine(host).network(network_id).container_name(container) or name
+        found.append(f"container {name} on {node.hostname if node else task.node_id}")
     return sorted(found)

@@ -10,13 +10,13 @@ from collections.abc import Sequence
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine import node_names, nodes
+from proxmox_swarm.swarm.engine import node_names
 from proxmox_swarm.swarm.engine.access import Access
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import is_on_node
 from proxmox_swarm.swarm.objects import network_spec, network_users
 from proxmox_swarm.swarm.objects.network_spec import Fields
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
@@ -43,9 +43,9 @@ def make(swarm: Swarm, name: str, fields: Fields) -> str:
         found = _find(engine, name, ingress=fields["ingress"])
         if found is not None:
             difference = network_spec.differences(fields, network_spec.read(found))
-            if not difference and found["Name"] == name:
-                return str(found["Id"])
-            if not fields["ingress"] and NAME_LABEL not in (found.get("Labels") or {}):
+            if not difference and found.name == name:
+                return found.id
+            if not fields["ingress"] and NAME_LABEL not in found.labels:
                 raise SwarmError(
                     f"creating network {name}",
                     target=engine.where,
@@ -72,7 +72,7 @@ def observe(swarm: Swarm, name: str, fields: Fields) -> tuple[str, Fields] | Non
         return None
     if found is None:
         return "", fields
-    return str(found["Id"]), network_spec.as_declared(fields, network_spec.read(found))
+    return found.id, network_spec.as_declared(fields, network_spec.read(found))
 
 
 def remove(swarm: Swarm, network_id: str, *, wait_for_services: bool = False) -> None:
@@ -85,7 +85,7 @@ def remove(swarm: Swarm, network_id: str, *, wait_for_services: bool = False) ->
     engine = swarm.manager(limit).engine
 
     def attempt() -> None:
-        found = next((network for network in _swarm_networks(engine) if network["Id"] == network_id), None)
+        found = next((network for network in _swarm_networks(engine) if network.id == network_id), None)
         if found is not None:
             while wait_for_services and network_users.services_on(engine, found) and not limit.over:
                 limit.clock.sleep(1)
@@ -96,22 +96,22 @@ def remove(swarm: Swarm, network_id: str, *, wait_for_services: bool = False) ->
     retry_until(attempt, limit)
 
 
-def _swarm_networks(engine: EngineApi) -> list[Json]:
-    return [network for network in engine.listing("networks") if network["Scope"] == "swarm"]
+def _swarm_networks(engine: EngineApi) -> list[Network]:
+    return [network for network in engine.networks() if network.is_swarm_scoped]
 
 
-def _find(engine: EngineApi, name: str, *, ingress: bool = False) -> Json | None:
+def _find(engine: EngineApi, name: str, *, ingress: bool = False) -> Network | None:
     """Return the swarm network with this name, or None. With ``ingress``, match the ingress network by any name."""
     listed = _swarm_networks(engine)
-    return next((network for network in listed if network["Name"] == name or (ingress and network["Ingress"])), None)
+    return next((network for network in listed if network.name == name or (ingress and network.is_ingress)), None)
 
 
-def _remove(engine: EngineApi, network: Json, hosts: Sequence[Target], access: Access) -> None:
+def _remove(engine: EngineApi, network: Network, hosts: Sequence[Target], access: Access) -> None:
     """Remove a network and wait until the manager no longer lists it. Its name cannot be reused before that."""
-    name, network_id = network["Name"], network["Id"]
+    name, network_id = network.name, network.id
     limit = Deadline.after(TASK_EXIT_TIMEOUT, access.clock)
     removed = False
-    while any(one["Id"] == network_id for one in _swarm_networks(engine)) and not (removed and limit.over):
+    while any(one.id == network_id for one in _swarm_networks(engine)) and not (removed and limit.over):
         if users := network_users.services_on(engine, network):
             raise _in_use_error(engine, name, f"{form(users, 'service')} {', '.join(users)}")
         busy_nodes = _nodes_with_tasks(engine, network_id)
@@ -138,20 +138,18 @@ def _in_use_error(engine: EngineApi, name: str, user: str) -> SwarmError:
 
 def _nodes_with_tasks(engine: EngineApi, network_id: str) -> list[str]:
     """Return the host names of nodes that still have a task on the network. Nodes that are down are ignored."""
-    up = {node["ID"]: nodes.hostname_of(node) for node in engine.nodes() if nodes.state_of(node) != "down"}
+    up = {node.id: node.hostname for node in engine.nodes() if not node.is_down}
     return [
-        up[task["NodeID"]]
+        up[task.node_id]
         for task in engine.tasks({})
-        if task.get("NodeID") in up
-        and is_on_node(task)
-        and any(one["Network"]["ID"] == network_id for one in task.get("NetworksAttachments") or [])
+        if task.node_id in up and task.is_on_node and network_id in task.network_ids
     ]
 
 
 def _require_encryption(engine: EngineApi, name: str) -> None:
     all_nodes = engine.nodes()
     names = node_names.by_id(all_nodes)
-    versions = {names[node["ID"]]: node["Description"]["Engine"]["EngineVersion"] for node in all_nodes}
+    versions = {names[node.id]: node.engine_version for node in all_nodes}
     old = network_spec.too_old_to_encrypt(versions.values())
     if old:
         affected = ", ".join(f"{host} ({version})" for host, version in sorted(versions.items()) if version in old)

@@ -13,6 +13,7 @@ from typing import Literal
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.object_views import StoredFile
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
 
@@ -51,10 +52,10 @@ def put(swarm: Swarm, version: SecretOrConfig) -> None:
     engine = swarm.manager(limit).engine
 
     def attempt() -> None:
-        found = none_if_missing(lambda: engine.look(version.kind, version.engine_name))
+        found = none_if_missing(lambda: engine.stored_file(version.kind, version.engine_name))
         if found is None:
             engine.make(version.kind, version.body)
-        elif conflict := _name_conflict(version, found["Spec"]):
+        elif conflict := _name_conflict(version, found):
             kind = version.kind.removesuffix("s")
             raise SwarmError(
                 f"creating {kind} {version.engine_name}",
@@ -72,7 +73,7 @@ def exists(swarm: Swarm, kind: Kind, engine_name: str) -> bool | None:
     limit = swarm.deadline(20)
     try:
         engine = swarm.manager(limit).engine
-        return none_if_missing(lambda: retry_until(lambda: engine.look(kind, engine_name), limit)) is not None
+        return none_if_missing(lambda: retry_until(lambda: engine.stored_file(kind, engine_name), limit)) is not None
     except OperationError:
         return None
 
@@ -87,10 +88,10 @@ def collect(swarm: Swarm, kind: Kind, name: str, *, besides: Collection[str] = (
     engine = swarm.manager(limit).engine
 
     def attempt() -> dict[str, str]:
-        versions = [one for one in engine.listing(kind) if (one["Spec"].get("Labels") or {}).get(NAME_LABEL) == name]
-        old = [one for one in versions if one["Spec"]["Name"] not in besides]
+        versions = [one for one in engine.stored_files(kind) if one.labels.get(NAME_LABEL) == name]
+        old = [one for one in versions if one.name not in besides]
         rollback_ids = _ids_in_previous_specs(engine, kind) if keep else set()
-        old.sort(key=lambda one: (one["ID"] in rollback_ids, str(one["CreatedAt"])), reverse=True)
+        old.sort(key=lambda one: (one.id in rollback_ids, one.created_at), reverse=True)
         return dict(_remove_unused(engine, kind, old[keep:]))
 
     return retry_until(attempt, limit)
@@ -98,32 +99,27 @@ def collect(swarm: Swarm, kind: Kind, name: str, *, besides: Collection[str] = (
 
 def _ids_in_previous_specs(engine: EngineApi, kind: Kind) -> set[str]:
     """Return the ids of the secrets or configs that the services used before their last update."""
-    key = kind[:-1].capitalize()
-    specs = [service.get("PreviousSpec") or {} for service in engine.services()]
-    containers = [(spec.get("TaskTemplate") or {}).get("ContainerSpec") or {} for spec in specs]
-    return {used[f"{key}ID"] for container in containers for used in container.get(f"{key}s") or ()}
+    specs = [spec for service in engine.services() if (spec := service.previous_spec)]
+    return {used.id for spec in specs for used in spec.template.references if f"{used.kind}s" == kind}
 
 
-def _remove_unused(engine: EngineApi, kind: Kind, objects: Sequence[Json]) -> Iterator[tuple[str, str]]:
+def _remove_unused(engine: EngineApi, kind: Kind, objects: Sequence[StoredFile]) -> Iterator[tuple[str, str]]:
     """Remove secrets or configs. Yield the name and the engine's message for each one that is still in use."""
     for one in objects:
         try:
-            none_if_missing(partial(engine.remove, kind, one["ID"]))
+            none_if_missing(partial(engine.remove, kind, one.id))
         except EngineError as error:
             if "in use" not in error.message:
                 raise
-            yield one["Spec"]["Name"], error.message.rpartition(" desc = ")[2]
+            yield one.name, error.message.rpartition(" desc = ")[2]
 
 
-def _name_conflict(version: SecretOrConfig, existing: Json) -> str:
+def _name_conflict(version: SecretOrConfig, existing: StoredFile) -> str:
     """Explain how an existing object with the same name conflicts with this version. Return "" if it does not.
 
     The engine never returns a secret's content, so a secret is checked by its label.
     """
     if version.kind == "configs":
-        return "" if _content(existing) == _content(version.body) else "with different content"
-    return "" if NAME_LABEL in (existing.get("Labels") or {}) else "and is not managed by proxmox-swarm"
-
-
-def _content(spec: Json) -> tuple[str, str]:
-    return spec["Data"], (spec.get("Templating") or {}).get("Name") or ""
+        is_same = (existing.data, existing.templating) == (version.data, version.templating)
+        return "" if is_same else "with different content"
+    return "" if NAME_LABEL in existing.labels else "and is not managed by proxmox-swarm"

@@ -5,22 +5,23 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 
 #: The start of the records' names. The settings cannot declare such labels.
 PREFIX = "proxmox-swarm."
 
 
-def records(spec: Json, prefix: str = PREFIX) -> dict[str, str]:
+def records(swarm: SwarmInfo, prefix: str = PREFIX) -> dict[str, str]:
     """Return the labels of a swarm's spec that start with the prefix."""
-    return {key: value for key, value in (spec.get("Labels") or {}).items() if key.startswith(prefix)}
+    return {key: value for key, value in swarm.labels.items() if key.startswith(prefix)}
 
 
-def declared(spec: Json) -> dict[str, str]:
+def declared(swarm: SwarmInfo) -> dict[str, str]:
     """Return the labels of a swarm's spec that are not records."""
-    return {key: value for key, value in (spec.get("Labels") or {}).items() if not key.startswith(PREFIX)}
+    return {key: value for key, value in swarm.labels.items() if not key.startswith(PREFIX)}
 
 
 def write(engine: EngineApi, changes: Mapping[str, str | None], limit: Deadline) -> None:
@@ -28,10 +29,10 @@ def write(engine: EngineApi, changes: Mapping[str, str | None], limit: Deadline)
 
     def attempt() -> None:
         swarm = engine.swarm_inspect()
-        current = swarm["Spec"].get("Labels") or {}
+        current = swarm.labels
         wanted = {key: value for key, value in {**current, **changes}.items() if value is not None}
         if wanted != current:
-            engine.swarm_update(swarm["Version"]["Index"], {**swarm["Spec"], "Labels": wanted})
+            engine.swarm_update(swarm.version, swarm.with_labels(wanted).raw_spec)
 
     # Many services are deployed at once, and their version conflicts would use up the retries.
     with cluster_lock(f"labels through {engine.where}", "updating the swarm's labels", limit.clock):

@@ -8,12 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.objects.mounts import expand, mounts_of
-from proxmox_swarm.swarm.objects.volumes import declared_in
+from proxmox_swarm.swarm.engine.object_views import Volume
+from proxmox_swarm.swarm.engine.service_view import STACK, ServiceSpec
+from proxmox_swarm.swarm.objects.mounts import MountEntry, entries
 
-#: The label that names the Docker stack for which a volume was created.
-OWNER = "com.docker.stack.namespace"
 _TEMPLATE = re.compile(r"\{\{[- ]*(.*?)[- ]*\}\}")
 _ID = "[0-9a-z]{25}"
 #: A pattern for the values of each template expression (swarmkit template/context.go). In a global service, the slot is
@@ -22,21 +20,14 @@ _VALUES = {".Task.Slot": f"(?:[0-9]+|{_ID})", ".Task.ID": _ID, ".Service.ID": _I
 _ANYTHING, _NOTHING = "[a-zA-Z0-9_.-]+", "(?!)"
 
 
-def mounted_by(spec: Json) -> dict[str, Json]:
-    """Return a service's mounts of named volumes, including external ones, by name with ``.Service.Name`` expanded."""
-    # In services that a Pulumi program defines in Python, an external volume's name may be an unknown output.
-    named = (m for m in mounts_of(spec) if m.get("Type") == "volume" and isinstance(m.get("Source"), str))
-    return {expand(mount["Source"], ".Service.Name", spec.get("Name", "")): mount for mount in named if mount["Source"]}
+def mounted_by(spec: ServiceSpec) -> set[str]:
+    """Return the names of the volumes that a service mounts, including external ones, with ``.Service.Name`` expanded."""
+    return set(_by_name(spec))
 
 
-def owned_by(specs: Iterable[Json]) -> dict[str, str]:
-    """Return the non-external volumes that these services declare, each with the value of its ``OWNER`` label."""
-    return {
-        name: (mount["VolumeOptions"].get("Labels") or {}).get(OWNER, "")
-        for spec in specs
-        for name, mount in mounted_by(spec).items()
-        if declared_in([mount])
-    }
+def owned_by(specs: Iterable[ServiceSpec]) -> dict[str, str]:
+    """Return the non-external volumes that these services declare, each with the Docker stack in its label."""
+    return {name: entry.stack for spec in specs for name, entry in _by_name(spec).items() if entry.defines_volume}
 
 
 def is_template(name: str) -> bool:
@@ -49,15 +40,19 @@ def may_expand_to(declared: str, volume: str) -> bool:
     return declared == volume or _pattern(declared, _VALUES, _ANYTHING).fullmatch(volume) is not None
 
 
-def is_created_from(declared: str, owner: str, volume: Json, node: str) -> bool:
+def is_created_from(declared: str, owner: str, volume: Volume, node: str) -> bool:
     """Return whether a node's volume was certainly created from a name that the Docker stack ``owner`` declares."""
-    name = volume["Name"]
+    name = volume.name
     if not is_template(declared):
-        return bool(name == declared)
-    label = (volume.get("Labels") or {}).get(OWNER)
+        return name == declared
+    label = volume.labels.get(STACK)
     is_owned = bool(owner) and (label == owner or (label is None and name.startswith(f"{owner}_")))
     values = {**_VALUES, ".Node.Hostname": re.escape(node)}
     return is_owned and _pattern(declared, values, _NOTHING).fullmatch(name) is not None
+
+
+def _by_name(spec: ServiceSpec) -> dict[str, MountEntry]:
+    return {entry.for_service(spec.name).source: entry for entry in entries(spec.template) if entry.is_named_volume}
 
 
 def _pattern(declared: str, values: dict[str, str], other: str) -> re.Pattern[str]:

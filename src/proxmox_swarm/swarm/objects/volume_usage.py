@@ -9,11 +9,11 @@ from typing import Literal
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import SSH, Access
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
+from proxmox_swarm.swarm.engine.service_view import STACK, Service
 from proxmox_swarm.swarm.objects import homes, locations, mounts, volume_names
 from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.objects.locations import SERVICE, Location
+from proxmox_swarm.swarm.objects.locations import Location
 from proxmox_swarm.swarm.objects.mounts import Mount, Place
 from proxmox_swarm.swarm.objects.volumes import RESPONSE_TIMEOUT
 
@@ -57,7 +57,7 @@ class VolumeUse:
 
 def collect(
     nodes: Sequence[Target],
-    services: Sequence[Json] | None,
+    services: Sequence[Service] | None,
     down: Collection[str] = (),
     access: Access = SSH,
     known: Sequence[Home] = (),
@@ -66,7 +66,7 @@ def collect(
 
     ``services`` is None if no manager responded. ``down`` lists the Docker stacks that `stacks down` removed.
     """
-    declared = [mount for service in services or () for mount in mounts.data_of(service["Spec"])]
+    declared = [mount for service in services or () for mount in mounts.data_of(service.spec)]
     paths = {mount.path for mount in declared if mount.kind == "bind"}
 
     def list_volumes(node: Target) -> list[VolumeUse] | str:
@@ -91,10 +91,10 @@ def collect(
 def _on_node(node: Target, paths: set[str], known: Sequence[Home], access: Access) -> list[VolumeUse]:
     """Return a node's volumes, and the writable paths that are in use there, have content, or have their home there."""
     engine = access.engine(node)
-    listed = engine.listing("volumes")
-    stacks = {mounts.of_volume(one): (one.get("Labels") or {}).get(volume_names.OWNER, "") for one in listed}
+    listed = engine.volumes()
+    stacks = {mounts.of_volume(one): one.labels.get(STACK, "") for one in listed}
     used = [
-        (mount, (one.get("Labels") or {}).get(SERVICE) or f"container {one['Names'][0].lstrip('/')}")
+        (mount, one.service or f"container {one.name}")
         for one in engine.running_containers()
         for mount in mounts.of_container(one, listed)
     ]
@@ -126,17 +126,17 @@ def _with_home(volume: VolumeUse, all_volumes: Sequence[VolumeUse], known: Seque
 def _classify(
     volume: VolumeUse,
     all_volumes: Sequence[VolumeUse],
-    services: Sequence[Json] | None,
+    services: Sequence[Service] | None,
     down: Collection[str],
     known: Sequence[Home],
 ) -> VolumeUse:
     if volume.state == "in-use" or services is None:
         return volume
-    specs = [service["Spec"] for service in services]
+    specs = [service.spec for service in services]
     if volume.home not in ("", volume.node):  # A job runs at the home when it is deployed next.
-        specs = [spec for spec in specs if "ReplicatedJob" not in (spec.get("Mode") or {})]
-    mounting = {s["Name"] for s in specs if any(_is_named_by(mount.key, volume) for mount in mounts.of_service(s))}
-    held_away = {s["Name"] for s in specs if any(home.node != volume.node for home in homes.holding(s, known))}
+        specs = [spec for spec in specs if spec.mode != "replicated-job"]
+    mounting = {s.name for s in specs if any(_is_named_by(mount.key, volume) for mount in mounts.of_service(s))}
+    held_away = {s.name for s in specs if any(home.node != volume.node for home in homes.holding(s, known))}
     others = [other for other in all_volumes if other.key == volume.key and other.state == "in-use"]
     if idle := mounting - held_away - {user for other in others for user in other.users}:
         return replace(volume, state="idle", users=tuple(sorted(idle)))

@@ -6,15 +6,17 @@ therefore apply only on nodes that do not have the volume yet, so such a change 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.access import SSH, Access
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError, HostError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.parallel import map_parallel, map_with_timeout
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import mounts
 
 #: Seconds to wait for the nodes to list their volumes. A node that takes longer is treated as offline.
 RESPONSE_TIMEOUT = 20.0
@@ -23,32 +25,23 @@ CONTAINER_EXIT_TIMEOUT = 60.0
 
 
 @dataclass(frozen=True)
-class Volume:
+class Driver:
     """The driver of a volume and the driver's options."""
 
-    driver: str = "local"
+    name: str = "local"
     options: Mapping[str, str] = field(default_factory=dict)
 
     def __str__(self) -> str:
         options = ", ".join(f"{key}={value}" for key, value in sorted(self.options.items()))
-        return f"driver {self.driver}, {options or 'no options'}"
+        return f"driver {self.name}, {options or 'no options'}"
 
 
-def declared_in(mounts: Iterable[Json]) -> dict[str, Volume]:
-    """Return the volumes that a service's mounts (``ContainerSpec.Mounts``) declare, by name.
-
-    External volumes are omitted. Their mounts have neither a driver nor labels, so any volume with that name matches.
-    """
-    found = {}
-    for mount in mounts:
-        options = mount.get("VolumeOptions") or {}
-        driver = options.get("DriverConfig") or {}
-        if mount.get("Type") == "volume" and mount.get("Source") and (driver or options.get("Labels")):
-            found[mount["Source"]] = Volume(driver.get("Name") or "local", driver.get("Options") or {})
-    return found
+def declared_in(spec: ServiceSpec) -> dict[str, Driver]:
+    """Return the driver of each volume that a service defines, by name. Any driver is right for an external volume."""
+    return {one.source: Driver(one.driver, one.options) for one in mounts.entries(spec.template) if one.defines_volume}
 
 
-def check(volumes: Mapping[str, Volume], nodes: Sequence[Target], *, access: Access = SSH) -> list[Target]:
+def check(volumes: Mapping[str, Driver], nodes: Sequence[Target], *, access: Access = SSH) -> list[Target]:
     """Check that no node has one of these volumes with a different driver or different options.
 
     ``nodes`` are the nodes that may run the service. Return the nodes that did not respond.
@@ -102,9 +95,9 @@ def remove(names: Sequence[str], nodes: Sequence[Target], *, access: Access = SS
     return [node for node, answer in zip(nodes, answers, strict=bool(names)) if answer is None]
 
 
-def _inspect(engine: EngineApi, name: str) -> Volume | None:
-    found = none_if_missing(lambda: engine.look("volumes", name))
-    return Volume(found["Driver"], found.get("Options") or {}) if found is not None else None
+def _inspect(engine: EngineApi, name: str) -> Driver | None:
+    found = none_if_missing(lambda: engine.volume(name))
+    return Driver(found.driver, found.options) if found is not None else None
 
 
 def _remove(engine: EngineApi, name: str, limit: Deadline) -> str:

@@ -9,9 +9,12 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes as swarm_nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import is_on_node, state_of
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects import homes as records
 from proxmox_swarm.swarm.objects import locations, mounts
 from proxmox_swarm.swarm.objects.homes import Home
@@ -20,7 +23,7 @@ from proxmox_swarm.swarm.objects.mounts import Mount
 
 
 @dataclass(frozen=True)
-class Task:
+class PlacedTask:
     """A task that was assigned to a node. ``node`` is the name in the settings, or "" for an unmanaged node."""
 
     service: str
@@ -29,7 +32,7 @@ class Task:
     keys: frozenset[str]
     #: Whether the task runs, or is about to. Otherwise it ran earlier.
     current: bool
-    raw: Json
+    task: Task
 
 
 @dataclass
@@ -37,11 +40,11 @@ class Survey:
     """The swarm at one moment. The default is a swarm that does not exist yet, or that cannot be reached."""
 
     #: The live specs, by service name.
-    services: Mapping[str, Json] = field(default_factory=dict)
+    services: Mapping[str, ServiceSpec] = field(default_factory=dict)
     #: The tasks, newest first.
-    tasks: Sequence[Task] = ()
+    tasks: Sequence[PlacedTask] = ()
     #: The managed nodes, by name.
-    nodes: Mapping[str, Json] = field(default_factory=dict)
+    nodes: Mapping[str, Node] = field(default_factory=dict)
     homes: Sequence[Home] = ()
     #: The nodes that can be asked.
     hosts: Sequence[Target] = ()
@@ -55,32 +58,25 @@ class Survey:
     @staticmethod
     def read(engine: EngineApi, hosts: Sequence[Target], access: Access, limit: Deadline) -> Survey:
         """Read the swarm from a manager. Nodes are asked later, and only if needed. Raises SwarmError."""
-        services, listed, tasks = retry_until(lambda: (engine.services(), engine.nodes(), engine.tasks({})), limit)
-        return Survey.of(services, listed, tasks, records.read(engine, limit), hosts, access)
+        snapshot = retry_until(lambda: Snapshot.read(engine), limit)
+        return Survey.of(snapshot, records.read(engine, limit), hosts, access)
 
     @staticmethod
-    def of(
-        services: Sequence[Json],
-        listed: Sequence[Json],
-        tasks: Sequence[Json],
-        homes: Sequence[Home],
-        hosts: Sequence[Target],
-        access: Access,
-    ) -> Survey:
-        """Return the survey for a manager's lists of services, nodes and tasks."""
-        service_names = {service["ID"]: service["Spec"]["Name"] for service in services}
-        node_names = {node["ID"]: swarm_nodes.name_of(node, hosts) for node in listed}
+    def of(snapshot: Snapshot, homes: Sequence[Home], hosts: Sequence[Target], access: Access) -> Survey:
+        """Return the survey for a snapshot of the swarm."""
+        service_names = {service.id: service.name for service in snapshot.services}
+        node_names = {node.id: swarm_nodes.name_of(node, hosts) for node in snapshot.nodes}
         found = []
-        for task in sorted(tasks, key=lambda task: task.get("CreatedAt") or "", reverse=True):
-            current = task.get("DesiredState") == "running" and is_on_node(task)
-            has_run = state_of(task) in ("running", "complete", "failed", "shutdown", "orphaned")
-            if task.get("NodeID") in node_names and (current or has_run):
-                name = service_names.get(task.get("ServiceID"), "")
-                keys = frozenset(m.key for m in mounts.of_service({"Name": name, "TaskTemplate": task.get("Spec")}))
-                found.append(Task(name, node_names[task["NodeID"]], keys, current, task))
-        named = swarm_nodes.by_name(listed, hosts)
-        down = {name for name, node in named.items() if swarm_nodes.state_of(node) == "down"}
-        specs = {service["Spec"]["Name"]: service["Spec"] for service in services}
+        for task in sorted(snapshot.tasks, key=lambda task: task.created_at, reverse=True):
+            current = task.desired_state == "running" and task.is_on_node
+            has_run = task.state in ("running", "complete", "failed", "shutdown", "orphaned")
+            if task.node_id in node_names and (current or has_run):
+                name = service_names.get(task.service_id, "")
+                keys = frozenset(mount.key for mount in mounts.of_template(task.template, name))
+                found.append(PlacedTask(name, node_names[task.node_id], keys, current, task))
+        named = swarm_nodes.by_name(snapshot.nodes, hosts)
+        down = {name for name, node in named.items() if node.is_down}
+        specs = {service.name: service.spec for service in snapshot.services}
         return Survey(specs, found, named, homes, [h for h in hosts if h.node not in down], access)
 
     def after_renames(self) -> Survey:
@@ -93,6 +89,14 @@ class Survey:
             nodes={names.get(name, name): node for name, node in self.nodes.items()},
             homes=[home.renamed(names) for home in self.homes],
         )
+
+    def spec_of(self, service: str) -> ServiceSpec:
+        """Return a service's live spec, or a spec with only its name if it is not deployed."""
+        return self.services.get(service) or ServiceSpec({"Name": service})
+
+    def nodes_running(self, service: str) -> set[str]:
+        """Return the nodes that have a current task of a service, with "" for unmanaged nodes."""
+        return {task.node for task in self.tasks if task.current and task.service == service}
 
     def locate(self, mount: Mount, on: Iterable[str] | None = None) -> dict[str, Location]:
         """Return the mount's data on these nodes, or on all nodes. Nodes that do not respond are omitted."""
@@ -118,6 +122,6 @@ class Survey:
         """
         tasks = [task for task in self.tasks if key in task.keys and service in (None, task.service)]
         # A task that is only being prepared may still be rejected, for example for a missing bind source.
-        started = [task for task in tasks if not task.current or state_of(task.raw) in ("starting", "running")]
+        started = [placed for placed in tasks if not placed.current or placed.task.state in ("starting", "running")]
         running = [task.node for task in reversed(started) if task.current]
         return running or [task.node for task in started[:1] if or_last]

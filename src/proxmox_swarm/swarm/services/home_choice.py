@@ -10,8 +10,9 @@ import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from proxmox_swarm.swarm.engine import nodes, offline_label
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine import offline_label
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.locations import Location
@@ -19,33 +20,26 @@ from proxmox_swarm.swarm.objects.mounts import Mount, Place
 from proxmox_swarm.swarm.services import placement
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.labels import ANYWHERE, EXTERNAL, REPLICAS, VOLUMES
-from proxmox_swarm.swarm.services.service_spec import MODES
 
 
-def is_anywhere(spec: Json) -> bool:
+def is_anywhere(spec: ServiceSpec) -> bool:
     """Return whether a service may start without its node-local data."""
-    return bool((spec.get("Labels") or {}).get(VOLUMES) == ANYWHERE)
+    return spec.labels.get(VOLUMES) == ANYWHERE
 
 
-def is_job(spec: Json) -> bool:
-    """Return whether a service is a job. Any update runs a job again."""
-    return any(MODES[mode].endswith("-job") for mode in spec.get("Mode") or {})
-
-
-def is_single(spec: Json) -> bool:
+def is_single(spec: ServiceSpec) -> bool:
     """Return whether a service or job is declared with at most one task."""
-    mode = spec.get("Mode") or {"Replicated": {}}
-    if (job := mode.get("ReplicatedJob")) is not None:
-        return (job.get("TotalCompletions") or job.get("MaxConcurrent")) in (None, 0, 1)
-    return "Replicated" in mode and (mode["Replicated"] or {}).get("Replicas") in (None, 0, 1)
+    if spec.mode == "replicated-job":
+        return (spec.total_completions or spec.max_concurrent) in (0, 1)
+    return spec.mode == "replicated" and spec.replicas in (0, 1)
 
 
-def lasting_data(spec: Json, shared: Collection[str] = ()) -> list[Mount]:
+def lasting_data(spec: ServiceSpec, shared: Collection[str] = ()) -> list[Mount]:
     """Return a service's writable mounts that may be node-local, and whose data outlives a task."""
     return [mount for mount in mounts.data_of(spec, shared) if not mount.per_task]
 
 
-def needing_home(spec: Json, shared: Collection[str] = ()) -> list[Mount]:
+def needing_home(spec: ServiceSpec, shared: Collection[str] = ()) -> list[Mount]:
     """Return the mounts that can keep a service on one node. A read-only mount does so if another service writes to it."""
     if not is_single(spec) or is_anywhere(spec):
         return []
@@ -88,11 +82,11 @@ class Conflict:
 class Choice:
     """The decision for some services. Call :meth:`decide` once."""
 
-    specs: Sequence[Json]
+    specs: Sequence[ServiceSpec]
     #: The nodes that each service's own constraints allow, by service name.
     allowed: Mapping[str, Collection[str]]
     #: All nodes that exist after this run, by name.
-    candidates: Mapping[str, Json]
+    candidates: Mapping[str, Node]
     survey: Survey
     proposed: Sequence[Home] = ()
     #: The mount points of the declared network file systems, and the nodes that are declared with a data disk.
@@ -108,31 +102,31 @@ class Choice:
     def __post_init__(self) -> None:
         self._known = {home.label: home for home in self.survey.homes}
         self._mounts = {
-            spec["Name"]: [] if self._is_scaled(spec) else needing_home(spec, self.shared) for spec in self.specs
+            spec.name: [] if self._is_scaled(spec) else needing_home(spec, self.shared) for spec in self.specs
         }
 
     def decide(self) -> Choice:
         """Fill in ``held`` and ``conflicts``, and return this object."""
 
-        def freedom(spec: Json) -> tuple[object, ...]:
-            name, used = spec["Name"], self._mounts[spec["Name"]]
+        def freedom(spec: ServiceSpec) -> tuple[object, ...]:
+            name, used = spec.name, self._mounts[spec.name]
             runs = any(self.survey.nodes_using(mount.key, name) for mount in used)
             at_home = any(home.node in self.allowed[name] for mount in used if (home := self._home(mount, name)))
             return all(_follows(spec, m) for m in used), not runs, not at_home, len(self.allowed[name]), name
 
         for spec in sorted(self.specs, key=freedom):
-            self.held[spec["Name"]] = found = self._decide(spec)
+            self.held[spec.name] = found = self._decide(spec)
             self._known |= {home.label: home for home in found}
         return self
 
-    def _is_scaled(self, spec: Json) -> bool:
+    def _is_scaled(self, spec: ServiceSpec) -> bool:
         """Return whether a user or an autoscaler has given the service several replicas, and it has no home."""
-        live = self.survey.services.get(spec["Name"])
-        is_external = (spec.get("Labels") or {}).get(REPLICAS) == EXTERNAL
+        live = self.survey.services.get(spec.name)
+        is_external = spec.labels.get(REPLICAS) == EXTERNAL
         return is_external and live is not None and not is_single(live) and not homes.holding(live, self.survey.homes)
 
-    def _decide(self, spec: Json) -> list[Home]:
-        name, found = spec["Name"], list[Home]()
+    def _decide(self, spec: ServiceSpec) -> list[Home]:
+        name, found = spec.name, list[Home]()
         allowed = set(self.allowed[name])
         used = [mount for mount in self._mounts[name] if self._has_local_data(name, mount)]
         # The data that the service writes, and already uses, decides the node.
@@ -155,8 +149,8 @@ class Choice:
     def _has_local_data(self, name: str, mount: Mount) -> bool:
         if home := self._home(mount, name):  # A folder may have become the mount point of a network file system.
             return not mount.path or self._at(mount, home.node).place.may_be_local
-        users = [(spec, m) for spec in self.specs for m in self._mounts[spec["Name"]] if m.key == mount.key]
-        is_data = any(not m.read_only for _, m in users) and any(not is_job(spec) for spec, _ in users)
+        users = [(spec, m) for spec in self.specs for m in self._mounts[spec.name] if m.key == mount.key]
+        is_data = any(not m.read_only for _, m in users) and any(not spec.is_job for spec, _ in users)
         if not is_data and homes.find(mount.key, name, self.proposed) is None:
             return False
         using = set(self.survey.nodes_using(mount.key, name, or_last=True))
@@ -164,11 +158,11 @@ class Choice:
         unasked = using - answers.keys()
         return bool(unasked) or not answers or any(found.place.may_be_local for found in answers.values())
 
-    def _present_home(self, spec: Json, mount: Mount, allowed: Collection[str]) -> Home | None:
+    def _present_home(self, spec: ServiceSpec, mount: Mount, allowed: Collection[str]) -> Home | None:
         """Return where the service's copy of the data is. New data has no node. None leaves the service without a home."""
-        name, key, survey = spec["Name"], mount.key, self.survey
+        name, key, survey = spec.name, mount.key, self.survey
         home, proposal = self._home(mount, name), homes.find(key, name, self.proposed)
-        running, live = survey.nodes_using(key, name), survey.services.get(name, {})
+        running, live = survey.nodes_using(key, name), survey.spec_of(name)
 
         def pick(found: Sequence[str]) -> str:
             return max(found, key=lambda node: (node in allowed, proposal is not None and node == proposal.node))
@@ -198,14 +192,16 @@ class Choice:
             self.conflicts.append(Conflict(name, key, tuple(copies), ""))
         return replace(new, node=pick(copies)) if len(copies) == 1 or (copies and not mount.path) else new
 
-    def _away_from(self, home: Home, spec: Json, mount: Mount, allowed: Collection[str], beside: str) -> Home | None:
+    def _away_from(
+        self, home: Home, spec: ServiceSpec, mount: Mount, allowed: Collection[str], beside: str
+    ) -> Home | None:
         """Return the new home of a service that cannot run where the data is, or record a conflict."""
-        name = spec["Name"]
-        uses_it = bool(homes.holding(self.survey.services.get(name, {}), [home]))
+        name = spec.name
+        uses_it = bool(homes.holding(self.survey.spec_of(name), [home]))
         uses_it = uses_it or home.node in self.survey.nodes_using(home.key, name, or_last=True)
         if not allowed:  # The service has no node at all, which is reported when it is deployed.
             return home
-        if _follows(spec, mount) and (is_job(spec) or not uses_it):
+        if _follows(spec, mount) and (spec.is_job or not uses_it):
             return None
         proposal = homes.find(home.key, name, self.proposed)
         is_shared = self._others_stay(home, name) and not (proposal and proposal.node != home.node)
@@ -232,10 +228,10 @@ class Choice:
             for other in live - {name, "", *self.removed}
         )
 
-    def _best_node(self, spec: Json, allowed: Collection[str]) -> str:
+    def _best_node(self, spec: ServiceSpec, allowed: Collection[str]) -> str:
         """Return the node for new data, or "" if no node is allowed."""
         group, survey = self._sharing_with(spec), self.survey
-        data = [mount for member in group for mount in self._mounts[member["Name"]]]
+        data = [mount for member in group for mount in self._mounts[member.name]]
         folders = [m for member in group for m in mounts.of_service(member) if m.path]
         written = [mount for mount in data if not mount.read_only]
 
@@ -244,54 +240,51 @@ class Choice:
             homes_here = [home for home in self._known.values() if home.node == name]
             return (
                 all(self._at(mount, name, allowed).exists for mount in folders),
-                sum(name in self.allowed[member["Name"]] for member in group),
+                sum(name in self.allowed[member.name] for member in group),
                 _overlap(data, (home.key for home in homes_here)),
                 sum(name in survey.copies(mount) for mount in written),
-                nodes.is_ready(survey.nodes.get(name, node)) and nodes.availability_of(node) == "active",
+                survey.nodes.get(name, node).is_ready and node.availability == "active",
                 self._has_room(group, name),
                 any(home.node == name for home in self.proposed),
-                offline_label.LABEL not in nodes.labels_of(survey.nodes.get(name, node)),
+                offline_label.LABEL not in survey.nodes.get(name, node).labels,
                 name in self.data_disks or any(self._at(m, name, allowed).place is Place.DATA_DISK for m in written),
                 -len(homes_here),
-                nodes.role_of(node) == "worker",
+                node.role == "worker",
             )
 
         return max(sorted(allowed), key=rank) if len(allowed) > 1 else next(iter(allowed), "")
 
-    def _sharing_with(self, spec: Json) -> list[Json]:
+    def _sharing_with(self, spec: ServiceSpec) -> list[ServiceSpec]:
         """Return the service and all services that must be on its node, also through other services."""
         written = [mount.key for used in self._mounts.values() for mount in used if not mount.read_only]
         group = [spec]
         for member in group:
-            keys = [mount.key for mount in self._mounts[member["Name"]] if _overlap([mount], written)]
-            group += [
-                other for other in self.specs if other not in group and _overlap(self._mounts[other["Name"]], keys)
-            ]
+            keys = [mount.key for mount in self._mounts[member.name] if _overlap([mount], written)]
+            group += [other for other in self.specs if other not in group and _overlap(self._mounts[other.name], keys)]
         return group
 
-    def _has_room(self, group: Sequence[Json], node: str) -> bool:
+    def _has_room(self, group: Sequence[ServiceSpec], node: str) -> bool:
         """Return whether the reservations and host ports of these services fit beside what runs, or must run, on a node."""
         bound = [
             spec
             for spec in self.specs
-            if {*self.allowed[spec["Name"]]} == {node} or any(h.node == node for h in self.held.get(spec["Name"], ()))
+            if {*self.allowed[spec.name]} == {node} or any(h.node == node for h in self.held.get(spec.name, ()))
         ]
-        counted = {*self.removed, *(spec["Name"] for spec in (*bound, *group))}
+        counted = {*self.removed, *(spec.name for spec in (*bound, *group))}
         tasks = [
-            task.raw for task in self.survey.tasks if task.current and task.node == node and task.service not in counted
+            one.task for one in self.survey.tasks if one.current and one.node == node and one.service not in counted
         ]
-        tasks += [placement.as_task(spec) for spec in bound if spec not in group]
-        tasks += map(placement.as_task, group[1:])
-        return placement.room(group[0], self.candidates[node], tasks) > 0
+        planned = [*(spec for spec in bound if spec not in group), *group[1:]]
+        return placement.room(group[0], self.candidates[node], [*tasks, *planned]) > 0
 
     def _at(self, mount: Mount, node: str, also_ask: Iterable[str] = ()) -> Location:
         return self.survey.locate(mount, {node, *also_ask}).get(node, Location())
 
 
-def _follows(spec: Json, mount: Mount) -> bool:
+def _follows(spec: ServiceSpec, mount: Mount) -> bool:
     """Return whether a service only goes where other services keep this data, if its constraints allow that."""
-    return mount.read_only or is_job(spec)
+    return mount.read_only or spec.is_job
 
 
 def _overlap(used: Sequence[Mount], keys: Iterable[str]) -> bool:
-    return any(mounts.is_within(m.key, key) or mounts.is_within(key, m.key) for key in keys for m in used)
+    return any(mounts.overlap(m.key, key) for key in keys for m in used)

@@ -7,22 +7,29 @@ from collections.abc import Sequence
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import EngineApi, Json
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.home_choice import Choice, is_job, needing_home
+from proxmox_swarm.swarm.services.home_choice import Choice, needing_home
 from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.placement import may_run
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 
 def settle(
-    swarm: Swarm, engine: EngineApi, spec: Json, hosts: Sequence[Target], proposed: Sequence[Home], limit: Deadline
+    swarm: Swarm,
+    engine: EngineApi,
+    spec: ServiceSpec,
+    hosts: Sequence[Target],
+    proposed: Sequence[Home],
+    limit: Deadline,
 ) -> list[Home]:
     """Record the homes of a declared service's data, and return them. No task that runs with its data restarts.
 
@@ -36,41 +43,41 @@ def settle(
         choice = in_live_swarm([spec], survey, proposed)
         if choice.conflicts:
             cause = "\n".join(conflict.describe() for conflict in choice.conflicts)
-            raise SwarmError(f"deploying service {spec['Name']}", target=engine.where, cause=cause)
-        held = choice.held[spec["Name"]]
+            raise SwarmError(f"deploying service {spec.name}", target=engine.where, cause=cause)
+        held = choice.held[spec.name]
         if any(home not in survey.homes for home in held) and _lacks_folder(spec, held[0].node, survey):
             # The tasks will fail. The user may create the folder on any node, which the next run then finds.
             held = [home for home in held if home in survey.homes]
         homes.write(engine, held, hosts, limit)
-    _constrain(engine, spec["Name"], held, survey, limit)
+    _constrain(engine, spec.name, held, survey, limit)
     return held
 
 
-def hold(swarm: Swarm, engine: EngineApi, node: Json, target: Target, limit: Deadline) -> None:
+def hold(swarm: Swarm, engine: EngineApi, node: Node, target: Target, limit: Deadline) -> None:
     """Give their homes to the Docker stacks' services on a node that is about to be drained. Raises SwarmError.
 
     Services that an earlier release deployed have none until their next deployment.
     """
-    specs = [service["Spec"] for service in retry_until(engine.services, limit)]
-    specs = [s for s in specs if STACK in (s.get("Labels") or {}) and needing_home(s) and not is_job(s)]
+    specs = [service.spec for service in retry_until(engine.services, limit)]
+    specs = [s for s in specs if STACK in s.labels and needing_home(s) and not s.is_job]
     if not (specs := [spec for spec in specs if not homes.is_constrained(spec)]):
         return
     with homes.locked(limit):
         survey = Survey.read(engine, [target], swarm.access, limit)
-        here = {task.service for task in survey.tasks if task.current and task.raw["NodeID"] == node["ID"]}
-        for name, held in in_live_swarm([spec for spec in specs if spec["Name"] in here], survey).held.items():
+        here = {placed.service for placed in survey.tasks if placed.current and placed.task.node_id == node.id}
+        for name, held in in_live_swarm([spec for spec in specs if spec.name in here], survey).held.items():
             homes.write(engine, held, [target], limit)
             _constrain(engine, name, held, survey, limit)
 
 
-def in_live_swarm(specs: Sequence[Json], survey: Survey, proposed: Sequence[Home] = ()) -> Choice:
+def in_live_swarm(specs: Sequence[ServiceSpec], survey: Survey, proposed: Sequence[Home] = ()) -> Choice:
     """Decide the homes of these services among the nodes that the swarm has now."""
-    allowed = {spec["Name"]: [name for name, node in survey.nodes.items() if may_run(spec, node)] for spec in specs}
+    allowed = {spec.name: [name for name, node in survey.nodes.items() if may_run(spec, node)] for spec in specs}
     survey.expected = [mount for spec in specs for mount in mounts.of_service(spec)]
     return Choice(specs, allowed, survey.nodes, survey, proposed).decide()
 
 
-def in_force(engine: EngineApi, spec: Json, limit: Deadline) -> list[Home]:
+def in_force(engine: EngineApi, spec: ServiceSpec, limit: Deadline) -> list[Home]:
     """Return the homes that hold a live service, except those whose node has lost its label. Raises SwarmError."""
     if not homes.is_constrained(spec):
         return []
@@ -78,7 +85,7 @@ def in_force(engine: EngineApi, spec: Json, limit: Deadline) -> list[Home]:
     return [
         home
         for home in homes.holding(spec, homes.read(engine, limit))
-        if home.moving_to or (home.node in by_name and home.label in nodes.labels_of(by_name[home.node]))
+        if home.moving_to or (home.node in by_name and home.label in by_name[home.node].labels)
     ]
 
 
@@ -90,14 +97,14 @@ def other_copies(swarm: Swarm, hosts: Sequence[Target]) -> dict[Home, list[str]]
     limit = swarm.deadline(MANAGER_TIMEOUT)
     survey = Survey.read(swarm.manager(limit).engine, hosts, swarm.access, limit)
     survey.hosts = hosts  # A restored swarm lists nodes as down until they have reconnected.
-    wanted = {home: Mount("bind" if mounts.kind_of(home.key) == "path" else "named", home.key) for home in survey.homes}
+    wanted = {home: Mount.of_key(home.key) for home in survey.homes}
     survey.expected = [*wanted.values()]
     in_use = {(home.key, home.node) for home in survey.homes}
     found = {home: [n for n in survey.copies(mount) if (home.key, n) not in in_use] for home, mount in wanted.items()}
     return {home: copies for home, copies in found.items() if copies}
 
 
-def _lacks_folder(spec: Json, node: str, survey: Survey) -> bool:
+def _lacks_folder(spec: ServiceSpec, node: str, survey: Survey) -> bool:
     folders = [mount for mount in mounts.of_service(spec) if mount.path]
     return any(not found.exists for mount in folders for found in survey.locate(mount, [node]).values())
 
@@ -109,13 +116,13 @@ def _constrain(engine: EngineApi, name: str, held: Sequence[Home], survey: Surve
     """
 
     def attempt() -> None:
-        live = engine.look("services", name)
-        spec = live["Spec"]
+        live = engine.service(name)
+        spec = live.spec
         keys = {mount.key for mount in needing_home(spec)}
         added = [h for h in held if h.key in keys and h.node in survey.nodes and may_run(spec, survey.nodes[h.node])]
         wanted = homes.with_constraints(spec, [*homes.holding(spec, survey.homes), *added])
-        if added and wanted != spec and not is_job(spec):
-            engine.service_update(live["ID"], live["Version"]["Index"], wanted)
+        if added and wanted != spec and not spec.is_job:
+            engine.service_update(live.id, live.version, wanted.raw)
 
     if held and name in survey.services:
         none_if_missing(lambda: retry_until(attempt, limit))

@@ -9,12 +9,12 @@ from dataclasses import dataclass, field, replace
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import homes, locations, mounts, volume_names
 from proxmox_swarm.swarm.objects.locations import Location, Use
 from proxmox_swarm.swarm.objects.mounts import Mount, Place
 from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.home_choice import is_anywhere, is_job, is_single, needing_home
+from proxmox_swarm.swarm.services.home_choice import is_anywhere, is_single, needing_home
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run
 from proxmox_swarm.swarm.services.task_data import roaming
 
@@ -59,7 +59,7 @@ class NodeData:
     node: str
     survey: Survey
     #: The specs of the services that are declared, whether or not they are deployed.
-    declared: Sequence[Json] = ()
+    declared: Sequence[ServiceSpec] = ()
     #: What to assume if the node does not respond: the mount points of its network file systems and of its data disk.
     shared: Collection[str] = ()
     data_disk: str = ""
@@ -77,7 +77,7 @@ class NodeData:
         used = [(s, m) for s in specs for m in mounts.of_service(s) if not (m.read_only and m.kind != "named")]
         by_key = {mount.key: mount for _, mount in used}
         recorded = [
-            by_key.get(home.key) or Mount("bind" if mounts.kind_of(home.key) == "path" else "named", home.key)
+            by_key.get(home.key) or Mount.of_key(home.key)
             for home in survey.homes
             if self.node in (home.node, *home.copies)
         ]
@@ -100,7 +100,7 @@ class NodeData:
             return listed or {mount: located.get(mount) or self._assumed(mount)}
 
         for use in uses:
-            spec = survey.services.get(use.service, {"Name": use.service}) if use.service else None
+            spec = survey.spec_of(use.service) if use.service else None
             self._add(use.mount, use.location, spec, use.container)
         mounted = {use.mount.source for use in uses}
         for volume, location in volumes.items():
@@ -143,31 +143,31 @@ class NodeData:
             if item.needed_by and (volumes or not item.is_plain_volume)
         ]
 
-    def stranded(self, specs: Iterable[Json]) -> dict[str, list[str]]:
+    def stranded(self, specs: Iterable[ServiceSpec]) -> dict[str, list[str]]:
         """Return those of these services that cannot run without the node, by the key of the data that holds them."""
         found: dict[str, list[str]] = {}
-        for spec in (spec for spec in specs if not is_job(spec)):
+        for spec in (spec for spec in specs if not spec.is_job):
             keys = {home.key for home in homes.holding(spec, self.survey.homes) if home.node == self.node}
             for mount in needing_home(spec, self.shared):
-                home = homes.find(mount.key, spec["Name"], self.survey.homes)
+                home = homes.find(mount.key, spec.name, self.survey.homes)
                 # A manually created service has no home yet, and neither has a service from an earlier release.
-                ran_here = self.node in self.survey.nodes_using(mount.key, spec["Name"], or_last=True)
+                ran_here = self.node in self.survey.nodes_using(mount.key, spec.name, or_last=True)
                 if home is None:
                     is_held = ran_here and mount.key in self.items and not mount.read_only
                 else:
                     is_held = home.node == self.node and (ran_here or not mount.read_only)
                 keys |= {mount.key} if is_held else set()
             for key in sorted(keys):
-                found.setdefault(key, []).append(spec["Name"])
+                found.setdefault(key, []).append(spec.name)
         return found
 
-    def _add(self, mount: Mount, location: Location, spec: Json | None = None, container: str = "") -> None:
+    def _add(self, mount: Mount, location: Location, spec: ServiceSpec | None = None, container: str = "") -> None:
         place = mount.place(self.shared) if location.place is Place.UNKNOWN else location.place
         if not place.may_be_local or (mount.per_task and location.empty):
             return
-        if mount.per_task and spec and (is_anywhere(spec) or is_job(spec)):
+        if mount.per_task and spec and (is_anywhere(spec) or spec.is_job):
             return
-        user = spec["Name"] if spec else container
+        user = spec.name if spec else container
         name = f"{user}:{mount.target}" if mount.per_task and user else mount.key
         item = self.items.setdefault(name, Item(mount, location))
         if user:
@@ -181,12 +181,12 @@ class NodeData:
         on_data_disk = self.data_disk and (mounts.is_within(mount.path, self.data_disk) if mount.path else in_docker)
         return Location(Place.DATA_DISK if on_data_disk and place is Place.UNKNOWN else place)
 
-    def _has_run(self, spec: Json, mount: Mount) -> bool:
-        return any((t.service, t.node) == (spec["Name"], self.node) and mount.key in t.keys for t in self.survey.tasks)
+    def _has_run(self, spec: ServiceSpec, mount: Mount) -> bool:
+        return any((t.service, t.node) == (spec.name, self.node) and mount.key in t.keys for t in self.survey.tasks)
 
-    def _uses(self, spec: Json, mount: Mount, location: Location) -> bool:
+    def _uses(self, spec: ServiceSpec, mount: Mount, location: Location) -> bool:
         """Return whether this node's copy is a service's current data, even if no task runs here now."""
-        survey, name = self.survey, spec["Name"]
+        survey, name = self.survey, spec.name
         running = survey.nodes_using(mount.key, name)
         if self.node in running:
             return True
@@ -198,7 +198,7 @@ class NodeData:
         if self._has_run(spec, mount):
             return not (location.exists and location.empty)
         # Swarm keeps few old tasks, so any copy on an allowed node may be the service's.
-        is_deployed = mount in mounts.of_service(survey.services.get(name, {}))
+        is_deployed = mount in mounts.of_service(survey.spec_of(name))
         listed = survey.nodes.get(self.node)
         is_allowed = listed is not None and may_run(spec, listed)
         return is_allowed and not location.empty and (is_deployed or self.responded)
@@ -224,7 +224,7 @@ class NodeData:
 
     def _roams(self, service: str, item: Item) -> bool:
         """Return whether a drain moves a replica away from this data."""
-        survey, spec = self.survey, self.survey.services.get(service, {})
+        survey, spec = self.survey, self.survey.spec_of(service)
         moving = [mount for mount in roaming(spec) if mount.target == item.users[service]]
         runs_here = any(self.node in survey.nodes_using(mount.key, service) for mount in moving)
         return runs_here and any(is_schedulable(spec, n) for name, n in survey.nodes.items() if name != self.node)

@@ -24,20 +24,20 @@ def remove(swarm: Swarm, owned: Mapping[str, str], kept: Iterable[str], hosts: S
     limit = swarm.deadline(MANAGER_TIMEOUT)
     manager = swarm.manager(limit).engine
     services = retry_until(manager.services, limit)
-    kept = {*kept, *(name for service in services for name in volume_names.mounted_by(service["Spec"]))}
+    kept = {*kept, *(name for service in services for name in volume_names.mounted_by(service.spec))}
 
     def clear(host: Target) -> bool:
         try:
             engine = swarm.access.engine(host)
-            existing = engine.listing("volumes")
-            hostname = engine.info()["Name"] if any(map(volume_names.is_template, owned)) else host.node
+            existing = engine.volumes()
+            hostname = engine.info().hostname if any(map(volume_names.is_template, owned)) else host.node
         except HostError:
             return False
         names = [
-            volume["Name"]
+            volume.name
             for volume in existing
             if any(volume_names.is_created_from(name, owner, volume, hostname) for name, owner in owned.items())
-            and not any(volume_names.may_expand_to(name, volume["Name"]) for name in kept)
+            and not any(volume_names.may_expand_to(name, volume.name) for name in kept)
         ]
         return not volumes.remove(sorted(names), [host], access=swarm.access)
 

@@ -8,39 +8,36 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from proxmox_swarm.common.effects import Effect, Impact
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import locations, mounts
 from proxmox_swarm.swarm.objects.locations import Location
 from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.home_choice import is_anywhere, is_job, is_single, lasting_data
+from proxmox_swarm.swarm.services.home_choice import is_anywhere, is_single, lasting_data
 from proxmox_swarm.swarm.services.labels import ANYWHERE, VOLUMES
-from proxmox_swarm.swarm.services.placement import is_schedulable, placement_of
-from proxmox_swarm.swarm.services.rollout.health import mode_of
+from proxmox_swarm.swarm.services.placement import is_schedulable
 
 
-def roaming(spec: Json, shared: Collection[str] = ()) -> list[Mount]:
+def roaming(spec: ServiceSpec, shared: Collection[str] = ()) -> list[Mount]:
     """Return the node-local data of a service with several replicas, which has no home.
 
     A service with at most one replica on each node is assumed to replicate its own data.
     """
-    is_spread = mode_of({"Spec": spec}) != "replicated" or placement_of(spec).get("MaxReplicas") == 1
+    is_spread = spec.mode != "replicated" or spec.template.max_per_node == 1
     return [] if is_single(spec) or is_spread or is_anywhere(spec) else lasting_data(spec, shared)
 
 
-def per_task(spec: Json, survey: Survey) -> dict[Mount, dict[str, Location]]:
+def per_task(spec: ServiceSpec, survey: Survey) -> dict[Mount, dict[str, Location]]:
     """Return the volumes that belong to the service's tasks, each with its nodes. Only nodes know the image's volumes."""
-    if is_anywhere(spec) or is_job(spec):
+    if is_anywhere(spec) or spec.is_job:
         return {}
-    running = {task.node for task in survey.tasks if task.current and task.service == spec["Name"]} - {""}
+    running = survey.nodes_running(spec.name) - {""}
     found = {mount: dict.fromkeys(running, Location()) for mount in mounts.data_of(spec) if mount.per_task}
     hosts = [host for host in survey.hosts if host.node in running]
-    for node, uses in locations.ask_each(
-        hosts, lambda host: locations.in_use(host, [spec], access=survey.access)
-    ).items():
-        for use in sorted(uses, key=lambda use: not use.location.empty):
-            if use.service == spec["Name"] and use.mount.kind == "image":
-                found.setdefault(Mount("image", "", use.mount.target), {})[node] = use.location
+    answers = locations.ask_each(hosts, lambda host: locations.image_volumes(host, [spec], access=survey.access))
+    for node, by_service in answers.items():
+        for mount, location in by_service[spec.name].items():
+            found.setdefault(mount, {})[node] = location
     return found
 
 
@@ -52,9 +49,9 @@ def warning(mount: Mount) -> str:
     )
 
 
-def losses(spec: Json, survey: Survey, *, removed: bool = False) -> Iterator[Effect]:
+def losses(spec: ServiceSpec, survey: Survey, *, removed: bool = False) -> Iterator[Effect]:
     """Yield the effects of replacing or removing a live service's tasks. Sources may be secret, so name the targets."""
-    name = spec["Name"]
+    name = spec.name
     for mount, located in per_task(spec, survey).items():
         if (on := sorted(node for node, found in located.items() if not found.empty)) or mount.kind != "image":
             where = f" on {', '.join(on)}" if on else ""

@@ -13,7 +13,7 @@ from proxmox_swarm.swarm.objects.locations import Location
 from proxmox_swarm.swarm.objects.volume_data import DataPath, VolumeData
 from proxmox_swarm.swarm.objects.volume_move import Copy, EmptyStart, lack_of_space
 from proxmox_swarm.swarm.services.move.request import Cluster, Request
-from proxmox_swarm.swarm.services.move.users import containers, overlap
+from proxmox_swarm.swarm.services.move.users import containers
 
 
 def plan(
@@ -23,7 +23,9 @@ def plan(
     steps: dict[str, Copy | EmptyStart] = {}
     for home in sorted(group, key=lambda home: (not mounts.is_within(named.key, home.key), home.key)):
         for other in cluster.homes:
-            is_other_data = other.node == request.to and other.label != home.label and overlap(other.key, home.key)
+            is_other_data = (
+                other.node == request.to and other.label != home.label and mounts.overlap(other.key, home.key)
+            )
             if is_other_data and request.mode != "existing":
                 cause = f"{request.to} is the home of other data in {mounts.describe(other.key)}"
                 raise request.error(cause, "Choose another node.")
@@ -92,8 +94,8 @@ def _step(
     original, engine = data.measure(source), cluster.access.engine(source.node)
     if inner := [point for point in original.mount_points if point != original.path]:
         raise request.error(f"{what} contains the mount point {inner[0]} on {home.node}", _copy_manually(request))
-    volume = none_if_missing(lambda: engine.look("volumes", source.volume)) if source.volume else None
-    return Copy(source, original, to, present, (volume or {}).get("Labels") or {}, request.replace and is_named)
+    volume = none_if_missing(lambda: engine.volume(source.volume)) if source.volume else None
+    return Copy(source, original, to, present, volume.labels if volume else {}, request.replace and is_named)
 
 
 def _require_replaceable(

@@ -15,10 +15,9 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.tasks import state_of
+from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.objects import homes, mounts, volumes
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.volume_data import SSH_DATA, VolumeData
@@ -26,8 +25,7 @@ from proxmox_swarm.swarm.objects.volume_move import EmptyStart
 from proxmox_swarm.swarm.services.home_choice import needing_home
 from proxmox_swarm.swarm.services.move import data_checks, selection, service_checks, users
 from proxmox_swarm.swarm.services.move.request import Cluster, Request
-from proxmox_swarm.swarm.services.placement import placement_of
-from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, replicas_of
+from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
 
 def move(
@@ -39,7 +37,7 @@ def move(
         return
     cause, source = "; ".join(f"{status.name} did not start: {status.reason}" for status in down), run.named.node
     logs = f"`{hints.command(request.stack, 'logs', down[0].name)}` may show why."
-    ran = {task["ServiceID"] for task in run.cluster.before.tasks if state_of(task) == "running"}
+    ran = {task.service_id for task in run.cluster.before.tasks if task.is_running}
     if run.leaving and request.mode == "copy" and any(one.service_id in ran and not one.starting for one in down):
         # A service may have written to the new copy, so the way back is a move too.
         say(f"{cause}. Moving the data back to {source}")
@@ -59,10 +57,10 @@ class _Move:
         self.named = self.group[0]
         self.leaving = [home for home in self.group if home.node != request.to]
         self.held = users.held(cluster.before, self.group)
-        self.wanted = [service for service in self.held if replicas_of(service)]
+        self.wanted = [service for service in self.held if service.spec.replicas]
         target = None if request.manual else cluster.nodes.get(request.to)
         loose = users.loose(cluster.before, cluster.homes, [self.named.key])
-        self.loose = [service for service in loose if target and not service_checks.excluding(service["Spec"], target)]
+        self.loose = [service for service in loose if target and not service_checks.excluding(service.spec, target)]
 
     def run(self) -> list[ServiceStatus]:
         """Make the target the home, and return the status of the services that did not start there."""
@@ -77,7 +75,7 @@ class _Move:
                 self._recover(wait=isinstance(error, Exception))  # Ctrl-C does not wait.
                 raise
             self._report()
-        self.wanted += [service for service in self.loose if replicas_of(service) and service not in self.wanted]
+        self.wanted += [service for service in self.loose if service.spec.replicas and service not in self.wanted]
         if self.wanted and not request.manual:
             service_checks.require_available(self.cluster, request)
         for service in self.loose:
@@ -97,7 +95,7 @@ class _Move:
         steps = data_checks.plan(cluster, request, leaving, self.named, self.data)
 
         if self.wanted:
-            self.say(f"stopping {', '.join(map(users.name_of, self.wanted))}")
+            self.say(f"stopping {', '.join(service.name for service in self.wanted)}")
         # If the move is cancelled, the target may keep a copy.
         receiver = {request.to} if request.mode == "copy" else set()
         moving = [
@@ -122,26 +120,23 @@ class _Move:
             retry_until(partial(self._remove_old_constraints, service), cluster.limit)
         self._write([_arrived(home, request.to) for home in self.group])
 
-    def _remove_old_constraints(self, service: Json) -> None:
+    def _remove_old_constraints(self, service: Service) -> None:
         """Remove the constraints that exclude the target only until the next `up`. The home holds the service."""
         engine, to = self.cluster.engine, self.request.to
-        live = engine.service(service["ID"])
-        if unmet := service_checks.excluding(live["Spec"], self.cluster.nodes[to]):
+        live = engine.service(service.id)
+        if unmet := service_checks.excluding(live.spec, self.cluster.nodes[to]):
             self.say(
-                f"{users.name_of(live)}: removing the constraint `{'`, `'.join(unmet)}`, because the declaration allows "
+                f"{live.name}: removing the constraint `{'`, `'.join(map(str, unmet))}`, because the declaration allows "
                 f"{to}. Run `{hints.up(self.request.stack)}` afterward to apply the declared constraints and labels"
             )
-            placement = placement_of(live["Spec"])
-            placement["Constraints"] = [one for one in placement["Constraints"] if one not in unmet]
-            engine.service_update(live["ID"], live["Version"]["Index"], live["Spec"])
+            kept = [constraint for constraint in live.spec.constraints if constraint not in unmet]
+            engine.service_update(live.id, live.version, live.spec.with_constraints(kept).raw)
 
-    def _add_home_constraints(self, service: Json) -> None:
-        live = self.cluster.engine.service(service["ID"])
-        keys = {mount.key for mount in needing_home(live["Spec"])}
-        held = [*homes.holding(live["Spec"], self.cluster.homes), *(home for home in self.group if home.key in keys)]
-        self.cluster.engine.service_update(
-            live["ID"], live["Version"]["Index"], homes.with_constraints(live["Spec"], held)
-        )
+    def _add_home_constraints(self, service: Service) -> None:
+        live = self.cluster.engine.service(service.id)
+        keys = {mount.key for mount in needing_home(live.spec)}
+        held = [*homes.holding(live.spec, self.cluster.homes), *(home for home in self.group if home.key in keys)]
+        self.cluster.engine.service_update(live.id, live.version, homes.with_constraints(live.spec, held).raw)
 
     def _stay(self) -> None:
         """Cancel an unfinished move, or restore the labels of a move that was killed after the homes had changed."""
@@ -187,8 +182,8 @@ class _Move:
         if not wait or service_checks.unavailable(cluster, node):
             return []
         if self.request.manual:
-            services = [one for one in services if not service_checks.excluding(one["Spec"], cluster.nodes[node])]
-        if names := ", ".join(map(users.name_of, services)):
+            services = [one for one in services if not service_checks.excluding(one.spec, cluster.nodes[node])]
+        if names := ", ".join(service.name for service in services):
             self.say(f"waiting for {names} on {node}")
         down = users.wait(cluster, services, node, self.request.timeout)
         if names and not down:

@@ -11,12 +11,13 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import LEADER_TIMEOUT, retry_until
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.objects import homes, locations, mounts
-from proxmox_swarm.swarm.services.rollout.watch import Snapshot
 
 Mode = Literal["copy", "empty", "existing"]
 #: The default number of seconds that the services may take to start.
@@ -38,7 +39,7 @@ class Request:
     replace: bool = False
     remove_source: bool = False
     #: The specs in the project's Compose files by service name. `up` may not have applied them yet.
-    declared: Mapping[str, Json] = field(default_factory=dict)
+    declared: Mapping[str, ServiceSpec] = field(default_factory=dict)
     #: The target's labels in the settings. A label that `up` will remove has the value "".
     declared_labels: Mapping[str, str] = field(default_factory=dict)
 
@@ -75,8 +76,7 @@ class Cluster:
 
     def snapshot(self) -> Snapshot:
         """Return the current services, tasks and nodes. Raises EngineError, NoManager."""
-        engine = self.engine
-        return retry_until(lambda: Snapshot(engine.services(), engine.tasks({}), engine.nodes()), self.limit)
+        return retry_until(lambda: Snapshot.read(self.engine), self.limit)
 
     def host(self, name: str) -> Target:
         """Return the SSH target of a deployed node."""
@@ -92,8 +92,8 @@ class Cluster:
 
     def mount(self, key: str, node: str) -> mounts.Mount:
         """Return the mount that a single task on this node gets for a key, which may be a template."""
-        found = self.nodes.get(node, {})
-        values = {".Task.Slot": "1", ".Node.Hostname": nodes.hostname_of(found), ".Node.ID": found.get("ID", "")}
+        found = self.nodes.get(node, Node({}))
+        values = {".Task.Slot": "1", ".Node.Hostname": found.hostname, ".Node.ID": found.id}
         for expression, value in values.items():
             key = mounts.expand(key, expression, value)
-        return mounts.Mount("bind" if mounts.kind_of(key) == "path" else "named", key)
+        return mounts.Mount.of_key(key)

@@ -12,7 +12,7 @@ from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services import homing
 from proxmox_swarm.swarm.services.home_choice import needing_home
 from proxmox_swarm.swarm.services.move.request import Cluster, Request
-from proxmox_swarm.swarm.services.move.users import loose, name_of, nodes_of, overlap
+from proxmox_swarm.swarm.services.move.users import loose, nodes_of
 
 
 def select(cluster: Cluster, request: Request) -> list[Home]:
@@ -21,7 +21,7 @@ def select(cluster: Cluster, request: Request) -> list[Home]:
     if not request.manual:
         _give_homes(cluster, key)
     # A job, or a service whose stack is down, also needs all of its data on one node when it is deployed next.
-    specs = {**request.declared, **{name_of(service): service["Spec"] for service in cluster.before.services}}
+    specs = {**request.declared, **{service.name: service.spec for service in cluster.before.services}}
     together = [
         homes.holding(spec, cluster.homes)
         or [home for mount in needing_home(spec) if (home := homes.find(mount.key, name, cluster.homes))]
@@ -29,7 +29,7 @@ def select(cluster: Cluster, request: Request) -> list[Home]:
     ]
     group = [_named_home(cluster, request, key)]
     for home in group:  # The list grows while it is read.
-        nested = [other for other in cluster.homes if other.node == home.node and overlap(other.key, home.key)]
+        nested = [other for other in cluster.homes if other.node == home.node and mounts.overlap(other.key, home.key)]
         linked = [other for used in together if home in used for other in used]
         for other in (*nested, *(other for other in linked if other.node in (home.node, request.to))):
             if all(other.label != known.label for known in group):
@@ -45,8 +45,8 @@ def _give_homes(cluster: Cluster, key: str) -> None:
     keys = [key]
     for current in keys:  # The list grows while it is read.
         for service in loose(cluster.before, cluster.homes, [current]):
-            spec, on = service["Spec"], nodes_of(cluster, service)
-            known = [homes.find(mount.key, spec["Name"], cluster.homes) for mount in needing_home(spec)]
+            spec, on = service.spec, nodes_of(cluster, service)
+            known = [homes.find(mount.key, spec.name, cluster.homes) for mount in needing_home(spec)]
             if on and all(home is None or (home.node in on and not home.moving_to) for home in known):
                 held = homing.settle(cluster.swarm, cluster.engine, spec, cluster.hosts, (), cluster.limit)
                 keys += [home.key for home in held if home.key not in keys]
@@ -85,14 +85,14 @@ def _key(cluster: Cluster, request: Request) -> str:
     keys = [home.key for home in cluster.homes]
     found = [key for key in keys if volume_names.may_expand_to(key, name)]
     if not found and not is_path:
-        specs = [*(service["Spec"] for service in cluster.before.services), *request.declared.values()]
+        specs = [*(service.spec for service in cluster.before.services), *request.declared.values()]
         found = [mount.key for spec in specs for mount in mounts.of_service(spec) if mount.source == name]
         found = found or [mount.key for mount in _volumes(cluster) if mount.source == name]
     return found[0] if found and name not in keys else name
 
 
 def _volumes(cluster: Cluster) -> list[Mount]:
-    listed = locations.ask_each(cluster.hosts, lambda host: cluster.access.engine(host).listing("volumes"))
+    listed = locations.ask_each(cluster.hosts, lambda host: cluster.access.engine(host).volumes())
     return [mounts.of_volume(volume) for volumes in listed.values() for volume in volumes]
 
 
