@@ -36,7 +36,7 @@ def description(props: Props, verdict: str, last: Props) -> dict[str, Any]:
     if props.get("describe") and verdict in ("ok", "drifted"):
         with suppress(OperationError):
             info = swarm_of(props).access.engine(target(props)).info()
-            return {"description": {"hostname": info["Name"], "cpu": info["NCPU"], "memory": info["MemTotal"]}}
+            return {"description": {"hostname": info.hostname, "cpu": info.cpus, "memory": info.memory_bytes}}
     return last_description(last)
 
 

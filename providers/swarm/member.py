@@ -261,8 +261,8 @@ def _announce_takeover(props: State, swarm: Swarm) -> None:
 
     spec = _spec(props)
     for node in swarm.manager(swarm.deadline(takeover.TIMEOUT)).engine.nodes():
-        if nodes.is_ready(node) and nodes.belongs_to(node, spec.target):
-            actual = dict(zip(DECLARED, (nodes.role_of(node), *labels.observed(node, spec)), strict=True))
+        if node.is_ready and nodes.belongs_to(node, spec.target):
+            actual = dict(zip(DECLARED, (node.role, *labels.observed(node, spec)), strict=True))
             fields = tuple(changed(actual, {key: props.get(key) for key in DECLARED}))
             drains = actual["availability"] != spec.availability == "drain"
             text = f"taken over as a {spec.role}{'; the drain stops its tasks' if drains else ''}"

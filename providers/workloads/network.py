@@ -119,14 +119,14 @@ def _announce_takeover(props: State, swarm: Swarm) -> None:
     from proxmox_swarm.swarm.objects import network_spec
 
     name, declared = props["network_name"], _fields(props)
-    for live in swarm.manager(swarm.deadline(takeover.TIMEOUT)).engine.listing("networks"):
-        if live["Scope"] != "swarm" or not (live["Name"] == name or (declared["ingress"] and live["Ingress"])):
+    for live in swarm.manager(swarm.deadline(takeover.TIMEOUT)).engine.networks():
+        if not live.is_swarm_scoped or not (live.name == name or (declared["ingress"] and live.is_ingress)):
             continue
         actual = network_spec.as_declared(declared, network_spec.read(live))
-        fields = tuple(changed({**actual, "name": live["Name"]}, {**declared, "name": name}))
+        fields = tuple(changed({**actual, "name": live.name}, {**declared, "name": name}))
         if not fields:
             impact, text = Impact.CHANGE, "taken over unchanged"
-        elif declared["ingress"] or NAME_LABEL in (live.get("Labels") or {}):
+        elif declared["ingress"] or NAME_LABEL in live.labels:
             impact, text = Impact.DOWN, "taken over and recreated; `up` fails if the network is in use"
         else:
             impact, text = Impact.CHANGE, "exists with other options; `up` fails unless the declaration matches them"

@@ -21,6 +21,7 @@ from proxmox_swarm.providers.workarounds import init_failed
 from proxmox_swarm.providers.workarounds.wire_values import PROVIDER_KEY, is_unknown, plain
 from proxmox_swarm.providers.workloads import service_data
 from proxmox_swarm.providers.workloads.service_data import HOMES, PROPOSED
+from proxmox_swarm.swarm.engine import service_view
 from proxmox_swarm.swarm.services import labels, service_spec
 
 #: The inputs that are not fields of the service spec. Only older states have ``volumes``.
@@ -206,7 +207,7 @@ def _last_deployment(outputs: State) -> dict[str, Any]:
     return outputs["written"].get(DEPLOYED) or {}
 
 
-def _history(props: State, olds: State | None, service: dict[str, Any], now: str) -> dict[str, Any]:
+def _history(props: State, olds: State | None, service: service_view.Service, now: str) -> dict[str, Any]:
     """Return ``change`` and ``previous`` for :data:`DEPLOYED`. A repair or a new registry login is not a change."""
     from proxmox_swarm.swarm.services.drift import of_previous_spec
 
@@ -268,7 +269,7 @@ def _apply(
     written, waiting = deploy.write(
         swarm_of(props),
         _fields(props),
-        limit=Deadline.after(props["timeout"]),
+        deadline=Deadline.after(props["timeout"]),
         accept=props["accept"],
         auth=props.get("auth") or "",
         renew=renew,
@@ -277,11 +278,11 @@ def _apply(
         proposed=service_data.proposed(props),
         former_names=sorted((plain(props.get(predecessors.KEY)) or {}).get("removed") or ()),
     )
-    spec = (waiting.deployed or {})["Spec"]
-    held = homes.holding(spec, homes.read(waiting.engine, waiting.limit)) if homes.is_constrained(spec) else []
+    spec = waiting.deployed.spec
+    held = homes.holding(spec, homes.read(waiting.engine, waiting.deadline)) if homes.is_constrained(spec) else []
     # The timestamp makes `written` differ after every change, so that `hooks.afterUp` runs each time.
     now = datetime.now(UTC).isoformat()
-    deployed = {"at": now, "running": long_running, **_history(props, olds, waiting.deployed or {}, now)}
+    deployed = {"at": now, "running": long_running, **_history(props, olds, waiting.deployed, now)}
     outputs = {**_recorded_inputs(props), "written": {**written, DEPLOYED: deployed}}
     waiting.long_running = long_running
     waiting.report = partial(say, props["name"])

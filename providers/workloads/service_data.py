@@ -13,10 +13,11 @@ from proxmox_swarm.common.fields import Field
 from proxmox_swarm.providers.support import takeover
 from proxmox_swarm.providers.support.base import Props, announce, say, swarm_of, targets
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services import service_spec
 
 if TYPE_CHECKING:
-    from proxmox_swarm.swarm.engine.api import EngineApi, Json
+    from proxmox_swarm.swarm.engine.api import EngineApi
     from proxmox_swarm.swarm.engine.managers import Swarm
     from proxmox_swarm.swarm.objects.homes import Home
     from proxmox_swarm.swarm.services.data_survey import Survey
@@ -123,11 +124,10 @@ def _tasks_may_stay(service: str, constraints: Any, survey: Survey) -> bool:
 
     def allows(name: str) -> bool:
         node = survey.nodes[name]
-        labeled = {**node["Spec"], "Labels": {**nodes.labels_of(node), nodes.NAME_LABEL: name}}
-        return may_run(recorded_spec({"constraints": constraints}), {**node, "Spec": labeled})
+        labeled = node.changed(labels={**node.labels, nodes.NAME_LABEL: name})
+        return may_run(recorded_spec({"constraints": constraints}), labeled)
 
-    running = {task.node for task in survey.tasks if task.current and task.service == service}
-    return not is_unknown(constraints) and all(name and allows(name) for name in running)
+    return not is_unknown(constraints) and all(name and allows(name) for name in survey.nodes_running(service))
 
 
 def _new_digest(engine: EngineApi, olds: Props, news: Props, *, repair: bool) -> Effect | None:
@@ -155,6 +155,7 @@ def _fields(props: Props) -> dict[str, Any]:
     return {key: value for key, value in plain(props).items() if service_spec.is_field(key)}
 
 
-def recorded_spec(props: Props) -> Json:
+def recorded_spec(props: Props) -> ServiceSpec:
     """Return the part of a service's spec that determines what it mounts, and on which nodes."""
-    return service_spec.spec_of({key: value for key in _PLACING if (value := plain(props.get(key))) is not None})
+    fields = {key: value for key in _PLACING if (value := plain(props.get(key))) is not None}
+    return ServiceSpec(service_spec.spec_of(fields))

@@ -44,8 +44,8 @@ def announced(tmp_path, monkeypatch):
 
 def label_worker(swarm, **labels):
     engine = swarm.manager(swarm.deadline(1)).engine
-    node_id = next(node["ID"] for node in engine.nodes() if nodes.role_of(node) == "worker")
-    nodes.update(engine, node_id, lambda spec: spec.update(Labels=labels), swarm.deadline(1))
+    node_id = next(node.id for node in engine.nodes() if node.role == "worker")
+    nodes.edit(engine, node_id, lambda node: node.changed(labels=labels), swarm.deadline(1))
     return engine, node_id
 
 
@@ -97,7 +97,7 @@ def test_the_name_label_needs_no_worker_and_keeps_manual_changes(swarm, monkeypa
     olds, news = member(role="worker", node_id=node_id), member(role="worker", name_label="app-2")
     assert MemberProvider().diff("app-2", olds, news).changes
     outputs = MemberProvider().update("app-2", olds, news).outs
-    assert nodes.labels_of(engine.node(node_id)) == {"manual": "yes", nodes.NAME_LABEL: "app-2"}
+    assert engine.node(node_id).labels == {"manual": "yes", nodes.NAME_LABEL: "app-2"}
     assert not MemberProvider().diff("app-2", outputs, news).changes
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
@@ -12,10 +10,12 @@ from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.components.internal import fact_labels
 from proxmox_swarm.host import label_facts
 from proxmox_swarm.providers.swarm.member import MemberProvider
+from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberState
 from tests.unit.providers.props import member
 from tests.unit.settings.test_existing_hosts import host, only_hosts
+from tests.unit.state.records import record, state_of
 
 PROVIDER = MemberProvider()
 RULES = {"CPUS": {"fact": "cpus"}, "DB": {"fact": "data", "path": "/db"}}
@@ -42,8 +42,8 @@ class Node:
     def inputs(self, olds=None, rules=RULES, skipped=()):
         """What the program gives the member."""
         settings = only_hosts(nodes={NAME: host("ida.lan", labelRules=rules)})
-        recorded = SimpleNamespace(of=lambda kind: {NAME: olds} if olds else {})
-        found = asyncio.run(fact_labels.find(settings, recorded, skipped)).get(NAME, {})
+        state = state_of(*([record(Kind.MEMBER, NAME, olds)] if olds else []))
+        found = fact_labels.find(settings, state, skipped).get(NAME, {})
         return member(labels={**found, "zone": "a"}, label_rules=rules or None, proxmox=None)
 
 

@@ -139,8 +139,8 @@ class Stack:
         return changes or replaces
 
     def identity(self) -> tuple[str, str]:
-        swarm = self.world.engine(self.world.target("a")).info()["Swarm"]
-        return swarm["Cluster"]["ID"], swarm["NodeID"]
+        swarm = self.world.engine(self.world.target("a")).info()
+        return swarm.cluster_id, swarm.node_id
 
 
 @pytest.fixture
