@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import Service
-from proxmox_swarm.swarm.engine.task_view import Task
+from proxmox_swarm.swarm.engine.task_view import Task, group_tasks
 
 
 @dataclass(frozen=True)
@@ -46,8 +47,7 @@ class Snapshot:
 
     def tasks_of(self, service: Service) -> list[Task]:
         """Return the tasks of one service, including those that have ended."""
-        service_id = service.id
-        return [task for task in self.tasks if task.service_id == service_id]
+        return list(self._by_service.get(service.id, ()))
 
     def serving(self, service: Service) -> list[Task]:
         """Return the tasks of one service that are running and should be."""
@@ -56,5 +56,12 @@ class Snapshot:
 
     def tasks_on(self, node: Node) -> list[Task]:
         """Return the tasks that are starting or running on a node."""
-        node_id = node.id
-        return [task for task in self.tasks if task.node_id == node_id and task.is_on_node]
+        return [task for task in self._by_node.get(node.id, ()) if task.is_on_node]
+
+    @cached_property
+    def _by_service(self) -> dict[str, list[Task]]:
+        return group_tasks(self.tasks, lambda task: task.service_id)
+
+    @cached_property
+    def _by_node(self) -> dict[str, list[Task]]:
+        return group_tasks(self.tasks, lambda task: task.node_id)

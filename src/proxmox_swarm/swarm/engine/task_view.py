@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterable
+from typing import TypeVar
 
 from proxmox_swarm.swarm.engine.service_view import Port, ServiceSpec
 from proxmox_swarm.swarm.engine.template_view import TaskTemplate
 from proxmox_swarm.swarm.engine.view import SwarmObject
+
+Key = TypeVar("Key")
 
 
 class Task(SwarmObject):
@@ -136,3 +139,11 @@ class Task(SwarmObject):
         """Return whether the task was created from this spec."""
         own, declared = self.template, spec.template
         return own.has_same_container(declared) and own.force_update == declared.force_update
+
+
+def group_tasks(tasks: Iterable[Task], key: Callable[[Task], Key]) -> dict[Key, list[Task]]:
+    """Group tasks by a key, keeping their order."""
+    groups: dict[Key, list[Task]] = {}
+    for task in tasks:
+        groups.setdefault(key(task), []).append(task)
+    return groups

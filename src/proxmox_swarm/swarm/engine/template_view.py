@@ -63,12 +63,16 @@ class RestartPolicy(View):
         return self._number("Delay") / SECOND
 
     @property
+    def max_attempts(self) -> int:
+        """The number of restarts in one slot, or 0 if there is no limit."""
+        return self._number("MaxAttempts")
+
+    @property
     def starts(self) -> int | None:
         """How many times a task is started in one slot, or None if there is no limit."""
         if self.condition == "none":
             return 1
-        restarts = self._number("MaxAttempts")
-        return restarts + 1 if restarts else None
+        return self.max_attempts + 1 if self.max_attempts else None
 
 
 class TaskTemplate(View):

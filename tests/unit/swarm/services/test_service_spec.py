@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from proxmox_swarm.providers.support.base import plain
+from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.service_spec import fields_of, is_same, spec_of
 

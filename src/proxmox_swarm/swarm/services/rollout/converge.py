@@ -281,11 +281,9 @@ class Convergence:
             return False
         if _max_count(slot for slot, no_image in self._failed.values() if no_image) >= FAILED_PULLS:
             return True
-        spec = service.spec
-        too_late = lifetime.is_scheduled(spec) or spec.template.restart.delay > max(
-            self.deadline.left, lifetime.SCHEDULE
-        )
-        attempts = 1 if too_late else spec.template.restart.starts
+        restart = service.spec.template.restart
+        too_late = lifetime.is_scheduled(service.spec) or restart.delay > max(self.deadline.left, lifetime.SCHEDULE)
+        attempts = 1 if too_late else restart.starts
         if attempts is None and _others_are_starting(snapshot, service):
             # Many services exit until their database is up, so count failures only after the rest of the stack has started.
             self._ignored |= self._failed.keys()

@@ -18,7 +18,7 @@ from proxmox_swarm.common.text import printable
 from proxmox_swarm.swarm.engine import node_names, offline_label
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import Mode, Service
-from proxmox_swarm.swarm.engine.task_view import Task
+from proxmox_swarm.swarm.engine.task_view import Task, group_tasks
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
@@ -101,9 +101,7 @@ def compute_statuses(
     """Return the status of each service, sorted by name, given all tasks and nodes. ``now`` is a Unix timestamp."""
     now = time.time() if now is None else now
     by_id = {node.id: node for node in all_nodes}
-    by_service: dict[str, list[Task]] = {}
-    for task in tasks:
-        by_service.setdefault(task.service_id, []).append(task)
+    by_service = group_tasks(tasks, lambda task: task.service_id)
     found = [_judge(service, by_service.get(service.id, []), by_id, now) for service in services]
     return tuple(sorted(found, key=lambda service: service.name))
 
@@ -113,9 +111,8 @@ def _slots_of(service: Service, tasks: Sequence[Task], by_id: Mapping[str, Node]
     is_global = service.spec.is_global
     if service.spec.is_job:
         tasks = [task for task in tasks if task.job_iteration == service.job_iteration]
-    slots: dict[int | str, list[Task]] = {}
-    for task in sorted(tasks, key=lambda task: task.created_at, reverse=True):
-        slots.setdefault(task.node_id if is_global else task.slot, []).append(task)
+    newest_first = sorted(tasks, key=lambda task: task.created_at, reverse=True)
+    slots: _Slots = group_tasks(newest_first, lambda task: task.node_id if is_global else task.slot)
     return {
         place: history
         for place, history in slots.items()
@@ -326,10 +323,28 @@ def _hostname(task: Task, by_id: Mapping[str, Node]) -> str:
 
 
 # transitional
-def _service(x): return Service(getattr(x, "raw", x))
-def mode_of(s): return _service(s).spec.mode
-def replicas_of(s): return _service(s).spec.replicas
-def update_of(s): return _service(s).update.state
-def is_rolled_back(s): return _service(s).update.is_rollback
-def is_task_running(t, down): return t.is_serving(down)
+def _service(x):
+    return Service(getattr(x, "raw", x))
+
+
+def mode_of(s):
+    return _service(s).spec.mode
+
+
+def replicas_of(s):
+    return _service(s).spec.replicas
+
+
+def update_of(s):
+    return _service(s).update.state
+
+
+def is_rolled_back(s):
+    return _service(s).update.is_rollback
+
+
+def is_task_running(t, down):
+    return t.is_serving(down)
+
+
 ServiceStatus.whole = property(lambda self: self.healthy)
