@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
-from typing import Any
 
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.state.machines import RecordedClaim
 
-#: The outputs of each recorded ``Claim``, by node.
-Claims = Mapping[str, Mapping[str, Any]]
+#: The claim of each node, as in ``State.claims``.
+Claims = Mapping[str, RecordedClaim]
 
 
 def renames(settings: Settings, claims: Claims) -> dict[str, str]:
     """Return the new name of each node that has ``renamedFrom`` and is still in the state under an old name, by old name."""
-    owners = {int(claim["vm_ids"][0]): name for name, claim in claims.items() if claim.get("vm_ids")}
+    owners = {claim.vm_ids[0]: name for name, claim in claims.items() if claim.vm_ids}
     found = {}
     for name, node in settings.vms.items():
         old = owners.get(node.vm_id)
@@ -30,13 +30,13 @@ def conflicts(settings: Settings, claims: Claims, machines: Container[str]) -> I
         _label(value): name
         for name, claim in claims.items()
         if name in machines
-        for value in (*claim.get("vm_ids", ()), *claim.get("addresses", ()))
+        for value in (*claim.vm_ids, *claim.addresses)
     }
     for name, node in settings.vms.items():
         old = node.renamed_from
         if old and old in claims and old not in settings.vms and name not in claims:
             yield (
-                f"{name} is renamed from {old}, which is VM {int(claims[old]['vm_ids'][0])}, but has id {node.vm_id}. "
+                f"{name} is renamed from {old}, which is VM {claims[old].vm_ids[0]}, but has id {node.vm_id}. "
                 "Keep the old id in the `up` that renames the node"
             )
             continue
@@ -59,8 +59,8 @@ def conflicts(settings: Settings, claims: Claims, machines: Container[str]) -> I
             )
 
 
-def _rename_hint(node: Node, old: str, claim: Mapping[str, Any]) -> str:
-    vm_id = int(claim["vm_ids"][0])
+def _rename_hint(node: Node, old: str, claim: RecordedClaim) -> str:
+    vm_id = claim.vm_ids[0]
     keep = "" if vm_id == node.vm_id else f" and `id: {vm_id}`"
     return (
         f"To rename {old} and keep its VM, data disk and volumes, set `renamedFrom: {old}`{keep} on {node.name}. "
@@ -68,5 +68,5 @@ def _rename_hint(node: Node, old: str, claim: Mapping[str, Any]) -> str:
     )
 
 
-def _label(value: float | str) -> str:
-    return f"address {value}" if isinstance(value, str) else f"VM id {int(value)}"
+def _label(value: int | str) -> str:
+    return f"address {value}" if isinstance(value, str) else f"VM id {value}"

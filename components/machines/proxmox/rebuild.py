@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from proxmox_swarm.settings.model import Node, Settings
-
-if TYPE_CHECKING:
-    from proxmox_swarm.components.internal.recorded import Outputs, Recorded
+from proxmox_swarm.state import State
+from proxmox_swarm.state.machines import Build, RecordedVm
+from proxmox_swarm.state.rebuilds import ENDING as ENDING
+from proxmox_swarm.state.rebuilds import OTHER_ENDING, boots_with
+from proxmox_swarm.state.rebuilds import digest_in as digest_in
+from proxmox_swarm.state.rebuilds import needs_other_file as needs_other_file
+from proxmox_swarm.state.resource import Json
 
 #: The trigger of an imported VM. It names no image, because a new image rebuilds only the VMs created from an image.
 ADOPTED = "adopted"
-ENDING, OTHER_ENDING = ".yaml", "-b.yaml"
+built_for = Build.of
 
 
 def trigger(settings: Settings, node: Node) -> str:
@@ -25,53 +28,38 @@ def trigger(settings: Settings, node: Node) -> str:
     return f"image {settings.proxmox.image.sha512[:12]} generation {node.generation} host {node.host} nics {nics}{seed}"
 
 
-def built_for(text: str) -> tuple[int, str] | None:
-    """Return the generation and the host from a trigger, or None for the trigger of an imported VM."""
-    found = re.search(r" generation (\d+) host (\S+) ", text)
-    return (int(found[1]), found[2]) if found else None
-
-
-def built_generation(node: str, recorded: Recorded) -> int | None:
+def built_generation(node: str, recorded: State) -> int | None:
     """Return the generation of a node's VM, or None if it has no VM or a rebuild has not replaced it yet."""
-    first_boot = recorded.of("FirstBoot").get(node)
-    if first_boot is None or first_boot["digest"] != digest_in(file_of(recorded.vms.get(node, {}))):
-        return None
-    return int(first_boot["generation"])
+    first_boot, vm = recorded.first_boots.get(node), recorded.vms.get(node)
+    return first_boot.generation if first_boot and vm and boots_with(vm, first_boot) else None
 
 
-def file_of(vm: Outputs) -> str:
-    """Return the ID of the first-boot file that a recorded VM uses, or "" if it uses none."""
-    return str((vm.get("initialization") or {}).get("userDataFileId") or "")
+def file_of(vm: Json) -> str:
+    """Return the ID of the first-boot file in a VM's outputs, or "" if it uses none. Kept for existing programs."""
+    return RecordedVm({"outputs": vm}).first_boot_file
 
 
-def digest_in(file_id: str) -> str | None:
-    """Return the user-data digest in the name of a first-boot file, or None if the name has no digest."""
-    found = re.search(rf"-([0-9a-f]{{12}})(?:{re.escape(ENDING)}|{re.escape(OTHER_ENDING)})$", file_id)
-    return found[1] if found else None
-
-
-def file_stem(settings: Settings, node: str, recorded: Recorded) -> str:
+def file_stem(settings: Settings, node: str, recorded: State) -> str:
     """Return the node name in the first-boot file's name. A renamed node keeps the old one: a new file replaces the VM."""
-    snippet = recorded.snippets.get(node)
-    name = str(snippet.get("id")) if snippet else file_of(recorded.vms.get(node, {}))
+    name = _recorded_file(node, recorded)
     found = re.search(rf"/{re.escape(settings.marker)}-(.+)-{digest_in(name)}", name)
     return found[1] if found else node
 
 
-def file_ending(node: Node, recorded: Recorded) -> str:
+def file_ending(node: Node, recorded: State) -> str:
     """Return the suffix of a node's first-boot file name. The suffix alternates whenever a name would be reused.
 
     Pulumi deletes a replaced file at the end of the next successful run, even if a new file has taken its name. That
     happens when a node moves to another host with the same shared storage, or returns to an earlier generation.
     """
-    snippet = recorded.snippets.get(node.name)
-    name = str(snippet.get("id")) if snippet else file_of(recorded.vms.get(node.name, {}))
-    moves = snippet is not None and snippet["nodeName"] != node.host
-    goes_back = node.generation < recorded.of("FirstBoot").get(node.name, {}).get("generation", 0)
+    snippet, first_boot = recorded.snippets.get(node.name), recorded.first_boots.get(node.name)
+    name = _recorded_file(node.name, recorded)
+    moves = snippet is not None and snippet.host != node.host
+    goes_back = first_boot is not None and node.generation < first_boot.generation
     return OTHER_ENDING if name.endswith(OTHER_ENDING) != (moves or goes_back) else ENDING
 
 
-def needs_other_file(settings: Settings, node: Node, first_boot: Outputs, snippet: Outputs) -> bool:
-    """Return whether the settings require a different first-boot file than the recorded file."""
-    recorded = (first_boot["generation"], snippet["nodeName"], snippet["datastoreId"])
-    return recorded != (node.generation, node.host, settings.proxmox.hosts[node.host].snippets)
+def _recorded_file(node: str, recorded: State) -> str:
+    if snippet := recorded.snippets.get(node):
+        return snippet.id
+    return vm.first_boot_file if (vm := recorded.vms.get(node)) else ""

@@ -7,15 +7,15 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.state import State
 
 #: The size in bytes above which a file is not read. A first-boot file has a few thousand bytes.
 MAX_SIZE = 1 << 20
 
 
-def remove(recorded: Recorded) -> None:
+def remove(recorded: State) -> None:
     """Delete the user's temporary files that contain a host key of this stack. Call this only while the stack is locked."""
-    keys = [str(found["host_public_key"]).encode() for found in recorded.of("FirstBoot").values()]
+    keys = [found.host_key.encode() for found in recorded.first_boots.values()]
     folder = Path(os.environ.get("PROXMOX_VE_TMPDIR") or tempfile.gettempdir())
     for file in folder.glob("raw[0-9]*") if keys else ():
         with suppress(OSError):

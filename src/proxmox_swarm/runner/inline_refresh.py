@@ -10,20 +10,22 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.common import atomic
 from proxmox_swarm.common.steps import BOARD, Step
 from proxmox_swarm.runner import engine
-from proxmox_swarm.runner.stack import SIGNATURE, Stack
-from proxmox_swarm.runner.state import VM, Json, resources_of
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import CONTINUE, STOP, RunOptions
+from proxmox_swarm.state import Kind, Resource, State
+from proxmox_swarm.state.resource import SIGNATURE, Json
 
 #: With PULUMI_RUN_PROGRAM the refresh would wait for the program, which waits for the refresh.
 REFRESH = ("--refresh", "--run-program=false")
 #: Outputs that the comparison ignores. The guest agent's lists change whenever a container starts, and nothing uses them.
-VOLATILE = {VM: {"ipv4Addresses", "ipv6Addresses", "macAddresses", "networkInterfaceNames"}}
+VOLATILE = {Kind.VM: {"ipv4Addresses", "ipv6Addresses", "macAddresses", "networkInterfaceNames"}}
 #: The prefix of a provider's internal output keys. The first refresh after an image download adds such a key.
 INTERNAL = "__"
 
@@ -44,7 +46,7 @@ class InlineRefresh:
     unless the caller has to repeat it.
     """
 
-    state: Json
+    state: State
     reading: engine.Listener
     refreshed: Callable[[], None]
     #: Whether the run changes a resource with secret outputs. Events mask secrets, so undetected drift may be the cause.
@@ -88,12 +90,16 @@ class InlineRefresh:
                         self._decide(CONTINUE if all(self._unchanged) else STOP)
                 return
             self._decide(STOP)  # the program has started, and not every resource was read
-        if step and step["op"] != "same" and SIGNATURE in json.dumps((step.get("old") or {}).get("outputs")):
+        if step and step["op"] != "same" and SIGNATURE in json.dumps(Resource(step.get("old") or {}).outputs):
             self.changes_secrets = True
         self._listener.feed(line)
 
+    @cached_property
+    def _total(self) -> int:
+        return len(self.state.resources)
+
     def _has_read_all(self) -> bool:
-        return len(self._unchanged) == len(resources_of(self.state))
+        return len(self._unchanged) == self._total
 
     def _is_stored(self) -> bool:
         return not self._is_preview and self._has_read_all()
@@ -109,16 +115,15 @@ class InlineRefresh:
 def _is_unchanged(step: Json) -> bool:
     """Return whether a refresh step found no difference. Inputs are ignored, because providers normalize them."""
 
-    def comparable(resource: Json | None) -> tuple[Any, ...] | None:
-        if resource is None:
+    def comparable(record: Json | None) -> tuple[Any, ...] | None:
+        if record is None:
             return None
+        resource = Resource(record)
         ignored = VOLATILE.get(step["type"], ())
         outputs = {
-            key: value
-            for key, value in (resource.get("outputs") or {}).items()
-            if key not in ignored and not key.startswith(INTERNAL)
+            key: value for key, value in resource.outputs.items() if key not in ignored and not key.startswith(INTERNAL)
         }
-        return resource.get("id"), resource.get("initErrors") or [], _without_nulls(outputs)
+        return resource.id, resource.init_errors, _without_nulls(outputs)
 
     return step["op"] == "refresh" and comparable(step.get("old")) == comparable(step.get("new"))
 

@@ -1,8 +1,6 @@
-"""Handle the lock and the pending operations that a killed run leaves behind."""
+"""Release the lock that a killed run leaves behind."""
 
 from __future__ import annotations
-
-from typing import Any
 
 from proxmox_swarm.runner.lock import locked_error
 from proxmox_swarm.runner.sessions import is_pulumi_process
@@ -18,9 +16,3 @@ def release_lock(stack: Stack) -> bool:
     if locks:
         stack.run("cancel", "--yes")  # removes all locks
     return bool(locks)
-
-
-def pending_urns(state: dict[str, Any]) -> list[str]:
-    """Return the URNs of the state's pending operations."""
-    pending: list[dict[str, Any]] = state.get("pending_operations") or []
-    return [operation["resource"]["urn"] for operation in pending]

@@ -11,8 +11,9 @@ from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import known_hosts_name
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.state import Json, known_hosts
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
+from proxmox_swarm.state.outputs import StackOutputs
 
 VARIABLE = "PROXMOX_SWARM_KNOWN_HOSTS"
 
@@ -32,7 +33,7 @@ def known_hosts_file() -> Path:
 
 def write_known_hosts(stack: Stack) -> Path:
     """Put the stack's host keys into the known-hosts file, replacing lines of the same addresses. Returns the file."""
-    entries: list[str] = stack.outputs().get("sshKnownHosts", [])
+    entries = StackOutputs(stack.outputs()).known_hosts
     if not entries:
         raise CommandError(
             f"stack {stack.name} has no host keys to pin, because its last `up` did not finish. "
@@ -51,10 +52,10 @@ def pin(entries: Sequence[str]) -> Path:
     return file
 
 
-def undeclared_lines(settings: Settings, state: Json) -> list[str]:
+def undeclared_lines(settings: Settings, state: State) -> list[str]:
     """Return the known-hosts lines of recorded nodes whose address is no longer declared."""
     declared = {known_hosts_name(node.address, node.port) for node in settings.nodes.values()}
-    return [line for line in known_hosts(state) if line.split()[0] not in declared]
+    return [line for line in state.known_hosts if line.split()[0] not in declared]
 
 
 @contextmanager
@@ -65,7 +66,7 @@ def unpin_removed_nodes(stack: Stack, leaving: Collection[str]) -> Iterator[None
     finally:
         if leaving:
             with suppress(CommandError, OSError):  # a stale line must not fail the run or hide another error
-                obsolete, file = {*leaving} - {*known_hosts(stack.deployment())}, known_hosts_file()
+                obsolete, file = {*leaving} - {*stack.state().known_hosts}, known_hosts_file()
                 if obsolete & {*(lines := _lines(file))}:
                     _write(file, [line for line in lines if line not in obsolete])
 

@@ -22,8 +22,9 @@ from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.proxmox.hosts import locate_vms, unavailable_hosts
 from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.proxmox.power import power_of
-from proxmox_swarm.runner.state import VM, Json, claims, host_of, name_of, resources_of, unfinished_vms, vm_id_of
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
+from proxmox_swarm.state.machines import RecordedVm
 
 #: Variables for a preview without credentials: the provider requires a token, and never uses it.
 PLACEHOLDER_CREDENTIALS = {"PROXMOX_VE_API_TOKEN": endpoint.PLACEHOLDER_TOKEN}
@@ -116,12 +117,12 @@ def _require_own_vm(settings: Settings, name: str, guest: Guest | None) -> Guest
     return guest
 
 
-def locked_disk_holders(settings: Settings, state: Json) -> list[str]:
+def locked_disk_holders(settings: Settings, state: State) -> list[str]:
     """Return the names of the locked holder VMs. A backup starts them paused, so a refresh would see them as running.
 
     Raises ProxmoxError.
     """
-    recorded = {name_of(resource) for resource in resources_of(state) if resource["type"] == VM}
+    recorded = state.vms
     disks = [node.data for node in settings.vms.values() if node.data]
     owners = {disk.holder_id: disk.holder_name for disk in disks if disk.holder_name in recorded}
     if not owners:
@@ -130,31 +131,27 @@ def locked_disk_holders(settings: Settings, state: Json) -> list[str]:
     return [owners[guest.vm_id] for guest in client.guests() if guest.lock and guest.vm_id in owners]
 
 
-def wait_for_tasks(state: dict[str, Any], settings: Settings, offline: Collection[str] = ()) -> None:
+def wait_for_tasks(state: State, settings: Settings, offline: Collection[str] = ()) -> None:
     """Wait for Proxmox VE's tasks on this stack's VMs, except on ``offline`` hosts.
 
     A VM that is being deleted is still listed, so a refresh would record it as existing. Raises ProxmoxError.
     """
-    pending: list[dict[str, Any]] = state.get("pending_operations") or []
-    machines: set[tuple[str, int]] = set()
-    for resource in [*resources_of(state), *(operation["resource"] for operation in pending)]:
-        values = {**(resource.get("inputs") or {}), **(resource.get("outputs") or {})}
-        if resource["type"] == VM and values.get("vmId") and (host := host_of(resource)):
-            machines.add((host, int(values["vmId"])))
+    vms = [resource for resource in (*state.resources, *state.pending) if isinstance(resource, RecordedVm)]
+    machines = {(vm.host, vm.vm_id) for vm in vms if vm.host and vm.vm_id}
     hosts = {host for host, _ in machines} - set(offline)
     if hosts:
         client = open_client(settings.proxmox)
         client.wait_for_tasks(hosts, {vm_id for _, vm_id in machines}, timeout=settings.deadlines.boot)
 
 
-def remove_unfinished(state: dict[str, Any], settings: Settings) -> list[str]:
+def remove_unfinished(state: State, settings: Settings) -> list[str]:
     """Remove VMs whose creation was interrupted: they may have outdated settings or a partly imported disk.
 
     A VM is removed only if its marker has a claim from this stack's state, and the state does not record the VM as
     created: an interrupted update must not delete a VM. Proxmox VE continues a task after its client disconnects, so
     this waits for the VM to be unlocked first. Returns the names of the removed VMs.
     """
-    unrecorded = unfinished_vms(state)
+    unrecorded = state.unfinished_vms
     if not unrecorded:
         return []
     client = open_client(settings.proxmox)
@@ -166,7 +163,7 @@ def remove_unfinished(state: dict[str, Any], settings: Settings) -> list[str]:
         if name not in unrecorded:
             continue
         marker = Marker.find(str(client.config(guest).get("description", "")))
-        if marker is None or marker.claim not in claims(state):
+        if marker is None or marker.claim not in state.claim_ids:
             continue
         client.wait_unlocked(guest, timeout=settings.deadlines.boot)
         client.destroy(guest, timeout=settings.deadlines.boot)
@@ -192,7 +189,7 @@ def delete_files(settings: Settings, files: Sequence[tuple[str, str]]) -> list[P
 class Vm:
     """A VM in the state, and the ``guest`` that has its id in Proxmox VE. ``foreign`` means that the id was reused."""
 
-    resource: Json
+    resource: RecordedVm
     guest: Guest | None
     config: Mapping[str, Any] = field(default_factory=dict)
     foreign: bool = False
@@ -208,7 +205,7 @@ class Vm:
         return own_disks(self.guest, self.config) if self.guest else {}
 
 
-def look_up(settings: Settings, state: Json, resources: Sequence[Json]) -> list[Vm]:
+def look_up(settings: Settings, state: State, resources: Sequence[RecordedVm]) -> list[Vm]:
     """Look up the given VM resources in Proxmox VE. Raises ProxmoxError."""
     if not resources:
         return []
@@ -216,14 +213,14 @@ def look_up(settings: Settings, state: Json, resources: Sequence[Json]) -> list[
     guests = {guest.vm_id: guest for guest in client.guests()}
     vms = []
     for resource in resources:
-        guest = guests.get(vm_id_of(resource))
+        guest = guests.get(resource.vm_id)
         if guest is None:
             vms.append(Vm(resource, None))
             continue
         config = client.config(guest)
         marker = Marker.find(str(config.get("description", "")))
         # Users can edit the notes, so a VM without a marker is identified by its name.
-        is_managed = marker.claim in claims(state) if marker else config.get("name") == name_of(resource)
+        is_managed = marker.claim in state.claim_ids if marker else config.get("name") == resource.name
         vms.append(Vm(resource, guest, config, foreign=not is_managed))
     if any(vm.guest is None for vm in vms):
         client.require_all_guests_visible()  # a VM that the token cannot see must not count as deleted

@@ -10,7 +10,6 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.runner import backend_url
 from proxmox_swarm.runner.environment import environment_file, save_variables
-from proxmox_swarm.runner.killed_run import pending_urns
 from proxmox_swarm.runner.run import Say, lock_stack
 from proxmox_swarm.runner.stack import Stack
 
@@ -39,14 +38,14 @@ def move(stack: Stack, to: str, say: Say) -> None:
     with lock_stack(stack, say) as run:
         if run is None:
             raise CommandError(f"stack {stack.name} does not exist in {stack.backend()}")
-        if pending_urns(run.state):  # an import would drop them
+        if run.state.pending:  # an import would drop them
             repair = hints.command(stack.name, "repair")
             raise CommandError(f"an earlier run on stack {stack.name} was killed. Run `{repair}` first, then retry")
         resources = _decrypted_resources(stack)
         is_new = not target.exists()
         if is_new:
             target.create_without_salt()
-        elif target.deployment().get("resources") and _decrypted_resources(target) != resources:
+        elif target.state().resources and _decrypted_resources(target) != resources:
             raise CommandError(
                 f"{to} already has a different stack named {stack.name}. Nothing was changed. Choose another backend"
             )
@@ -69,6 +68,4 @@ def move(stack: Stack, to: str, say: Say) -> None:
 
 def _decrypted_resources(stack: Stack) -> list[dict[str, Any]]:
     """Return the state's resources with decrypted secrets, which proves that the passphrase works."""
-    exported = json.loads(stack.run("stack", "export", "--show-secrets"))
-    resources: list[dict[str, Any]] = (exported.get("deployment") or {}).get("resources") or []
-    return resources
+    return [resource.record for resource in stack.export(secrets=True).resources]

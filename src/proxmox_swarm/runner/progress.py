@@ -15,16 +15,13 @@ from proxmox_swarm.common.steps import progress_line as progress_line
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise, reason
 from proxmox_swarm.runner.machines import advice
-from proxmox_swarm.runner.resource_steps import ResourceSteps
-from proxmox_swarm.runner.state import changes_protection
+from proxmox_swarm.runner.resource_steps import ResourceSteps, resource_in
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import Kind, Resource, Urn
+from proxmox_swarm.state.resource import Json, changes_protection
 
-DYNAMIC = "pulumi-python:dynamic/swarm:"
-PROVIDERS = "pulumi:providers:"
 #: Pulumi's colour directives, such as <{%reset%}>.
 COLOUR = re.compile(r"<\{%.*?(?:%\}>|\Z)", re.DOTALL)
-STACK = "swarm:index:Stack"
-SERVICE = "Service"
 QUIET = {"same", "read", "refresh"}
 #: Steps that do not complete a resource. A replacement emits delete-replaced, replace, and finally create-replacement.
 UNFINISHED = {"delete", "delete-replaced", "discard", "replace"}
@@ -77,9 +74,9 @@ class Progress:
         self._phase_start = self.started
         self._steps = ResourceSteps(self._say)
         self._waiting = [
-            ("machines", "HostState", list(self.settings.nodes)),
-            ("managers", "Member", [node.name for node in self.settings.managers]),
-            ("workers", "Member", [node.name for node in self.settings.workers]),
+            ("machines", Kind.HOST_STATE, list(self.settings.nodes)),
+            ("managers", Kind.MEMBER, [node.name for node in self.settings.managers]),
+            ("workers", Kind.MEMBER, [node.name for node in self.settings.workers]),
         ]
 
     def feed(self, line: str | bytes) -> None:
@@ -88,12 +85,12 @@ class Progress:
         self._steps.take(event)
         step = (event.get("resourcePreEvent") or event.get("resOutputsEvent") or {}).get("metadata")
         if step and step["op"] not in QUIET:
-            self._times.setdefault((step["type"], step["urn"].rpartition("::")[2]), []).append(time.monotonic())
+            self._times.setdefault((step["type"], Urn(step["urn"]).name), []).append(time.monotonic())
         if finished := event.get("resOutputsEvent"):
             self._finished(finished["metadata"])
         elif failure := event.get("resOpFailedEvent"):
             self.failed_urns.add(failure["metadata"]["urn"])
-            self.failed[failure["metadata"]["urn"].rpartition("::")[2]] = failure["metadata"]["op"]
+            self.failed[Urn(failure["metadata"]["urn"]).name] = failure["metadata"]["op"]
         elif diagnostic := event.get("diagnosticEvent"):
             self._diagnostic(diagnostic)
         elif found := event.get("effect"):
@@ -114,31 +111,31 @@ class Progress:
     def _say(self, text: str) -> None:
         self.say(printable(text))
 
-    def _finished(self, metadata: Mapping[str, Any]) -> None:
-        operation, kind = metadata["op"], metadata["type"]
+    def _finished(self, metadata: Json) -> None:
+        resource = resource_in(metadata)
+        operation, kind, name = metadata["op"], resource.type, resource.name
         # Ignore the default providers that Pulumi creates on demand, such as when stack outputs are first read.
-        if operation not in QUIET and not kind.startswith(PROVIDERS):
+        if operation not in QUIET and not resource.is_provider:
             self.changed += 1
             self.steps[metadata["urn"]] = operation
-        elif operation == "same" and changes_protection(metadata.get("old"), metadata.get("new")):
+        elif operation == "same" and changes_protection(*before_and_after(metadata)):
             self.changed += 1
-        name = metadata["urn"].rpartition("::")[2]
-        if kind == STACK:
+        if kind == Kind.STACK:
             self._report_stack(name)
-        if not kind.startswith(DYNAMIC) or operation in UNFINISHED:
+        if not resource.is_dynamic or operation in UNFINISHED:
             return
-        if kind == DYNAMIC + SERVICE:
-            old, new = (_deployment(metadata.get(side)) for side in ("old", "new"))
+        if kind == Kind.SERVICE:
+            old, new = map(_deployment, before_and_after(metadata))
             if operation == "update" and new is not None and new == old:
                 return  # the step deployed nothing, so the recorded outcome is that of an earlier run
             self._outcomes[name] = (new or {}).get("outcome") or "applied"
-        self._done.setdefault(kind.removeprefix(DYNAMIC), {})[name] = operation
+        self._done.setdefault(kind, {})[name] = operation
         while self._waiting and self._report_next_group():
             self._waiting.pop(0)
 
     def _report_stack(self, stack: str) -> None:
         """Print the line for a Docker stack. Its outputs arrive when all its services have converged."""
-        done = self._done.get(SERVICE, {})
+        done = self._done.get(Kind.SERVICE, {})
         services = {name: done.pop(name) for name in list(done) if name.startswith(f"{stack}_")}
         touched: dict[str, list[str]] = {}
         for name in sorted(name for name, operation in services.items() if operation not in QUIET):
@@ -156,7 +153,7 @@ class Progress:
             return False
         if any(done[name] not in QUIET for name in names):
             # A group's steps can start, or even end, before the line of the previous group is printed.
-            times = [moment for name in names for moment in self._times.get((DYNAMIC + kind, name), ())]
+            times = [moment for name in names for moment in self._times.get((kind, name), ())]
             seconds = max(time.monotonic() - self._phase_start, max(times, default=0) - min(times, default=0))
             self._say(progress_line(phase, self._summary(phase, names, done), seconds))
         self._phase_start = time.monotonic()
@@ -174,7 +171,7 @@ class Progress:
         labels = {name: RESULT_LABELS[phase].get(done[name], done[name]) for name in touched} | dict.fromkeys(
             prepared, PREPARED
         )
-        if phase == "managers" and self._done.get("Cluster", {}).get("managers") == "create" and listed[0] in labels:
+        if phase == "managers" and self._done.get(Kind.CLUSTER, {}).get("managers") == "create" and listed[0] in labels:
             labels[listed[0]] = "initialized"
         labels |= dict.fromkeys(adopted, "adopted")
         if phase != "machines":
@@ -203,7 +200,7 @@ class Progress:
             return
         if severity == "error":
             self.errors.append(text)
-        name = diagnostic.get("urn", "").rpartition("::")[2]
+        name = Urn(diagnostic.get("urn", "")).name
         if severity == "warning" and not self._is_new(f"{name}: {text}"):
             return
         if name and severity == "error":
@@ -225,7 +222,13 @@ class Progress:
         return new
 
 
-def _deployment(service: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
+def before_and_after(step: Json) -> tuple[Resource | None, Resource | None]:
+    """Return the old and the new resource of a step, from an engine event or from a preview's JSON."""
+    old, new = (step.get(side, step.get(f"{side}State")) for side in ("old", "new"))
+    return None if old is None else Resource(old), None if new is None else Resource(new)
+
+
+def _deployment(service: Resource | None) -> Mapping[str, Any] | None:
     """Return what a service's outputs record about its last deployment, or None if Pulumi hides it."""
-    written = ((service or {}).get("outputs") or {}).get("written")
+    written = service.outputs.get("written") if service else None
     return written.get("deployed") if isinstance(written, Mapping) else None

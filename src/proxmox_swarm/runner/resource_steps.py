@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable
 
 from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.common.steps import BOARD, LEAVING, Step, progress_line
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, Json, name_of, node_of
+from proxmox_swarm.state import Kind, Resource, Urn
+from proxmox_swarm.state.resource import Json
+from proxmox_swarm.state.urn import DYNAMIC
 
 #: The labels of a running and a finished step, by the last part of the resource's type and the operation.
 STEP_LABELS = {
@@ -64,19 +65,14 @@ TAKING_OVER = ("taking over", "taken over")
 DRAINING = ("draining, then leaving the swarm", "drained, left the swarm")
 
 
-def short_type(metadata: Json) -> str:
-    """Return the last part of a resource's type."""
-    return str(metadata["type"]).rpartition(":")[2]
+def resource_in(step: Json) -> Resource:
+    """Return the resource of an engine event's step: as it will be, or for a deletion as it was."""
+    return Resource({**(step.get("new") or step.get("old") or {}), "urn": step["urn"], "type": step.get("type")})
 
 
-def is_existing_host(inputs: Mapping[str, Any]) -> bool:
-    """Return whether the inputs of a ``HostState`` or ``Member`` belong to an existing host rather than a VM."""
-    return bool(inputs.get("shared"))
-
-
-def noun_of(resource: Json) -> str:
+def noun_of(resource: Resource) -> str:
     """Return the noun for a resource in progress lines."""
-    kind = short_type(resource)
+    kind = resource.short_type
     return (
         REMOVED.get(kind) or NOUNS.get(kind) or re.sub(r"(?<=[a-z])(?=[A-Z])", " ", kind.removesuffix("Legacy")).lower()
     )
@@ -89,7 +85,7 @@ class ResourceSteps:
         """Create the listener. Pass ``changes=False`` for a preview, whose steps change nothing."""
         self._say, self._changes = say, changes
         #: each running step with its result, by URN
-        self._running: dict[str, tuple[Step, str]] = {}
+        self._running: dict[Urn, tuple[Step, str]] = {}
         #: the kind and name of each object that a create step finds already there
         self._existing: set[tuple[str, str]] = set()
 
@@ -111,18 +107,18 @@ class ResourceSteps:
 
     def note(self, subject: str, message: str) -> None:
         """Show a provider's message about a node or service as the current activity of its step."""
-        urns = [urn for urn in self._running if MANAGED_TYPE_PREFIX in urn and urn.endswith(f"::{subject}")]
+        urns = [urn for urn in self._running if urn.type.startswith(DYNAMIC) and urn.name == subject]
         for urn in urns:
             step, _ = self._running[urn]
             if message != LEAVING:
                 step.doing = message
-            elif f"{MANAGED_TYPE_PREFIX}Member::" in urn:
+            elif urn.type == Kind.MEMBER:
                 step.doing, self._running[urn] = DRAINING[0], (step, DRAINING[1])
 
     def _start(self, metadata: Json) -> None:
-        operation, kind, urn = metadata["op"].partition("-")[0], short_type(metadata), metadata["urn"]
-        resource = {**(metadata.get("new") or metadata.get("old") or {}), "urn": urn}
-        if metadata["type"].startswith(("swarm:", "pulumi:")) or _is_retained(metadata):
+        resource = resource_in(metadata)
+        operation, kind, urn = metadata["op"].partition("-")[0], resource.short_type, resource.urn
+        if resource.is_component or resource.is_builtin or _is_retained(metadata):
             return
         noun = f"the {NOUNS[kind]}" if kind in NOUNS else f"resource {kind.removesuffix('Legacy')}"
         if operation == "refresh" and (kind in READS or kind in NOUNS):
@@ -132,17 +128,17 @@ class ResourceSteps:
             doing, result = STEP_LABELS.get(
                 (kind, operation), (f"{verb} {noun}", f"{noun.removeprefix('the ')} {done}")
             )
-            if (kind, operation) == ("HostState", "create") and is_existing_host(resource.get("inputs") or {}):
+            if (kind, operation) == ("HostState", "create") and resource.on_existing_host:
                 doing, result = PREPARING
-            key = ("swarm", "") if kind == "Cluster" else (REMOVED.get(kind), name_of(resource))
+            key = ("swarm", "") if kind == "Cluster" else (REMOVED.get(kind), resource.name)
             if metadata["op"] == "create" and key in self._existing:
                 doing, result = TAKING_OVER
         else:
             return
         # Our other resources only record values and finish at once. Every resource of a user's program gets a line.
-        is_managed = metadata["type"].startswith(MANAGED_TYPE_PREFIX) or "swarm:index:SwarmCluster$" in urn
+        is_managed = resource.is_dynamic or resource.in_cluster
         major = (kind, operation) in STEP_LABELS or kind in NOUNS or not is_managed
-        subject = name_of(resource) if kind == "VmLegacy" else node_of(resource) or name_of(resource)
+        subject = resource.name if kind == "VmLegacy" else resource.node or resource.name
         step = Step(
             "swarm" if kind == "Cluster" else subject, doing, minor=not (result and major), changes=bool(result)
         )
@@ -150,7 +146,8 @@ class ResourceSteps:
         BOARD.start(urn, step)
 
     def _finish(self, metadata: Json) -> None:
-        urn, kind = metadata["urn"], short_type(metadata)
+        resource = resource_in(metadata)
+        urn, kind = resource.urn, resource.short_type
         step, result = self._running.pop(urn, (None, ""))
         removed = self._changes and metadata["op"] == "delete" and kind in REMOVED and not _is_retained(metadata)
         if step is not None and not step.changes:  # a refresh that finds the resource missing ends as "delete" too
@@ -159,9 +156,9 @@ class ResourceSteps:
         if removed:
             detail = f": {result}" if result == DRAINING[1] else ": deleted" if kind == "VmLegacy" else ""
             seconds = BOARD.clock() - step.started if step else 0
-            self._say(progress_line("removed", f"{REMOVED[kind]} {name_of(metadata)}{detail}", seconds))
+            self._say(progress_line("removed", f"{REMOVED[kind]} {resource.name}{detail}", seconds))
 
 
 def _is_retained(metadata: Json) -> bool:
     """Return whether a deletion only drops the resource from the state."""
-    return metadata["op"].startswith("delete") and bool((metadata.get("old") or {}).get("retainOnDelete"))
+    return metadata["op"].startswith("delete") and Resource(metadata.get("old") or {}).retained

@@ -9,7 +9,6 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 from proxmox_swarm.common import hints, interrupts
 from proxmox_swarm.common.errors import CommandError
@@ -21,8 +20,8 @@ from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.state import Json, node_of, resources_of
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
 
 Say = Callable[[str], None]
 #: Asks the user for confirmation after the preview. Raises CommandError if the user declines.
@@ -35,7 +34,7 @@ class Run:
 
     stack: Stack
     record: Path
-    state: dict[str, Any]
+    state: State
     say: Say
     #: the warnings that were printed
     warned: set[str] = field(default_factory=set)
@@ -58,12 +57,12 @@ def lock_stack(stack: Stack, say: Say, *, create: bool = False, cancelled: bool 
                 yield None
                 return
             stack.create()
-            yield Run(stack, record, {}, say)
+            yield Run(stack, record, State(), say)
             return
         if killed_run.release_lock(stack):
             say(progress_line("lock", "released the stale lock of a killed run", 0))
-        state = stack.deployment()
-        if killed_run.pending_urns(state) and not cancelled:
+        state = stack.state()
+        if state.pending and not cancelled:
             _require_dead(stack)
         _end_orphans(stack, say)
         yield Run(stack, record, state, say)
@@ -110,16 +109,16 @@ def refresh_state(
     return 0
 
 
-def refreshed_line(state: Json, started: float, excluded: Collection[str] = ()) -> str:
+def refreshed_line(state: State, started: float, excluded: Collection[str] = ()) -> str:
     """Return the progress line for a finished refresh of ``state``."""
-    nodes = {node for resource in resources_of(state) if (node := node_of(resource))} - {*excluded}
+    nodes = {node for resource in state.resources if (node := resource.node)} - {*excluded}
     return progress_line("refresh", f"refreshed {counted(nodes, 'node')}", time.monotonic() - started)
 
 
 def clear_killed_run(run: Run, settings: Settings, excluded: Exclusions) -> None:
     """Wait for the tasks that a killed run started in Proxmox VE, and remove the VMs that it did not finish."""
     started = time.monotonic()
-    if pending := killed_run.pending_urns(run.state):
+    if pending := run.state.pending:
         exclusions.require_clearable(run.stack.name, run.state, excluded)
         with BOARD.phase("repair", "cleaning up after an interrupted run"):
             machines.wait_for_tasks(run.state, settings, excluded.hosts)

@@ -175,14 +175,14 @@ class Stack:
                 return state
         return None
 
-    def edit(self, change: Callable[[dict[str, Any]], bool], *, keep: Path | None = None) -> bool:
+    def edit(self, change: Callable[[State], bool], *, keep: Path | None = None) -> bool:
         """Edit the stack's state; ``change`` returns whether it changed anything. Fails while the stack is locked.
 
         If ``keep`` is given, the original state is saved in that file (mode 0600) before it is replaced.
         """
         text = self.run("stack", "export")
         state = State.from_export(text)
-        changed = change(state.deployment)
+        changed = change(state)
         if changed:
             if keep is not None:
                 atomic.write(keep, text, mode=atomic.PRIVATE)

@@ -11,17 +11,18 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.runner import engine
 from proxmox_swarm.runner.diagnostics import reason
-from proxmox_swarm.runner.progress import PROVIDERS, QUIET, WARNING, Progress
+from proxmox_swarm.runner.progress import QUIET, WARNING, Progress, before_and_after
 from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.runner.run import Confirm, Run
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.state import Json, changes_protection
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import Resource, State, Urn
+from proxmox_swarm.state.resource import Json, changes_protection
 
 #: Options of ``pulumi up`` that ``pulumi preview`` does not accept.
 UP_ONLY_OPTIONS = {"--yes", "-y", "--skip-preview", "-f", "--continue-on-error"}
 #: Returns the text of a plan, given the stack's name, the preview and the state.
-Describe = Callable[[str, Json, Json], str]
+Describe = Callable[[str, Json, State], str]
 Runner = Callable[[Stack, Path, Sequence[str], engine.Listener], engine.PulumiResult]
 
 
@@ -60,8 +61,8 @@ def review(run: Run, preview: Json, describe: Describe | None, confirm: Confirm)
 
 def _is_change(step: Json) -> bool:
     if step["op"] == "same":
-        return changes_protection(step.get("oldState"), step.get("newState"))
-    return step["op"] not in QUIET and PROVIDERS not in step["urn"]
+        return changes_protection(*before_and_after(step))
+    return step["op"] not in QUIET and not Resource(step).is_provider
 
 
 def _warnings(preview: Json) -> list[str]:
@@ -70,7 +71,7 @@ def _warnings(preview: Json) -> list[str]:
     for entry in preview.get("diagnostics") or []:
         text = entry["message"].strip()
         if entry["severity"] == "warning":
-            warnings.append(f"{entry.get('urn', '').rpartition('::')[2]}: {reason(text.removeprefix(WARNING))}")
+            warnings.append(f"{Urn(entry.get('urn', '')).name}: {reason(text.removeprefix(WARNING))}")
         else:
             warnings += [line for line in text.splitlines() if f": {WARNING}" in line]
     return warnings

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
-from proxmox_swarm.runner import engine, killed_run, machines, state_updates
+from proxmox_swarm.runner import engine, machines, state_updates
 from proxmox_swarm.runner.known_hosts import unpin_removed_nodes
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.resource_steps import ResourceSteps
@@ -23,8 +23,8 @@ from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.scope.protection import Ask
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import Json, host_of, known_hosts, name_of, own_vms, recorded_hosts, resources_of
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
 
 #: Pulumi's options that select a part of the stack. Only Pulumi knows which resources depend on that part.
 SELECTION_OPTIONS = ("--target", "-t", "--exclude", "-x", "--exclude-protected")
@@ -49,13 +49,13 @@ def destroy(
         raise CommandError(f"--confirm is {confirmed!r}, but the stack is named {stack.name}. Nothing was destroyed")
     settings = read_settings(stack.project, stack.name)
     with lock_stack(stack.with_lenient_rules(), say) as run:
-        if run is None or not resources_of(run.state):
+        if run is None or not run.state.resources:
             say(f"stack {stack.name} {'is empty' if run else 'does not exist'}: nothing to destroy")
             return
         excluded = exclusions.with_requested(settings, run.state, Exclusions(), exclude)
         say_excluded(excluded, say)
         selected = any(option.partition("=")[0] in SELECTION_OPTIONS for option in options)
-        protected = [name_of(r) for r in resources_of(run.state) if r.get("protect") and not excluded.covers(r)]
+        protected = [r.name for r in run.state.resources if r.protected and not excluded.covers(r)]
         if stack.name == hints.LAB and not protected:
             ask = None  # the lab is for experiments
         confirms_by_name = confirmed is not None or ask is not None
@@ -89,7 +89,7 @@ def destroy(
         state_updates.update(
             run.stack, settings, run.state, lambda state: _prepare_state(state, vms, selected=selected)
         )
-        with unpin_removed_nodes(run.stack, known_hosts(run.state)):
+        with unpin_removed_nodes(run.stack, run.state.known_hosts):
             _delete(run, settings, args)
         if not excluded and not selected:
             say(f"stack {stack.name} is destroyed")
@@ -99,13 +99,13 @@ def _inspect_vms(
     run: Run, settings: Settings, excluded: Exclusions, *, selected: bool
 ) -> tuple[list[machines.Vm], Exclusions]:
     """Return the VMs to delete and the resources on offline hosts. Raises CommandError if deletion would fail midway."""
-    hosts = recorded_hosts(run.state)
+    hosts = run.state.proxmox_hosts
     if not hosts:
         return [], Exclusions()
     offline = exclusions.on_hosts(run.state, machines.offline_hosts(settings, hosts))
-    if killed_run.pending_urns(run.state):  # a VM that is being deleted is still listed
+    if run.state.pending:  # a VM that is being deleted is still listed
         machines.wait_for_tasks(run.state, settings, offline.hosts)
-    reachable = [r for r in own_vms(run.state) if not excluded.covers(r) and host_of(r) not in offline.hosts]
+    reachable = [r for r in run.state.own_vms if not excluded.covers(r) and r.host not in offline.hosts]
     if selected:  # a selection is usually services, so a failed VM lookup does not block it
         try:
             return machines.look_up(settings, run.state, reachable), offline
@@ -118,11 +118,11 @@ def _inspect_vms(
     return vms, offline
 
 
-def _prepare_state(state: Json, vms: Sequence[machines.Vm], *, selected: bool) -> None:
-    state.pop("pending_operations", None)
+def _prepare_state(state: State, vms: Sequence[machines.Vm], *, selected: bool) -> None:
+    state.remove_pending(lambda _: True)
     deletion.record(state, vms)
     if not selected:  # a selection is usually services, and the VMs stay
-        state_updates.purge(state, {vm.resource["urn"] for vm in vms})
+        state_updates.purge(state, {vm.resource.urn for vm in vms})
 
 
 def _delete(run: Run, settings: Settings, args: Sequence[str]) -> None:

@@ -18,8 +18,10 @@ from proxmox_swarm.runner.scope import exclusions, protection, rebuilds, renamed
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import Json, booted_nodes, recorded_hosts
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import State
+from proxmox_swarm.state.protection import removals
+from proxmox_swarm.state.renamed_hosts import Move
 from proxmox_swarm.toolchain import keep_no_logs
 
 
@@ -50,12 +52,12 @@ def preview(
     settings require a change to an excluded node that cannot be postponed.
     """
     settings = read_settings(stack.project, stack.name)
-    excluded, state = Exclusions(), stack.deployment()
+    excluded, state = Exclusions(), stack.state()
     renamed = renamed_nodes.pending_renames(settings, state)
     renamed_nodes.record_renames(state, renamed)
-    moved: dict[str, tuple[str, str]] = {}
+    moved: dict[str, Move] = {}
     obstacle, locked_holders = "", []
-    has_vms = bool(settings.vms or recorded_hosts(state))
+    has_vms = bool(settings.vms or state.proxmox_hosts)
     if not has_vms and not has_key(stack.environment):
         obstacle = reachability.NO_KEY
     elif not has_vms or has_proxmox_credentials(stack.environment):
@@ -73,11 +75,7 @@ def preview(
     excluded = exclusions.with_requested(settings, state, excluded, exclude)
     exclusions.require_excludable(settings, state, excluded)
     say_excluded(excluded, say)
-    nodes = (
-        [node for node in booted_nodes(state) if node.node not in excluded.all_nodes]
-        if refresh and not obstacle
-        else []
-    )
+    nodes = [node for node in state.booted if node.node not in excluded.all_nodes] if refresh and not obstacle else []
     down = reachability.unreachable(nodes)
     if nodes and len(down) == len(nodes):
         obstacle, down = reachability.NO_LOGIN, []
@@ -85,20 +83,20 @@ def preview(
     # Like `up`, put unreachable nodes first. In another order, the quorum check may reject the plan.
     run = replace(run, first=tuple(dict.fromkeys([*run.first, *down])), excluded=excluded.all_nodes, prepared=True)
     stack = stack.with_options(run)
-    if protected := protection.undeclared_protected(settings, state):
+    if protected := removals(settings, state):
         say(
             f"note: protected {', '.join(protected)} would be deleted. `up` asks you to type each name, "
             "unless you pass --remove"
         )
 
-    endpoint: Callable[[Json], bool] | None = None
+    endpoint: Callable[[State], bool] | None = None
     if refresh is not None:
         refresh.obstacle, refresh.renamed = obstacle, renamed
         if not obstacle:
             endpoint = state_updates.use_working_endpoint(settings, state)
             options = [*options, "--refresh", *exclusions.options_for(locked_holders)]
 
-    def prepare(deployment: Json) -> bool:
+    def prepare(deployment: State) -> bool:
         """Apply the state edits that `up` makes before it starts Pulumi. Returns whether anything changed."""
         return (
             renamed_nodes.record_renames(deployment, renamed)
@@ -115,10 +113,11 @@ def preview(
 
 
 @contextmanager
-def _temporary_copy(stack: Stack, change: Callable[[Json], bool]) -> Iterator[Stack]:
+def _temporary_copy(stack: Stack, change: Callable[[State], bool]) -> Iterator[Stack]:
     """Yield a temporary copy of the stack, with ``change`` applied to its state."""
-    exported: Json = json.loads(stack.run("stack", "export"))
-    change(exported.get("deployment") or {})
+    text = stack.run("stack", "export")
+    state = State.from_export(text)
+    change(state)
     with tempfile.TemporaryDirectory() as folder:
         backend, home = Path(folder) / "state", Path(folder) / "home"
         backend.mkdir()
@@ -129,5 +128,5 @@ def _temporary_copy(stack: Stack, change: Callable[[Json], bool]) -> Iterator[St
         overrides = {"PULUMI_BACKEND_URL": f"file://{backend}", "PULUMI_HOME": str(home)}
         copy = Stack(stack.name, stack.project, {**stack.environment, **overrides})
         copy.create_without_salt()
-        copy.replace_state(exported)
+        copy.replace_state({**json.loads(text), "deployment": state.deployment})
         yield copy

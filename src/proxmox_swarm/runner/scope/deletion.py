@@ -5,57 +5,45 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from proxmox_swarm.runner.machines import Vm
-from proxmox_swarm.runner.progress import STACK
-from proxmox_swarm.runner.resource_steps import is_existing_host, noun_of
-from proxmox_swarm.runner.state import (
-    MANAGED_TYPE_PREFIX,
-    MEMBER,
-    Json,
-    host_of,
-    name_of,
-    node_of,
-    own_vms,
-    recorded_hosts,
-    resources_of,
-    unfinished_vms,
-    vm_id_of,
-)
+from proxmox_swarm.runner.resource_steps import noun_of
+from proxmox_swarm.state import Kind, Resource, State, Urn
+from proxmox_swarm.state.resource import Json
+from proxmox_swarm.state.swarm import RecordedMember
 
 
-def record(state: Json, vms: Sequence[Vm]) -> None:
+def record(state: State, vms: Sequence[Vm]) -> None:
     """Record each VM's current host in the state, and mark VMs that no longer exist as retained.
 
     The provider deletes by recorded host and id. It fails if the VM is missing, and would delete a VM that reuses the id.
     """
-    guests = {vm.resource["urn"]: vm.existing for vm in vms}
-    for resource in own_vms(state):
-        if resource["urn"] not in guests:
+    guests = {vm.resource.urn: vm.existing for vm in vms}
+    for resource in state.own_vms:
+        if resource.urn not in guests:
             continue
-        if guest := guests[resource["urn"]]:
-            resource["outputs"]["nodeName"] = guest.host
+        if guest := guests[resource.urn]:
+            resource.outputs["nodeName"] = guest.host
         else:
-            resource["retainOnDelete"] = True
+            resource.retained = True
 
 
-def summary(state: Json, vms: Sequence[Vm]) -> list[str]:
+def summary(state: State, vms: Sequence[Vm]) -> list[str]:
     """Return the lines that list what ``destroy`` deletes: each VM and data disk, the Docker stacks, and the rest."""
-    resources = resources_of(state)
+    resources = state.resources
     rows = sorted((row for vm in vms for row in _rows(vm)), key=lambda row: (row[0] == "skipped", row[0] != "VM"))
-    rows += [("VM", f"{name} (unfinished, from a killed run)") for name in unfinished_vms(state)]
-    members = (r for r in resources if r["type"] == MEMBER)
-    if hosts := sorted(name_of(r) for r in members if is_existing_host(r.get("inputs") or {})):
+    rows += [("VM", f"{name} (unfinished, from a killed run)") for name in state.unfinished_vms]
+    if hosts := sorted(r.name for r in state.all(RecordedMember) if r.on_existing_host):
         rows.append(("nodes", f"{', '.join(hosts)}: existing hosts leave the swarm and keep their data"))
-    if stacks := sorted(name_of(r) for r in resources if r["type"] == STACK):
+    if stacks := sorted(r.name for r in resources if r.type == Kind.STACK):
         rows.append(
             ("stacks", f"{', '.join(stacks)}{'' if hosts and not vms else ', with their volumes on these VMs'}")
         )
-    if any(r["type"] == f"{MANAGED_TYPE_PREFIX}Cluster" for r in resources):
+    if state.cluster:
         rows.append(("swarm", "its networks, secrets and configs, and every service in it"))
     # List the resources of the user's own program. Our resources are dynamic, or belong to the cluster component.
-    added = [r for r in resources if r.get("custom") and not r["type"].startswith((MANAGED_TYPE_PREFIX, "pulumi:"))]
-    if others := [name_of(r) for r in added if "swarm:index:SwarmCluster$" not in r["urn"]]:
+    added = [r for r in resources if r.custom and not (r.is_dynamic or r.is_builtin)]
+    if others := [r.name for r in added if not r.in_cluster]:
         rows.append(("other", ", ".join(sorted(others))))
-    if not hosts or recorded_hosts(state):
+    if not hosts or state.proxmox_hosts:
         rows.append(("files", "the stack's cloud images and snippets on the Proxmox VE hosts"))
     return [f"  {kind:<10} {text}" for kind, text in rows]
 
@@ -64,20 +52,20 @@ def partial_summary(steps: Sequence[Json]) -> list[str]:
     """Return one line for each kind of resource that the preview of a partial ``destroy`` deletes."""
     names: dict[str, list[str]] = {}
     for step in steps:
-        if step["op"] == "delete" and step["oldState"].get("custom") and not step["oldState"].get("retainOnDelete"):
-            names.setdefault(noun_of(step["oldState"]), []).append(name_of(step))
+        if step["op"] == "delete" and (old := Resource(step["oldState"])).custom and not old.retained:
+            names.setdefault(noun_of(old), []).append(Urn(step["urn"]).name)
     return [f"  {noun:<10} {', '.join(sorted(found))}" for noun, found in sorted(names.items())] or ["  nothing"]
 
 
 def _rows(vm: Vm) -> Iterator[tuple[str, str]]:
-    name, node = name_of(vm.resource), node_of(vm.resource)
+    name, node = vm.resource.name, vm.resource.node
     if vm.guest is None:
-        yield "skipped", f"{name}: VM {vm_id_of(vm.resource)} no longer exists on {host_of(vm.resource)}"
+        yield "skipped", f"{name}: VM {vm.resource.vm_id} no longer exists on {vm.resource.host}"
         return
     if vm.foreign:
         yield "skipped", f"{name}: its id now belongs to {vm.guest}, which this stack does not manage"
         return
-    if vm.resource.get("retainOnDelete"):
+    if vm.resource.retained:
         yield "skipped", f"{name}: {vm.guest} is kept, because it has Pulumi's option retainOnDelete"
         return
     location = f"{vm.guest.vm_id} on {vm.guest.host}"

@@ -14,30 +14,10 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components.features import BY_TYPE, FEATURES
 from proxmox_swarm.runner import machines
-from proxmox_swarm.runner.state import (
-    FIRST_BOOT,
-    MANAGED_TYPE_PREFIX,
-    MEMBER,
-    PROXMOX,
-    VM,
-    Json,
-    drop_references,
-    host_of,
-    hosts_of_nodes,
-    name_of,
-    node_of,
-    pending_creations,
-    recorded_hosts,
-    resources_of,
-    vm_hosts,
-)
 from proxmox_swarm.settings.derive import keys_file_name
 from proxmox_swarm.settings.model import Settings
-
-#: The type of the resource that restores the only manager's Raft state after a rebuild.
-RESTORED_STATE = f"{MANAGED_TYPE_PREFIX}RestoredState"
-#: Part of the URN of every node resource. A name is not enough: a Docker stack, overlay or secret may have a node's name.
-CLUSTER = "::swarm:index:SwarmCluster$"
+from proxmox_swarm.state import Kind, Resource, State
+from proxmox_swarm.state.urn import pattern_within
 
 
 @dataclass(frozen=True)
@@ -69,9 +49,9 @@ class Exclusions:
         """The ``--exclude`` options for Pulumi's ``up``, ``preview``, ``refresh`` and ``destroy``."""
         return options_for(self.names)
 
-    def covers(self, resource: Json) -> bool:
+    def covers(self, resource: Resource) -> bool:
         """Return whether a resource in the state is excluded."""
-        return name_of(resource) in self.names and CLUSTER in resource["urn"]
+        return resource.name in self.names and resource.in_cluster
 
     def __str__(self) -> str:
         groups = [
@@ -87,16 +67,17 @@ class Exclusions:
 
 def options_for(names: Iterable[str]) -> list[str]:
     """Return the Pulumi options that exclude the resources with these names."""
-    return [word for name in names for word in ("--exclude", f"**{CLUSTER}**::{name}")]
+    # A name is not enough: a Docker stack, overlay or secret may have a node's name.
+    return [word for name in names for word in ("--exclude", pattern_within(Kind.SWARM_CLUSTER, name))]
 
 
-def find(settings: Settings, state: Json, *, declared: bool = True, exclude: Sequence[str] = ()) -> Exclusions:
+def find(settings: Settings, state: State, *, declared: bool = True, exclude: Sequence[str] = ()) -> Exclusions:
     """Return the exclusions for offline Proxmox VE hosts and for the nodes in ``exclude``.
 
     The hosts in the state are checked, and with ``declared`` also those in the settings. Raises ProxmoxError, and
     CommandError for a node in ``exclude`` that is not declared or not created yet.
     """
-    hosts = recorded_hosts(state)
+    hosts = state.proxmox_hosts
     if declared:
         hosts |= {*machines.declared_hosts(settings).values()}
     located, unusable = machines.locate(settings, hosts)
@@ -105,20 +86,22 @@ def find(settings: Settings, state: Json, *, declared: bool = True, exclude: Seq
     return replace(with_requested(settings, state, offline, exclude), relocated=relocated)
 
 
-def on_hosts(state: Json, hosts: Mapping[str, str], located: Mapping[str, str] | None = None) -> Exclusions:
+def on_hosts(state: State, hosts: Mapping[str, str], located: Mapping[str, str] | None = None) -> Exclusions:
     """Return the exclusions for these offline hosts. ``located`` maps each node to the current host of its VM."""
     nodes = {}
-    for node, needed in hosts_of_nodes(state).items():
+    for node, needed in state.hosts_of_nodes.items():
         if offline := [host for host in [*needed, (located or {}).get(node, "")] if host in hosts]:
             nodes[node] = offline[0]
-    proxmox_resources = [r for r in resources_of(state) if r["type"].startswith(PROXMOX)]
-    affected = [r for r in proxmox_resources if host_of(r) in hosts or node_of(r) in nodes]
-    return Exclusions(hosts, nodes, tuple(dict.fromkeys([*nodes, *map(name_of, affected), *_features(state, nodes)])))
+    proxmox_resources = [r for r in state.resources if r.is_proxmox]
+    affected = [r for r in proxmox_resources if r.host in hosts or r.node in nodes]
+    return Exclusions(
+        hosts, nodes, tuple(dict.fromkeys([*nodes, *(r.name for r in affected), *_features(state, nodes)]))
+    )
 
 
-def with_requested(settings: Settings, state: Json, excluded: Exclusions, names: Iterable[str]) -> Exclusions:
+def with_requested(settings: Settings, state: State, excluded: Exclusions, names: Iterable[str]) -> Exclusions:
     """Add nodes to the exclusions. Raises CommandError for a node that is not declared or not created yet."""
-    created = {*vm_hosts(state), *(name_of(r) for r in resources_of(state) if r["type"] == MEMBER)}
+    created = {*state.vm_hosts, *state.members}
     requested = tuple(dict.fromkeys(node for node in names if node not in excluded.nodes))
     for node in requested:
         if node not in settings.nodes or node not in created:
@@ -131,17 +114,15 @@ def with_requested(settings: Settings, state: Json, excluded: Exclusions, names:
     return replace(excluded, requested=requested, names=tuple(dict.fromkeys(names)))
 
 
-def _resource_names(settings: Settings, state: Json, nodes: Collection[str]) -> list[str]:
+def _resource_names(settings: Settings, state: State, nodes: Collection[str]) -> list[str]:
     """Return the names of all resources of these nodes."""
-    proxmox_resources = [
-        name_of(r) for r in resources_of(state) if r["type"].startswith(PROXMOX) and node_of(r) in nodes
-    ]
+    proxmox_resources = [r.name for r in state.resources if r.is_proxmox and r.node in nodes]
     return [*nodes, *proxmox_resources, *_features(state, nodes), *_declared_names(settings, nodes)]
 
 
-def _features(state: Json, nodes: Collection[str]) -> list[str]:
+def _features(state: State, nodes: Collection[str]) -> list[str]:
     """Return the resource names of the nodes' host features. Not all features are named after their node."""
-    return [name_of(r) for r in resources_of(state) if r["type"] in BY_TYPE and node_of(r) in nodes]
+    return [r.name for r in state.resources if r.type in BY_TYPE and r.node in nodes]
 
 
 def _declared_names(settings: Settings, nodes: Iterable[str]) -> list[str]:
@@ -151,23 +132,23 @@ def _declared_names(settings: Settings, nodes: Iterable[str]) -> list[str]:
     return [*holders, *features, *map(keys_file_name, nodes)]
 
 
-def require_excludable(settings: Settings, state: Json, excluded: Exclusions) -> None:
+def require_excludable(settings: Settings, state: State, excluded: Exclusions) -> None:
     """Raise CommandError if Pulumi's ``--exclude`` for these nodes would break the state or the swarm."""
     problems = []
-    recorded = {(r["type"], node_of(r)): r for r in resources_of(state)}
+    recorded = {(r.type, r.node): r for r in state.resources}
     for name in excluded.all_nodes:
-        declared, member = settings.nodes.get(name), recorded.get((MEMBER, name))
+        declared, member = settings.nodes.get(name), recorded.get((Kind.MEMBER, name))
         if declared is None:
             continue
         if (
             member is not None
             and name in settings.vms
             and settings.managers == (declared,)
-            and (RESTORED_STATE, name) not in recorded
+            and (Kind.RESTORED_STATE, name) not in recorded
         ):
             # The swarm would depend on a resource that was never created, as in the next case.
             problems.append(f"{name} is the only manager and cannot be excluded yet. Run `up` once with it included")
-        elif member is None or not (declared.adopted or (FIRST_BOOT, name) in recorded):
+        elif member is None or not (declared.adopted or (Kind.FIRST_BOOT, name) in recorded):
             # Pulumi would still record the resources that depend on the node, and then reject that state as invalid.
             problems.append(
                 f"{name} has not joined the swarm yet, so it cannot be excluded. Fix the cause first, or "
@@ -177,7 +158,7 @@ def require_excludable(settings: Settings, state: Json, excluded: Exclusions) ->
                     else "remove the node from the settings"
                 )
             )
-        elif (role := (member.get("inputs") or {}).get("role")) != declared.role:
+        elif (role := member.inputs.get("role")) != declared.role:
             problems.append(
                 f"{name} is a {role} but is declared as a {declared.role}, and the role of an excluded node cannot "
                 f"change. Declare it as a {role} until it is reachable"
@@ -186,30 +167,30 @@ def require_excludable(settings: Settings, state: Json, excluded: Exclusions) ->
         raise CommandError("\n".join(problems))
 
 
-def require_clearable(stack: str, state: Json, excluded: Exclusions) -> None:
+def require_clearable(stack: str, state: State, excluded: Exclusions) -> None:
     """Raise CommandError if an unfinished VM is on an offline host. A later run would treat that VM as complete."""
-    for resource in pending_creations(state):
-        host = host_of(resource)
-        if resource["type"] == VM and host in excluded.hosts:
+    for resource in state.pending_creations:
+        host = resource.host
+        if resource.type == Kind.VM and host in excluded.hosts:
             raise CommandError(
-                f"an earlier run was killed while it created {name_of(resource)} on {host}, which "
+                f"an earlier run was killed while it created {resource.name} on {host}, which "
                 f"{excluded.hosts[str(host)]}, so the incomplete VM cannot be removed. "
                 f"Retry when {host} is online. If it is permanently lost, run "
                 f"`{hints.command(stack, 'forget-host', str(host))}`"
             )
 
 
-def drop_ordering(state: Json, excluded: Exclusions) -> bool:
+def drop_ordering(state: State, excluded: Exclusions) -> bool:
     """Remove the dependencies of excluded resources on other nodes from a state. Returns whether there were any.
 
     This is safe: each resource stores its own input values, and the next run that includes it records the dependencies
     again.
     """
-    resources = resources_of(state)
-    owners = {r["urn"]: node for r in resources if (node := node_of(r))}
+    resources = state.resources
+    owners = {r.urn: node for r in resources if (node := r.node)}
     changed = False
     for resource in resources:
         if excluded.covers(resource):
-            own_node = node_of(resource)
-            changed |= drop_references(resource, {urn for urn, node in owners.items() if node != own_node})
+            own_node = resource.node
+            changed |= resource.drop_references({urn for urn, node in owners.items() if node != own_node})
     return changed

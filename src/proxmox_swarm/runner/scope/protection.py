@@ -9,45 +9,34 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.state import Json, name_of, node_of, resources_of
-from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
+from proxmox_swarm.state.protection import removals
 
 #: Prompts the user and returns the typed text.
 Ask = Callable[[str], str]
 
 
-def undeclared_protected(settings: Settings, state: Json) -> list[str]:
-    """Return the names of the protected nodes that are no longer declared, and of undeclared data disks' holder VMs."""
-    names = []
-    for resource in resources_of(state):
-        if not resource.get("protect") or (node := node_of(resource)) is None:
-            continue
-        if node not in settings.nodes:
-            names.append(node)
-        elif settings.nodes[node].data is None and name_of(resource) == holder_name(node):
-            names.append(name_of(resource))
-    return list(dict.fromkeys(names))
-
-
-def remove_protection(state: Json, names: Collection[str]) -> bool:
+def remove_protection(state: State, names: Collection[str]) -> bool:
     """Unprotect the resources of these nodes and data disks. Returns whether there were any."""
     changed = False
-    for resource in resources_of(state):
-        if resource.get("protect") and (node := node_of(resource)) and (node in names or name_of(resource) in names):
-            del resource["protect"]
+    for resource in state.resources:
+        if resource.protected and (node := resource.node) and (node in names or resource.name in names):
+            resource.protected = False
             changed = True
     return changed
 
 
 @contextmanager
-def unprotected(stack: Stack, settings: Settings, state: Json, named: Sequence[str], ask: Ask | None) -> Iterator[None]:
+def unprotected(
+    stack: Stack, settings: Settings, state: State, named: Sequence[str], ask: Ask | None
+) -> Iterator[None]:
     """Allow deleting the undeclared nodes and disks that are ``named``, or whose names are typed at the prompt.
 
     If the ``with`` block fails, or the user declines the plan, the protection is restored. Raises CommandError.
     """
-    undeclared = undeclared_protected(settings, state)
-    disks = {holder_name(node): node for node in settings.nodes if holder_name(node) in undeclared}
+    undeclared = removals(settings, state)
+    disks = {name: node for name, node in undeclared.items() if name != node}
     if declared := [node for node in named if node in settings.nodes and node not in disks.values()]:
         raise CommandError(
             f"cannot remove {', '.join(declared)}: still declared. "
@@ -67,7 +56,7 @@ def unprotected(stack: Stack, settings: Settings, state: Json, named: Sequence[s
     if not undeclared:
         yield
         return
-    before = {r["urn"] for r in resources_of(state) if r.get("protect")}
+    before = {r.urn for r in state.resources if r.protected}
     stack.edit(lambda deployment: remove_protection(deployment, undeclared))
     try:
         yield
@@ -76,8 +65,8 @@ def unprotected(stack: Stack, settings: Settings, state: Json, named: Sequence[s
         raise
 
 
-def _protect(state: Json, urns: Collection[str]) -> bool:
-    for resource in resources_of(state):
-        if resource["urn"] in urns:
-            resource["protect"] = True
+def _protect(state: State, urns: Collection[str]) -> bool:
+    for resource in state.resources:
+        if resource.urn in urns:
+            resource.protected = True
     return True
