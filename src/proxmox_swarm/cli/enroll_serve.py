@@ -15,7 +15,7 @@ import typer
 
 from proxmox_swarm.cli import stack_choice
 from proxmox_swarm.cli.options import DEFAULT_STACK, NamedStackOption, is_stack_named, say, say_stderr
-from proxmox_swarm.common.steps import printable
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.enroll.access import stack_swarm
 

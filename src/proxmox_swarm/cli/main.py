@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import atexit
-import gc
 import importlib
 import os
 import sys
@@ -18,6 +16,7 @@ from proxmox_swarm.cli.command_table import COMMANDS, GROUPS
 from proxmox_swarm.cli.stack_choice import NO_STACK, StackNotChosen
 from proxmox_swarm.common import hints, interrupts
 from proxmox_swarm.common.errors import ReportedError
+from proxmox_swarm.common.gc_tuning import tune_gc
 from proxmox_swarm.runner.shell import remove_exported
 
 
@@ -99,7 +98,7 @@ def _group(
 
 def main() -> None:
     """Run the command. Expected errors are printed without a traceback, unless PROXMOX_SWARM_DEBUG is set."""
-    atexit.register(gc.freeze)  # skips Python's garbage collection at exit, which takes a tenth of a second
+    tune_gc()
     hints.record_invocation()
     if completion.is_requested():
         from typer._completion_classes import completion_init

@@ -11,6 +11,7 @@ from html import escape
 from typing import Any
 from urllib.parse import urlsplit
 
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.notices.notice import Notice
 
 #: The limit for the details. Discord accepts 2,000 characters and ntfy 4,096 bytes, including the title and the command.
@@ -49,7 +50,7 @@ def _truncate(text: str, escape_text: Callable[[str], str]) -> str:
     """Return as many escaped lines of the text as fit into the size limit."""
     lines: list[str] = []
     for line in text.splitlines():
-        shown = "".join(character for character in line if character.isprintable() or character == "\t")
+        shown = printable(line, keep="\t", replacement="")
         new = escape_text(shown if len(shown) <= MAX_LINE_LENGTH else f"{shown[:MAX_LINE_LENGTH]}…")
         if len("\n".join([*lines, new]).encode()) > MAX_BYTES:
             return "\n".join([*lines, "…"])

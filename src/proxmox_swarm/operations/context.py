@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from proxmox_swarm.common import hints, run_id
 from proxmox_swarm.common.lab_directory import lab_directory
+from proxmox_swarm.providers.workarounds import file_backend
 from proxmox_swarm.runner.backend import has_backend, require_backend
 from proxmox_swarm.runner.environment import pulumi_home, use_environment, use_tools
 from proxmox_swarm.runner.project_file import require_optional
@@ -57,7 +58,7 @@ def is_only_in_lab(stack: str) -> bool:
     if hints.in_lab() or stack == "prod":
         return False
     use_environment(stack, os.environ)
-    state_file = lab_directory() / "state" / ".pulumi" / "stacks" / "swarm" / f"{stack}.json"
+    state_file = file_backend.checkpoint(lab_directory() / "state", "swarm", stack)
     with contextlib.suppress(PermissionError):  # the lab may belong to root
         return not has_backend(Path.cwd(), os.environ) and state_file.exists()
     return False

@@ -26,8 +26,9 @@ from proxmox_swarm.runner.operations.preview import preview as run_preview
 from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.state import Json
 from proxmox_swarm.runner.virtualenv import require_virtualenv
+from proxmox_swarm.state import State
+from proxmox_swarm.state.resource import Json
 
 
 def preview_stack(
@@ -58,7 +59,7 @@ def preview_stack(
     return run_preview(stack, say_stderr, exclude=exclude, options=options, output=output, refresh=refresh)
 
 
-def describe(name: str, preview: Json, state: Json) -> str:
+def describe(name: str, preview: Json, state: State) -> str:
     """Return the plan that `up` shows before it asks for confirmation."""
     return as_text(read(name, preview, state, find_pinned=pinned.in_swarm))
 
@@ -85,8 +86,8 @@ def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
         preview, records = output.read().decode(), effects.records(recorded.read())
     stack = Stack(name, Path.cwd(), os.environ)
     state_exists = has_state(stack)
-    state = stack.deployment() if state_exists else {}
-    if not state.get("resources") and REFRESH in options:
+    state = stack.state() if state_exists else State()
+    if not state.resources and REFRESH in options:
         raise CommandError(
             f"stack {name} has no state to compare with the cluster. Run `{hints.up(name)}` first, or set "
             "PULUMI_BACKEND_URL to the backend that has its state"
@@ -98,7 +99,7 @@ def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
     found = read(name, parsed, state, refresh.renamed, pinned.in_state if refresh.obstacle else pinned.in_swarm)
     if status != 0 and not found.refused:
         raise CommandError(f"`pulumi preview` failed on stack {name}", preview)
-    if refresh.obstacle and state.get("resources"):
+    if refresh.obstacle and state.resources:
         found = replace(
             found, not_refreshed=refresh.obstacle, warnings=(*found.warnings, *unfinished_update_warnings(state))
         )

@@ -11,7 +11,7 @@ from proxmox_swarm.project.declaration import Declaration
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.settings import Settings
-from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 from proxmox_swarm.swarm.services.expected import compare
 from proxmox_swarm.swarm.status.collect import look
@@ -27,11 +27,16 @@ def cluster_status(declared: Declaration) -> Status:
     pool = ThreadPoolExecutor(1)
     reading = pool.submit(declared.services)
     pool.shutdown(wait=False)
-    found = look(declared.nodes, deployed.cluster_id, managers=declared.managers, deployed=deployed.services)
+    found = look(
+        declared.inventory.expected,
+        deployed.cluster_id,
+        managers=declared.inventory.managers,
+        deployed=deployed.services,
+    )
     expected, warnings = reading.result()
     services = None if found.services is None else compare(found.services, expected)
     if declared.settings is not None and found.services is not None:
-        warnings += backup_warnings(declared.settings, Swarm(declared.managers, deployed.cluster_id))
+        warnings += backup_warnings(declared.settings, declared.inventory.swarm)
     found = replace(
         found,
         services=services,
@@ -60,12 +65,16 @@ STARTING_TIMEOUT = 120.0
 PLACING_TIMEOUT = 20.0
 
 
-def settled_status(declared: Declaration, say: Say, clock: Clock) -> Status:
+def settled_status(inventory: Inventory, say: Say, clock: Clock) -> Status:
     """Wait for the tasks that a drain or rebuild stopped, and return the status. No Pulumi resource waits for those tasks."""
-    deployed, started, reported = declared.deployed, clock.now(), False
+    deployed, started, reported = inventory.deployed, clock.now(), False
     while True:
         found = look(
-            declared.nodes, deployed.cluster_id, managers=declared.managers, deployed=deployed.services, hosts=False
+            inventory.expected,
+            deployed.cluster_id,
+            managers=inventory.managers,
+            deployed=deployed.services,
+            hosts=False,
         )
         if found.services is None:  # a manager that is starting its first containers can be slow to accept a login
             if clock.now() - started >= STARTING_TIMEOUT:
@@ -76,7 +85,7 @@ def settled_status(declared: Declaration, say: Say, clock: Clock) -> Status:
             clock.sleep(1.0)
             continue
         services = compare(found.services, deployed.services)
-        pending = [s for s in services if not (s.whole or s.stopped or s.stuck or s.needs_up or s.data)]
+        pending = [s for s in services if not (s.healthy or s.stopped or s.stuck or s.needs_up or s.data)]
         nodes_ok = all(node.verdict in ("ok", "offline") for node in found.nodes if node.declared is not None)
         timeout = (
             STARTING_TIMEOUT if any(s.starting for s in pending) else PLACING_TIMEOUT if pending and nodes_ok else 0.0

@@ -16,7 +16,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import counted, form
 from proxmox_swarm.plan.model import Plan
 from proxmox_swarm.runner import sessions
-from proxmox_swarm.runner.state import Json
+from proxmox_swarm.state.resource import Json
 
 #: Folders of a project that git does not track. A temporary checkout links to them.
 UNTRACKED_FOLDERS = (".venv", ".lab")

@@ -7,9 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from proxmox_swarm.plan.model import Change, Impact, Step
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
-
-SERVICE, NETWORK = f"{MANAGED_TYPE_PREFIX}Service", f"{MANAGED_TYPE_PREFIX}Network"
+from proxmox_swarm.state import Kind
 
 
 def with_handovers(changes: Iterable[Change], steps: Sequence[Step]) -> Iterator[Change]:
@@ -19,7 +17,7 @@ def with_handovers(changes: Iterable[Change], steps: Sequence[Step]) -> Iterator
     stopped = set()
     for step in steps:
         predecessors = _mapping(step.new.get("predecessors"))
-        if step.kind == SERVICE:
+        if step.kind == Kind.SERVICE:
             for old, taken_over in _mapping(predecessors.get("removed")).items():
                 notes.setdefault(("service", old), []).append(
                     f"before {step.name} starts, which takes over its {taken_over}"
@@ -27,10 +25,10 @@ def with_handovers(changes: Iterable[Change], steps: Sequence[Step]) -> Iterator
             for holder, ports in _mapping(predecessors.get("ports")).items():
                 words = f"port {', '.join(ports)} is closed until {step.name} publishes it"
                 notes.setdefault(("service", holder), []).append(words)
-        elif step.kind == NETWORK:
+        elif step.kind == Kind.NETWORK:
             for old, details in predecessors.items():
                 notes.setdefault(("network", old), []).append(f"{step.name} takes over its subnet")
-                stopped |= {name for name in details.get("services") or () if (SERVICE, name) not in removed}
+                stopped |= {name for name in details.get("services") or () if (Kind.SERVICE, name) not in removed}
     for change in changes:
         if change.impact is Impact.NEW:  # the predecessor is in the state, but the refresh did not find it
             yield change

@@ -26,6 +26,10 @@ class Step:
     triggers: tuple[str, str] = ("", "")
     #: Whether an earlier run deleted the resource, and did not create its replacement.
     unfinished: bool = False
+    #: Whether the type is one that only a user's own program declares.
+    is_foreign: bool = False
+    #: Whether the resource belongs to an existing host rather than a VM.
+    on_existing_host: bool = False
 
 
 @dataclass(frozen=True)

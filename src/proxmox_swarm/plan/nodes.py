@@ -12,24 +12,24 @@ from proxmox_swarm.components.features import BY_TYPE, FEATURES
 from proxmox_swarm.host.state import RELOADABLE
 from proxmox_swarm.plan import machines
 from proxmox_swarm.plan.model import Change, Field, Impact, Step
-from proxmox_swarm.runner.resource_steps import is_existing_host
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, MEMBER, VM
+from proxmox_swarm.state import Kind
 
-HOST_STATE = f"{MANAGED_TYPE_PREFIX}HostState"
-VM_FIREWALL = f"{MANAGED_TYPE_PREFIX}VmFirewall"
-#: A high-availability resource. It is created and deleted together with its node, unless the setting itself changes.
-HA = "proxmoxve:index/haresource:Haresource"
-#: The description of an operation on these resource types.
-DESCRIPTIONS = {
-    (VM_FIREWALL, "create"): "the firewall rules are also applied to its VM in Proxmox VE",
-    (VM_FIREWALL, "update"): "its VM's firewall in Proxmox VE is updated",
-    (VM_FIREWALL, "delete"): "its VM's firewall in Proxmox VE is removed",
-    (HA, "create"): "high availability is enabled: the VM starts on another host if its host fails",
-    (HA, "update"): "its high availability settings are updated",
-    (HA, "delete"): "high availability is disabled: the VM stays down if its host fails",
+#: The description of an operation on these resource types. High availability is created and deleted together with its
+#: node, unless the setting itself changes.
+DESCRIPTIONS: Mapping[tuple[str, str], str] = {
+    (Kind.VM_FIREWALL, "create"): "the firewall rules are also applied to its VM in Proxmox VE",
+    (Kind.VM_FIREWALL, "update"): "its VM's firewall in Proxmox VE is updated",
+    (Kind.VM_FIREWALL, "delete"): "its VM's firewall in Proxmox VE is removed",
+    (Kind.HA, "create"): "high availability is enabled: the VM starts on another host if its host fails",
+    (Kind.HA, "update"): "its high availability settings are updated",
+    (Kind.HA, "delete"): "high availability is disabled: the VM stays down if its host fails",
 }
 #: The display names of a node's resource types.
-PARTS = {VM: "VM", HOST_STATE: "host settings", **{kind: feature.title for kind, feature in BY_TYPE.items()}}
+PARTS: Mapping[str, str] = {
+    Kind.VM: "VM",
+    Kind.HOST_STATE: "host settings",
+    **{kind: feature.title for kind, feature in BY_TYPE.items()},
+}
 #: The inputs of a Member that users declare. The other inputs are derived from other nodes.
 DECLARED = ("role", "availability", "labels", "hardware", "address")
 
@@ -47,14 +47,14 @@ def of_node(
     ``pinned`` lists the services that can run only on the node.
     """
     own = {step.kind: step for step in steps if step.name == name}
-    machine, member = own.get(VM), own.get(MEMBER)
+    machine, member = own.get(Kind.VM), own.get(Kind.MEMBER)
     effects = _current(effects, machine, member, has_quorum=has_quorum)
     fields = tuple(_fields(steps))
     if machine and machine.operation == "delete":
-        disk = " and its data disk" if any(s.kind == VM and s.name != name for s in steps) else ""
+        disk = " and its data disk" if any(s.kind == Kind.VM and s.name != name for s in steps) else ""
         words = f"leaves the swarm; its VM{disk} {'are' if disk else 'is'} deleted, with all volumes"
         effects, fields = [Effect("node", name, Impact.DATA, words)], ()
-    elif member and member.operation == "delete" and is_existing_host(member.old):
+    elif member and member.operation == "delete" and member.on_existing_host:
         effects = [Effect("node", name, Impact.DOWN, "is drained and leaves the swarm; the host keeps its data")]
     elif machine and machine.operation == "replace":
         effects.insert(0, Effect("node", name, Impact.DOWN, f"rebuilt because {machines.rebuild_reason(machine)}"))
@@ -72,7 +72,7 @@ def of_node(
             details += _updates(steps)
         effects += [Effect("node", name, Impact.CHANGE, text) for text in details]
         shown = {field.path for field in fields}
-        updated = (step for step in steps if (step.kind, step.operation) == (VM, "update"))
+        updated = (step for step in steps if (step.kind, step.operation) == (Kind.VM, "update"))
         fields += tuple(field for step in updated for field in machines.fields_of(step, name, shown))
     if not effects and not fields:
         return None
@@ -117,7 +117,7 @@ def _joining(member: Step, machine: Step | None, effects: Sequence[Effect]) -> C
     taken = _about(effects, Topic.TAKEOVER)
     others = [effect for effect in effects if effect not in taken]
     impact, joins = Impact.NEW, f"joins as {member.new.get('role')}"
-    if is_existing_host(member.new):
+    if member.on_existing_host:
         words = [f"existing host {member.new.get('address')}", *([] if taken else [joins])]
     elif machine and member.new.get("adopted"):
         impact = Impact.CHANGE
@@ -137,7 +137,7 @@ def _engine_restart(name: str, steps: Sequence[Step], fields: Sequence[Field]) -
     if all(key in RELOADABLE for key in _daemon(fields)):
         return []
     words = "its engine and all its containers restart, in rolling order"
-    if any(is_existing_host(step.new) for step in steps):  # the preview may have been unable to check the host
+    if any(step.on_existing_host for step in steps):  # the preview may have been unable to check the host
         words = "its engine restarts in rolling order, unless the host runs containers outside the swarm"
     return [Effect("node", name, Impact.RESTART, words)]
 
@@ -162,12 +162,12 @@ def _fields(steps: Iterable[Step]) -> Iterable[Field]:
     for step in steps:
         if step.operation in ("create", "delete"):
             continue
-        if step.kind == MEMBER:
+        if step.kind == Kind.MEMBER:
             yield from (f for f in changed(step.old, step.new) if f.path.partition(".")[0] in DECLARED)
         elif feature := BY_TYPE.get(step.kind):
             shown = (f for f in changed(step.old, step.new) if f.path.startswith(feature.shown))
             yield from (replace(f, path=feature.shown_as.format_map(step.new) + f.path) for f in shown)
-        elif step.kind == HOST_STATE:
+        elif step.kind == Kind.HOST_STATE:
             yield from changed(step.old.get("wanted") or {}, step.new.get("wanted") or {})
             yield from changed(_disk(step.old), _disk(step.new))
 

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.common.fields import changed
 from proxmox_swarm.plan.model import Change, Impact, Step
-from proxmox_swarm.runner.state import CLUSTER, MANAGED_TYPE_PREFIX, PROXMOX
+from proxmox_swarm.state import Kind
 
 #: The display name of each swarm-wide resource type, and its inputs that users declare.
-SWARM = {
-    f"{MANAGED_TYPE_PREFIX}ClusterSettings": ("swarm settings", {"fields", "guards", "init"}),
-    f"{MANAGED_TYPE_PREFIX}Autolock": ("autolock", {"enabled", "generation", "verdict"}),
+SWARM: Mapping[str, tuple[str, set[str]]] = {
+    Kind.CLUSTER_SETTINGS: ("swarm settings", {"fields", "guards", "init"}),
+    Kind.AUTOLOCK: ("autolock", {"enabled", "generation", "verdict"}),
 }
-#: The resource type of a GlusterFS volume, and the impact and description of each operation on it.
-VOLUME = f"{MANAGED_TYPE_PREFIX}GlusterVolume"
+#: The impact and description of each operation on a GlusterFS volume.
 VOLUMES = {
     "create": (Impact.NEW, "created, or started again with its existing files"),
     "delete": (Impact.DOWN, "stopped; its files stay on the nodes' data disks"),
@@ -36,7 +35,7 @@ def of_others(steps: Sequence[Step], effects: Sequence[Effect] = (), *, imports:
     ``imports`` is true if a manager's VM is imported.
     """
     for step in steps:
-        if step.kind == CLUSTER:
+        if step.kind == Kind.CLUSTER:
             if step.operation == "create" and (taken := _takeovers(effects, "swarm")):
                 yield from taken
             elif step.operation == "create" and imports:
@@ -44,7 +43,7 @@ def of_others(steps: Sequence[Step], effects: Sequence[Effect] = (), *, imports:
             elif step.operation in OPERATIONS and step.operation != "update":
                 impact, words = OPERATIONS[step.operation]
                 yield Change(impact, "swarm", (), words)
-        elif step.kind == VOLUME:
+        elif step.kind == Kind.GLUSTER_VOLUME:
             if step.operation in VOLUMES:
                 impact, words = VOLUMES[step.operation]
                 yield Change(impact, "volume", (step.name,), words)
@@ -55,7 +54,7 @@ def of_others(steps: Sequence[Step], effects: Sequence[Effect] = (), *, imports:
                 yield Change(Impact.CHANGE, name, (), "changed in place", fields)
             elif step.operation == "create":
                 yield from _takeovers(effects, name)
-        elif not step.kind.startswith((MANAGED_TYPE_PREFIX, PROXMOX, "pulumi:")):
+        elif step.is_foreign:
             impact, words = OPERATIONS.get(step.operation, (Impact.DOWN, "recreated"))
             fields = tuple(changed(step.old, step.new)) if step.operation == "update" else ()
             yield Change(impact, step.kind, (step.name,), words, fields)

@@ -18,17 +18,11 @@ from proxmox_swarm.plan.pinned import Pinned, in_state
 from proxmox_swarm.plan.services import of_services
 from proxmox_swarm.plan.volumes import of_removed_stacks
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise
-from proxmox_swarm.runner.state import (
-    CLUSTER,
-    MANAGED_TYPE_PREFIX,
-    MEMBER,
-    Json,
-    changes_protection,
-    name_of,
-    node_of,
-    resources_of,
-)
 from proxmox_swarm.settings.derive import natural
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.state.resource import Json, changes_protection
+from proxmox_swarm.state.steps import PreviewStep, steps_of
+from proxmox_swarm.state.swarm import RecordedCluster
 
 #: Options for ``pulumi preview``. Without the replacement steps, Pulumi omits a resource that is deleted with a dependency.
 OPTIONS = ("--json", "--non-interactive", "--show-replacement-steps")
@@ -55,15 +49,16 @@ KIND_ORDER = ("node", SWARM, "service", "volume", "path", "network", "secret", "
 def read(
     stack: str,
     preview: Json,
-    state: Json,
+    state: State,
     renamed: Mapping[str, str] | None = None,
-    find_pinned: Callable[[Json], Pinned] = in_state,
+    find_pinned: Callable[[State], Pinned] = in_state,
 ) -> Plan:
     """Build the plan of a stack. ``renamed`` maps the old names of nodes, which ``state`` still has, to the new names.
 
     ``find_pinned`` is called with the state, and only if a node goes out of service.
     """
-    listed = list(_changing(preview.get("steps") or []))
+    all_steps = steps_of(preview)
+    listed = list(_changing(all_steps))
     by_node, others = _steps(listed, state)
     effects = list(dict.fromkeys(Effect.of(found) for found in preview.get("effects") or []))
     messages, refused, warnings = _diagnostics(preview, {str(effect) for effect in effects})
@@ -77,10 +72,7 @@ def read(
         kept = [effect for effect in effects if (effect.name, effect.topic) != (node, Topic.DRIFT)]
         words = f"renamed from {before}; keeps its machine, data disk and volumes"
         effects = [Effect("node", node, Impact.CHANGE, words), *kept]
-    olds = (entry.get("oldState") or {} for entry in listed)
-    has_quorum = not any(
-        old.get("type") == CLUSTER and (old.get("outputs") or {}).get("verdict") == "unreachable" for old in olds
-    )
+    has_quorum = not any(isinstance(step.old, RecordedCluster) and step.old.verdict == "unreachable" for step in listed)
     pinned = cache(partial(find_pinned, state))
 
     def pinned_to(node: str) -> Sequence[str]:
@@ -91,39 +83,40 @@ def read(
         of_node(node, steps, [e for e in of_nodes if e.name == node], partial(pinned_to, node), has_quorum=has_quorum)
         for node, steps in by_node.items()
     ]
-    members = [step for steps in by_node.values() for step in steps if step.kind == MEMBER]
+    members = [step for steps in by_node.values() for step in steps if step.kind == Kind.MEMBER]
     imports = any(m.new.get("adopted") and m.new.get("proxmox") and m.new["role"] == MANAGER for m in members)
     changes += [*of_others(others, effects, imports=imports), *with_handovers(of_services(others, effects), others)]
     changes += [Change.of(e) for e in effects if e not in of_nodes and e.topic not in _PART_OF_A_STEP]
     changes += _managers(state, members, renamed or {})
-    changes += _protection(preview.get("steps") or [])
+    changes += _protection(all_steps)
     changes += of_removed_stacks(listed, state)
     return Plan(stack, tuple(_grouped(dict.fromkeys(filter(None, changes)))), refused, warnings)
 
 
-def _steps(listed: Iterable[Json], state: Json) -> tuple[dict[str, list[Step]], list[Step]]:
+def _steps(listed: Iterable[PreviewStep], state: State) -> tuple[dict[str, list[Step]], list[Step]]:
     """Return the steps of each node, and the other steps."""
     by_node: dict[str, list[Step]] = {}
     others: list[Step] = []
-    unfinished = {resource["urn"] for resource in resources_of(state) if resource.get("pendingReplacement")}
+    unfinished = {resource.urn for resource in state.resources if resource.pending_replacement}
     for entry in listed:
-        resource = entry.get("newState") or entry["oldState"]
-        if not resource.get("custom"):
+        resource, old, new = entry.resource, entry.old, entry.new
+        if not resource.custom:
             continue
-        old, new = (entry.get(side) or {} for side in ("oldState", "newState"))
         step = Step(
-            entry["op"],
-            resource["type"],
-            name_of(resource),
-            old.get("inputs") or {},
-            new.get("inputs") or {},
-            keys=tuple(entry.get("diffReasons") or ()),
-            triggers=(str(old.get("replacementTrigger") or ""), str(new.get("replacementTrigger") or "")),
-            unfinished=resource["urn"] in unfinished,
+            entry.operation,
+            resource.type,
+            resource.name,
+            old.inputs if old else {},
+            new.inputs if new else {},
+            keys=entry.changed_keys,
+            triggers=(old.trigger if old else "", new.trigger if new else ""),
+            unfinished=resource.urn in unfinished,
+            on_existing_host=resource.on_existing_host,
+            is_foreign=not (resource.is_dynamic or resource.is_proxmox or resource.is_builtin),
         )
-        if (node := node_of(resource)) is not None:
-            by_node.setdefault(node, []).append(step)
-        elif not _records_login(step) or old.get("initErrors"):
+        if resource.node is not None:
+            by_node.setdefault(resource.node, []).append(step)
+        elif not _records_login(step) or (old and old.init_errors):
             others.append(step)
     return by_node, others
 
@@ -141,41 +134,37 @@ def _records_login(step: Step) -> bool:
     )
 
 
-def _changing(steps: Sequence[Json]) -> Iterable[Json]:
+def _changing(steps: Sequence[PreviewStep]) -> Iterable[PreviewStep]:
     """Yield one step per changed resource. A resource that a replacement deletes and does not recreate counts as deleted."""
-
-    def urn(step: Json) -> str:
-        return str((step.get("oldState") or step["newState"])["urn"])
-
-    main_steps = [step for step in steps if step["op"] not in _REPLACEMENT_STEPS | NO_CHANGE]
-    declared = {urn(step) for step in main_steps}
+    main_steps = [step for step in steps if step.operation not in _REPLACEMENT_STEPS | NO_CHANGE]
+    declared = {(step.old or step.resource).urn for step in main_steps}
     yield from main_steps
     for step in steps:
-        # Pulumi sets ``delete`` on a resource that is left over from an earlier replacement.
-        if step["op"] == "delete-replaced" and urn(step) not in declared and not step["oldState"].get("delete"):
-            yield {**step, "op": "delete"}
+        # A pending deletion is left over from an earlier replacement.
+        old = step.old
+        if step.operation == "delete-replaced" and old and old.urn not in declared and not old.pending_deletion:
+            yield replace(step, operation="delete")
 
 
-def _protection(steps: Sequence[Json]) -> Iterable[Change]:
+def _protection(steps: Sequence[PreviewStep]) -> Iterable[Change]:
     """Return the changes of deletion protection. A node and its data disk count as one change."""
     found: dict[Change, None] = {}
     for step in steps:
-        if step["op"] in ("same", "update") and changes_protection(step.get("oldState"), step.get("newState")):
-            resource = step["newState"]
-            words = f"{'' if resource.get('protect') else 'no longer '}protected from deletion"
-            if node := node_of(resource):
+        if step.operation in ("same", "update") and changes_protection(step.old, step.new):
+            resource = step.resource
+            words = f"{'' if resource.protected else 'no longer '}protected from deletion"
+            if node := resource.node:
                 found[Change(Impact.CHANGE, "node", (node,), words)] = None
-            elif resource["type"] in (CLUSTER, f"{MANAGED_TYPE_PREFIX}CaRotation"):
+            elif resource.type in (Kind.CLUSTER, Kind.CA_ROTATION):
                 found[Change(Impact.CHANGE, SWARM, (), words)] = None
             else:
-                found[Change(Impact.CHANGE, resource["type"], (name_of(resource),), words)] = None
+                found[Change(Impact.CHANGE, resource.type, (resource.name,), words)] = None
     return found
 
 
-def _managers(state: Json, members: Iterable[Step], renamed: Mapping[str, str]) -> Iterable[Change]:
+def _managers(state: State, members: Iterable[Step], renamed: Mapping[str, str]) -> Iterable[Change]:
     """Yield a change if the number of managers changes, with the number of failures that the quorum then tolerates."""
-    before = {name_of(r) for r in resources_of(state) if r["type"] == MEMBER and r["inputs"].get("role") == MANAGER}
-    before = {renamed.get(name, name) for name in before}
+    before = {renamed.get(name, name) for name, member in state.members.items() if member.is_manager}
     after = set(before)
     for step in members:
         (after.add if step.new.get("role") == MANAGER else after.discard)(step.name)

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 
 from proxmox_swarm.common.plural import counted, form
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.plan.model import Change, Field, Impact, Plan
 
 #: The maximum length of a comment. GitHub accepts 65,536 characters; GitLab and Forgejo accept more.
@@ -173,4 +174,4 @@ def _value(value: str | None) -> str:
 
 def _line(text: str) -> str:
     """Join text into one line without terminal control characters."""
-    return "".join(character if character.isprintable() else " " for character in " ".join(text.split()))
+    return printable(" ".join(text.split()))

@@ -8,11 +8,10 @@ from typing import Any
 from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.common.fields import HIDDEN, KNOWN_AFTER_UP, changed
 from proxmox_swarm.plan.model import Change, Field, Impact, Step
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, Json, name_of, resources_of
+from proxmox_swarm.state import Kind, State
 from proxmox_swarm.swarm.services.labels import has_external_replicas
 
-SERVICE, NETWORK = f"{MANAGED_TYPE_PREFIX}Service", f"{MANAGED_TYPE_PREFIX}Network"
-OBJECT_KINDS = {f"{MANAGED_TYPE_PREFIX}Secret": "secret", f"{MANAGED_TYPE_PREFIX}Config": "config", NETWORK: "network"}
+OBJECT_KINDS: Mapping[str, str] = {Kind.SECRET: "secret", Kind.CONFIG: "config", Kind.NETWORK: "network"}
 #: Inputs that control how the provider reaches and manages a service. They are not part of the service's spec.
 PLUMBING_INPUTS = {
     "cluster_id",
@@ -40,7 +39,7 @@ NO_RESTART_INPUTS = {
 def of_services(steps: Sequence[Step], effects: Sequence[Effect] = ()) -> Iterator[Change]:
     """Yield the changes to services, secrets, configs and networks, in the order of the preview."""
     for step in steps:
-        kind = "service" if step.kind == SERVICE else OBJECT_KINDS.get(step.kind)
+        kind = "service" if step.kind == Kind.SERVICE else OBJECT_KINDS.get(step.kind)
         if kind is None:
             continue
         name = step.new.get("name") or step.new.get(f"{kind}_name") or step.name
@@ -49,7 +48,7 @@ def of_services(steps: Sequence[Step], effects: Sequence[Effect] = ()) -> Iterat
             secret = {key for key, value in step.new.items() if HIDDEN in str(value)}
             fields = tuple(f.hidden() if f.path.partition(".")[0] in secret else f for f in taken.fields)
             yield Change(taken.impact, kind, (step.name,), taken.text, fields)
-        elif step.kind == SERVICE:
+        elif step.kind == Kind.SERVICE:
             if change := _service(step, own):
                 yield change
         else:
@@ -59,18 +58,18 @@ def of_services(steps: Sequence[Step], effects: Sequence[Effect] = ()) -> Iterat
                 yield Change(Impact.NEW, kind, (step.name,), "created")
             elif step.operation == "delete":
                 yield Change(Impact.CHANGE, kind, (step.name,), "removed")
-            elif step.kind == NETWORK and step.operation != "update":
+            elif step.kind == Kind.NETWORK and step.operation != "update":
                 words = "recreated; the services on this network are stopped first, and started again afterwards"
                 yield Change(Impact.DOWN, kind, (step.name,), words, fields)
             else:
                 yield Change(Impact.CHANGE, kind, (step.name,), "gets a new value", fields)
 
 
-def unfinished_update_warnings(state: Json) -> Iterator[str]:
+def unfinished_update_warnings(state: State) -> Iterator[str]:
     """Yield a warning for each service whose last update failed. Without a refresh, the state has its old inputs."""
-    for resource in resources_of(state):
-        if resource["type"] == SERVICE and resource.get("initErrors"):
-            yield f"{name_of(resource)} failed in the last `up`, so the swarm may already have its new values"
+    for name, service in state.services.items():
+        if service.init_errors:
+            yield f"{name} failed in the last `up`, so the swarm may already have its new values"
 
 
 def _with_subnets_listed(inputs: Mapping[str, Any]) -> Mapping[str, Any]:

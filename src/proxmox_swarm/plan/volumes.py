@@ -5,17 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from proxmox_swarm.plan.model import Change, Impact
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, Json, name_of, resources_of
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.state.steps import PreviewStep
+from proxmox_swarm.state.swarm import RecordedVolumes
 
-VOLUMES = f"{MANAGED_TYPE_PREFIX}Volumes"
 
-
-def of_removed_stacks(steps: Iterable[Json], state: Json) -> Iterator[Change]:
+def of_removed_stacks(steps: Iterable[PreviewStep], state: State) -> Iterator[Change]:
     """Yield a change for each volume of a removed Docker stack that the user's own Pulumi program had declared."""
-    deleted = {step["oldState"]["urn"] for step in steps if step["op"] == "delete"}
-    for resource in resources_of(state):
-        if resource["urn"] in deleted and f"swarm:index:Stack${VOLUMES}::" in resource["urn"]:
-            outputs = resource["outputs"]
-            impact, outcome = (Impact.DATA, "deleted") if outputs["remove"] else (Impact.CHANGE, "left behind")
-            for volume in outputs.get("owned") or ():
-                yield Change(impact, "volume", (volume,), f"{outcome}: stack {name_of(resource)} is removed")
+    deleted = {step.resource.urn for step in steps if step.operation == "delete"}
+    for resource in state.all(RecordedVolumes):
+        if resource.urn in deleted and resource.urn.child_of(Kind.STACK):
+            impact, outcome = (Impact.DATA, "deleted") if resource.remove else (Impact.CHANGE, "left behind")
+            for volume in resource.owned:
+                yield Change(impact, "volume", (volume,), f"{outcome}: stack {resource.name} is removed")

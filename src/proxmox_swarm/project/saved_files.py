@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatch
 from pathlib import Path, PurePosixPath
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.stack_settings import PROJECT
 from proxmox_swarm.settings import Settings
@@ -185,8 +186,7 @@ def put(project: Path, files: Mapping[Path, SavedFile], aside: Path) -> None:
             if saved.link:
                 new.symlink_to(saved.link)
             else:
-                new.touch(mode=0o600 | saved.mode & 0o100)
-                new.write_bytes(saved.data)
+                atomic.write(new, saved.data, mode=0o600 | saved.mode & 0o100)
             if os.path.lexists(path):
                 aside.mkdir(mode=0o700, exist_ok=True)
                 (aside / name).parent.mkdir(parents=True, exist_ok=True)

@@ -10,12 +10,12 @@ import secrets
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.host.target import Target
@@ -24,7 +24,6 @@ from proxmox_swarm.runner import known_hosts, sessions, temp_folder
 from proxmox_swarm.runner.run import run_folder, state_home
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import PROJECT
-from proxmox_swarm.runner.state import FIRST_BOOT, resources_of
 from proxmox_swarm.selftest.plan import Config, Plan
 from proxmox_swarm.settings import run_options
 
@@ -87,13 +86,15 @@ class Project:
         if not (self.folder / ".venv").exists():  # the package is not installed in a virtual environment
             (self.folder / ".venv").symlink_to(self.origin.resolve() / ".venv")
         (self.folder / "state").mkdir()
-        _write(self.folder / "passphrase", self.passphrase)
-        _write(self._plan, json.dumps(asdict(plan)))
+        atomic.write(self.folder / "passphrase", self.passphrase)
+        atomic.write(self._plan, json.dumps(asdict(plan)))
 
     def declare(self, name: str, config: Config) -> None:
         """Write the stack's settings."""
         prefixed = {f"{PROJECT}:{key}": value for key, value in config.items()}
-        _write(self.folder / f"Pulumi.{name}.yaml", json.dumps({"config": prefixed}, indent=2, ensure_ascii=False))
+        atomic.write(
+            self.folder / f"Pulumi.{name}.yaml", json.dumps({"config": prefixed}, indent=2, ensure_ascii=False)
+        )
 
     def stack(self, name: str) -> Stack:
         """Return the test stack. It uses the user's Proxmox VE and SSH credentials, and keeps all else in its directory."""
@@ -112,21 +113,22 @@ class Project:
     def targets(self, plan: Plan) -> dict[str, Target]:
         """Return the SSH target of each node that has a host key, whether or not it has booted."""
         settings, stack = plan.settings(), self.stack(plan.name)
-        recorded = resources_of(stack.deployment()) if stack.exists() else []
-        keys = {r["outputs"]["node"]: r["outputs"]["host_public_key"] for r in recorded if r["type"] == FIRST_BOOT}
+        first_boots = stack.state().first_boots if stack.exists() else {}
         return {
-            name: Target(name, node.address, settings.access.user, keys[name])
+            name: Target(name, node.address, settings.access.user, first_boots[name].host_key)
             for name, node in settings.vms.items()
-            if name in keys
+            if name in first_boots
         }
 
     def run(self, name: str, command: str, *args: str, say: Callable[[str], None]) -> None:
         """Run a ``proxmox-swarm`` command on the stack and show its progress. Raises CommandError, Interrupted."""
         argv = [sys.executable, "-m", "proxmox_swarm.cli.main", command, "--stack", name, *args]
-        log = self.folder / "output"
+        log, stack = self.folder / "output", self.stack(name)
         with (
             log.open("wb") as sink,
-            sessions.session(self._session, argv, self.stack(name), stdout=sink, stderr=subprocess.STDOUT) as process,
+            sessions.session(
+                self._session, argv, stack.project, stack.environment, stdout=sink, stderr=subprocess.STDOUT
+            ) as process,
         ):
             try:
                 _follow(process, log, say)
@@ -155,14 +157,6 @@ def cause(output: str, stack: str) -> str:
     first = next((number for number, line in enumerate(lines) if line.lstrip().startswith("error:")), None)
     errors = lines[-CAUSE_LINES:] if first is None else lines[first : first + CAUSE_LINES]
     return "\n".join([line for line in errors if f"--stack {stack}`" not in line or line is errors[0]])
-
-
-def _write(file: Path, text: str) -> None:
-    """Write a private file atomically."""
-    temporary = file.with_suffix(".new")
-    temporary.touch(0o600)
-    temporary.write_text(text)
-    temporary.replace(file)
 
 
 def _follow(process: subprocess.Popen[bytes], log: Path, say: Callable[[str], None]) -> None:

@@ -56,6 +56,22 @@ class RecordedVm(Resource):
         return str((self.outputs.get("initialization") or {}).get("userDataFileId") or "")
 
     @property
+    def image(self) -> str:
+        """The file that the boot disk was imported from, or "" if none is recorded."""
+        return str(((self.outputs.get("disks") or [None])[0] or {}).get("importFrom") or "")
+
+    @property
+    def addresses(self) -> list[str]:
+        """The IPv4 address of each network interface, with its prefix length."""
+        entries = (self.outputs.get("initialization") or {}).get("ipConfigs") or ()
+        return [str((entry.get("ipv4") or {}).get("address")) for entry in entries]
+
+    @property
+    def macs(self) -> list[str]:
+        """The MAC address of each network interface, in upper case."""
+        return [str(device.get("macAddress")).upper() for device in self.outputs.get("networkDevices") or ()]
+
+    @property
     def disks(self) -> list[Disk]:
         """The disks, with the boot disk first. The provider blanks the entry of a slot that it found empty."""
         entries = (entry or {} for entry in self.outputs.get("disks") or ())
@@ -125,9 +141,14 @@ class OnNode(Resource):
     """A resource whose provider logs in to one node."""
 
     @property
+    def login(self) -> Target:
+        """The recorded address, user and host key. A DNS name is not resolved."""
+        return Target.of(self._declared)
+
+    @property
     def target(self) -> Target | None:
-        """The recorded SSH target, or None if no host key is known. A DNS name is not resolved."""
-        return Target.of(self._declared) if self._declared.get("host_key") else None
+        """The login, or None if it cannot be used because no host key is known."""
+        return self.login if self._declared.get("host_key") else None
 
 
 class DataDisk(NamedTuple):
@@ -151,3 +172,8 @@ class RecordedHost(OnNode):
     def daemon(self) -> Json:
         """The configuration of dockerd."""
         return (self.outputs.get("wanted") or {}).get("daemon") or {}
+
+    @property
+    def docker_version(self) -> str | None:
+        """The Docker Engine version that the last `up` declared, if any."""
+        return self.outputs.get("docker")

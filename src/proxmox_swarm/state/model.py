@@ -20,7 +20,7 @@ from proxmox_swarm.state.machines import (
 )
 from proxmox_swarm.state.outputs import StackOutputs
 from proxmox_swarm.state.resource import Json, Resource
-from proxmox_swarm.state.swarm import RecordedCluster, RecordedMember, RecordedService
+from proxmox_swarm.state.swarm import RecordedCluster, RecordedMember, RecordedNetwork, RecordedService, RecordedVolumes
 from proxmox_swarm.state.urn import Kind
 
 R = TypeVar("R", bound=Resource)
@@ -33,6 +33,8 @@ _VIEWS: Mapping[str, type[Resource]] = {
     Kind.CLUSTER: RecordedCluster,
     Kind.MEMBER: RecordedMember,
     Kind.SERVICE: RecordedService,
+    Kind.NETWORK: RecordedNetwork,
+    Kind.VOLUMES: RecordedVolumes,
 }
 
 
@@ -73,7 +75,7 @@ class State:
 
     @classmethod
     def from_deployment(cls, deployment: object) -> State:
-        """Return the state of an export's or checkpoint's deployment, which is None for a new stack. Raises UnreadableState."""
+        """Return the state of an export's or checkpoint's deployment. A new stack has None. Raises UnreadableState."""
         if deployment is None:
             return cls()
         if not isinstance(deployment, dict):
@@ -140,6 +142,11 @@ class State:
     def swarm_id(self) -> str:
         """The ID of the swarm, or "" before it exists. Unlike the outputs, this does not need a completed `up`."""
         return cluster.swarm_id if (cluster := self.cluster) else ""
+
+    @property
+    def ca_generation(self) -> int | None:
+        """The generation of the swarm's root CA, or None before the swarm exists."""
+        return next((int(r.outputs["generation"]) for r in self._named(Kind.CA_ROTATION, Resource).values()), None)
 
     @property
     def members(self) -> dict[str, RecordedMember]:
@@ -222,14 +229,15 @@ class State:
     @property
     def hosts_of_nodes(self) -> dict[str, list[str]]:
         """The Proxmox VE hosts that each node needs: its VM's host, and the hosts that store its first-boot files."""
-        hosts = {node: [host] for node, host in self.vm_hosts.items()}
-        for resource in self.resources:
-            if resource.pending_deletion or (node := resource.node) not in hosts:
-                continue
-            if isinstance(resource, RecordedSnippet):
-                hosts[node].append(str(resource.host))
-            elif isinstance(resource, RecordedVm) and resource.build:
-                hosts[node].append(resource.build.host)
+        claims = self.claims  # A program's state has no parents, so there the names identify a node's resources.
+        vms = {name: vm for name, vm in self.vms.items() if vm.is_node or name in claims}
+        hosts = {name: [str(vm.host)] for name, vm in vms.items()}
+        for name, snippet in self.snippets.items():
+            if (node := snippet.node or name) in hosts:
+                hosts[node].append(str(snippet.host))
+        for name, vm in vms.items():
+            if vm.build:
+                hosts[name].append(vm.build.host)
         return hosts
 
     @property
@@ -248,6 +256,11 @@ class State:
     def services(self) -> dict[str, RecordedService]:
         """The services of all Docker stacks, including those that a user's program declares."""
         return self._named(Kind.SERVICE, RecordedService, None)
+
+    @property
+    def volumes(self) -> dict[str, RecordedVolumes]:
+        """The volumes of each Docker stack of the settings."""
+        return self._named(Kind.VOLUMES, RecordedVolumes, Kind.WORKLOADS)
 
     @property
     def workloads(self) -> Json:

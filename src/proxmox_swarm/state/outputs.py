@@ -78,12 +78,27 @@ class StackOutputs:
         """The nodes' host keys, as lines of a known-hosts file."""
         return list(self.values.get("sshKnownHosts") or ())
 
+    @property
+    def host_keys(self) -> dict[str, str]:
+        """The public SSH host key of each declared node."""
+        return self.values.get("sshHostKeys") or {}
+
+    @property
+    def stacks(self) -> dict[str, list[str]]:
+        """The names of each declared Docker stack's services. A stack that is down has none."""
+        return {**{name: [] for name in self.values.get("stacksDown") or ()}, **(self.values.get("stacks") or {})}
+
+    @property
+    def docker_context(self) -> str:
+        """The command that creates a Docker context for the swarm."""
+        return str(self.values["dockerContext"])
+
     def target(self, node: OutputNode) -> Target:
         """Return a node's SSH target. Only an existing host has a user and port of its own."""
         for login in (self.values.get("access") or {}).get("nodes") or ():
             if login["node"] == node.name and login.get("ssh_port"):
                 return Target.of(login)
-        return Target(node.name, node.address, self.values["sshUser"], self.values["sshHostKeys"].get(node.name, ""))
+        return Target(node.name, node.address, self.values["sshUser"], self.host_keys.get(node.name, ""))
 
     def masked(self) -> Json:
         """Return the values with secrets masked, as ``pulumi stack output`` prints them."""

@@ -154,6 +154,10 @@ class Resource:
         """The value whose change replaces the resource, or "" if it has none."""
         return str(self.record.get("replacementTrigger") or "")
 
+    @trigger.setter
+    def trigger(self, value: str) -> None:
+        self.record["replacementTrigger"] = value
+
     @property
     def dependencies(self) -> list[Urn]:
         """The resources that this one depends on."""

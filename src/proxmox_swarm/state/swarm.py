@@ -1,11 +1,13 @@
-"""Views of the recorded swarm, its members and its services."""
+"""Views of the recorded swarm, its members and its workloads."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
 from proxmox_swarm.state.machines import OnNode
-from proxmox_swarm.state.resource import Json, Resource
+from proxmox_swarm.state.resource import SIGNATURE, Json, Resource
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
 from proxmox_swarm.swarm.membership.member import Availability, Role, Verdict
 
 
@@ -62,9 +64,19 @@ class RecordedMember(OnNode):
         return self.outputs.get("verdict") or "ok"
 
     @property
+    def swarm_id(self) -> str:
+        """The ID of the swarm that the node has joined."""
+        return str(self._declared["cluster_id"])
+
+    @property
     def node_id(self) -> str:
         """The node's ID in the swarm, or "" if none is recorded."""
         return str(self.outputs.get("node_id") or "")
+
+    @property
+    def leaderless(self) -> bool:
+        """Whether the node's engine responded, but its swarm had no leader."""
+        return bool(self.outputs.get("leaderless"))
 
     @property
     def adopted(self) -> bool:
@@ -80,6 +92,18 @@ class RecordedMember(OnNode):
     def description(self) -> Json:
         """The host name and size that Docker Engine reported. Empty if the settings declare the size."""
         return self.outputs.get("description") or {}
+
+    def as_listed(self) -> Node:
+        """Return the node as a manager would list it, as far as the state knows it."""
+        role, availability, labels = self.actual
+        return Node(
+            {
+                "ID": self.node_id,
+                "Spec": {"Role": role, "Availability": availability, "Labels": {**labels, NAME_LABEL: self.name}},
+                "Description": {"Hostname": self.imported_as or self.name},
+                "Status": {"Addr": self._declared.get("address")},
+            }
+        )
 
 
 class RecordedService(Resource):
@@ -99,3 +123,76 @@ class RecordedService(Resource):
     def kept_running(self) -> bool:
         """Whether the tasks kept running after the last deployment, rather than running to completion."""
         return bool((self.written.get("deployed") or {}).get("running"))
+
+    @property
+    def uses_mesh(self) -> bool:
+        """Whether the service publishes a port through the routing mesh."""
+        ports = self._declared.get("ports") or {}
+        entries = [entry for same in ports.values() for entry in (same if isinstance(same, list) else [same])]
+        return any(isinstance(entry, dict) and entry.get("publish_mode") != "host" for entry in entries)
+
+    @property
+    def runs_tasks(self) -> bool:
+        """Whether the service keeps any task running, unlike a job or a service without replicas."""
+        values = self.inputs | self.outputs
+        return values.get("replicas") != 0 and not str(values.get("mode")).endswith("-job")
+
+    @property
+    def constraints(self) -> list[str]:
+        """The declared placement constraints, without those that are encrypted."""
+        found = (self.inputs | self.outputs).get("constraints")
+        return [text for text in found if isinstance(text, str)] if isinstance(found, list) else []
+
+    @property
+    def homes(self) -> dict[str, str]:
+        """The node that has each of the service's local volumes and paths, without those that are encrypted."""
+        found = (self.inputs | self.outputs).get("homes") or {}
+        return {key: node for key, node in found.items() if isinstance(node, str) and SIGNATURE not in found}
+
+    @property
+    def network_ids(self) -> list[str]:
+        """The IDs of the networks that the service is attached to."""
+        return list(self.outputs.get("network_ids") or ())
+
+    @property
+    def removes_volumes(self) -> bool:
+        """Whether removing the service removes its volumes. Only a state without ``Volumes`` resources records this."""
+        return self.outputs.get("volumes") == "remove"
+
+
+class RecordedVolumes(Resource):
+    """The volumes of a Docker stack."""
+
+    @property
+    def prefix(self) -> str:
+        """The prefix of the volumes' names."""
+        return str(self.outputs["prefix"])
+
+    @property
+    def remove(self) -> bool:
+        """Whether the volumes are deleted with the stack."""
+        return bool(self.outputs["remove"])
+
+    @property
+    def owned(self) -> dict[str, str]:
+        """The owner of each volume that the stack has created."""
+        return dict(self.outputs.get("owned") or {})
+
+    @property
+    def removed_services(self) -> list[str]:
+        """The services that the stack no longer declares."""
+        return list(self.outputs.get("removed_services") or ())
+
+
+class RecordedNetwork(Resource):
+    """A network of the swarm."""
+
+    @property
+    def network_id(self) -> str:
+        """The network's ID in the swarm."""
+        return str(self.outputs["network_id"])
+
+    @property
+    def is_ingress(self) -> bool:
+        """Whether this is the network of the routing mesh."""
+        return bool(self.outputs.get("ingress"))

@@ -25,7 +25,7 @@ from proxmox_swarm.cli.output.nodes_table import console
 from proxmox_swarm.cli.output.services_table import EXIT_UNKNOWN
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import ReportedError
-from proxmox_swarm.common.steps import printable
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.stacks.volumes import VolumeList, list_volumes
 from proxmox_swarm.project.declaration import read_declaration

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, TextIO
 import typer
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.steps import BOARD, Board, Display, Step, printable, progress_line
+from proxmox_swarm.common.steps import BOARD, Board, Display, Step, progress_line
+from proxmox_swarm.common.text import printable
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -171,4 +172,4 @@ def _grouped(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
 
 
 def _one_line(text: str) -> str:
-    return printable(text.replace("\n", " ").replace("\t", " "))
+    return printable(text, keep="")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 from collections.abc import Iterable
 from datetime import datetime
@@ -12,11 +11,10 @@ import typer
 
 from proxmox_swarm.cli.options import say_stderr
 from proxmox_swarm.cli.output.streaming import until_stopped
+from proxmox_swarm.common.text import printable_log_line
 from proxmox_swarm.swarm.services.logs import Line, Notice
 
 _COLORS = ("cyan", "yellow", "green", "magenta", "blue")
-#: Control characters other than tabs and color codes. A log may quote untrusted input, which must not control the terminal.
-_CONTROL = re.compile(r"(?!\x1b\[[0-9;]*m)[\x00-\x08\x0a-\x1f\x7f-\x9f]")
 
 
 def print_logs(events: Iterable[Line | Notice], *, timestamps: bool) -> int:
@@ -55,5 +53,5 @@ class _Format:
         if not os.environ.get("NO_COLOR"):
             color = self._colors.setdefault(line.service, _COLORS[len(self._colors) % len(_COLORS)])
             prefix = typer.style(prefix, fg=color)
-        text = _CONTROL.sub(lambda found: f"\\x{ord(found[0]):02x}", text)
+        text = printable_log_line(text)
         return f"{prefix} {text}" + ("\x1b[0m" if "\x1b" in text else "")

@@ -10,18 +10,18 @@ from pathlib import Path
 from rich.table import Table
 
 from proxmox_swarm.cli.output.nodes_table import console
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.swarm.status import network
 from proxmox_swarm.swarm.status.network import PathMeasurement
 
 
 def print_network(stack: str, project: Path, *, as_json: bool) -> int:
     """Measure the network between the nodes and print the results. Return 1 if it has a problem. Raises CommandError."""
-    nodes = stack_nodes(stack, project)
-    targets = list(nodes.targets.values())
+    nodes = read_inventory(stack, project)
+    targets = [node.target for node in nodes.nodes.values() if node.declared and node.target]
     addresses = {target.node: nodes.data_path(target) or target.address for target in targets}
     found = network.measure(targets, addresses)
-    problems = network.problems(found, [manager.node for manager in nodes.managers])
+    problems = network.problems(found, [manager.node for manager in nodes.managers if manager in targets])
     if as_json:
         ways = [dataclasses.asdict(way) for way in found.ways]
         print(json.dumps({"ways": ways, "silent": dict(found.silent), "problems": problems}, indent=2))

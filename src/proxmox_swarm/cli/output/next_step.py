@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.common.steps import printable
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.swarm.quorum.majority import majority
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -68,7 +68,7 @@ def choice_lines(services: Iterable[ServiceStatus], stack: str, status: Status |
     """Return the lines that list the choices for the unhealthy services with a data problem."""
     affected: dict[DataProblem, list[str]] = {}
     for service in services:
-        if service.data and not service.whole:
+        if service.data and not service.healthy:
             affected.setdefault(service.data, []).append(service.name)
     lines = []
     for data, names in affected.items():
@@ -131,7 +131,7 @@ class _Commands:
 
     def _service(self, _: Problem) -> str:
         """Suggest `up` if it repairs a service, as others may depend on that. Else inspect the least available service."""
-        unhealthy = [service for service in self.status.services or () if not service.whole]
+        unhealthy = [service for service in self.status.services or () if not service.healthy]
         if data := next((service.data for service in unhealthy if service.data), None):
             return "    ".join(choices(data, self.stack, self.status)[0])
         if rolled_back := [service.name for service in unhealthy if service.needs_up and service.rolled_back]:
@@ -158,7 +158,7 @@ class _Commands:
     def _manager(self) -> str:
         """Return a reachable declared manager, preferably the leader. The leader itself may be undeclared."""
         managers = [n for n in self.status.nodes if n.declared is not None and n.role == "manager"]
-        return max(managers, key=lambda n: (n.engine == "active", n.entry is not None and n.entry.leader)).name
+        return max(managers, key=lambda n: (n.engine == "active", n.entry is not None and n.entry.is_leader)).name
 
     def _quorum(self, _: Problem) -> str:
         managers = [n for n in self.status.nodes if n.declared is not None and n.role == "manager"]
@@ -238,7 +238,7 @@ class _Commands:
 
     def _enrolled(self, problem: Problem) -> str:
         entries = (n.entry for n in self.status.nodes if n.name == problem.subject and n.verdict == "enrolled")
-        node_id = next(entry.node_id for entry in entries if entry and entry.reachability not in ("", "reachable"))
+        node_id = next(entry.id for entry in entries if entry and entry.reachability not in ("", "reachable"))
         demote = self.on_node(self._manager(), f"docker node demote {node_id}")
         return f"{demote}    if {problem.subject} is permanently lost; otherwise power it on"
 
@@ -249,7 +249,7 @@ class _Commands:
             return (
                 f"{self.up}    removes {problem.subject} (cluster.undeclared is remove); to keep it, declare it first"
             )
-        identity = node.entry.node_id if node.entry is not None else problem.subject
+        identity = node.entry.id if node.entry is not None else problem.subject
         raft = node.entry is not None and node.entry.reachability
         command = f"docker node demote {identity}" if raft else f"docker node rm --force {identity}"
         return f"{self.on_node(self._manager(), command)}    or declare it in Pulumi.{self.stack}.yaml"

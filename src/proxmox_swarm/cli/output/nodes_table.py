@@ -13,14 +13,16 @@ from proxmox_swarm.cli.options import say
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.deadline import SYSTEM_CLOCK, Clock
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.common.steps import BOARD, printable
+from proxmox_swarm.common.steps import BOARD
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations.routing_mesh import mesh_warning
 from proxmox_swarm.operations.status import settled_status
-from proxmox_swarm.project import deployed as record
-from proxmox_swarm.project.declaration import Declaration
+from proxmox_swarm.project import local_copy
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.swarm.engine.nodes import KEY_LABEL
+from proxmox_swarm.state.deployed import Deployed
+from proxmox_swarm.state.inventory import Inventory
+from proxmox_swarm.swarm.engine.node_view import KEY_LABEL
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.status.report import GIB, NodeStatus, Status
 
@@ -34,15 +36,14 @@ WORDS = {"whole": "HEALTHY", "degraded": "DEGRADED", "no-quorum": "NO QUORUM", "
 
 def print_cluster(stack: Stack, settings: Settings, clock: Clock = SYSTEM_CLOCK) -> None:
     """Print the nodes in declared order, then the verdict. Raises CommandError."""
-    outputs = stack.outputs()
-    state = stack.deployment()
-    deployed = record.of_state(state)
-    previous = record.read_copy(stack.name, stack.project)
-    record.save_copy(stack.name, stack.project, deployed)
+    state = stack.state()
+    deployed = Deployed.of(state)
+    previous = local_copy.read(stack.name, stack.project)
+    local_copy.save(stack.name, stack.project, deployed)
     if deployed is None:
         raise CommandError(hints.not_up_yet(stack.name))
     with BOARD.phase("status", "asking the managers and waiting for tasks"):
-        found = settled_status(Declaration(stack.project, settings, deployed), say, clock)
+        found = settled_status(Inventory.of(stack.name, deployed, settings), say, clock)
         warning = mesh_warning(stack.name, state)
     if found.quorum is None:
         status = hints.command(stack.name, "status")
@@ -61,7 +62,7 @@ def print_cluster(stack: Stack, settings: Settings, clock: Clock = SYSTEM_CLOCK)
             if stack.name == hints.LAB:
                 list_nodes = hints.exec_command(stack.name, "docker", "node", "ls")
                 out.print(f"try: {list_nodes} | {hints.for_lab('preview')} | {hints.for_lab('down')}")
-            out.print(f"to use the Docker CLI with this swarm: {outputs['dockerContext']}")
+            out.print(f"to use the Docker CLI with this swarm: {state.outputs.docker_context}")
 
 
 def _only_starting(status: Status) -> bool:

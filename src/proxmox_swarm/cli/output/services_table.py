@@ -30,7 +30,7 @@ def print_services(stack: str, project: Path, names: Sequence[str], *, as_json: 
     """
     status = stacks_status(stack, project, names)
     found, absent, warnings = status.services, status.absent, status.warnings
-    code = int(bool(absent) or not all(service.status.whole for service in found))
+    code = int(bool(absent) or not all(service.status.healthy for service in found))
     if not code and status.unconfirmed:
         code = EXIT_UNKNOWN
     if as_json:
@@ -70,7 +70,7 @@ def _table(services: Sequence[ServiceOverview], now: datetime) -> Table:
 
 def _failure(service: ServiceOverview, now: datetime) -> str:
     """Return the service's current problem or note, else its last failure."""
-    if not service.status.whole:
+    if not service.status.healthy:
         return service.status.reason
     if service.status.note and not service.status.rolled_back:
         return service.status.note
@@ -103,7 +103,7 @@ def _as_data(service: ServiceOverview, stack: str) -> dict[str, Any]:
         "running": status.running,
         "wanted": status.wanted,
         "completed": status.completed if status.is_job else None,
-        "whole": status.whole,
+        "whole": status.healthy,
         "reason": status.reason,
         "note": status.note,
         "rolledBack": status.rolled_back,

@@ -14,18 +14,15 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.locate import locate, login_address
 from proxmox_swarm.host.ssh.credentials import JUMP_VARIABLE, KEY_VARIABLE
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.project.declaration import read_declaration
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import last_known_inventory
 from proxmox_swarm.swarm.engine.leads import leads_from
 
 
 def connect(stack: str, project: Path, node: str, command: Sequence[str]) -> NoReturn:
     """Replace this process with ``ssh`` to a declared node. Raises CommandError."""
     # Find the node as `status` does, so that the commands it suggests work even if the settings or state are unreadable.
-    declaration = read_declaration(stack, project)
-    targets = {entry.name: entry.target for entry in declaration.deployed.nodes}
-    target = targets.get(node) or stack_nodes(stack, project).target(node)
-    target = locate(target, leads_from(declaration.managers))
+    inventory = last_known_inventory(stack, project, lambda _: None)
+    target = locate(inventory.target(node), leads_from(inventory.managers))
     run_ssh(target, command, terminal=sys.stdin.isatty() and sys.stdout.isatty())
 
 

@@ -12,7 +12,8 @@ from proxmox_swarm.host import presence, system_update
 from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
+from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.membership import maintenance
 from proxmox_swarm.swarm.quorum import leadership
 
@@ -34,7 +35,7 @@ def update(
 
     Outside the update window, no further node is updated unless ``now`` is set. Raises CommandError, OperationError.
     """
-    nodes = stack_nodes(stack, project)
+    nodes = read_inventory(stack, project)
     window = None if now or dry_run else nodes.settings.os.update_window
     targets = _update_order(nodes, names)
     if offline := presence.offline(targets):
@@ -71,22 +72,22 @@ def update(
             say(f"{target.node}: rebooted, ready")
 
 
-def _update_order(nodes: StackNodes, names: Sequence[str]) -> list[Target]:
+def _update_order(nodes: Inventory, names: Sequence[str]) -> list[Target]:
     """Return the nodes in update order: workers, then managers, with the leader last to avoid extra elections."""
     chosen = [nodes.target(name) for name in names or nodes.settings.nodes]
-    managers = {node.name for node in nodes.settings.managers}
+    managers = {manager.node for manager in nodes.managers}
     leader = leadership.address_of_leader(nodes.swarm)
     return sorted(chosen, key=lambda target: (target.node in managers, target.address == leader))
 
 
-def _wait_for_gluster(nodes: StackNodes, target: Target, say: Callable[[str], None]) -> None:
+def _wait_for_gluster(nodes: Inventory, target: Target, say: Callable[[str], None]) -> None:
     """Wait until the two other GlusterFS servers have all files."""
     if target.node in nodes.settings.file_servers:
         limit = nodes.settings.deadlines.drain
         glusterfs.wait_for_healing(target, limit, lambda reason: say(f"{target.node} waits: {reason}"))
 
 
-def _reboot(nodes: StackNodes, target: Target, say: Callable[[str], None]) -> None:
+def _reboot(nodes: Inventory, target: Target, say: Callable[[str], None]) -> None:
     limits = nodes.settings.deadlines
     maintenance.restart_engine(
         target,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import socket
 from collections.abc import Mapping
@@ -25,7 +24,7 @@ from proxmox_swarm.operations.recovery.passphrase import (
     verify_passphrase,
 )
 from proxmox_swarm.project import saved_files
-from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner import sessions
 from proxmox_swarm.runner.environment import environment_file, open_stack, use_environment
 from proxmox_swarm.runner.lock import locked_error
@@ -33,6 +32,8 @@ from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings, schema
+from proxmox_swarm.state import State
+from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.recovery import backup, backup_record
 from proxmox_swarm.swarm.recovery.backup_file import Contents, SavedFile, write_backup
@@ -92,7 +93,7 @@ def take_backup(
             datetime.fromisoformat(manifest.taken), f"{socket.gethostname()}:{file.absolute()}"
         )
         try:
-            backup_record.write(nodes.swarm, record, backup.ELECTION_TIMEOUT)
+            backup_record.write(nodes.swarm, record, backup.MANAGER_TIMEOUT)
         except OperationError as error:
             say(f"warning: the backup is complete, but its time could not be recorded for `status`: {error}")
     if declared is not None and rotated:
@@ -103,7 +104,7 @@ def take_backup(
             raise CommandError(f"the backup is complete, but old backups cannot be deleted: {error}") from None
 
 
-def _consistent_copy(stack: Stack, node: str, say: Say, network: Deadline) -> tuple[StackNodes, backup.Backup, str]:
+def _consistent_copy(stack: Stack, node: str, say: Say, network: Deadline) -> tuple[Inventory, backup.Backup, str]:
     """Return the nodes, a copy of the swarm's Raft state, and Pulumi's state from the same moment.
 
     The stack is not locked, so that a backup never makes an `up` fail. Instead, the backup waits for a running `up`, and
@@ -112,7 +113,7 @@ def _consistent_copy(stack: Stack, node: str, say: Say, network: Deadline) -> tu
     limit = Deadline.after(LOCK_TIMEOUT, network.clock)
     while True:
         _wait_for_unlock(stack, say, limit)
-        nodes = stack_nodes(stack.name, stack.project)
+        nodes = read_inventory(stack.name, stack.project)
         managers = [target.node for target in nodes.managers]
         if node and node not in managers:
             raise CommandError(f"{node} is not a declared manager. The managers are: {', '.join(managers)}")
@@ -162,7 +163,7 @@ def _say_contents(stack: str, state: str, files: Mapping[str, SavedFile], say: S
         say("warning: the backup is not encrypted. It contains the swarm's private keys and secrets, but not Pulumi's")
         say(f"         state or the settings. For a complete backup, set {FILE_VARIABLE} in {environment_file(stack)}")
         return
-    resources = (json.loads(state).get("deployment") or {}).get("resources") or []
+    resources = State.from_export(state).resources
     contents = f"{counted(resources, 'resource')}, {counted(len(files) - 1, 'file')}"
     say(f"project   Pulumi's state with {contents}; encrypted and verified")
     say("excluded  the backup's passphrase, your SSH key, the API token, volumes and data disks")
@@ -203,7 +204,7 @@ def backup_folder(project: Path, declared: schema.Backup) -> Path:
     return project / os.path.expanduser(declared.folder)  # noqa: PTH111 - Path raises for an unknown user
 
 
-def default_file(nodes: StackNodes, node: str) -> Path:
+def default_file(nodes: Inventory, node: str) -> Path:
     """Return the default path for a backup of a node."""
     return Path.cwd() / retention.file_name(nodes.settings.stack, node, datetime.now(UTC).isoformat())
 

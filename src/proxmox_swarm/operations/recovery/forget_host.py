@@ -13,20 +13,21 @@ from pathlib import Path
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.host.target import Target
 from proxmox_swarm.proxmox.api.client import Client, open_client
 from proxmox_swarm.proxmox.hosts import NO_MEMBER, OFFLINE, locate_vms
 from proxmox_swarm.proxmox.ownership import responding_addresses
 from proxmox_swarm.runner import killed_run
 from proxmox_swarm.runner.run import Say, state_home
-from proxmox_swarm.runner.scope.lost_host import Lost, RecordedMember, forget, members, resources_on
+from proxmox_swarm.runner.scope.lost_host import Lost, forget, resources_on
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import hosts_of_nodes
 from proxmox_swarm.settings import Settings
+from proxmox_swarm.state.swarm import RecordedMember
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.removal import remove
-from proxmox_swarm.swarm.status.inventory import Inventory, read_inventory
+from proxmox_swarm.swarm.status.node_list import NodeList, read_node_list
 
 
 def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool]) -> None:
@@ -38,7 +39,7 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
     """
     settings = read_settings(stack.project, stack.name)
     killed_run.release_lock(stack)
-    state = stack.deployment()
+    state = stack.state()
     lost = resources_on(state, host)
     if not lost:
         if host not in settings.proxmox.hosts and (host in settings.hosts or not settings.proxmox.hosts):
@@ -54,19 +55,19 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
         return
     client = open_client(settings.proxmox)
     host_state = _require_host_offline(client, host)
-    nodes = [node for node, hosts in hosts_of_nodes(state).items() if host in hosts]
+    nodes = [node for node, hosts in state.hosts_of_nodes.items() if host in hosts]
     _require_not_migrated(settings, [*lost.nodes, *nodes], host, locate_vms(settings, client))
-    recorded = members(state)
+    recorded = state.members
     lost_members = {name: recorded[name] for name in lost.nodes if name in recorded}
-    remaining = [member for name, member in recorded.items() if name not in lost_members]
-    swarm = _require_members_down(lost_members, remaining)
+    managers = [target for target in state.manager_targets if target.node not in lost_members]
+    swarm = _require_members_down(lost_members, managers)
     say(f"{host} {host_state}. Stack {stack.name} had these resources on it:")
     _show(lost, lost_members, swarm, say)
     _warn(host, lost, client, say)
     if not confirm(host):
         raise CommandError(f"not confirmed: {host} was not forgotten, and nothing was changed")
     for name, member in lost_members.items():
-        _remove(member, remaining, settings)
+        _remove(member, managers, settings)
         say(f"{name} was removed from the swarm")
     say(f"the previous state is saved in {_remove_from_state(stack, host)}")
     _print_next_step(settings, stack, host, lost, say)
@@ -98,17 +99,14 @@ def _require_not_migrated(
         )
 
 
-def _require_members_down(
-    lost_members: Mapping[str, RecordedMember], remaining: Sequence[RecordedMember]
-) -> Inventory | None:
-    """Check that no lost node is reachable or ready. Return the swarm's inventory, or None if no node is lost."""
+def _require_members_down(lost_members: Mapping[str, RecordedMember], managers: Sequence[Target]) -> NodeList | None:
+    """Check that no lost node is reachable or ready. Return the swarm's nodes, or None if no node is lost."""
     if not lost_members:
         return None
-    managers = [member.target for member in remaining if member.role == "manager"]
-    found = read_inventory(Swarm(managers, next(iter(lost_members.values())).cluster_id))
-    ready = {entry.node_id for entry in found.nodes if entry.state == "ready"}
-    answers = responding_addresses([member.target.address for member in lost_members.values()])
-    alive = [str(m.target) for m in lost_members.values() if m.node_id in ready or m.target.address in answers]
+    found = read_node_list(Swarm(managers, next(iter(lost_members.values())).swarm_id))
+    ready = {entry.id for entry in found.nodes if entry.is_ready}
+    answers = responding_addresses([member.login.address for member in lost_members.values()])
+    alive = [str(m.login) for m in lost_members.values() if m.node_id in ready or m.login.address in answers]
     if alive:
         raise CommandError(
             f"{', '.join(alive)} {form(alive, 'is', 'are')} still running, so the host is disconnected, not lost. "
@@ -117,17 +115,17 @@ def _require_members_down(
     return found
 
 
-def _remove(member: RecordedMember, remaining: Sequence[RecordedMember], settings: Settings) -> None:
+def _remove(member: RecordedMember, managers: Sequence[Target], settings: Settings) -> None:
     remove(
-        Swarm([other.target for other in remaining if other.role == "manager"], member.cluster_id),
-        MemberSpec(member.target, "manager" if member.role == "manager" else "worker"),
+        Swarm(managers, member.swarm_id),
+        MemberSpec(member.login, member.actual.role),
         member.node_id,
         drain_timeout=settings.deadlines.drain,
         role_timeout=settings.deadlines.role,
     )
 
 
-def _show(lost: Lost, lost_members: Mapping[str, RecordedMember], swarm: Inventory | None, say: Say) -> None:
+def _show(lost: Lost, lost_members: Mapping[str, RecordedMember], swarm: NodeList | None, say: Say) -> None:
     for node, vm_id in lost.nodes.items():
         disk = f", data disk of VM {lost.disks[node]}: ITS FILES ARE LOST" if node in lost.disks else ""
         member = "" if node in lost_members else ", never joined"
@@ -161,7 +159,7 @@ def _remove_from_state(stack: Stack, host: str) -> Path:
     root.mkdir(parents=True, exist_ok=True, mode=0o700)
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
     kept = root / f"{stack.name}-before-forgetting-{host}-{now}.json"
-    stack.edit(lambda deployment: forget(deployment, host), keep=kept)
+    stack.edit(lambda state: forget(state, host), keep=kept)
     return kept
 
 

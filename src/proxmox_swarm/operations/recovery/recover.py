@@ -14,12 +14,13 @@ from proxmox_swarm.common.plural import counted
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.recovery.backup import default_file, format_counts
 from proxmox_swarm.operations.recovery.passphrase import backup_passphrase, verify_passphrase
-from proxmox_swarm.operations.recovery.unlock import KEYS
-from proxmox_swarm.project.stack_nodes import StackNodes, stack_nodes
+from proxmox_swarm.operations.recovery.unlock import unlock_keys
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.settings.role_labels import CAN_BECOME_MANAGER, may_manage
+from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import mounts
@@ -60,7 +61,7 @@ def recover(stack: str, project: Path, to: Path | None, choices: Choices, say: S
     The prompt comes before the cluster is locked, so that an unanswered prompt blocks no other run. The managers are
     inspected again under the lock, and nothing is changed unless the result matches what the user confirmed.
     """
-    nodes = stack_nodes(stack, project)
+    nodes = read_inventory(stack, project)
     passphrase = _usable_passphrase(stack, project)
     confirmed = None if choices.yes else _confirm_survivor(nodes, choices, say, ask)
     say_once = say if choices.yes else _quiet
@@ -97,7 +98,7 @@ def recover(stack: str, project: Path, to: Path | None, choices: Choices, say: S
         _finish(nodes, survivor, keys, {}, say)
 
 
-def _confirm_survivor(nodes: StackNodes, choices: Choices, say: Say, ask: Ask) -> Target | None:
+def _confirm_survivor(nodes: Inventory, choices: Choices, say: Say, ask: Ask) -> Target | None:
     """Ask the user to confirm the survivor, and return it. Return None without a prompt to finish an earlier recovery."""
     found = _inspect(nodes, say)
     unfinished = found.survey.unfinished
@@ -108,7 +109,7 @@ def _confirm_survivor(nodes: StackNodes, choices: Choices, say: Say, ask: Ask) -
     return survivor.target
 
 
-def _choose_survivor(nodes: StackNodes, found: _Inspection, choices: Choices, say: Say) -> ManagerObservation:
+def _choose_survivor(nodes: Inventory, found: _Inspection, choices: Choices, say: Say) -> ManagerObservation:
     """Choose the manager to force the new cluster from. Raises RecoveryRefused, NoManager, CommandError."""
     found.survey.require_quorum_lost()
     barred = {name for name, node in nodes.settings.nodes.items() if not may_manage(node.labels)}
@@ -133,10 +134,10 @@ def restore_swarm(stack: str, project: Path, saved: Contents, node: str, choices
 
     As in :func:`recover`, the prompt comes before the lock, and the managers are inspected again under the lock.
     """
-    nodes = stack_nodes(stack, project)
+    nodes = read_inventory(stack, project)
     manifest, content = saved.manifest, saved.swarm
     restoring.check(manifest, nodes.cluster_id, node)
-    if node not in {target.node for target in nodes.managers}:
+    if node not in nodes.targets.keys() & {manager.name for manager in nodes.settings.managers}:
         raise CommandError(f"{node} is not a declared manager. Declare it as a manager again first")
     keys = _unlock_keys(stack, project, choices) if manifest.autolock else []
     clear = restoring.clear_key(manifest, content, keys)
@@ -186,15 +187,12 @@ def restore_swarm(stack: str, project: Path, saved: Contents, node: str, choices
 
 def _unlock_keys(stack: str, project: Path, choices: Choices) -> list[str]:
     """Return the unlock keys to try: the key that the user gave, else the keys in the stack's secret outputs."""
-    if choices.key is not None:
-        return [choices.key]
-    outputs = open_stack(stack, project).outputs(secrets=True)
-    return [str(outputs[name]) for name in KEYS if outputs.get(name)]
+    return [key for key in unlock_keys(stack, project, choices.key) if key]
 
 
-def _inspect(nodes: StackNodes, say: Say) -> _Inspection:
+def _inspect(nodes: Inventory, say: Say) -> _Inspection:
     """Inspect the managers and their machines, and print one line for each."""
-    found = _Inspection(survey(Swarm(nodes.all_managers, nodes.cluster_id)), _power_states(nodes))
+    found = _Inspection(survey(Swarm(nodes.possible_managers, nodes.cluster_id)), _power_states(nodes))
     for observation in found.survey.observations:
         power = found.power.get(observation.target.node, "unknown")
         machine = "" if observation.disk is not None else f"; machine {power}"
@@ -203,7 +201,7 @@ def _inspect(nodes: StackNodes, say: Say) -> _Inspection:
     return found
 
 
-def _power_states(nodes: StackNodes) -> dict[str, str]:
+def _power_states(nodes: Inventory) -> dict[str, str]:
     """Return the power state of each manager's VM. If a manager's VM id was edited, both VMs must be off to count as off."""
     first: dict[str, int] = {}
     other: dict[str, int] = {}
@@ -218,7 +216,7 @@ def _quiet(_: str) -> None:
     """Print nothing: the findings were shown before the prompt."""
 
 
-def _confirm(nodes: StackNodes, ask: Ask) -> None:
+def _confirm(nodes: Inventory, ask: Ask) -> None:
     prefix = nodes.cluster_id[:4]
     if ask(f"This cannot be undone. Type {prefix}, the start of the swarm's id, to continue") != prefix:
         raise CommandError("not confirmed: nothing was changed")
@@ -244,16 +242,16 @@ def _usable_passphrase(stack: str, project: Path) -> str | None:
 
 
 def _back_up_survivor(
-    nodes: StackNodes, survivor: ManagerObservation, packed: Packed, to: Path | None, passphrase: str | None, say: Say
+    nodes: Inventory, survivor: ManagerObservation, packed: Packed, to: Path | None, passphrase: str | None, say: Say
 ) -> None:
     """Back up the survivor's Raft state before the new cluster is forced. The backups of earlier runs are kept."""
-    manifest = backup.describe(survivor.target, nodes.cluster_id, packed, {}, {})
+    manifest = backup.describe(survivor.target, nodes.cluster_id, packed, None, {})
     file = write_backup(to or default_file(nodes, survivor.target.node), Contents(manifest, packed.data), passphrase)
     say(f"backup    {file}: the Raft state of {survivor.target.node}, including the swarm's private keys and secrets")
 
 
 def _finish(
-    nodes: StackNodes, survivor: ManagerObservation, keys: list[str], before: Mapping[str, int], say: Say
+    nodes: Inventory, survivor: ManagerObservation, keys: list[str], before: Mapping[str, int], say: Say
 ) -> None:
     outcome = force_new_cluster.finish(survivor, nodes.cluster_id, keys)
     say(f"verified  {format_counts(outcome.contents)}")
@@ -271,7 +269,7 @@ def _finish(
     say(f"next: {_up_command(nodes)}    (managers that come back online rejoin automatically within a minute)")
 
 
-def _warn_of_later_moves(nodes: StackNodes, manager: Target, say: Say) -> None:
+def _warn_of_later_moves(nodes: Inventory, manager: Target, say: Say) -> None:
     """Name the data that may have moved since the backup, whose services now use the outdated copy."""
     swarm = nodes.swarm.through([manager])
     try:
@@ -289,7 +287,7 @@ def _warn_of_later_moves(nodes: StackNodes, manager: Target, say: Say) -> None:
         )
 
 
-def _up_command(nodes: StackNodes, first: str = "") -> str:
+def _up_command(nodes: Inventory, first: str = "") -> str:
     """Return the `up` command to suggest, optionally with a node to update ``first``."""
     stack = nodes.settings.stack
     if not first:

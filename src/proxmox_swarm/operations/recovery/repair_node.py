@@ -9,7 +9,7 @@ from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.host.ssh.connection import wait_for_ssh
-from proxmox_swarm.project.stack_nodes import StackNodes, of_outputs
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.proxmox.api.client import open_client
 from proxmox_swarm.proxmox.data_disk import PAGE, ActualDisk, Condition
 from proxmox_swarm.proxmox.ownership import Marker
@@ -20,9 +20,10 @@ from proxmox_swarm.runner.run import Confirm, Run, Say, lock_stack, refresh_stat
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import SNIPPET, Json, claims, name_of, own_vms, resources_of
 from proxmox_swarm.settings.model import DataDisk, Settings
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import State
+from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.recovery.stale_manager import set_aside_stale_log
 
@@ -38,8 +39,8 @@ def repair_nodes(
     with lock_stack(stack, say, cancelled=cancelled) as run:
         if run is None:
             raise CommandError(hints.not_up_yet(stack.name))
-        nodes = of_outputs(settings, stack.outputs())
-        names = [nodes.target(name).node for name in dict.fromkeys(names)]
+        nodes = read_inventory(stack.name, stack.project)
+        names = [nodes.target(nodes.declared(name).name).node for name in dict.fromkeys(names)]
         vms = [_examine(run, settings, name) for name in names if name in settings.vms]
         if confirm is not None:
             confirm(f"Repair {', '.join(names)}? A VM whose disks change is restarted without a drain")
@@ -64,15 +65,16 @@ def _examine(run: Run, settings: Settings, name: str) -> RestoredVm:
             f"VM {node.vm_id} of {name} does not exist. Restore its backup under that ID (see {manual.page(PAGE)}), or "
             f"run `{hints.up(settings.stack)}` to create a new VM"
         )
+    claim = run.state.claims.get(name)
     for vm in filter(None, [guest, client.guest(node.data.holder_id) if node.data else None]):
         client.wait_unlocked(vm, timeout=timeout, say=run.say)
         marker = Marker.find(str(client.config(vm).get("description", "")))
-        if marker is None or marker.claim not in claims({"resources": _resources_named(run.state, name)}):
+        if marker is None or claim is None or marker.claim != claim.claim_id:
             raise CommandError(
                 f"{vm} does not belong to {name}: its notes lack this node's ownership marker. Nothing was changed. "
                 "Check that you restored the right backup under this ID"
             )
-    if not _recorded_vm(run.state, name):
+    if not _has_vm(run.state, name):
         raise CommandError(
             f"{guest} is not in the Pulumi state, because a refresh ran while it was deleted. Nothing was changed. Back "
             f"the VM up and delete it, run `{hints.up(settings.stack)}`, restore that backup over the new VM, then run "
@@ -86,11 +88,11 @@ def _examine(run: Run, settings: Settings, name: str) -> RestoredVm:
 
 def _repair_vm(run: Run, settings: Settings, vm: RestoredVm) -> None:
     node = settings.vms[vm.node]
-    file = next((r["id"] for r in _resources_named(run.state, node.name) if r["type"] == SNIPPET), None)
-    vm.repair_boot(node.datastore, file)
+    file = run.state.snippets.get(node.name)
+    vm.repair_boot(node.datastore, file.id if file else None)
     if node.data is None or (disk := vm.disk(node.data)).condition is Condition.ABSENT:
         return
-    if disk.of_holder is None or not _recorded_vm(run.state, node.data.holder_name):
+    if disk.of_holder is None or not _has_vm(run.state, node.data.holder_name):
         _create_holder(run, settings, vm, node.data, disk)
     if spares := vm.repair_data_disk(node.data).spares:
         run.say(f"{node.name}: holder VM {node.data.holder_id} also keeps the unused {', '.join(spares)}")
@@ -107,7 +109,7 @@ def _create_holder(run: Run, settings: Settings, vm: RestoredVm, data: DataDisk,
             f"{holder} has disks, but is not in the Pulumi state. Reassign its disks to another VM in Proxmox VE, then "
             "run this command again"
         )
-    urn = f"{_recorded_vm(run.state, vm.node).rpartition('::')[0]}::{data.holder_name}"
+    urn = run.state.vms[vm.node].urn.renamed(data.holder_name)
     stack = run.stack.with_options(replace(RunOptions.of(run.stack.environment), rules_refuse=False, prepared=True))
     result = engine.run(stack, run.record, ("up", "--yes", "--skip-preview", "--target", urn), ResourceSteps(run.say))
     if result.code != 0:
@@ -115,7 +117,7 @@ def _create_holder(run: Run, settings: Settings, vm: RestoredVm, data: DataDisk,
     run.say(f"{vm.node}: created holder VM {data.holder_id} again, with an empty disk that will stay unused")
 
 
-def _repair_raft(nodes: StackNodes, name: str, say: Say) -> None:
+def _repair_raft(nodes: Inventory, name: str, say: Say) -> None:
     target = nodes.target(name)
     wait_for_ssh(target, nodes.settings.deadlines.boot)
     if nodes.managers == [target]:
@@ -128,14 +130,11 @@ def _repair_raft(nodes: StackNodes, name: str, say: Say) -> None:
 
 
 def _refresh(run: Run, settings: Settings) -> None:
-    run = replace(run, state=run.stack.deployment())
+    run = replace(run, state=run.stack.state())
     refresh_state(run, settings, exclusions.find(settings, run.state, declared=False))
 
 
-def _resources_named(state: Json, name: str) -> list[Json]:
-    return [resource for resource in resources_of(state) if name_of(resource) == name and not resource.get("delete")]
-
-
-def _recorded_vm(state: Json, name: str) -> str:
-    """Return the URN of the VM with this name, or "" if the state does not have it as an existing VM."""
-    return next((vm["urn"] for vm in own_vms(state) if name_of(vm) == name and not vm.get("pendingReplacement")), "")
+def _has_vm(state: State, name: str) -> bool:
+    """Return whether the state has the VM with this name as an existing VM."""
+    vm = state.vms.get(name)
+    return vm is not None and not vm.pending_replacement

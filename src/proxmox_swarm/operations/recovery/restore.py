@@ -9,13 +9,13 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.recovery.backup import STATE
 from proxmox_swarm.operations.recovery.passphrase import FILE_VARIABLE, backup_passphrase
 from proxmox_swarm.operations.recovery.recover import Ask, Choices, restore_swarm
 from proxmox_swarm.project import saved_files
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner.backend import PASSPHRASE, data_home, has_backend
 from proxmox_swarm.runner.environment import environment_file, pulumi_home, use_tools
 from proxmox_swarm.runner.run import Say, lock_stack, state_home
@@ -135,8 +135,7 @@ def _restore_state(stack: Stack, saved: Contents, choices: Choices, say: Say) ->
         if has_state:
             kept = state_home() / f"{stack.name}-before-restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.json"
             kept.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            kept.touch(mode=0o600)
-            kept.write_text(stack.run("stack", "export"))
+            atomic.write(kept, stack.run("stack", "export"), mode=atomic.PRIVATE)
             say(f"state     the previous state is saved in {kept}")
         stack.replace_state(json.loads(saved.files[STATE].data))
     say(f"state     of {saved.manifest.taken} imported into {stack.backend()}")
@@ -145,14 +144,15 @@ def _restore_state(stack: Stack, saved: Contents, choices: Choices, say: Say) ->
 
 def _recorded_swarm(stack: Stack) -> str | None:
     """Return the swarm id in the stack's state: "" if the state has no swarm yet, None if the state is missing or empty."""
-    if not (has_backend(stack.project, stack.environment) and stack.exists() and stack.deployment().get("resources")):
+    if not (has_backend(stack.project, stack.environment) and stack.exists()):
         return None
-    return str(stack.outputs().get("clusterId") or "")
+    state = stack.state()
+    return state.outputs.cluster_id if state.resources else None
 
 
 def _is_swarm_working(stack: str, project: Path) -> bool:
     """Return whether the swarm has a leader and no unfinished restore."""
-    swarm = stack_nodes(stack, project).swarm
+    swarm = read_inventory(stack, project).swarm
     try:
         manager = swarm.manager(swarm.deadline(MANAGER_TIMEOUT))
     except NoManager:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.default_stack import config_home
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.notices.receivers import KINDS
@@ -193,10 +193,9 @@ def _place(scheduler: Scheduler, name: str) -> _Place:
 def _write(folder: Path, files: Mapping[str, str], say: Say) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     for name, text in files.items():
-        new = folder / f".{name}.new"
-        new.write_text(text, encoding="utf-8")
-        new.chmod(0o644)  # systemd warns about a unit that others cannot read
-        say(f"written   {new.replace(folder / name)}")
+        # systemd warns about a unit that others cannot read. A masked unit is a link to /dev/null.
+        atomic.write(folder / name, text, mode=0o644, follow_links=False)
+        say(f"written   {folder / name}")
 
 
 def _run(command: Sequence[str], *, check: bool = True) -> None:

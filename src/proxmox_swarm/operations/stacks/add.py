@@ -11,8 +11,9 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.finding import refusals_in
 from proxmox_swarm.components.machines.kinds import declared_nodes
-from proxmox_swarm.compose import capacity, policy
+from proxmox_swarm.compose import checks
 from proxmox_swarm.operations.secrets import set_secret
 from proxmox_swarm.project.catalog import files
 from proxmox_swarm.project.catalog.addition import Addition, Answers, addition
@@ -73,10 +74,7 @@ def _settings_with(found: Addition, file: Path, stack: str) -> Settings:
 def _check(project: Path, settings: Settings) -> None:
     """Run the preview's checks that need no cluster: Compose files, ports, placement and policy."""
     specs = read_compose_files(project, settings)
-    nodes = declared_nodes(settings)
-    services = {name: body for spec in specs.values() for name, body in spec.services.items()}
-    refused, _ = policy.judge(settings, specs)
-    if objections := [*capacity.objections(services, nodes), *refused]:
+    if objections := refusals_in(checks.examine(settings, specs, declared_nodes(settings))):
         raise CommandError("\n".join(objections))
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,14 +10,14 @@ from typing import Any
 
 import yaml
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import counted, form
 from proxmox_swarm.compose.compose import StackSpec, read_stack
 from proxmox_swarm.compose.export import compose_file, credentials, differences, running
 from proxmox_swarm.compose.export.differences import Difference
 from proxmox_swarm.compose.export.running import Running
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.toolchain import docker_cli
@@ -47,7 +45,7 @@ def import_stacks(stack: str, project: Path, names: Sequence[str], say: Say, opt
         raise CommandError(
             f"--as {options.under}: a stack name may only contain letters, digits, hyphens and underscores"
         )
-    nodes = stack_nodes(stack, project)
+    nodes = read_inventory(stack, project)
     found = running.read_running(nodes.swarm)
     stacks = found.stacks(names, options.under)
     if options.folder and len(stacks) > 1:
@@ -83,18 +81,11 @@ def import_stacks(stack: str, project: Path, names: Sequence[str], say: Say, opt
 def _write(name: str, file: Path, text: str, *, private: bool) -> StackSpec:
     """Write the file if the Docker CLI accepts it, and return the resulting specs."""
     file.parent.mkdir(parents=True, exist_ok=True)
-    handle, temporary = tempfile.mkstemp(dir=file.parent, prefix=f".{FILE}-")  # mode 0600
     try:
-        with os.fdopen(handle, "w", encoding="utf-8") as opened:
-            opened.write(text)
-        spec = read_stack(name, Path(temporary), {}, docker_cli.program())
-        if not private:
-            Path(temporary).chmod(0o644)
-        Path(temporary).replace(file)
+        with atomic.writing(file, text, mode=atomic.PRIVATE if private else 0o644, follow_links=False) as draft:
+            spec = read_stack(name, draft, {}, docker_cli.program())
     except StackUnreadable as error:
         raise CommandError(f"{name} cannot be expressed as a Compose file. Nothing was written", str(error)) from None
-    finally:
-        Path(temporary).unlink(missing_ok=True)
     return spec
 
 

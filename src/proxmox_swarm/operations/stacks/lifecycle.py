@@ -14,26 +14,24 @@ from pathlib import Path
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import counted
+from proxmox_swarm.common.steps import progress_line
 from proxmox_swarm.operations.plan import describe
 from proxmox_swarm.operations.stacks.selection import select_stacks
 from proxmox_swarm.project.compose_files import read_compose_files
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner.operations.destroy import destroy
 from proxmox_swarm.runner.operations.up import Report
 from proxmox_swarm.runner.operations.up import up as up_all
-from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.run import Confirm, Say
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import name_of, resources_of
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import Kind
+from proxmox_swarm.state.urn import pattern_of
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import local_data, own_volumes
 from proxmox_swarm.swarm.services import restart as domain
 from proxmox_swarm.swarm.services.of_stack import services_of
-
-#: The URN pattern of a Docker stack's component, for ``--target``.
-STACKS = "**$swarm:index:Stack"
 
 
 def up(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, report: Report | None = None) -> None:
@@ -65,21 +63,21 @@ def down(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, 
     _say_others(chosen, names, "dependent on the selected stacks", say)
     cleared = [name for name in chosen if remove_volumes or settings.stacks[name].remove_volumes]
     specs = read_compose_files(stack.project, settings) if cleared else {}
-    others = [body for name, spec in specs.items() if name not in cleared for body in spec.services.values()]
+    others = [body for name, spec in specs.items() if name not in cleared for body in spec.service_specs.values()]
     kept = {volume for body in others for volume in volume_names.mounted_by(body)}
-    owned = volume_names.owned_by(body for name in cleared for body in specs[name].services.values())
+    owned = volume_names.owned_by(body for name in cleared for body in specs[name].service_specs.values())
     if to_delete := {volume: owner for volume, owner in owned.items() if volume not in kept}:
         say(f"volumes to delete, with their data: {', '.join(sorted(to_delete))}")
     deployed = _deployed_stacks(stack)
     if found := [name for name in chosen if name in deployed]:
-        targets = [word for name in found for word in ("--target", f"{STACKS}::{name}")]
+        targets = [word for name in found for word in ("--target", pattern_of(Kind.STACK, name))]
         destroy(stack, say, options=["--target-dependents", *targets], confirm=confirm)
     elif to_delete and confirm:
         confirm(f"Delete {counted(to_delete, 'volume')} from stack {stack.name}? This cannot be undone.")
     if remaining := _deployed_stacks(stack) & {*chosen}:
         raise CommandError(f"still deployed after the removal: {', '.join(sorted(remaining))}. No volume was removed")
     if to_delete:
-        nodes = stack_nodes(stack.name, stack.project)
+        nodes = read_inventory(stack.name, stack.project)
         hosts = list(nodes.targets.values())
         for host in own_volumes.remove(nodes.swarm, to_delete, kept, hosts):
             say(f"{host} is unreachable, so its volumes were not removed. Run this again when it is online")
@@ -91,7 +89,7 @@ def restart(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
 
     Stop at the first service that does not converge. Raises CommandError, OperationError.
     """
-    nodes = stack_nodes(stack, project)
+    nodes = read_inventory(stack, project)
     settings = nodes.settings
     for name in select_stacks(names, settings):
         services = services_of(nodes.swarm, name)
@@ -119,4 +117,4 @@ def _say_others(chosen: Sequence[str], names: Sequence[str], reason: str, say: S
 
 def _deployed_stacks(stack: Stack) -> set[str]:
     """Return the names of the Docker stacks in Pulumi's state."""
-    return {name_of(r) for r in resources_of(stack.deployment()) if r["type"] == "swarm:index:Stack"}
+    return set(stack.state().named(Kind.STACK))

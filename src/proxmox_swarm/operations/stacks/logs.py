@@ -11,7 +11,6 @@ from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.stacks import lookup
 from proxmox_swarm.project.declaration import Declaration
-from proxmox_swarm.swarm.engine.tasks import UNASSIGNED, state_of
 from proxmox_swarm.swarm.services import logs as domain
 from proxmox_swarm.swarm.services.logs import Line, Notice, Query
 
@@ -50,21 +49,21 @@ def parse_since(text: str, now: float) -> int:
 
 def find_sources(declared: Declaration, names: Sequence[str], warn: Callable[[str], None]) -> Sources:
     """Find the named services and their nodes. If no manager is reachable, use all nodes. Raises CommandError."""
-    all_nodes = lookup.targets_of(declared)
+    all_nodes = declared.inventory.joined
 
     def resolve(stacks: dict[str, str]) -> list[str]:
         return sorted({service for name in names for service in lookup.resolve(name, stacks, declared)})
 
     try:
-        found = lookup.snapshot(lookup.swarm_of(declared))
+        found = lookup.snapshot(declared.inventory.swarm)
     except OperationError as error:
         warn(f"no manager is reachable, so all nodes are searched for the services of the last `up`: {error.cause}")
         return Sources(
             resolve({service.name: service.stack for service in declared.deployed.services}), all_nodes, [], []
         )
     services = resolve(lookup.stacks_by_service(found))
-    ids = {service["ID"] for service in found.services if service["Spec"]["Name"] in services}
-    used = {t.get("NodeID") for t in found.tasks if t.get("ServiceID") in ids and state_of(t) not in UNASSIGNED}
+    ids = {service.id for service in found.services if service.name in services}
+    used = {task.node_id for task in found.tasks if task.service_id in ids and not task.is_unassigned}
     members = [member for node_id, member in lookup.members(declared, found).items() if node_id in used]
     nodes = list(dict.fromkeys(member.target for member in members if member.target and not member.down))
     skipped = [

@@ -10,12 +10,10 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.project.declaration import Declaration
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.services.labels import STACK
-from proxmox_swarm.swarm.services.rollout.watch import Snapshot
-from proxmox_swarm.swarm.status.collect import ELECTION_TIMEOUT
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.retry import REPORT_TIMEOUT, retry_until
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 
 
 class UnknownName(CommandError):
@@ -35,39 +33,28 @@ class Member:
     down: bool
 
 
-def swarm_of(declared: Declaration) -> Swarm:
-    """Return the swarm, with every node that may be a manager as an entry point."""
-    return Swarm(declared.managers, declared.deployed.cluster_id)
-
-
-def targets_of(declared: Declaration) -> list[Target]:
-    """Return the SSH targets of the nodes that the last `up` deployed."""
-    return [node.target for node in declared.deployed.nodes if node.target is not None]
-
-
 def snapshot(swarm: Swarm) -> Snapshot:
     """Return all services, tasks and nodes, from any reachable manager. Raises OperationError."""
-    limit = swarm.deadline(ELECTION_TIMEOUT)
+    limit = swarm.deadline(REPORT_TIMEOUT)
     engine = swarm.manager(limit).engine
-    return retry_until(lambda: Snapshot(engine.services(), engine.tasks({}), engine.nodes()), limit)
+    return retry_until(lambda: Snapshot.read(engine), limit)
 
 
 def members(declared: Declaration, found: Snapshot) -> dict[str, Member]:
     """Return the swarm's nodes by node id."""
-    by_id = {node.node_id: node for node in declared.deployed.nodes}
-    by_target = {node.target: node for node in declared.deployed.nodes}
+    inventory = declared.inventory
+    by_id = {node.deployed.node_id: node.target for node in inventory.nodes.values() if node.deployed}
 
-    def member(node: Json) -> Member:
-        known = by_id.get(node["ID"]) or by_target.get(nodes.target_of(node, filter(None, by_target)))
-        name, target = (known.name, known.target) if known else (nodes.hostname_of(node), None)
-        return Member(name, target, nodes.state_of(node) == "down")
+    def member(node: Node) -> Member:
+        target = by_id.get(node.id) or nodes.target_of(node, inventory.joined)
+        return Member(target.node if target else node.hostname, target, node.is_down)
 
-    return {node["ID"]: member(node) for node in found.nodes}
+    return {node.id: member(node) for node in found.nodes}
 
 
 def stacks_by_service(found: Snapshot) -> dict[str, str]:
     """Return the Docker stack of each service, or "" for a service that is in no stack."""
-    return {service["Spec"]["Name"]: (service["Spec"].get("Labels") or {}).get(STACK, "") for service in found.services}
+    return {service.name: service.spec.stack for service in found.services}
 
 
 def resolve(name: str, stacks: Mapping[str, str], declared: Declaration) -> list[str]:

@@ -7,13 +7,13 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.stacks import lookup
+from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Say, lock_stack
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services.move import procedure
 from proxmox_swarm.swarm.services.move.request import Request
 from proxmox_swarm.toolchain.errors import ToolchainError
@@ -26,7 +26,7 @@ def move(project: Path, request: Request, say: Say) -> None:
         say(f"warning: {warning}")
     request = replace(request, declared_labels=_target_labels(declared, request), declared=_specs(declared, say))
     with lock_stack(open_stack(request.stack, project), say):
-        procedure.move(lookup.swarm_of(declared), lookup.targets_of(declared), request, say)
+        procedure.move(declared.inventory.swarm, declared.inventory.joined, request, say)
     if request.manual:
         # An existing host's host name may differ from its node name, and may not be unique.
         is_host = declared.settings is not None and request.to in declared.settings.hosts
@@ -40,7 +40,7 @@ def move(project: Path, request: Request, say: Say) -> None:
 def _target_labels(declared: Declaration, request: Request) -> dict[str, str]:
     """Return ``Request.declared_labels``. Raises CommandError if the target is not a deployed node."""
     deployed, wanted = (
-        {node.name: node.labels for node in nodes} for nodes in (declared.deployed.nodes, declared.nodes)
+        {node.name: node.labels for node in nodes} for nodes in (declared.deployed.nodes, declared.inventory.expected)
     )
     if request.to in deployed:
         return {**dict.fromkeys(deployed[request.to], ""), **wanted.get(request.to, deployed[request.to])}
@@ -52,10 +52,10 @@ def _target_labels(declared: Declaration, request: Request) -> dict[str, str]:
     raise CommandError(f"stack {request.stack} has no node {request.to}. Its nodes are: {', '.join(deployed)}")
 
 
-def _specs(declared: Declaration, say: Say) -> dict[str, Json]:
+def _specs(declared: Declaration, say: Say) -> dict[str, ServiceSpec]:
     try:
         stacks = read_compose_files(declared.project, declared.settings) if declared.settings else {}
     except (CommandError, ToolchainError, OSError) as error:
         say(f"warning: cannot read the Compose files, so only the deployed services count: {error}")
         return {}
-    return {name: spec for stack in stacks.values() for name, spec in stack.services.items()}
+    return services_of(stacks.values())

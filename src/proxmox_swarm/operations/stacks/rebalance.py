@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from proxmox_swarm.common.plural import counted
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.swarm.services import rebalance as domain
 
 
@@ -20,12 +20,12 @@ def rebalance(
     timeout: float,
 ) -> None:
     """Rebalance the named services, or all uneven services, and report skipped ones. Raises CommandError, OperationError."""
-    nodes = stack_nodes(stack, project)
+    nodes = read_inventory(stack, project)
     plans = domain.plan(nodes.swarm, services, list(nodes.targets.values()))
     touched = 0
     for plan in plans:
-        if plan.untouched:
-            say(f"{plan.name}: skipped, {plan.untouched}{_listed(plan.spread)}")
+        if plan.skip_reason:
+            say(f"{plan.name}: skipped, {plan.skip_reason}{_listed(plan.spread)}")
             continue
         touched += 1
         would = "would restart" if dry_run else "restarting"

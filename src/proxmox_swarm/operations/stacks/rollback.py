@@ -6,18 +6,19 @@ The Compose files and Pulumi's state do not change. The next refresh detects the
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from datetime import datetime
-from typing import Any
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.steps import progress_line
 from proxmox_swarm.operations.stacks import lookup
 from proxmox_swarm.project.declaration import Declaration
-from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.run import Confirm, Say, lock_stack
-from proxmox_swarm.runner.stack import SIGNATURE, Stack
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX, Json, name_of, resources_of
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.state import State
+from proxmox_swarm.state.resource import SIGNATURE
+from proxmox_swarm.state.swarm import RecordedService
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import undo
 from proxmox_swarm.swarm.services.last_deployment import Record
@@ -48,11 +49,11 @@ def rollback(
     stack: Stack, declared: Declaration, name: str, say: Say, confirm: Confirm | None, *, dry_run: bool = False
 ) -> None:
     """Roll back all services that the last deployment changed, or none. Raises CommandError, OperationError."""
-    swarm = lookup.swarm_of(declared)
+    swarm = declared.inventory.swarm
     stacks = lookup.stacks_by_service(lookup.snapshot(swarm))
     names = lookup.resolve(name, stacks, declared)
     with lock_stack(stack, say) as run:
-        plan = undo.plan(swarm, names, records_of(run.state if run else {}))
+        plan = undo.plan(swarm, names, records_of(run.state if run else State()))
         for line in _describe(plan, name):
             say(line)
         steps = _steps_to_run(plan, stack.name)
@@ -85,14 +86,13 @@ def _run(swarm: Swarm, steps: list[Step], timeout: float, say: Say) -> list[str]
     return failed
 
 
-def records_of(state: Json) -> dict[str, Record]:
+def records_of(state: State) -> dict[str, Record]:
     """Return the deployment record of each service in the state. Encrypted fields are omitted, so no passphrase is needed."""
-    services = (r for r in resources_of(state) if r["type"] == f"{MANAGED_TYPE_PREFIX}Service" and not r.get("delete"))
-    return {name_of(r): record for r in services if (record := _record(r.get("outputs") or {}))}
+    return {name: record for name, service in state.services.items() if (record := _record(service))}
 
 
-def _record(outputs: Mapping[str, Any]) -> Record | None:
-    written = outputs.get("written") or {}
+def _record(service: RecordedService) -> Record | None:
+    outputs, written = service.outputs, service.written
     deployed = written.get("deployed") or {}
     change = deployed.get("change") or deployed
     if not change.get("at"):
@@ -107,7 +107,7 @@ def _record(outputs: Mapping[str, Any]) -> Record | None:
         secret,
         failed="change" in deployed and "outcome" not in deployed,
         converts_data=not is_rollback_enabled(outputs),
-        kept_running=bool(deployed.get("running")),
+        kept_running=service.kept_running,
     )
 
 

@@ -10,8 +10,6 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.stacks import lookup
 from proxmox_swarm.project.declaration import Declaration
 from proxmox_swarm.swarm.engine.access import Access
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.engine.tasks import state_of
 from proxmox_swarm.swarm.services.rollout import health
 
 SHELL = ("sh", "-c", "if command -v bash >/dev/null; then exec bash; else exec sh; fi")
@@ -32,20 +30,20 @@ class Container:
 
 def find_container(declared: Declaration, name: str, *, replica: int | None = None, node: str = "") -> Container:
     """Return the matching running container with the lowest replica number. Raises CommandError, OperationError."""
-    swarm = lookup.swarm_of(declared)
+    swarm = declared.inventory.swarm
     found = lookup.snapshot(swarm)
     stacks = lookup.stacks_by_service(found)
     names = [name] if name in stacks else lookup.resolve(name, stacks, declared)
     if len(names) > 1:
         raise lookup.UnknownName(f"stack {name} has several services. Choose one: {', '.join(names)}", names)
-    service = next(entry for entry in found.services if entry["Spec"]["Name"] == names[0])
+    service = next(entry for entry in found.services if entry.name == names[0])
     members = lookup.members(declared, found)
     # A task is "starting" until its health check passes, and the user may want to debug that health check.
-    tasks = [t for t in found.tasks_of(service) if state_of(t) in ("running", "starting") and _container_id(t)]
-    tasks.sort(key=lambda t: (t.get("DesiredState") != "running", state_of(t) != "running", t.get("Slot") or 0))
-    placed = [(task, member) for task in tasks if (member := members.get(task["NodeID"])) and not member.down]
+    tasks = [t for t in found.tasks_of(service) if t.state in ("running", "starting") and t.container_id]
+    tasks.sort(key=lambda t: (t.desired_state != "running", not t.is_running, t.slot))
+    placed = [(task, member) for task in tasks if (member := members.get(task.node_id)) and not member.down]
     running = [
-        Container(_container_id(task), names[0], task.get("Slot"), member.target)
+        Container(task.container_id, names[0], task.slot or None, member.target)
         for task, member in placed
         if member.target is not None
     ]
@@ -73,10 +71,6 @@ def exec_command(container: Container, command: Sequence[str], *, terminal: bool
     sudo = [] if container.target.user == "root" else ["sudo", "-n", "--"]
     options = ["--interactive", *(["--tty"] if terminal else []), *([f"--user={user}"] if user else [])]
     return [*sudo, "docker", "exec", *options, container.id, *(command or SHELL)]
-
-
-def _container_id(task: Json) -> str:
-    return str((task["Status"].get("ContainerStatus") or {}).get("ContainerID") or "")
 
 
 def _first_reachable(containers: Sequence[Container], access: Access) -> Container:

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from proxmox_swarm.operations.stacks.selection import select_stacks
 from proxmox_swarm.project.declaration import read_declaration
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import overview
 from proxmox_swarm.swarm.services.overview import ServiceOverview
 
@@ -37,8 +36,8 @@ def stacks_status(stack: str, project: Path, names: Sequence[str]) -> StacksStat
     else:
         chosen = [*names] or sorted({*(service.stack for service in expected), *declared.down})
     nodes = {node.node_id: node.name for node in declared.deployed.nodes if node.node_id}
-    hosts = [node.target for node in declared.nodes if node.target is not None]
-    services = overview.list_overviews(Swarm(declared.managers, declared.deployed.cluster_id), expected, nodes, hosts)
+    hosts = declared.inventory.joined
+    services = overview.list_overviews(declared.inventory.swarm, expected, nodes, hosts)
     found = [service for service in services if not names or service.stack in chosen]
     absent = [name for name in chosen if name not in {s.stack for s in found if s.status.service_id}]
     return StacksStatus(found, absent, warnings, bool(declared.warnings))

@@ -12,19 +12,18 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.steps import progress_line
 from proxmox_swarm.operations.stacks.selection import select_stacks
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner.environment import open_stack
-from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.services import image_update as domain
 from proxmox_swarm.swarm.services import local_data
 from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
 from proxmox_swarm.swarm.services.of_stack import StackService, services_of
 from proxmox_swarm.swarm.services.rollout.rollback import is_rollback_enabled
-
-SERVICE = "pulumi-python:dynamic/swarm:Service"
 
 
 def update(
@@ -42,7 +41,7 @@ def update(
     ``services`` limits the update to those services, and ``auto`` to services with the auto-update label. Stop at the first
     service that fails to converge. Raises CommandError, also if a registry does not respond, and OperationError.
     """
-    nodes = stack_nodes(stack, project)
+    nodes = read_inventory(stack, project)
     found = [
         (name, service) for name in select_stacks(names, nodes.settings) for service in services_of(nodes.swarm, name)
     ]
@@ -118,19 +117,18 @@ def _digest(image: str) -> str:
 
 def _recorded(stack: Stack, services: Sequence[str]) -> Mapping[str, tuple[str, str, bool]]:
     """Return each service's image, registry credentials and automatic rollback setting, as of the last `up`."""
-    found = {name: inputs for name, inputs in _inputs(stack.deployment()).items() if name in services}
+    found = _inputs(stack.state(), services)
     # Secrets are encrypted in the state. Decrypting them needs the passphrase, so it is done only if necessary.
     if any(isinstance(inputs.get(key), dict) for inputs in found.values() for key in ("auth", "image")):
-        exported = json.loads(stack.run("stack", "export", "--show-secrets"))
-        found = {name: inputs for name, inputs in _inputs(exported["deployment"]).items() if name in services}
+        found = _inputs(State.from_export(stack.run("stack", "export", "--show-secrets")), services)
     return {
         name: (_plaintext(inputs["image"]), _plaintext(inputs.get("auth")), is_rollback_enabled(inputs))
         for name, inputs in found.items()
     }
 
 
-def _inputs(state: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
-    return {r["urn"].rpartition("::")[2]: r["inputs"] for r in state.get("resources") or [] if r["type"] == SERVICE}
+def _inputs(state: State, names: Sequence[str]) -> dict[str, dict[str, Any]]:
+    return {name: service.inputs for name, service in state.services.items() if name in names}
 
 
 def _plaintext(secret: Any) -> str:

@@ -6,9 +6,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.operations.stacks import lookup
 from proxmox_swarm.project.declaration import Declaration
-from proxmox_swarm.swarm.engine.retry import ELECTION_TIMEOUT, retry_until
+from proxmox_swarm.swarm.engine.retry import READ_TIMEOUT, retry_until
 from proxmox_swarm.swarm.objects import homes, volume_names, volume_usage
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.volume_usage import VolumeUse
@@ -30,15 +29,15 @@ class VolumeList:
 
 def list_volumes(declared: Declaration) -> VolumeList:
     """List the volumes on every node. Unreachable nodes and managers are reported in the result, not raised."""
-    swarm, warnings = lookup.swarm_of(declared), [*declared.warnings]
+    swarm, warnings = declared.inventory.swarm, [*declared.warnings]
     try:
-        limit = swarm.deadline(ELECTION_TIMEOUT)
+        limit = swarm.deadline(READ_TIMEOUT)
         engine = swarm.manager(limit).engine
         services, known = retry_until(engine.services, limit), homes.read(engine, limit)
     except OperationError as error:
         services, known = None, []
         warnings.append(f"no manager is reachable, so it is unknown which services mount the volumes: {error.cause}")
-    targets = lookup.targets_of(declared)
+    targets = declared.inventory.joined
     volumes, offline = volume_usage.collect(targets, services, declared.down, swarm.access, known)
     absent: dict[Home, Problem] = {}
     for home in known:
@@ -49,6 +48,6 @@ def list_volumes(declared: Declaration) -> VolumeList:
             absent[home] = "unreachable"
         elif any(volume_names.may_expand_to(home.key, name) for name in listed):
             continue
-        elif any(homes.holding(service["Spec"], [home]) for service in services or ()):  # Otherwise nothing needs it.
+        elif any(homes.holding(service.spec, [home]) for service in services or ()):  # Otherwise nothing needs it.
             absent[home] = "missing" if any(target.node == home.node for target in targets) else "removed"
     return VolumeList(volumes, offline, warnings, known, absent)

@@ -45,7 +45,7 @@ def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         if target.node == "infra-2":
             raise Unreachable("rebooting", target=target.node)
 
-    monkeypatch.setattr(update, "stack_nodes", lambda *_: nodes)
+    monkeypatch.setattr(update, "read_inventory", lambda *_: nodes)
     monkeypatch.setattr(update, "connect", lambda target, _: nullcontext(target))
     monkeypatch.setattr(update.leadership, "address_of_leader", lambda *_: TARGETS["app-1"].address)
     monkeypatch.setattr(update.system_update, "update", look)
@@ -86,7 +86,9 @@ def test_a_dry_run_warns_that_a_reboot_stops_a_host_s_own_containers(did: list[s
 
 
 def test_a_window_that_closes_lets_the_node_finish_and_names_the_rest(did: list[str]) -> None:
-    update.stack_nodes().settings.os.update_window = SimpleNamespace(written="02:00-03:00", is_open=lambda _: not did)
+    update.read_inventory().settings.os.update_window = SimpleNamespace(
+        written="02:00-03:00", is_open=lambda _: not did
+    )
     with pytest.raises(CommandError, match=r"02:00-03:00.*update app-3 app-1 --security .*--now"):
         update.update("prod", Path(), MANAGERS, print, security=True, dry_run=False)
     assert did == ["update app-2", "reboot app-2"]

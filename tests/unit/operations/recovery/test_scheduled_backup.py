@@ -87,7 +87,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
     monkeypatch.setattr(backup_file, "SCRYPT_COST", 16)
     monkeypatch.setattr(module, "open_stack", lambda *_: site)
     nodes = SimpleNamespace(managers=[], swarm=None, settings=read_settings(site.project, "prod"))
-    monkeypatch.setattr(module, "stack_nodes", lambda *_: nodes)
+    monkeypatch.setattr(module, "read_inventory", lambda *_: nodes)
     monkeypatch.setattr(backup, "take", site.take)
     monkeypatch.setattr(backup_record, "write", lambda _swarm, record, _timeout: site.records.append(record))
     monkeypatch.setattr(backup_record, "read", lambda *_: max(site.records, default=None))

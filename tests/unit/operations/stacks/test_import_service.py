@@ -47,7 +47,7 @@ class Swarm:
         self.declared: dict[str, None] = {}
         settings = SimpleNamespace(stack="prod", stacks=self.declared)
         nodes = SimpleNamespace(swarm=None, settings=settings)
-        monkeypatch.setattr(import_service, "stack_nodes", lambda *_: nodes)
+        monkeypatch.setattr(import_service, "read_inventory", lambda *_: nodes)
         monkeypatch.setattr(
             import_service.running, "read_running", lambda *_: Running(self.services, {"shop_default": NETWORK})
         )

@@ -99,7 +99,7 @@ def removed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     monkeypatch.setattr(stacks.own_volumes, "remove", remove)
     nodes = SimpleNamespace(swarm=None, targets={"d": "d"})
-    monkeypatch.setattr(stacks, "stack_nodes", lambda *_: nodes)
+    monkeypatch.setattr(stacks, "read_inventory", lambda *_: nodes)
     return found
 
 
@@ -176,7 +176,7 @@ def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
     settings = stacks.read_settings(stack.project, "prod")
     nodes = SimpleNamespace(swarm=None, settings=settings, targets={})
     monkeypatch.setattr(stacks.local_data, "prepare_restart", lambda *_: {})
-    monkeypatch.setattr(stacks, "stack_nodes", lambda *_: nodes)
+    monkeypatch.setattr(stacks, "read_inventory", lambda *_: nodes)
     monkeypatch.setattr(stacks, "services_of", lambda _swarm, name: services.get(name, []))
     monkeypatch.setattr(stacks.domain, "restart", restart)
     said: list[str] = []

@@ -58,7 +58,7 @@ class Swarm:
         nodes = SimpleNamespace(swarm=None, settings=settings, targets={})
         self.losing = {}
         monkeypatch.setattr(command.local_data, "prepare_restart", lambda *_: self.losing)
-        monkeypatch.setattr(command, "stack_nodes", lambda *_: nodes)
+        monkeypatch.setattr(command, "read_inventory", lambda *_: nodes)
         monkeypatch.setattr(command, "open_stack", lambda *_: self)
         monkeypatch.setattr(command, "services_of", lambda _swarm, stack: self.services[stack])
         monkeypatch.setattr(command.domain, "look_up", self._look_up)
