@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 import pulumi
-import pulumi.runtime
+
+from proxmox_swarm.providers.workarounds import own_state
+from proxmox_swarm.state.outputs import StackOutputs
 
 
 @dataclass(frozen=True)
@@ -26,6 +28,11 @@ class LastUp:
 
 
 async def last_up(established: bool | None = None) -> LastUp:
+    """Return :func:`read_last_up`, for existing programs that await it."""
+    return read_last_up(established)
+
+
+def read_last_up(established: bool | None = None) -> LastUp:
     """Return the result of the last ``up``, and warn about its findings, such as a manual drain or an unmanaged node.
 
     Args:
@@ -33,21 +40,19 @@ async def last_up(established: bool | None = None) -> LastUp:
     """
     if established is not None:
         return LastUp(established)
-    name = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
-    # A StackReference is a resource, so a refresh would report every changed output as its drift.
-    outputs = (await pulumi.runtime.invoke_async("pulumi:pulumi:readStackOutputs", {"name": name})).get("outputs") or {}
-    for node in outputs.get("nodes") or []:
-        if detail := node.get("detail"):
-            pulumi.log.warn(f"{node['name']}: {detail} (at the end of the last `up`)")
-    for node in outputs.get("undeclared") or []:
-        name = f"{node['hostname']} ({node['address']}, id {node['id']})"
-        if "enrolled" not in node:
+    outputs = StackOutputs(dict(own_state.outputs_sync()))
+    nodes, undeclared = outputs.nodes.values(), outputs.undeclared
+    for node in nodes:
+        if node.detail:
+            pulumi.log.warn(f"{node.name}: {node.detail} (at the end of the last `up`)")
+    for other in undeclared:
+        if not other.enrolled:
+            name = f"{other.hostname} ({other.address}, id {other.node_id})"
             pulumi.log.warn(f"{name} is in the swarm but not managed by this stack")
-    nodes = outputs.get("nodes")
     return LastUp(
-        bool(outputs.get("clusterId")),
-        nodes and frozenset(node["name"] for node in nodes),
-        tuple(node["hostname"] for node in outputs.get("undeclared") or []),
-        nodes and {node["name"]: node["datastore"] for node in nodes if "datastore" in node},
-        nodes and {node["name"]: node["devices"] for node in nodes if "devices" in node},
+        bool(outputs.cluster_id),
+        frozenset(node.name for node in nodes) if nodes else None,
+        tuple(other.hostname for other in undeclared),
+        {node.name: node.datastore for node in nodes if node.datastore is not None} if nodes else None,
+        {node.name: node.devices for node in nodes if node.devices is not None} if nodes else None,
     )

@@ -9,7 +9,7 @@ import pulumi
 
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.components.machines.kinds import machine_for
-from proxmox_swarm.components.member_group import QUORUM_TYPE, MemberGroup, Order
+from proxmox_swarm.components.member_group import MemberGroup, Order
 from proxmox_swarm.providers.swarm.autolock import Autolock
 from proxmox_swarm.providers.swarm.ca_rotation import CaRotation
 from proxmox_swarm.providers.swarm.cluster import Cluster
@@ -18,6 +18,7 @@ from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.swarm.token_rotation import TokenRotation
 from proxmox_swarm.providers.swarm.undeclared import Undeclared
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import Kind
 
 NOT_ENGINE_SETTINGS = (
     "adopt",
@@ -57,7 +58,7 @@ class ManagerQuorum(MemberGroup):
         ready: Resources,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
-        super().__init__(QUORUM_TYPE, name, opts)
+        super().__init__(Kind.MANAGER_QUORUM, name, opts)
         self._declared, self._managers = settings, managers
         self._protect_swarm = any(machine_for(settings, node).protected for node in settings.managers)
         cluster = settings.cluster

@@ -8,8 +8,8 @@ from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.components.node import SwarmNode
 from proxmox_swarm.providers.swarm.cluster import Cluster
 from proxmox_swarm.providers.swarm.member import Member
+from proxmox_swarm.state import Kind, Urn
 
-QUORUM_TYPE, POOL_TYPE = "swarm:index:ManagerQuorum", "swarm:index:WorkerPool"
 #: For each node, the nodes that must be back in the swarm before it changes. The keys are in dependency order.
 Order = dict[str, tuple[str, ...]]
 
@@ -19,21 +19,21 @@ class MemberGroup(pulumi.ComponentResource):
 
     cluster: Cluster
 
-    def __init__(self, kind: str, name: str, opts: pulumi.ResourceOptions | None) -> None:
+    def __init__(self, kind: Kind, name: str, opts: pulumi.ResourceOptions | None) -> None:
         super().__init__(kind, name, None, opts)
         self.members: dict[str, Member] = {}
-        self._other_kind = POOL_TYPE if kind == QUORUM_TYPE else QUORUM_TYPE
+        self._other_kind = Kind.WORKER_POOL if kind == Kind.MANAGER_QUORUM else Kind.MANAGER_QUORUM
 
     def add(self, node: SwarmNode, after: Resources) -> Member:
         """Declare a node's membership."""
         # A URN contains the parent's type, so a node that changes its role needs an alias.
-        prefix = f"urn:pulumi:{pulumi.get_stack()}::{pulumi.get_project()}::swarm:index:SwarmCluster"
+        other = Urn.of(pulumi.get_stack(), pulumi.get_project(), Kind.SWARM_CLUSTER, self._other_kind, name="any")
         opts = pulumi.ResourceOptions(
             parent=self,
             depends_on=list(after),
             deleted_with=self.cluster,  # Destroying the cluster skips the drain. Removing one node does not.
             delete_before_replace=True,
-            aliases=[pulumi.Alias(parent=f"{prefix}${self._other_kind}::any")],
+            aliases=[pulumi.Alias(parent=str(other))],
         )
         self.members[node.name] = node.join(self.cluster.cluster_id, opts)
         return self.members[node.name]

@@ -20,6 +20,7 @@ from proxmox_swarm.common.plural import form
 from proxmox_swarm.components.node_ref import NodeRef
 from proxmox_swarm.host.ssh.credentials import jump_host, known_hosts
 from proxmox_swarm.host.ssh.pinned import pinned_key
+from proxmox_swarm.state import Kind
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
@@ -78,7 +79,7 @@ class NodeCommand(pulumi.ComponentResource):
         if args.timeout <= 0:
             raise ValueError(f"NodeCommand {name}: timeout is {args.timeout}. Use a positive number of seconds")
         login = connection(node)
-        super().__init__("swarm:index:NodeCommand", name, None, opts)
+        super().__init__(Kind.NODE_COMMAND, name, None, opts)
         if not os.environ.get("SSH_AUTH_SOCK") and not pulumi.runtime.is_dry_run():
             pulumi.log.warn(
                 f"no SSH agent: the script cannot run on {node.name}. Start ssh-agent and add your key with ssh-add",

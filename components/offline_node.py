@@ -13,12 +13,12 @@ import pulumi.runtime
 
 from proxmox_swarm.components.features import FEATURES
 from proxmox_swarm.components.internal.offline import Records
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX
 from proxmox_swarm.components.machines.base import Machine, Resources
 from proxmox_swarm.components.node import SwarmNode
 from proxmox_swarm.providers.support.offline import MAY_BE_OFFLINE, OFFLINE
 from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.workarounds.wire_values import PROVIDER_KEY
+from proxmox_swarm.state.urn import dynamic_type
 
 _AFTER_JOIN = ("InSwarm", "VirtualIp", "Ldap", "AfterUp")
 #: The order in which a node's resources are created. A removal reverses it.
@@ -67,4 +67,4 @@ class OfflineNode(SwarmNode):
             current["managers"] = self.managers
         ignored = sorted({*outputs, *(Member.__annotations__ if kind == "Member" else ()), PROVIDER_KEY} - {*current})
         opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(ignore_changes=ignored))
-        return pulumi.CustomResource(f"{DYNAMIC_TYPE_PREFIX}{kind}", name, {**dict.fromkeys(ignored), **current}, opts)
+        return pulumi.CustomResource(dynamic_type(kind), name, {**dict.fromkeys(ignored), **current}, opts)

@@ -6,13 +6,13 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.components.cluster_nodes import ClusterNodes
 from proxmox_swarm.components.workloads import Workloads
 from proxmox_swarm.host.target import SSH_PORT, known_hosts_name
 from proxmox_swarm.settings.model import AnyNode
 
 
-def outputs(cluster: SwarmCluster, workloads: Workloads) -> dict[str, Any]:
+def outputs(cluster: ClusterNodes, workloads: Workloads) -> dict[str, Any]:
     """Return the outputs of the Pulumi stack, by name. docs/reference.md describes each output."""
     settings = cluster.settings
     ref = cluster.ref()
@@ -43,7 +43,7 @@ def outputs(cluster: SwarmCluster, workloads: Workloads) -> dict[str, Any]:
     }
 
 
-def _node(cluster: SwarmCluster, node: AnyNode) -> dict[str, Any]:
+def _node(cluster: ClusterNodes, node: AnyNode) -> dict[str, Any]:
     member = cluster.members[node.name]
     return {
         "name": node.name,

@@ -15,7 +15,7 @@ from typing import Literal
 
 import pulumi
 
-from proxmox_swarm.swarm.services.service_spec import Mode
+from proxmox_swarm.swarm.engine.service_view import Mode
 
 Text = pulumi.Input[str]
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import pulumi
 
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.components import login
 from proxmox_swarm.components.internal.workloads import own_stack, service_fields
 from proxmox_swarm.components.internal.workloads.contents import Value, make_configs, make_secrets
@@ -27,6 +28,7 @@ from proxmox_swarm.providers.workloads import service as deployed
 from proxmox_swarm.providers.workloads.external import External
 from proxmox_swarm.providers.workloads.service_data import HOMES
 from proxmox_swarm.providers.workloads.volumes import Volumes
+from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.objects import network_spec, volume_names
 from proxmox_swarm.swarm.objects.external_use import KINDS
@@ -112,13 +114,13 @@ class Stack(pulumi.ComponentResource):
         shared: Shared | None = None,
         volumes: Volumes | None = None,
     ) -> None:
-        super().__init__("swarm:index:Stack", name, None, opts)
+        super().__init__(Kind.STACK, name, None, opts)
         self._args = args
         self._shared = shared or Shared()
         spec = _read(name, args)
         for warning in spec.warnings:
             pulumi.log.warn(f"stack {name}: {warning}", self)
-        networks = _networks(name, args) | {n: network_spec.read(body) for n, body in spec.networks.items()}
+        networks = _networks(name, args) | spec.network_fields
         stack_label = {STACK: name}
         contents = {f"{name}_{config}": Content(text.encode(), stack_label) for config, text in args.configs.items()}
         contents |= spec.configs
@@ -131,7 +133,7 @@ class Stack(pulumi.ComponentResource):
         self.deployed: dict[str, deployed.Service] = {}
         self._spec = spec
         self._placement = {
-            service: service_spec.spec_of({key: fields[key] for key in _PLACEMENT_FIELDS if key in fields})
+            service: ServiceSpec(service_spec.spec_of({key: fields[key] for key in _PLACEMENT_FIELDS if key in fields}))
             for service, fields in services.items()
         }
         if args.swarm.declared and (objections := capacity.objections(self._placement, args.swarm.declared)):
@@ -186,7 +188,7 @@ class Stack(pulumi.ComponentResource):
     def _own_volumes(self) -> Volumes:
         swarm = self._args.swarm
         specs = [
-            service_spec.spec_of({"name": name, "mounts": fields.get("mounts") or {}})
+            ServiceSpec(service_spec.spec_of({"name": name, "mounts": fields.get("mounts") or {}}))
             for name, fields in self._services.items()
         ]
         owned = volume_names.owned_by(specs)

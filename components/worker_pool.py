@@ -7,8 +7,9 @@ from collections.abc import Container, Sequence
 import pulumi
 
 from proxmox_swarm.components.machines.base import Lane, Machine
-from proxmox_swarm.components.member_group import POOL_TYPE, MemberGroup, Order
+from proxmox_swarm.components.member_group import MemberGroup, Order
 from proxmox_swarm.providers.swarm.cluster import Cluster
+from proxmox_swarm.state import Kind
 
 
 class WorkerPool(MemberGroup):
@@ -23,7 +24,7 @@ class WorkerPool(MemberGroup):
     """
 
     def __init__(self, name: str, cluster: Cluster, opts: pulumi.ResourceOptions | None = None) -> None:
-        super().__init__(POOL_TYPE, name, opts)
+        super().__init__(Kind.WORKER_POOL, name, opts)
         self.cluster = cluster
         self.register_outputs({})
 

@@ -8,8 +8,9 @@ from typing import Any
 
 import pulumi
 
+from proxmox_swarm.compose.compose import services_of
+from proxmox_swarm.components.cluster_nodes import ClusterNodes
 from proxmox_swarm.components.internal import command_secrets
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads.contents import Value, make_secrets
 from proxmox_swarm.components.internal.workloads.data_plan import Proposals
 from proxmox_swarm.components.internal.workloads.handover import Handover
@@ -18,11 +19,11 @@ from proxmox_swarm.components.internal.workloads.shared_objects import Shared
 from proxmox_swarm.components.internal.workloads.volumes import StackChange
 from proxmox_swarm.components.login import Login
 from proxmox_swarm.components.stack import Stack, StackArgs
-from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.compose import capacity
 from proxmox_swarm.providers.workloads.generated import Generated
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.schema import Generate
+from proxmox_swarm.state import Kind, State
 
 #: The length of a generated password.
 PASSWORD = 32
@@ -32,7 +33,7 @@ class Workloads(pulumi.ComponentResource):
     """The component that deploys everything that the settings declare to run in the swarm.
 
     Each Docker stack waits for the nodes that it can run on, and for the stacks in its ``after`` setting.
-    :func:`~proxmox_swarm.components.program.declare` creates this component.
+    ``SwarmCluster(name, settings)`` creates this component.
 
     Args:
         settings: The validated settings of the Pulumi stack.
@@ -52,7 +53,7 @@ class Workloads(pulumi.ComponentResource):
     def __init__(
         self,
         settings: Settings,
-        cluster: SwarmCluster,
+        cluster: ClusterNodes,
         only: Collection[str] | None = None,
         opts: pulumi.ResourceOptions | None = None,
         *,
@@ -61,7 +62,7 @@ class Workloads(pulumi.ComponentResource):
         handover: Handover | None = None,
         homes: Proposals | None = None,
     ) -> None:
-        super().__init__("swarm:index:Workloads", "workloads", None, opts)
+        super().__init__(Kind.WORKLOADS, "workloads", None, opts)
         self._settings = settings
         planned = planned or plan(settings)
         specs = planned.specs
@@ -83,7 +84,7 @@ class Workloads(pulumi.ComponentResource):
         logins = {host: Login(r.username, values[r.password]) for host, r in settings.registries.items()}
         selected = [name for name in settings.stacks_in_order if only is None or name in only]
         shared = replace(Shared.by(specs[name] for name in selected), handover=handover, homes=homes or {})
-        volumes = (change or StackChange.of(settings, planned, Recorded(), only)).register(base, self)
+        volumes = (change or StackChange.of(settings, planned, State(), only)).register(base, self)
         self.stacks: dict[str, Stack] = {}
         for name in selected:
             declared = settings.stacks[name]
@@ -118,7 +119,7 @@ class Workloads(pulumi.ComponentResource):
         }
 
 
-def _resources(planned: Planned, cluster: SwarmCluster) -> pulumi.Input[dict[str, Any]]:
+def _resources(planned: Planned, cluster: ClusterNodes) -> pulumi.Input[dict[str, Any]]:
     """Return the capacity totals, using the sizes and labels that this run finds, so that the next run changes nothing."""
     members = cluster.members
     joined = [node for node in planned.nodes if node.name in members]  # Skip offline workers that have never joined.
@@ -126,7 +127,7 @@ def _resources(planned: Planned, cluster: SwarmCluster) -> pulumi.Input[dict[str
     described = {node.name: members[node.name].description for node in joined if node.cpu is None or node.measured}
     if not labels and not described:
         return planned.resources
-    services = {name: body for spec in planned.specs.values() for name, body in spec.services.items()}
+    services = services_of(planned.specs.values())
 
     def totals(findings: list[Any]) -> dict[str, Any]:
         nodes = [

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from proxmox_swarm.settings.derive import mount_name
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state.urn import dynamic_type
 
 
 @dataclass(frozen=True)
@@ -79,4 +80,4 @@ FEATURES = (
     ),
 )
 #: The features by the Pulumi types of their resources.
-BY_TYPE = {f"pulumi-python:dynamic/swarm:{kind}": feature for feature in FEATURES for kind in feature.types}
+BY_TYPE = {dynamic_type(kind): feature for feature in FEATURES for kind in feature.types}

@@ -7,11 +7,10 @@ from collections.abc import Iterator, Mapping
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
-from proxmox_swarm.compose.capacity import published
 from proxmox_swarm.providers.nodes.firewall import Firewall
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import AnyNode
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 
 
 def before_join(node: FeatureNode, after: Resources) -> Resources:
@@ -42,10 +41,10 @@ def open_on(wanted: schema.Firewall, node: AnyNode) -> dict[str, list[str]]:
     return ports
 
 
-def closed_ports(wanted: schema.Firewall, services: Mapping[str, Json]) -> Iterator[str]:
+def closed_ports(wanted: schema.Firewall, services: Mapping[str, ServiceSpec]) -> Iterator[str]:
     """Yield a warning for each service that publishes a port which the firewall blocks."""
     for name, spec in services.items():
-        if closed := sorted({port for port, _ in published(spec) if port not in wanted.open}):
+        if closed := sorted({port.number for port in spec.fixed_ports if port.number not in wanted.open}):
             ports = ", ".join(closed)
             yield (
                 f"{name} publishes {ports}, which the firewall blocks. Add the {form(closed, 'port')} to os.firewall.allow"

@@ -12,7 +12,8 @@ from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
 from proxmox_swarm.providers.nodes.gluster_volume import GlusterVolume
 from proxmox_swarm.settings.model import Node, Settings
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import mounts
 
 
 def before_join(node: FeatureNode, after: Resources) -> Resources:
@@ -32,14 +33,14 @@ def before_join(node: FeatureNode, after: Resources) -> Resources:
     return [server]
 
 
-def folders(settings: Settings, services: Iterable[Json]) -> dict[str, list[str]]:
+def folders(settings: Settings, services: Iterable[ServiceSpec]) -> dict[str, list[str]]:
     """Return the directories that services bind-mount on each volume. Docker does not create a missing directory."""
     found: dict[str, set[str]] = {name: set() for name in settings.glusterfs}
     for service in services:
-        for mount in service["TaskTemplate"]["ContainerSpec"].get("Mounts") or ():
-            source = PurePosixPath(mount.get("Source") or "")
+        for mount in mounts.of_template(service.template):
+            source = PurePosixPath(mount.source)
             for name, volume in settings.glusterfs.items():
-                inside = mount.get("Type") == "bind" and source.is_relative_to(volume.path)
+                inside = mount.kind == "bind" and source.is_relative_to(volume.path)
                 if inside and ".." not in source.parts and "{{" not in str(source):
                     found[name].add(str(source.relative_to(volume.path)))
     return {name: sorted(paths - {"."}) for name, paths in found.items()}

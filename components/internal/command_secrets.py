@@ -74,5 +74,5 @@ def outputs(settings: Settings) -> dict[str, Any]:
 
 def _recorded_values() -> Mapping[str, str]:
     """Return the values from the last ``up``, by command."""
-    found: Mapping[str, str] = recorded.read_sync().of_workloads.get(OUTPUT) or {}
+    found: Mapping[str, str] = recorded.read_sync().workloads.get(OUTPUT) or {}
     return found

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -12,33 +11,33 @@ import pulumi.runtime
 from proxmox_swarm.common.effects import Effect, Impact, Topic, record
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Outputs, Recorded
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.host import presence
 from proxmox_swarm.host.locate import locate_all
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.providers.support.base import Props
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.leads import leads_from
 
 #: The outputs of a node's resources in the state, by resource kind (such as ``HostState``) and name.
-Records = Mapping[tuple[str, str], Outputs]
+Records = Mapping[tuple[str, str], Props]
 
 
-async def find(settings: Settings, recorded: Recorded) -> dict[str, Records]:
+def find(settings: Settings, state: State) -> dict[str, Records]:
     """Probe the ``mayBeOffline`` workers. Return the recorded resources of each offline worker, and log what is skipped."""
-    members = recorded.of("Member")
+    members = state.members
     # A former manager must leave the quorum first.
     targets = [
         Target(host.name, host.address, host.user, host.host_key, host.port, may_be_offline=True)
         for host in settings.hosts.values()
-        if host.may_be_offline and members.get(host.name, {}).get("role") != "manager"
+        if host.may_be_offline and not (host.name in members and members[host.name].is_manager)
     ]
     if not targets:
         return {}
     preview = pulumi.runtime.is_dry_run()
     no_access = preview and bool(settings.vms) and not has_credentials(settings)
-    managers = [Target.of(member) for member in members.values() if member.get("role") == "manager"]
-    offline, no_access = ({}, True) if no_access else await asyncio.to_thread(_probe, targets, managers)
+    offline, no_access = ({}, True) if no_access else _probe(targets, state.manager_targets)
     if no_access and preview:
         names = ", ".join(target.node for target in targets)
         pulumi.log.warn(
@@ -57,13 +56,13 @@ async def find(settings: Settings, recorded: Recorded) -> dict[str, Records]:
         pulumi.log.warn(
             f"{presence.SKIPPED}{', '.join(offline)}. The first `up` after a worker is online again applies its changes"
         )
-    rotated = next((ca["generation"] for ca in recorded.of("CaRotation").values()), settings.cluster.rotate.ca)
-    if settings.cluster.rotate.ca > rotated and (awaited := [name for name in offline if name in members]):
+    rotates = (rotated := state.ca_generation) is not None and settings.cluster.rotate.ca > rotated
+    if rotates and (awaited := [name for name in offline if name in members]):
         pulumi.log.warn(
             f"the root CA is NOT rotated yet: a rotation needs every node, and waits for {', '.join(awaited)}. "
             f"To rotate now, remove {form(awaited, 'that node', 'those nodes')} from the settings and run `up` twice"
         )
-    return {name: _records(recorded, name) for name in offline}
+    return {name: _records(state, name) for name in offline}
 
 
 def _probe(workers: list[Target], managers: list[Target]) -> tuple[dict[str, HostError], bool]:
@@ -78,11 +77,6 @@ def _probe(workers: list[Target], managers: list[Target]) -> tuple[dict[str, Hos
     return offline, bool(managers) and not reachable and len(offline) == len(workers)
 
 
-def _records(recorded: Recorded, node: str) -> Records:
-    kinds = {
-        urn.rpartition("::")[0].rpartition(DYNAMIC_TYPE_PREFIX)[2]
-        for urn in recorded.resources
-        if DYNAMIC_TYPE_PREFIX in urn
-    }
-    found = ((kind, name, outputs) for kind in kinds for name, outputs in recorded.of(kind).items())
-    return {(kind, name): outputs for kind, name, outputs in found if outputs.get("node") == node}
+def _records(state: State, node: str) -> Records:
+    own = (resource for resource in state.resources if resource.is_dynamic and resource.in_cluster)
+    return {(resource.short_type, resource.name): resource.outputs for resource in own if resource.node == node}

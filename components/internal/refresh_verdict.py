@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from pathlib import Path
 
+from proxmox_swarm.providers.workarounds import silent_exit
 from proxmox_swarm.settings.run_options import CONTINUE, RunOptions
 
 #: The seconds to wait. The verdict usually exists before the program starts. If none arrives, the command was killed.
 TIMEOUT = 60.0
-#: The exit code that Pulumi reads as "failed, nothing to report". After 0, it would delete everything not yet declared.
-STOPPED = 32
 
 
 async def wait(run: RunOptions) -> None:
@@ -22,7 +20,7 @@ async def wait(run: RunOptions) -> None:
         run.refresh_verdict is not None
         and await asyncio.to_thread(_consume_verdict, Path(run.refresh_verdict)) != CONTINUE
     ):
-        os._exit(STOPPED)
+        silent_exit.stop()
 
 
 def _consume_verdict(file: Path) -> str | None:

@@ -2,33 +2,32 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection, Mapping, Sequence
 
 import pulumi
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.host.public_keys import describe_keys, fingerprint, fingerprints
 from proxmox_swarm.providers.support import node_keys
 from proxmox_swarm.settings.derive import keys_file_name
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
 
 
-async def check(settings: Settings, recorded: Recorded, excluded: Collection[str]) -> frozenset[str]:
+def check(settings: Settings, state: State, excluded: Collection[str]) -> frozenset[str]:
     """Return the nodes whose first-boot file must be overwritten with the declared keys.
 
     Warn about each ``excluded`` node whose keys are out of date. Raises RunError if the change would lock this run out.
     """
-    declared = settings.access.keys
-    first = {node: boot.get("keys") or [] for node, boot in recorded.of("FirstBoot").items()}
+    declared, snippets = settings.access.keys, state.snippets
+    first = {node: boot.keys for node, boot in state.first_boots.items()}
     changes = {
-        node: node_keys.pending(host, {"keys": declared, "first_keys": first.get(node)})
-        for node, host in recorded.of("HostState").items()
+        node: node_keys.pending(host.outputs, {"keys": declared, "first_keys": first.get(node)})
+        for node, host in state.hosts.items()
         if node in settings.nodes
     }
     if revoked := {fingerprint(key): key for change in changes.values() for key in change.revoked}:
-        await asyncio.to_thread(_refuse_lockout, declared, revoked)
+        _refuse_lockout(declared, revoked)
     for node, change in changes.items():
         if change and node in excluded:
             status = "skipped" if settings.nodes[node].may_be_offline else "excluded"
@@ -39,7 +38,7 @@ async def check(settings: Settings, recorded: Recorded, excluded: Collection[str
     return frozenset(
         node
         for node, keys in first.items()
-        if fingerprints(keys) != fingerprints(declared) or keys_file_name(node) in recorded.snippets
+        if fingerprints(keys) != fingerprints(declared) or keys_file_name(node) in snippets
     )
 
 

@@ -38,7 +38,7 @@ class Platform(Protocol):
 
 @dataclass(frozen=True)
 class Context:
-    """The values that all machines of one cluster share. The arguments of ``SwarmCluster`` describe the fields."""
+    """The values that all machines of one cluster share. ``NodePlan`` describes the fields."""
 
     parent: pulumi.Resource
     endpoint: str
@@ -54,6 +54,7 @@ class Context:
     platforms: dict[str, Platform] = field(default_factory=dict)
     #: The nodes whose loss of data the program has already reported and allowed.
     data_examined: Container[str] = ()
+    protection: Mapping[str, bool | None] = field(default_factory=dict)
 
 
 class Machine(ABC):

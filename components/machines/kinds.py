@@ -42,7 +42,7 @@ def declared_nodes(settings: Settings, hostnames: Mapping[str, str] | None = Non
 
 
 def find_endpoint(settings: Settings) -> str:
-    """Return the first Proxmox VE endpoint that responds, or "" if there are no VMs. ``SwarmCluster`` takes this value."""
+    """Return the first Proxmox VE endpoint that responds, or "" if there are no VMs."""
     return endpoint.first_answering(settings.proxmox.endpoints) if settings.vms else ""
 
 

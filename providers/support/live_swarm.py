@@ -43,8 +43,8 @@ def survey(
             limit = swarm.deadline(TIMEOUT)
             engine = swarm.manager(limit).engine
             found = Survey.read(engine, targets(nodes), swarm.access, limit).after_renames()
-            named = {node["ID"] for node in found.nodes.values()}
-            unnamed = {node["ID"]: node for node in engine.nodes() if node["ID"] not in named} if with_unnamed else {}
-            networks = {network["Id"]: network["Name"] for network in engine.listing("networks")}
+            named = {node.id for node in found.nodes.values()}
+            unnamed = {node.id: node for node in engine.nodes() if node.id not in named} if with_unnamed else {}
+            networks = {network.id: network.name for network in engine.networks()}
             return replace(found, nodes={**found.nodes, **unnamed}, networks=networks)
     return None

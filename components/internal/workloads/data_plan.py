@@ -5,25 +5,25 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-import pulumi
-
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.effects import announce
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Outputs, Recorded
+from proxmox_swarm.components.internal.findings import enforce
 from proxmox_swarm.compose import volume_changes
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.providers.workarounds.wire_values import plain
-from proxmox_swarm.providers.workloads.service_data import HOMES, lacks_home
-from proxmox_swarm.providers.workloads.service_data import recorded_spec as recorded_spec
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.providers.workloads.service_data import lacks_home
+from proxmox_swarm.state.swarm import RecordedService
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services import images, service_spec, task_data
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.drift import live_fields
 from proxmox_swarm.swarm.services.home_choice import Choice, is_job
-from proxmox_swarm.swarm.services.labels import STACK, has_external_replicas
+from proxmox_swarm.swarm.services.labels import has_external_replicas
 from proxmox_swarm.swarm.services.placement import may_run
 
 #: The ``data`` input of each service, by name.
@@ -32,29 +32,16 @@ Proposals = Mapping[str, list[dict[str, str]]]
 _SHOWN = {"image", "mode", "replicas", "constraints", "ports", "networks", "endpoint_mode", "limits", "reservations"}
 
 
-def recorded_services(recorded: Recorded) -> dict[str, Outputs]:
-    """Return the outputs of all services in the state, by name."""
-    kind = f"{DYNAMIC_TYPE_PREFIX}Service::"
-    return {
-        urn.rpartition("::")[2]: plain(entry["outputs"]) for urn, entry in recorded.resources.items() if kind in urn
-    }
-
-
-def stack_of(spec: Json) -> str:
-    """Return the Docker stack of a service, or "" if it has none."""
-    return str((spec.get("Labels") or {}).get(STACK, ""))
-
-
 @dataclass
 class DataPlan:
-    """What one run does to the data of its services. ``recorded`` has the outputs of the services in the state."""
+    """What one run does to the data of its services. ``recorded`` has the services in the state."""
 
     before: Declaration
     after: Declaration
-    recorded: Mapping[str, Outputs]
+    recorded: Mapping[str, RecordedService]
 
     effects: list[Effect] = field(default_factory=list, init=False)
-    problems: list[str] = field(default_factory=list, init=False)
+    problems: list[Finding] = field(default_factory=list, init=False)
     proposals: Proposals = field(default_factory=dict, init=False)
 
     @property
@@ -67,15 +54,15 @@ class DataPlan:
             before.scheduling(name) == after.scheduling(name)
             and {*before.places.get(name, ())} == {*after.places.get(name, ())}
             and {*before.inactive} == {*after.inactive}
-            and not lacks_home(self.recorded[name], {})
+            and not lacks_home(plain(self.recorded[name].outputs), {})
             for name, spec in after.services.items()
-            if mounts.mounts_of(spec) or mounts.mounts_of(before.services[name])
+            if spec.template.mount_entries or before.services[name].template.mount_entries
         )
 
     def make(
         self,
         live: Survey | None,
-        nodes: Mapping[str, Json],
+        nodes: Mapping[str, Node],
         allowed: Mapping[str, Collection[str]],
         *,
         data_disks: Collection[str] = (),
@@ -96,12 +83,12 @@ class DataPlan:
         ]
         removed = self.before.services.keys() - declared.keys()
         # Without the swarm, it is unknown where a service runs that has no home yet.
-        undecided = set() if live else {n for n in declared if n in self.recorded and not self.recorded[n].get(HOMES)}
+        undecided = set() if live else {n for n in declared if n in self.recorded and not self.recorded[n].homes}
         specs = [spec for name, spec in declared.items() if name not in undecided]
         choice = Choice(specs, allowed, nodes, survey, (), self.after.shared, data_disks, removed).decide()
         # The check of removed nodes reports a home that leaves the settings.
         conflicts = [c for c in choice.conflicts if c.on[0] in nodes or c.on[0] not in survey.nodes]
-        self.problems = [conflict.describe(stack) for conflict in conflicts]
+        self.problems = [Finding.refusal(conflict.describe(stack)) for conflict in conflicts]
         held = {name: found for name, found in choice.held.items() if found}
         if live or not self.recorded:
             self.proposals = {
@@ -121,8 +108,10 @@ class DataPlan:
         )
         self.effects = volume_changes.effects(before, after, survey)
         for name, spec in declared.items():
-            lacking = name in self.recorded and lacks_home(self.recorded[name], {"data": self.proposals.get(name)})
-            if not is_job(spec):
+            lacking = name in self.recorded and lacks_home(
+                plain(self.recorded[name].outputs), {"data": self.proposals.get(name)}
+            )
+            if not spec.is_job:
                 self.effects += _of_homes(spec, held.get(name, ()), survey, is_update=lacking)
             if lacking and name not in held:
                 text = "has no node-local data, so it needs no home" if live else "stays on the node that has its data"
@@ -134,11 +123,7 @@ class DataPlan:
 
     def report(self, without_secrets: Callable[[str], str], *, refuse: bool) -> None:
         """Announce the effects. With ``refuse``, raise pulumi.RunError if a service would be separated from its data."""
-        problems = [without_secrets(problem) for problem in self.problems]
-        if problems and refuse:
-            raise pulumi.RunError("\n".join(f"{problem}. Nothing was changed" for problem in problems))
-        for problem in problems:
-            pulumi.log.warn(problem)
+        enforce((problem.masked(without_secrets) for problem in self.problems), refuse=refuse)
         for effect in dict.fromkeys(self.effects):
             fields = tuple(one if without_secrets(repr(one)) == repr(one) else one.hidden() for one in effect.fields)
             announce(
@@ -150,7 +135,7 @@ class DataPlan:
         known, services = list[Home](), {}
         for name, spec in self.before.services.items():
             held = []
-            for key, node in (self.recorded[name].get(HOMES) or {}).items():
+            for key, node in self.recorded[name].homes.items():
                 first = homes.find(key, "", known)
                 held.append(Home(key, node, name if first and first.node != node else ""))
             known += [home for home in held if home not in known]
@@ -160,13 +145,13 @@ class DataPlan:
 
 def _nodes_of(service: str, survey: Survey) -> set[str]:
     """Return a live service's home, or else the nodes that it runs on."""
-    held = {home.node for home in homes.holding(survey.services.get(service, {}), survey.homes)}
-    return held or {task.node for task in survey.tasks if task.current and task.service == service and task.node}
+    held = {home.node for home in homes.holding(survey.spec_of(service), survey.homes)}
+    return held or survey.nodes_running(service) - {""}
 
 
-def _of_homes(spec: Json, held: Sequence[Home], survey: Survey, *, is_update: bool) -> Iterator[Effect]:
+def _of_homes(spec: ServiceSpec, held: Sequence[Home], survey: Survey, *, is_update: bool) -> Iterator[Effect]:
     """Yield a service's new homes, and the other copies of their data. New data is announced as starting empty."""
-    name, by_key = spec["Name"], {mount.key: mount for mount in mounts.of_service(spec)}
+    name, by_key = spec.name, {mount.key: mount for mount in mounts.of_service(spec)}
     new = [home for home in held if home not in survey.homes and home.node in survey.copies(by_key[home.key])]
     if listed := held if is_update else new:
         data = " and ".join(mounts.describe(home.key) for home in listed)
@@ -181,11 +166,11 @@ def _of_homes(spec: Json, held: Sequence[Home], survey: Survey, *, is_update: bo
             yield Effect(mounts.kind_of(home.key), home.key, Impact.CHANGE, text)
 
 
-def _of_takeover(live: Json, spec: Json, survey: Survey) -> Iterator[Effect]:
+def _of_takeover(live: ServiceSpec, spec: ServiceSpec, survey: Survey) -> Iterator[Effect]:
     """Yield the effects of deploying a service over a live service that is not in the state."""
     old, new = live_fields(live), live_fields(spec)
     old["networks"] = {survey.networks.get(key, key): rest for key, rest in (old.get("networks") or {}).items()}
-    if images.is_same_tag(images.image_of(spec), images.image_of(live)):
+    if images.is_same_tag(spec.image, live.image):
         old["image"] = new["image"]
     keys = {key for key in {*old, *new} if not service_spec.is_same({key: new.get(key)}, {key: old.get(key)})}
     keys -= {"platforms", *(["replicas"] if has_external_replicas(new) else [])}
@@ -197,13 +182,13 @@ def _of_takeover(live: Json, spec: Json, survey: Survey) -> Iterator[Effect]:
         one if one.path.partition(".")[0] in _SHOWN or one.path.endswith(".source") else one.hidden()
         for one in changed(values(old), values(new))
     )
-    moves = any(not may_run(spec, survey.nodes[node]) for node in _nodes_of(spec["Name"], survey) & survey.nodes.keys())
+    moves = any(not may_run(spec, survey.nodes[node]) for node in _nodes_of(spec.name, survey) & survey.nodes.keys())
     if "mode" in keys:
         impact, text = Impact.DOWN, "taken over and recreated: all tasks stop, then start"
     elif keys - service_spec.IN_PLACE or moves:
         impact, text = Impact.RESTART, "taken over; its tasks restart"
     else:
         impact, text = Impact.CHANGE, "taken over; no task restarts"
-    yield Effect("service", spec["Name"], impact, text, Topic.TAKEOVER, fields)
+    yield Effect("service", spec.name, impact, text, Topic.TAKEOVER, fields)
     if impact is not Impact.CHANGE:
         yield from task_data.losses(live, survey)

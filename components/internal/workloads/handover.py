@@ -12,8 +12,11 @@ from typing import Any
 
 import pulumi
 
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.compose.compose import services_of
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Outputs, Recorded
+from proxmox_swarm.components.internal.logins import Logins
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose import succession
@@ -21,11 +24,12 @@ from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.network import Network, NetworkProvider
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.state.swarm import RecordedNetwork, RecordedService
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services import service_spec
 
-_WORKLOADS = "swarm:index:Workloads$"
 #: The service fields that can occupy something that a successor needs, such as a port, a volume or a network.
 _HANDOVER_FIELDS = ("ports", "mounts", "networks", "reservations", "mode", "replicas", "constraints")
 #: The seconds to find a manager. The timeout is short, because a preview may run where the swarm is unreachable.
@@ -84,33 +88,31 @@ class Handover:
         return found
 
 
-def find(settings: Settings, planned: Planned, recorded: Recorded, only: Collection[str] | None) -> Handover:
+def find(settings: Settings, planned: Planned, state: State, only: Collection[str] | None) -> Handover:
     """Return the takeovers, by comparing the state with the Docker stacks in ``only``. None selects all stacks."""
     selected = [planned.specs[name] for name in settings.stacks_in_order if only is None or name in only]
     # If several stacks declare a network, the first declaration applies.
-    in_stacks = {name: network_spec.read(body) for spec in reversed(selected) for name, body in spec.networks.items()}
+    in_stacks = {name: fields for spec in reversed(selected) for name, fields in spec.network_fields.items()}
     overlays = {
         name: network_spec.network_fields({**overlay.plain(), "ingress": name == "ingress"})
         for name, overlay in settings.overlays.items()
     }
     declared = succession.Objects(
-        {name: body for spec in selected for name, body in spec.services.items()}, {**overlays, **in_stacks}
+        services_of(selected), {**overlays, **in_stacks}
     )
-    services, networks = _managed_outputs(recorded, "Service"), _managed_outputs(recorded, "Network")
-    by_name = {_name(urn): outputs for urn, outputs in networks.items()}
+    services = [service for service in state.all(RecordedService) if service.urn.within(Kind.WORKLOADS)]
+    networks = [network for network in state.all(RecordedNetwork) if network.urn.within(Kind.WORKLOADS)]
+    by_name = {network.name: network for network in networks}
     deployed = succession.Objects(
+        {service.name: _occupying_spec(service) for service in services},
         {
-            _name(urn): service_spec.spec_of({key: outputs[key] for key in _HANDOVER_FIELDS if key in outputs})
-            for urn, outputs in services.items()
-        },
-        {
-            name: network_spec.network_fields({key: outputs.get(key) for key in network_spec.FIELDS})
-            for name, outputs in by_name.items()
+            name: network_spec.network_fields({key: plain(network.outputs.get(key)) for key in network_spec.FIELDS})
+            for name, network in by_name.items()
         },
     )
     # A network that a service still uses as external stays, and so does the ingress network.
-    used = {network for spec in declared.services.values() for network in succession.networks_of(spec)}
-    managed = {name: outputs for name, outputs in by_name.items() if not outputs.get("ingress")}
+    used = {network for spec in declared.services.values() for network in spec.networks}
+    managed = {name: network for name, network in by_name.items() if not network.is_ingress}
     replaced = {
         name for name in managed.keys() & declared.networks.keys() if _differs(managed[name], declared.networks[name])
     }
@@ -118,26 +120,26 @@ def find(settings: Settings, planned: Planned, recorded: Recorded, only: Collect
         deployed, declared, replaced | (managed.keys() - declared.networks.keys() - used)
     )
     stopping = {
-        name: {"id": managed[name]["network_id"], "services": _attached_services(name, deployed)}
+        name: {"id": managed[name].network_id, "services": _attached_services(name, deployed)}
         for name in replaced.union(*overlapping.values())
     }
-    counts = Counter(map(_name, networks))
+    counts = Counter(network.name for network in networks)
     return Handover(
         services=succession.of_services(deployed, declared, planned.nodes),
         networks={name: {old: stopping[old] for old in olds} for name, olds in overlapping.items()},
         stopping=stopping,
-        undeclared=tuple(urn for urn in services if _name(urn) not in declared.services),
+        undeclared=tuple(str(service.urn) for service in services if service.name not in declared.services),
         moved={
-            name: urn
-            for urn in networks
-            if counts[name := _name(urn)] == 1
+            name: str(network.urn)
+            for network in networks
+            if counts[name := network.name] == 1
             and (name in overlays) != (name in in_stacks)
-            and (name in in_stacks) != ("$swarm:index:Stack$" in urn)
+            and (name in in_stacks) != network.urn.within(Kind.STACK)
         },
     )
 
 
-def obstacles(handover: Handover, recorded: Recorded) -> list[str]:
+def obstacles(handover: Handover, state: State) -> list[Finding]:
     """Return the reasons why a network cannot be replaced. Pulumi would find them only after deleting its services.
 
     The swarm is queried only if the run replaces a network. If no manager responds, nothing is refused.
@@ -152,52 +154,38 @@ def obstacles(handover: Handover, recorded: Recorded) -> list[str]:
     from proxmox_swarm.swarm.engine.access import SSH
     from proxmox_swarm.swarm.objects import network_users
 
-    members = [member for member in recorded.of("Member").values() if member.get("host_key")]
-    managers = targets(member for member in members if member.get("role") == "manager")
-    cluster_id = next(iter(_managed_outputs(recorded, "Network").values()))["cluster_id"]
-    # Pulumi also replaces a service from the user's own program if that service depends on the network's ID.
-    all_services = {
-        _name(urn): entry["outputs"]
-        for urn, entry in recorded.resources.items()
-        if f"{DYNAMIC_TYPE_PREFIX}Service::" in urn
-    }
+    logins, services = Logins.recorded(state), state.services.values()
+    managers = targets(logins.managers)
     found = []
     try:
-        engine = Swarm(managers, cluster_id).manager(Deadline.after(MANAGER_TIMEOUT, SSH.clock)).engine
+        engine = Swarm(managers, state.swarm_id).manager(Deadline.after(MANAGER_TIMEOUT, SSH.clock)).engine
         for name, network in sorted(handover.stopping.items()):
-            dependent = [
-                service
-                for service, outputs in all_services.items()
-                if network["id"] in (outputs.get("network_ids") or ())
-            ]
+            # Pulumi also replaces a service from the user's own program if that service depends on the network's ID.
+            dependent = [service.name for service in services if network["id"] in service.network_ids]
             allowed = {name: {**network, "services": [*network["services"], *dependent]}}
             try:
-                network_users.require_only(engine, allowed, targets(members), SSH)
+                network_users.require_only(engine, allowed, targets(logins.nodes.values()), SSH)
             except network_users.NetworkInUse as error:
-                found.append(f"network {name} must be replaced, but {error.cause}. {error.hint.rstrip('.')}")
+                found.append(
+                    Finding.refusal(f"network {name} must be replaced, but {error.cause}. {error.hint.rstrip('.')}")
+                )
     except OperationError as error:
         names = ", ".join(sorted(handover.stopping))
-        pulumi.log.warn(f"could not check what else uses {form(handover.stopping, 'network')} {names}: {error}")
+        found.append(
+            Finding.note(f"could not check what else uses {form(handover.stopping, 'network')} {names}: {error}")
+        )
     return found
 
 
-def _managed_outputs(recorded: Recorded, kind: str) -> dict[str, Outputs]:
-    """Return the outputs of the services or networks that the settings deployed, by URN."""
-    return {
-        urn: plain(entry["outputs"])
-        for urn, entry in recorded.resources.items()
-        if _WORKLOADS in urn and f"${DYNAMIC_TYPE_PREFIX}{kind}::" in urn
-    }
+def _occupying_spec(service: RecordedService) -> ServiceSpec:
+    return ServiceSpec(service_spec.spec_of(plain({key: service.outputs.get(key) for key in _HANDOVER_FIELDS})))
 
 
-def _name(urn: str) -> str:
-    return urn.rpartition("::")[2]
-
-
-def _differs(outputs: Outputs, fields: network_spec.Fields) -> bool:
+def _differs(network: RecordedNetwork, fields: network_spec.Fields) -> bool:
+    outputs = plain(network.outputs)
     news = {"network_name": outputs["network_name"], **fields}
-    return bool(NetworkProvider().diff("", NetworkProvider.load(outputs), NetworkProvider.load(news)).replaces)
+    return bool(NetworkProvider().diff("", outputs, news).replaces)
 
 
 def _attached_services(network: str, deployed: succession.Objects) -> list[str]:
-    return sorted(name for name, spec in deployed.services.items() if network in succession.networks_of(spec))
+    return sorted(name for name, spec in deployed.services.items() if network in spec.networks)

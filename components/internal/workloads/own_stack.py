@@ -9,9 +9,10 @@ from typing import Any
 
 import pulumi
 
+from proxmox_swarm.swarm.engine.constraint import Constraint
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.common.fields import UNKNOWN
-from proxmox_swarm.components.internal import recorded as state
-from proxmox_swarm.components.internal.workloads import data_plan
+from proxmox_swarm.components.internal import recorded
 from proxmox_swarm.components.internal.workloads.data_plan import DataPlan, Proposals
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity.constraints import allowed_nodes, is_valid_constraint
@@ -20,8 +21,8 @@ from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.providers.support import live_swarm
+from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.run_options import RunOptions
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.placement import may_run
 
@@ -31,24 +32,20 @@ def plan(stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: Swa
     specs = [_known_spec(fields) for fields in services.values()]
     for spec in specs:
         for warning in of_data(spec):
-            pulumi.log.warn(stack.without_hidden(f"{spec['Name']}: {warning}"))
+            pulumi.log.warn(stack.without_hidden(f"{spec.name}: {warning}"))
 
     async def make(access: list[Any]) -> Proposals:
         if not has_key(os.environ):
             return {}
-        recorded = data_plan.recorded_services(await state.read())
-        old = [
-            spec
-            for outputs in recorded.values()
-            if data_plan.stack_of(spec := data_plan.recorded_spec(outputs)) == stack.name
-        ]
+        deployed = (await recorded.read()).services
+        old = [spec for service in deployed.values() if (spec := recorded_spec(service.outputs)).stack == stack.name]
         before, after = (Declaration({stack.name: StackVolumes(stack.name, False, {}, side)}) for side in (old, specs))
-        found = DataPlan(before, after, recorded)
+        found = DataPlan(before, after, deployed)
         if found.is_routine or (live := await asyncio.to_thread(live_swarm.survey, *access)) is None:
             return {}
         nodes = {node.name: node.as_listed() for node in swarm.declared} or live.nodes
         allowed = {
-            spec["Name"]: allowed_nodes(spec, swarm.declared, live.nodes)
+            spec.name: allowed_nodes(spec, swarm.declared, live.nodes)
             if swarm.declared
             else [name for name, node in nodes.items() if may_run(spec, node)]
             for spec in specs
@@ -60,7 +57,7 @@ def plan(stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: Swa
     return pulumi.Output.unsecret(pulumi.Output.all(swarm.managers, swarm.nodes, swarm.cluster_id).apply(make))
 
 
-def _known_spec(fields: Mapping[str, Any]) -> Json:
+def _known_spec(fields: Mapping[str, Any]) -> ServiceSpec:
     """Return a service's spec without waiting for outputs. The provider checks the mounts and constraints that have any."""
 
     def known(value: Any) -> Any:
@@ -74,5 +71,5 @@ def _known_spec(fields: Mapping[str, Any]) -> Json:
     if "mounts" in found:
         found["mounts"] = {target: mount for target, mount in found["mounts"].items() if UNKNOWN not in str(mount)}
     if isinstance(constraints := found.pop("constraints", None), list):
-        found["constraints"] = [constraint for constraint in constraints if is_valid_constraint(constraint)]
-    return service_spec.spec_of({key: value for key, value in found.items() if value != UNKNOWN or key == "image"})
+        found["constraints"] = [constraint for constraint in constraints if Constraint.parse(constraint).is_valid]
+    return ServiceSpec(service_spec.spec_of({key: value for key, value in found.items() if value != UNKNOWN or key == "image"}))

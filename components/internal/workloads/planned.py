@@ -14,19 +14,18 @@ from typing import Any
 import pulumi
 import pulumi.runtime
 
-from proxmox_swarm.common.plural import form
+from proxmox_swarm.compose.compose import services_of
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.common.finding import refusals_in, warnings_in
 from proxmox_swarm.components.features import firewall
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.kinds import declared_nodes
-from proxmox_swarm.compose import capacity, policy
-from proxmox_swarm.compose.capacity.constraints import accept_host_names
+from proxmox_swarm.compose import capacity, checks
 from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.schema import Stack
 from proxmox_swarm.settings.stackfile import encrypted_variables
-from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.objects import network_spec
+from proxmox_swarm.state import State
 from proxmox_swarm.toolchain import docker_cli
 
 
@@ -46,43 +45,29 @@ class Planned:
         return [node.with_last_labels() for node in self.nodes]
 
     @property
-    def services(self) -> list[Json]:
+    def services(self) -> list[ServiceSpec]:
         """The specs of all services."""
-        return [body for spec in self.specs.values() for body in spec.services.values()]
+        return [service for stack in self.specs.values() for service in stack.service_specs.values()]
 
 
 def plan(
-    settings: Settings, recorded: Recorded | None = None, fact_labels: Mapping[str, Mapping[str, str]] | None = None
+    settings: Settings, state: State | None = None, fact_labels: Mapping[str, Mapping[str, str]] | None = None
 ) -> Planned:
     """Read and check the Docker stacks. Raises pulumi.RunError with every certain failure and policy violation.
 
     See :mod:`proxmox_swarm.compose.capacity` and :mod:`proxmox_swarm.compose.policy`.
     """
-    recorded, labels = recorded or Recorded(), fact_labels or {}
-    descriptions = recorded.descriptions
+    state, labels = state or State(), fact_labels or {}
+    descriptions = {name: member.description for name, member in state.members.items() if member.description}
     nodes = [
         node.with_findings(labels.get(node.name, {}), descriptions.get(node.name))
-        for node in declared_nodes(settings, recorded.hostnames)
+        for node in declared_nodes(settings, state.hostnames)
     ]
     specs = _read(settings, nodes)
-    services = {name: body for spec in specs.values() for name, body in spec.services.items()}
-    for body in services.values():
-        accept_host_names(body, nodes)
-    refused, advised = policy.judge(settings, specs)
-    if not RunOptions.of(os.environ).rules_refuse:
-        refused, advised = [], [*refused, *advised]
-    if objections := [*capacity.objections(services, nodes), *refused]:
-        raise pulumi.RunError("\n".join(objections))
-    _require_encryption(settings, specs)
-    warnings = [
-        *capacity.risks(
-            specs.values(),
-            [node.with_last_labels() for node in nodes],
-            settings.docker.version,
-            [mount.path for mount in settings.mounts],
-        ),
-        *advised,
-    ]
+    found = checks.examine(settings, specs, nodes, enforce_policy=RunOptions.of(os.environ).rules_refuse)
+    if refused := refusals_in(found):
+        raise pulumi.RunError("\n".join(refused))
+    services, warnings = services_of(specs.values()), warnings_in(found)
     if settings.os.firewall is not None:
         warnings += firewall.closed_ports(settings.os.firewall, services)
     return Planned(nodes, specs, warnings, capacity.totals(services, nodes))
@@ -109,22 +94,8 @@ def _read(settings: Settings, nodes: Sequence[capacity.DeclaredNode]) -> dict[st
     except Faults as error:
         # Report the problems of the readable stacks too, so that the user needs no second run to find them.
         specs = error.readable.values()
-        found = capacity.objections({name: body for spec in specs for name, body in spec.services.items()}, nodes)
+        found = capacity.objections(services_of(specs), nodes)
         text = "\n".join(map(str, [error, *found]))
         for spec in specs:
             text = spec.without_hidden(text)
         raise pulumi.RunError(text) from None
-
-
-def _require_encryption(settings: Settings, specs: Mapping[str, StackSpec]) -> None:
-    """Refuse encrypted networks if the declared Docker Engine is too old. ``up`` checks the installed engines later."""
-    bodies = {name: body for spec in specs.values() for name, body in spec.networks.items()}
-    encrypted = [name for name, overlay in settings.overlays.items() if overlay.encrypted]
-    encrypted += [name for name, body in bodies.items() if network_spec.read(body)["encrypted"]]
-    version = settings.docker.version
-    if encrypted and version and network_spec.too_old_to_encrypt([version]):
-        raise pulumi.RunError(
-            f"{form(encrypted, 'network')} {', '.join(encrypted)} {form(encrypted, 'is', 'are')} encrypted, which requires "
-            f"Docker Engine {network_spec.MIN_ENCRYPTION_VERSION} or newer (CVE-2026-92542). "
-            f"Set docker.version to {network_spec.MIN_ENCRYPTION_VERSION}"
-        )

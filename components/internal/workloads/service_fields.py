@@ -10,8 +10,8 @@ from typing import Any
 import pulumi
 
 from proxmox_swarm.components.service import Bind, File, Resources, Service, Tmpfs, Volume
+from proxmox_swarm.swarm.engine.service_view import Mode
 from proxmox_swarm.swarm.services.labels import ACCEPT, STACK
-from proxmox_swarm.swarm.services.service_spec import Mode
 
 _GIB = 1 << 30
 

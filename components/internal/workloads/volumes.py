@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import reduce
@@ -10,25 +9,27 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Outputs, Recorded
-from proxmox_swarm.components.internal.workloads import data_plan
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.components.internal.findings import enforce
+from proxmox_swarm.components.internal.logins import Logins
+from proxmox_swarm.components.internal.own_swarm import takes_over_swarm
 from proxmox_swarm.components.internal.workloads.data_plan import DataPlan, Proposals
 from proxmox_swarm.components.internal.workloads.planned import Planned
-from proxmox_swarm.components.internal.workloads.workload_checks import takes_over_swarm
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.compose.capacity.constraints import allowed_nodes, likely_nodes
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, removed_stacks
 from proxmox_swarm.providers.support import live_swarm
+from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.state.swarm import RecordedService, RecordedVolumes
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services.data_survey import Survey
-
-_WORKLOADS = "::swarm:index:Workloads$"
 
 
 @dataclass(frozen=True)
@@ -37,40 +38,38 @@ class StackChange:
 
     before: Declaration
     after: Declaration
-    #: The outputs of the ``Volumes`` resources in the state, by stack.
-    records: Mapping[str, Outputs]
+    #: The ``Volumes`` resources in the state, by stack.
+    records: Mapping[str, RecordedVolumes]
     planned: Planned
 
     @staticmethod
-    def of(settings: Settings, planned: Planned, recorded: Recorded, only: Collection[str] | None) -> StackChange:
+    def of(settings: Settings, planned: Planned, state: State, only: Collection[str] | None) -> StackChange:
         """Return the change. ``only`` names the stacks whose services are deployed. None means all stacks."""
         adopted = {node.name for node in planned.nodes if node.adopted}
-        before, stacks = as_recorded(recorded, adopted), {}
+        before, stacks = as_recorded(state, adopted), {}
         for name, declared in settings.stacks.items():
-            prefix, services = declared.renamed_from or name, list(planned.specs[name].services.values())
+            prefix, services = declared.renamed_from or name, list(planned.specs[name].service_specs.values())
             earlier = before.predecessors(name, prefix, settings.stacks)
             owned = {volume: owner for stack in earlier for volume, owner in stack.owned.items()}
             owned |= volume_names.owned_by(services)
             down = only is not None and name not in only
             stacks[name] = StackVolumes(prefix, declared.remove_volumes, owned, services, down)
         after = replace(_declaration(stacks, planned.nodes_as_read), shared=[mount.path for mount in settings.mounts])
-        after = replace(after, deleted=recorded.vms.keys() - settings.nodes.keys())
-        return StackChange(replace(before, shared=after.shared), after, _outputs_by_name(recorded, "Volumes"), planned)
+        after = replace(after, deleted=state.vms.keys() - settings.nodes.keys())
+        return StackChange(replace(before, shared=after.shared), after, state.volumes, planned)
 
-    async def check(self, settings: Settings, recorded: Recorded, run: RunOptions) -> Proposals:
+    def check(self, settings: Settings, state: State, run: RunOptions) -> Proposals:
         """Announce what happens to data, and return the proposed homes.
 
         Raises RunError for a change that would separate a service from its data.
         """
-        problems = list(self._wrong_renames(settings))
-        if problems and run.rules_refuse:
-            raise pulumi.RunError("\n".join(f"{problem}. Nothing was changed" for problem in problems))
-        plan = DataPlan(self.before, self.after, data_plan.recorded_services(recorded))
+        if run.rules_refuse:
+            enforce(map(Finding.refusal, self._wrong_renames(settings)))
+        plan = DataPlan(self.before, self.after, state.services)
         if plan.is_routine:
             return {}
-        live, nodes = await asyncio.to_thread(_survey, settings, recorded, run.excluded), self.planned.nodes_as_read
-        await asyncio.to_thread(
-            plan.make,
+        live, nodes = _survey(settings, state, run.excluded), self.planned.nodes_as_read
+        plan.make(
             live,
             {node.name: node.as_listed() for node in nodes},
             {
@@ -90,13 +89,13 @@ class StackChange:
         """Declare a ``Volumes`` resource for each declared Docker stack, including the stacks that are down."""
         for name, stack in removed_stacks(self.before, self.after).items():
             if name not in self.records and stack.remove and stack.owned:
-                services = [spec["Name"] for spec in stack.services]
+                services = [spec.name for spec in stack.services]
                 self._register(name, replace(stack, remove=False), swarm, parent, services)
         for name, record in self.records.items():
             # Keep the resource, because its deletion would show as a change in the next preview.
-            if record.get("removed_services") and name not in self.after.stacks:
+            if record.removed_services and name not in self.after.stacks:
                 done = StackVolumes(name, remove=False, owned={})
-                self._register(name, done, swarm, parent, record["removed_services"])
+                self._register(name, done, swarm, parent, record.removed_services)
         return {name: self._register(name, stack, swarm, parent) for name, stack in self.after.stacks.items()}
 
     def _register(
@@ -145,38 +144,25 @@ class StackChange:
                 )
 
 
-def as_recorded(recorded: Recorded, adopted: Collection[str] = ()) -> Declaration:
+def as_recorded(state: State, adopted: Collection[str] = ()) -> Declaration:
     """Return the settings' Docker stacks and the nodes, as recorded in the state."""
-    services: dict[str, list[Json]] = {}
+    services: dict[str, list[ServiceSpec]] = {}
     # An older state has no ``Volumes`` resources, and stores this setting in each service.
     removing = set()
-    for outputs in _outputs_by_name(recorded, "Service").values():
-        spec = data_plan.recorded_spec(outputs)
-        if "Name" in spec and (stack := data_plan.stack_of(spec)):
-            services.setdefault(stack, []).append(spec)
-            removing |= {stack} if outputs.get("volumes") == "remove" else set()
+    for service in {s.name: s for s in state.all(RecordedService) if s.urn.within(Kind.WORKLOADS)}.values():
+        if (spec := recorded_spec(service.outputs)).name and spec.stack:
+            services.setdefault(spec.stack, []).append(spec)
+            removing |= {spec.stack} if service.removes_volumes else set()
     stacks = {
         name: StackVolumes(name, name in removing, volume_names.owned_by(specs), specs)
         for name, specs in services.items()
     }
-    for name, record in _outputs_by_name(recorded, "Volumes").items():
-        if not record.get("removed_services"):
-            stacks[name] = StackVolumes(
-                record["prefix"], record["remove"], record.get("owned") or {}, services.get(name, ())
-            )
-    members = {name: {**member, **(member.get("declared") or {})} for name, member in recorded.of("Member").items()}
+    for name, record in state.volumes.items():
+        if not record.removed_services:
+            stacks[name] = StackVolumes(record.prefix, record.remove, record.owned, services.get(name, ()))
     nodes = [
-        DeclaredNode(
-            name,
-            m["role"],
-            m["availability"],
-            m.get("labels") or {},
-            0,
-            0,
-            name in adopted,
-            m.get("imported_as") or None,
-        )
-        for name, m in members.items()
+        DeclaredNode(name, *member.declared, 0, 0, name in adopted, member.imported_as or None)
+        for name, member in state.members.items()
     ]
     return _declaration(stacks, nodes)
 
@@ -187,29 +173,9 @@ def _declaration(stacks: Mapping[str, StackVolumes], nodes: Sequence[DeclaredNod
     return Declaration(stacks, places, [node.name for node in nodes if node.availability != "active"])
 
 
-def _outputs_by_name(recorded: Recorded, kind: str) -> dict[str, Outputs]:
-    """Return the outputs of one kind of resource, by name. Skip the Docker stacks that a user's program adds."""
-    split = ((*urn.rpartition("::"), entry) for urn, entry in recorded.resources.items())
-    return {
-        name: e["outputs"]
-        for path, _, name, e in split
-        if _WORKLOADS in path and path.endswith(f"{DYNAMIC_TYPE_PREFIX}{kind}")
-    }
-
-
-def _survey(settings: Settings, recorded: Recorded, excluded: Collection[str]) -> Survey | None:
+def _survey(settings: Settings, state: State, excluded: Collection[str]) -> Survey | None:
     """Read the swarm, also one that this run imports. Return None if there is none, or if it cannot be reached."""
-    logins = {name: member for name, member in recorded.of("Member").items() if member.get("host_key")}
-    for name, node in settings.nodes.items():
-        # A host's login may change in this run, and an imported VM is not in the state yet.
-        if name in settings.hosts or (node.adopted and not recorded.swarm_id):
-            login = {"node": name, "address": node.address, "user": node.user, "host_key": node.host_key}
-            logins[name] = {"role": node.role, **logins.get(name, {}), **login, "ssh_port": node.port}
-    nodes = [login for name, login in logins.items() if name not in excluded]
-    managers = [login for login in nodes if login["role"] == "manager"]
-    has_swarm = recorded.swarm_id or takes_over_swarm(settings)
-    return (
-        live_swarm.survey(managers, nodes, recorded.swarm_id)
-        if has_swarm and managers and has_credentials(settings)
-        else None
-    )
+    if not (state.swarm_id or takes_over_swarm(settings)) or not has_credentials(settings):
+        return None
+    logins = Logins.of(settings, state).without(excluded)
+    return live_swarm.survey(logins.managers, logins.nodes.values(), state.swarm_id)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
 import pulumi
@@ -17,6 +17,7 @@ from proxmox_swarm.providers.nodes.first_boot import FirstBoot
 from proxmox_swarm.proxmox.drives import BOOT_DISK, DATA_DISK
 from proxmox_swarm.settings.derive import keys_file_name
 from proxmox_swarm.settings.model import DataDisk, Node, Settings
+from proxmox_swarm.state import Kind, protection
 
 #: The options that users set in Proxmox VE, as pulumi-proxmoxve names them. Changes to them are ignored: the API token
 #: is not allowed to remove some of them, so every run would fail.
@@ -78,6 +79,8 @@ class VirtualMachineArgs:
     file_stem: str | None = None
     #: The kinds of devices that the last ``up`` declared. They are detached when the settings no longer have them.
     had_devices: Collection[str] = ()
+    #: The protection to record for each node, where None means unknown. The default is ``proxmox.protect``.
+    protection: Mapping[str, bool | None] = field(default_factory=dict)
 
 
 class VirtualMachine(pulumi.ComponentResource):
@@ -101,7 +104,7 @@ class VirtualMachine(pulumi.ComponentResource):
     ha: pve.Haresource | None = None
 
     def __init__(self, name: str, args: VirtualMachineArgs, opts: pulumi.ResourceOptions | None = None) -> None:
-        super().__init__("swarm:index:VirtualMachine", name, None, opts)
+        super().__init__(Kind.VIRTUAL_MACHINE, name, None, opts)
         node = args.node
         claim = self._claim(name, args)
         self._holders: dict[str, pve.VmLegacy] = {}
@@ -113,7 +116,8 @@ class VirtualMachine(pulumi.ComponentResource):
             machines = {name: self.vm, **self._holders}
             self.ha = high_availability.register(args.settings, node, node.ha, machines, args.provider, self)
         self.machine = self.vm.id
-        self.register_outputs({"machine": self.machine})
+        protected = args.protection.get(node.name, args.settings.proxmox.protect)
+        self.register_outputs({"machine": self.machine, protection.OUTPUT: protected})
 
     def _claim(self, name: str, args: VirtualMachineArgs) -> Claim:
         settings, node = args.settings, args.node

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
+from dataclasses import replace
 from typing import Any, cast
 
 import pulumi
@@ -78,7 +79,8 @@ class ProxmoxVm(Machine):
     def declare(self, after: Resources, first: Resources = ()) -> None:
         """Declare the ``VirtualMachine``."""
         name, data = self.node.name, self.node.data
-        vm = VirtualMachine(name, self._args(after, first), pulumi.ResourceOptions(parent=self._context.parent))
+        args = replace(self._args(after, first), protection=self._context.protection)
+        vm = VirtualMachine(name, args, pulumi.ResourceOptions(parent=self._context.parent))
         self.id, self.parent, self.resource = vm.machine, vm, vm.vm
         self._platform.ha[name] = vm.ha
         if data:

@@ -90,6 +90,7 @@ class Graph:
     def __init__(self) -> None:
         self.resources: dict[str, Registered] = {}
         self.outputs: dict[str, Any] = {}
+        self.component_outputs: dict[str, dict[str, Any]] = {}
         self.calls: list[tuple[str, Any]] = []
         self._by_urn: dict[str, str] = {}
 
@@ -128,14 +129,16 @@ class Graph:
 class _Answers(mocks.Mocks):
     """Answers as the providers would in ``up``; in a preview only inputs are known, as from a real engine."""
 
-    def __init__(self, graph: Graph, last_outputs: Mapping[str, Any], preview: bool) -> None:
+    def __init__(self, graph: Graph, last_outputs: Mapping[str, Any], preview: bool, state: Mapping[str, Any]) -> None:
+        self._state = state
         self._graph = graph
         self._last_outputs = last_outputs
         self._preview = preview
 
     def call(self, args: mocks.MockCallArgs) -> Any:
         self._graph.calls.append((args.token, args.args))
-        return {"name": args.args.get("name"), "outputs": dict(self._last_outputs)}
+        outputs = self._state if args.token.endswith("readStackResourceOutputs") else self._last_outputs
+        return {"name": args.args.get("name"), "outputs": dict(outputs)}
 
     def new_resource(self, args: mocks.MockResourceArgs) -> tuple[str | None, dict[Any, Any]]:
         outputs = dict(args.inputs)
@@ -196,6 +199,7 @@ class _Recorder(mocks.MockMonitor):
     def RegisterResourceOutputs(self, request: Any) -> Any:  # noqa: N802
         if "::pulumi:pulumi:Stack::" in request.urn:
             self._graph.outputs = MessageToDict(request.outputs)
+        self._graph.component_outputs[request.urn] = MessageToDict(request.outputs)
         return super().RegisterResourceOutputs(request)
 
 
@@ -234,10 +238,15 @@ def _quick() -> Iterator[None]:
         yield
 
 
-def run(program: Callable[[], object], last_outputs: Mapping[str, Any] | None = None, preview: bool = False) -> Graph:
-    """Run a Pulumi program and return what it registered."""
+def run(
+    program: Callable[[], object],
+    last_outputs: Mapping[str, Any] | None = None,
+    preview: bool = False,
+    state: Mapping[str, Any] | None = None,
+) -> Graph:
+    """Run a Pulumi program and return what it registered. ``state`` has the recorded resources, by URN."""
     graph = Graph()
-    answers = _Answers(graph, last_outputs or {}, preview)
+    answers = _Answers(graph, last_outputs or {}, preview, state or {})
     loop = asyncio.new_event_loop()
     loop.set_exception_handler(_log_unless_meant)
     asyncio.set_event_loop(loop)
@@ -306,11 +315,17 @@ def build(
     return _BUILT[asked]
 
 
-def run_main(config: Mapping[str, str], last_outputs: Mapping[str, Any] | None = None, preview: bool = False) -> Graph:
+def run_main(
+    config: Mapping[str, str],
+    last_outputs: Mapping[str, Any] | None = None,
+    preview: bool = False,
+    state: Mapping[str, Any] | None = None,
+    program: Callable[[], object] = lambda: runpy.run_path(str(ROOT / "__main__.py")),
+) -> Graph:
     """The whole program, as ``pulumi up`` runs it, or ``pulumi preview``."""
     pulumi.runtime.set_all_config(dict(config))
     try:
-        return run(lambda: runpy.run_path(str(ROOT / "__main__.py")), last_outputs, preview)
+        return run(program, last_outputs, preview, state)
     finally:
         pulumi.runtime.set_all_config({})
 

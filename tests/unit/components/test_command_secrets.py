@@ -45,7 +45,7 @@ def read(tmp_path, monkeypatch):
             runtime.set_all_config(graph.stack_config() | changed)
             found.append(stack_config.read_settings())
 
-        graph.run(program, state, preview)
+        graph.run(program, preview=preview, state=state)
         (value,) = {found[0].typed_secret(name) for name in SECRETS}
         return value, len(Path("runs").read_text())
 

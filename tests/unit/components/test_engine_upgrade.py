@@ -76,7 +76,7 @@ def swarm(monkeypatch: pytest.MonkeyPatch) -> Swarm:
 
 
 def find(settings: Settings) -> Upgrade | None:
-    return asyncio.run(engine_upgrade.find(settings, asyncio.run(read())))
+    return engine_upgrade.find(settings, asyncio.run(read()))
 
 
 @pytest.mark.parametrize(("declared", "before"), [(None, "29.8.2"), (None, None), ("29.8.2", "29.8.2")])

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
 from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.plan.handover import with_handovers
 from proxmox_swarm.plan.model import Impact
 from proxmox_swarm.plan.nodes import Step
 from proxmox_swarm.plan.services import of_services
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.providers.workloads.service import ServiceProvider
+from proxmox_swarm.state import State
+from proxmox_swarm.state.urn import DYNAMIC
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services.service_spec import spec_of
 
@@ -24,12 +25,12 @@ ON_BACK = {"networks": {"back": {}}}
 
 
 def service(name, fields, parent=IN_STACK):
-    return {f"{parent}{DYNAMIC_TYPE_PREFIX}Service::{name}": {"outputs": {"name": name, **fields}}}
+    return {f"{parent}{DYNAMIC}Service::{name}": {"outputs": {"name": name, **fields}}}
 
 
 def network(name, body):
     outputs = {"network_name": name, "network_id": f"id-{name}", **network_spec.network_fields(body)}
-    return {f"{IN_STACK}{DYNAMIC_TYPE_PREFIX}Network::{name}": {"outputs": outputs}}
+    return {f"{IN_STACK}{DYNAMIC}Network::{name}": {"outputs": outputs}}
 
 
 def find(state, services=(), networks=(), overlays=()):
@@ -41,7 +42,9 @@ def find(state, services=(), networks=(), overlays=()):
         },
     )
     settings = SimpleNamespace(stacks_in_order=["s"], overlays={name: SimpleNamespace(plain=dict) for name in overlays})
-    return handover.find(settings, SimpleNamespace(specs={"s": spec}, nodes=[]), Recorded(state), None)
+    return handover.find(
+        settings, SimpleNamespace(specs={"s": spec}, nodes=[]), State.from_invoke({"outputs": state}), None
+    )
 
 
 def test_only_services_of_the_settings_are_taken_over():
@@ -78,11 +81,11 @@ def test_a_changed_network_is_checked_and_one_that_becomes_an_overlay_keeps_its_
 def test_a_run_with_a_target_is_refused_and_the_input_is_no_change(monkeypatch):
     olds = {"name": "s_front", "network_ids": []}
     news = {**olds, "predecessors": {"removed": {"t_web": "port"}}}
-    monkeypatch.setattr(declared_now.run, "managers", None)
+    monkeypatch.setattr(provider_run.current.declared, "managers", None)
     (failure,) = ServiceProvider().check({}, news).failures
     assert "t_web" in failure.reason
     assert NetworkProvider().check({}, {"network_name": "rear", "predecessors": {"back": {}}}).failures
-    declared_now.run.managers = {"a": "10.0.0.1"}
+    provider_run.current.declared.managers = {"a": "10.0.0.1"}
     assert not ServiceProvider().check({}, news).failures
     assert "predecessors" not in ServiceProvider().watching(olds, news)
 
@@ -91,22 +94,22 @@ def test_the_plan_names_the_successor_and_the_services_that_stop():
     steps = [
         Step(
             "create",
-            f"{DYNAMIC_TYPE_PREFIX}Network",
+            f"{DYNAMIC}Network",
             "rear",
             {},
             {"predecessors": {"back": {"services": ["s_db"]}}},
             (),
         ),
-        Step("update", f"{DYNAMIC_TYPE_PREFIX}Service", "s_db", ON_BACK, {"networks": {"rear": {}}}, ("networks",)),
+        Step("update", f"{DYNAMIC}Service", "s_db", ON_BACK, {"networks": {"rear": {}}}, ("networks",)),
         Step(
             "create",
-            f"{DYNAMIC_TYPE_PREFIX}Service",
+            f"{DYNAMIC}Service",
             "s_front",
             {},
             {"predecessors": {"removed": {"s_web": "port"}}},
             (),
         ),
-        Step("delete", f"{DYNAMIC_TYPE_PREFIX}Service", "s_web", {}, {}, ()),
+        Step("delete", f"{DYNAMIC}Service", "s_web", {}, {}, ()),
     ]
     changes = {change.names[0]: change for change in with_handovers(of_services(steps), steps)}
     assert changes["s_db"].impact == Impact.DOWN

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from proxmox_swarm.components import manager_quorum, swarm_cluster
+from proxmox_swarm.components import cluster_nodes, manager_quorum
 from proxmox_swarm.components.machines.base import Machine
 from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
@@ -30,7 +30,7 @@ def use_hosts(monkeypatch, names):
     def choose(settings, node):
         return (SshHost if node.name in names else machine_for)(settings, node)
 
-    for module in (swarm_cluster, manager_quorum):
+    for module in (cluster_nodes, manager_quorum):
         monkeypatch.setattr(module, "machine_for", choose)
 
 

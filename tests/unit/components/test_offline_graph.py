@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import asyncssh
 import pulumi
 import pytest
 
 from proxmox_swarm.common.errors import HostKeyMismatch, Unreachable
 from proxmox_swarm.components.internal import offline
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.host import presence
 from proxmox_swarm.settings import load
+from proxmox_swarm.state import State
+from proxmox_swarm.state.urn import DYNAMIC
 from tests.unit.components.graph import ROOT, run
 
 NAMES = ("anton", "berta", "ida", "olga")
@@ -33,7 +32,7 @@ def graph_of(declared, **options):
 
 
 def state_of(graph):
-    return Recorded({one.urn: {"outputs": one.inputs} for one in graph.resources.values()})
+    return State.from_invoke({"outputs": {one.urn: {"outputs": one.inputs} for one in graph.resources.values()}})
 
 
 def own(graph):
@@ -50,7 +49,7 @@ def probe(monkeypatch):
         monkeypatch.setattr(offline, "leads_from", lambda _managers: None)
         monkeypatch.setattr(pulumi.log, "warn", warnings.append)
         monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: preview)
-        found = asyncio.run(offline.find(declared, recorded))
+        found = offline.find(declared, recorded)
         monkeypatch.undo()
         return found, warnings
 
@@ -95,5 +94,7 @@ def test_another_machine_and_a_postponed_rotation_each_get_a_warning(probe):
 
 
 def test_a_former_manager_is_not_skipped(probe):
-    urn = f"urn:pulumi:prod::swarm::swarm:index:SwarmCluster$swarm:index:ManagerQuorum${DYNAMIC_TYPE_PREFIX}Member::ida"
-    assert probe(settings(), Recorded({urn: {"outputs": {"node": "ida", "role": "manager"}}}), {"ida": OFF}) == ({}, [])
+    urn = f"urn:pulumi:prod::swarm::swarm:index:SwarmCluster$swarm:index:ManagerQuorum${DYNAMIC}Member::ida"
+    assert probe(
+        settings(), State.from_invoke({"outputs": {urn: {"outputs": {"node": "ida", "role": "manager"}}}}), {"ida": OFF}
+    ) == ({}, [])

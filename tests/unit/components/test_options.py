@@ -15,6 +15,7 @@ from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.components.machines.proxmox.virtual_machine import MANUAL_OPTIONS
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.settings import Settings
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from tests.unit.components.graph import PRIVATE, SECRET, Graph, bring_up, build, prod, rolling, run
 
 DATA_NODES = ["docker-infra-1", "docker-infra-2", "docker-infra-3"]
@@ -328,7 +329,7 @@ def test_folders_of_stacks_are_made_on_the_volume_that_they_are_on() -> None:
         service("/mnt/shared/volume", kind="volume"),
         {"TaskTemplate": {"ContainerSpec": {}}},
     ]
-    found = glusterfs.folders(settings, services)
+    found = glusterfs.folders(settings, map(ServiceSpec, services))
     assert found == {"shared": ["a/b", "wiki"]}
     endpoint = settings.proxmox.endpoints[0]
     graph = run(lambda: SwarmCluster("prod", settings, endpoint=endpoint, established=True, folders=found))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import subprocess
 import tempfile
@@ -14,11 +13,11 @@ import pytest
 import yaml
 
 from proxmox_swarm.components.internal import ssh_keys
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.host import first_boot
 from proxmox_swarm.host.public_keys import KeyChange, fingerprint
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
 from proxmox_swarm.providers.support import node_keys
+from proxmox_swarm.state import State
 from tests.unit.components.graph import DYNAMIC, prod
 from tests.unit.providers.props import host
 
@@ -39,8 +38,8 @@ def check(declared, *, first=(ANNA,), excluded=(), overwritten=False):
     }
     if overwritten:
         outputs[f"{above}swarm:index:VirtualMachine$proxmoxve:index/fileLegacy:FileLegacy::{NODE}:keys"] = {}
-    recorded = Recorded({urn: {"type": "", "outputs": values} for urn, values in outputs.items()})
-    return asyncio.run(ssh_keys.check(prod(access=lambda access: {**access, "keys": declared}), recorded, excluded))
+    recorded = State.from_invoke({"outputs": {urn: {"type": "", "outputs": values} for urn, values in outputs.items()}})
+    return ssh_keys.check(prod(access=lambda access: {**access, "keys": declared}), recorded, excluded)
 
 
 @pytest.fixture(params=["named file", "default file", "agent"])

@@ -6,9 +6,10 @@ import pulumi
 import pytest
 
 from proxmox_swarm.common import effects
-from proxmox_swarm.components import program
-from proxmox_swarm.components.internal.recorded import Recorded
-from proxmox_swarm.components.internal.workloads import data_plan, volumes
+from proxmox_swarm.components.internal.workloads import volumes
+from proxmox_swarm.providers.workloads.service_data import recorded_spec
+from proxmox_swarm.state import State
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.services.data_survey import Survey
 from tests.unit.components.graph import run_main, stack_config
@@ -35,15 +36,11 @@ class Runs:
         #: the volumes of the nodes that answer
         self.disks = {name: [] for name in json.loads(stack_config()["swarm:nodes"])}
         monkeypatch.setattr("proxmox_swarm.proxmox.endpoint.first_answering", lambda endpoints: endpoints[0])
-        monkeypatch.setattr(program, "read", self._recorded)
         monkeypatch.setattr(volumes, "_survey", self._survey)
         self.effects = folder / "effects"
         monkeypatch.setenv(effects.VARIABLE, str(self.effects))
         for function, severity in (("warn", "warning"), ("info", "info")):
             monkeypatch.setattr(pulumi.log, function, lambda text, *_, s=severity: self.logged.append((s, text)))
-
-    async def _recorded(self):
-        return Recorded(self.state)
 
     def _survey(self, *_):
         self.asked += 1
@@ -53,10 +50,10 @@ class Runs:
         for node, names in self.disks.items():
             world[node].volumes = {name: {"Driver": "local"} for name in names if name[0] != "/"}
             world[node].folders = {name: True for name in names if name[0] == "/"}
-        for name, outputs in data_plan.recorded_services(Recorded(self.state)).items():
-            known += (held := [homes.Home(key, node) for key, node in outputs["homes"].items()])
-            services[name] = homes.with_constraints(data_plan.recorded_spec(outputs), held)
-        nodes = {name: {"Spec": {}, "Status": {"State": "ready"}} for name in self.disks}
+        for name, service in State.from_invoke({"outputs": self.state}).services.items():
+            known += (held := [homes.Home(key, node) for key, node in service.homes.items()])
+            services[name] = homes.with_constraints(recorded_spec(service.outputs), held)
+        nodes = {name: Node({"Spec": {}, "Status": {"State": "ready"}}) for name in self.disks}
         return Survey(services, [], nodes, known, world.targets(*self.disks), world)
 
     def __call__(self, **stacks):
@@ -68,7 +65,7 @@ class Runs:
         self.effects.write_text("")
         self.logged.clear()
         self.asked = 0
-        self.graph = run_main(config)
+        self.graph = run_main(config, state=self.state)
         kinds = ("Service", "Volumes", "Member", "HostState")
         earlier = self.state
         self.state = {r.urn: {"outputs": dict(r.inputs)} for r in self.graph.resources.values() if r.kind in kinds}

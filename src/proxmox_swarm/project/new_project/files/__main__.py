@@ -1,16 +1,8 @@
-"""The Pulumi program: the cluster and the stacks that Pulumi.<stack>.yaml declares."""
-
-import atexit
-import gc
-import os
-import signal
+"""The Pulumi program: creates the cluster and the Docker stacks that Pulumi.<stack>.yaml declares."""
 
 import pulumi
 
-from proxmox_swarm.components.program import main
+from proxmox_swarm.components.program import main, stop_on_interrupt
 
-atexit.register(gc.freeze)  # skips the garbage collection at exit, which takes about 0.1 s
-# On Ctrl-C, Pulumi interrupts the program. Exit status 32 means "failed, with nothing to report". With status 0,
-# Pulumi would delete every resource that the program has not declared yet.
-signal.signal(signal.SIGINT, lambda *_: os._exit(32))
+stop_on_interrupt()  # Without this line, Ctrl-C can make Pulumi delete the resources that are not declared yet.
 pulumi.run(main)

@@ -1,3 +1,0 @@
-"""Transitional."""
-
-from proxmox_swarm.components.effects import announce as announce
