@@ -13,7 +13,6 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.components import login
 from proxmox_swarm.components.internal.workloads import own_stack, service_fields
 from proxmox_swarm.components.internal.workloads.contents import Value, make_configs, make_secrets
@@ -30,7 +29,8 @@ from proxmox_swarm.providers.workloads.service_data import HOMES
 from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
-from proxmox_swarm.swarm.objects import network_spec, volume_names
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.objects.external_use import KINDS
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.labels import ACCEPT, STACK

@@ -8,7 +8,6 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.components.cluster_nodes import ClusterNodes
 from proxmox_swarm.components.internal import command_secrets
 from proxmox_swarm.components.internal.workloads.contents import Value, make_secrets
@@ -20,6 +19,7 @@ from proxmox_swarm.components.internal.workloads.volumes import StackChange
 from proxmox_swarm.components.login import Login
 from proxmox_swarm.components.stack import Stack, StackArgs
 from proxmox_swarm.compose import capacity
+from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.providers.workloads.generated import Generated
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.schema import Generate

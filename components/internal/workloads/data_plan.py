@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from proxmox_swarm.swarm.engine.node_view import Node
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
 from proxmox_swarm.common.finding import Finding
@@ -17,12 +15,14 @@ from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.service_data import lacks_home
 from proxmox_swarm.state.swarm import RecordedService
+from proxmox_swarm.swarm.engine.node_view import Node
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services import images, service_spec, task_data
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.drift import live_fields
-from proxmox_swarm.swarm.services.home_choice import Choice, is_job
+from proxmox_swarm.swarm.services.home_choice import Choice
 from proxmox_swarm.swarm.services.labels import has_external_replicas
 from proxmox_swarm.swarm.services.placement import may_run
 

@@ -12,14 +12,13 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.components.internal.logins import Logins
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose import succession
+from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.network import Network, NetworkProvider
@@ -27,6 +26,7 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.swarm import RecordedNetwork, RecordedService
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services import service_spec
 
@@ -97,9 +97,7 @@ def find(settings: Settings, planned: Planned, state: State, only: Collection[st
         name: network_spec.network_fields({**overlay.plain(), "ingress": name == "ingress"})
         for name, overlay in settings.overlays.items()
     }
-    declared = succession.Objects(
-        services_of(selected), {**overlays, **in_stacks}
-    )
+    declared = succession.Objects(services_of(selected), {**overlays, **in_stacks})
     services = [service for service in state.all(RecordedService) if service.urn.within(Kind.WORKLOADS)]
     networks = [network for network in state.all(RecordedNetwork) if network.urn.within(Kind.WORKLOADS)]
     by_name = {network.name: network for network in networks}

@@ -9,13 +9,11 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.swarm.engine.constraint import Constraint
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.common.fields import UNKNOWN
 from proxmox_swarm.components.internal import recorded
 from proxmox_swarm.components.internal.workloads.data_plan import DataPlan, Proposals
 from proxmox_swarm.components.swarm_ref import SwarmRef
-from proxmox_swarm.compose.capacity.constraints import allowed_nodes, is_valid_constraint
+from proxmox_swarm.compose.capacity.constraints import allowed_nodes
 from proxmox_swarm.compose.capacity.risks import of_data
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
@@ -23,6 +21,8 @@ from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.providers.support import live_swarm
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.swarm.engine.constraint import Constraint
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.placement import may_run
 
@@ -72,4 +72,6 @@ def _known_spec(fields: Mapping[str, Any]) -> ServiceSpec:
         found["mounts"] = {target: mount for target, mount in found["mounts"].items() if UNKNOWN not in str(mount)}
     if isinstance(constraints := found.pop("constraints", None), list):
         found["constraints"] = [constraint for constraint in constraints if Constraint.parse(constraint).is_valid]
-    return ServiceSpec(service_spec.spec_of({key: value for key, value in found.items() if value != UNKNOWN or key == "image"}))
+    return ServiceSpec(
+        service_spec.spec_of({key: value for key, value in found.items() if value != UNKNOWN or key == "image"})
+    )

@@ -9,7 +9,6 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.internal.findings import enforce
 from proxmox_swarm.components.internal.logins import Logins
@@ -28,6 +27,7 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.swarm import RecordedService, RecordedVolumes
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services.data_survey import Survey
 
@@ -149,7 +149,8 @@ def as_recorded(state: State, adopted: Collection[str] = ()) -> Declaration:
     services: dict[str, list[ServiceSpec]] = {}
     # An older state has no ``Volumes`` resources, and stores this setting in each service.
     removing = set()
-    for service in {s.name: s for s in state.all(RecordedService) if s.urn.within(Kind.WORKLOADS)}.values():
+    own = {service.name: service for service in state.all(RecordedService) if service.urn.within(Kind.WORKLOADS)}
+    for service in own.values():
         if (spec := recorded_spec(service.outputs)).name and spec.stack:
             services.setdefault(spec.stack, []).append(spec)
             removing |= {spec.stack} if service.removes_volumes else set()

@@ -7,12 +7,15 @@ import runpy
 
 import pulumi
 import pytest
+from pulumi.runtime.mocks import MockMonitor
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.providers.workarounds import silent_exit
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.settings.run_options import CONTINUE, RunOptions
-from proxmox_swarm.state import protection
+from proxmox_swarm.state import Kind, protection
 from tests.unit.components.graph import ROOT, Graph, prod, run, run_main, stack_config
 
 NODE = "swarmpit-mgmt"
@@ -65,8 +68,17 @@ def test_a_guard_refuses_before_any_resource_is_declared(first_up, registered):
     assert registered == []
 
 
-def test_the_constructor_reads_the_verdict_of_the_refresh(tmp_path, monkeypatch):
-    (verdict := tmp_path / "verdict").write_text(CONTINUE)
+def test_the_constructor_waits_for_the_refresh_without_blocking_the_root_resource(tmp_path, monkeypatch):
+    """The command may give its verdict only when it sees the root resource's step."""
+    verdict, register = tmp_path / "verdict", MockMonitor.RegisterResource
+
+    def answer(monitor, request):
+        if request.type == Kind.ROOT:
+            atomic.write(verdict, CONTINUE)
+        return register(monitor, request)
+
+    monkeypatch.setattr(MockMonitor, "RegisterResource", answer)
+    monkeypatch.setattr(silent_exit, "stop", lambda: pytest.fail("no verdict arrived"))
     for name, value in RunOptions(refresh_verdict=str(verdict), stacks=()).added_to({}).items():
         monkeypatch.setenv(name, value)
     assert run_main(stack_config(), program=short_form).of("Member")
