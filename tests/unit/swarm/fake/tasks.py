@@ -10,8 +10,8 @@ import itertools
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
+from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.services.placement import is_schedulable
-from proxmox_swarm.swarm.services.rollout.health import mode_of, replicas_of
 
 if TYPE_CHECKING:
     from tests.unit.swarm.fake.world import FakeSwarm
@@ -52,7 +52,7 @@ class Orchestrator:
 
     def _reconcile(self: Any, swarm: FakeSwarm, service: dict[str, Any]) -> None:
         """Have the tasks that are declared."""
-        template, mode = service["Spec"]["TaskTemplate"], mode_of(service)
+        template, mode = service["Spec"]["TaskTemplate"], Service(service).spec.mode
         tasks = [t for n in swarm.nodes.values() for t in n.tasks if t["ServiceID"] == service["ID"]]
         tasks += [t for t in swarm.unplaced if t["ServiceID"] == service["ID"]]
         live = [task for task in tasks if task["DesiredState"] == "running"]
@@ -71,7 +71,7 @@ class Orchestrator:
                     self._place(swarm, service, 0, node.id)
             return
         wanted = (
-            replicas_of(service)
+            Service(service).spec.replicas
             if mode == "replicated"
             else service["Spec"]["Mode"]["ReplicatedJob"]["TotalCompletions"]
         )
@@ -137,7 +137,9 @@ class Orchestrator:
 
     def _again(self: Any, swarm: FakeSwarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
         if service["ID"] in swarm.services and task["Spec"] == service["Spec"]["TaskTemplate"]:
-            self._place(swarm, service, task["Slot"], node_id if mode_of(service).startswith("global") else "")
+            self._place(
+                swarm, service, task["Slot"], node_id if Service(service).spec.mode.startswith("global") else ""
+            )
 
     def _watch_update(self: Any, swarm: FakeSwarm, service: dict[str, Any], state: str, end: str) -> None:
         """An update is at work, and comes to its end unless another one takes its place, or it waits for a lost task."""

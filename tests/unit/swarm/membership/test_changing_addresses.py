@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import get_local_swarm_info
 from proxmox_swarm.swarm.engine.errors import JoinFailed, PortsClosed, RecoveryRefused
 from proxmox_swarm.swarm.engine.leads import leads_from
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import KEY_LABEL
 from proxmox_swarm.swarm.membership import lifecycle, manual_drain, undeclared
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.recovery.force_new_cluster import require_own_address
@@ -71,7 +71,7 @@ def test_the_node_of_a_worker_that_is_off_is_no_ghost_of_the_one_that_has_its_ad
     assert robots.refresh("e").verdict == "ok"
     assert robots.up("e") == ids["e"]
     assert ids["d"] in robots.store.nodes
-    assert manual_drain._find_node(robots.swarm, world.target("d"))[1]["ID"] == ids["d"]
+    assert manual_drain._find_node(robots.swarm, world.target("d"))[1].id == ids["d"]
 
 
 @pytest.mark.parametrize("named", [False, True])
@@ -153,4 +153,4 @@ def test_the_managers_know_the_address_of_a_worker_that_is_ready(robots, world):
     robots.move("e", world.target("d").address)
     leads = leads_from(robots.swarm.managers, world)
     assert (leads(world.target("e").declared), leads(world.target("d"))) == ([world.target("e").address], [])
-    assert nodes.KEY_LABEL not in robots.refresh("e").labels
+    assert KEY_LABEL not in robots.refresh("e").labels

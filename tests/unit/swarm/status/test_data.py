@@ -260,7 +260,7 @@ def test_a_restart_names_the_data_that_no_home_protects(cluster: Cluster, mount:
 def test_local_and_unknown_data_is_not_rebalanced(cluster: Cluster, mount: Json) -> None:
     cluster.run(mount, "d", replicas=3)
     assert cluster.status().uneven == ()
-    assert "data in" in rebalance.plan(cluster.swarm, [], cluster.hosts)[0].untouched
+    assert "data in" in rebalance.plan(cluster.swarm, [], cluster.hosts)[0].skip_reason
 
 
 @pytest.mark.parametrize(("mount", "labels"), [(BIND, {}), (DEVICE, {}), (SOCKET, {}), (NAMED, ANYWHERE)])
