@@ -47,7 +47,7 @@ class Orchestrator:
         template.setdefault("ForceUpdate", 0)
         template.setdefault("Runtime", "container")
         for network in template.get("Networks") or ():
-            network["Target"] = self.look("networks", network["Target"])["Id"]
+            network["Target"] = self.network(network["Target"]).id
         return spec
 
     def _reconcile(self: Any, swarm: FakeSwarm, service: dict[str, Any]) -> None:
@@ -67,7 +67,7 @@ class Orchestrator:
         if mode.startswith("global"):
             has = {task["NodeID"] for task in kept}
             for node in swarm.nodes.values():
-                if node.id not in has and is_schedulable(service["Spec"], self._shown(swarm, node)):
+                if node.id not in has and is_schedulable(Service(service).spec, self._shown(swarm, node)):
                     self._place(swarm, service, 0, node.id)
             return
         wanted = (
@@ -85,7 +85,7 @@ class Orchestrator:
             self._place(swarm, service, slot)
 
     def _place(self: Any, swarm: FakeSwarm, service: dict[str, Any], slot: int, node_id: str = "") -> None:
-        able = [n for n in swarm.nodes.values() if is_schedulable(service["Spec"], self._shown(swarm, n))]
+        able = [n for n in swarm.nodes.values() if is_schedulable(Service(service).spec, self._shown(swarm, n))]
         most = (service["Spec"]["TaskTemplate"].get("Placement") or {}).get("MaxReplicas") or 99
         counts = {
             n.id: sum(t["ServiceID"] == service["ID"] and t["DesiredState"] == "running" for t in n.tasks) for n in able
@@ -137,9 +137,7 @@ class Orchestrator:
 
     def _again(self: Any, swarm: FakeSwarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
         if service["ID"] in swarm.services and task["Spec"] == service["Spec"]["TaskTemplate"]:
-            self._place(
-                swarm, service, task["Slot"], node_id if Service(service).spec.mode.startswith("global") else ""
-            )
+            self._place(swarm, service, task["Slot"], node_id if Service(service).spec.is_global else "")
 
     def _watch_update(self: Any, swarm: FakeSwarm, service: dict[str, Any], state: str, end: str) -> None:
         """An update is at work, and comes to its end unless another one takes its place, or it waits for a lost task."""
