@@ -82,7 +82,3 @@ def _platforms(found: Sequence[tuple[str, str]]) -> list[Json]:
         for system, built_for in found
         for architecture in (arm if built_for == "arm" else (built_for,))
     ]
-
-
-# transitional
-def image_of(spec): return ServiceSpec(getattr(spec, "raw", spec)).image

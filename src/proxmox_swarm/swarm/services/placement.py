@@ -88,12 +88,3 @@ def _is_spread_evenly(
 def _is_balanced(places: Sequence[tuple[int, int]]) -> bool:
     """Return whether no node or group has at least two tasks more than another that has spare capacity."""
     return not any(high - low > 1 and low < space for high, _ in places for low, space in places)
-
-
-# transitional
-def _raw(x): return getattr(x, "raw", x)
-def placement_of(spec): return (_raw(spec).get("TaskTemplate") or {}).get("Placement") or {}
-def constraints_of(spec): return list(placement_of(spec).get("Constraints") or ())
-def as_task(spec): return ServiceSpec(_raw(spec))
-def _viewed(f): return lambda s, n, *o: f(ServiceSpec(_raw(s)), Node(_raw(n)), *([Task(t) if isinstance(t, dict) else t for t in ts] for ts in o))
-may_run, is_schedulable, room = map(_viewed, (may_run, is_schedulable, room))

@@ -300,7 +300,3 @@ def _to_list(field: str, entries: Mapping[str, Any]) -> list[Any]:
         for name, same in sorted(entries.items())
         for rest in (same if isinstance(same, list) else [same])
     ]
-
-
-# transitional
-from proxmox_swarm.swarm.engine.service_view import Mode as Mode

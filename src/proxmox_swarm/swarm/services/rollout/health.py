@@ -320,31 +320,3 @@ def _quoted(text: str) -> str:
 
 def _hostname(task: Task, by_id: Mapping[str, Node]) -> str:
     return node_names.by_id(by_id.values()).get(task.node_id, "a removed node")
-
-
-# transitional
-def _service(x):
-    return Service(getattr(x, "raw", x))
-
-
-def mode_of(s):
-    return _service(s).spec.mode
-
-
-def replicas_of(s):
-    return _service(s).spec.replicas
-
-
-def update_of(s):
-    return _service(s).update.state
-
-
-def is_rolled_back(s):
-    return _service(s).update.is_rollback
-
-
-def is_task_running(t, down):
-    return t.is_serving(down)
-
-
-ServiceStatus.whole = property(lambda self: self.healthy)
