@@ -15,6 +15,12 @@ KEY_LABEL = "proxmox-swarm.host-key"
 class Node(SwarmObject):
     """A node object (``GET /nodes``). Its ``labels`` are those that placement constraints see as ``node.labels``."""
 
+    @staticmethod
+    def planned(node_id: str, hostname: str, *, address: str = "", nano_cpus: int = 0, memory_bytes: int = 0) -> Node:
+        """Return a ready node, to evaluate placement without a swarm. Set its spec with :meth:`changed`."""
+        description = {"Hostname": hostname, "Resources": {"NanoCPUs": nano_cpus, "MemoryBytes": memory_bytes}}
+        return Node({"ID": node_id, "Description": description, "Status": {"State": "ready", "Addr": address}})
+
     @property
     def hostname(self) -> str:
         """The host name that the node's engine reported, or "" before its first report."""
