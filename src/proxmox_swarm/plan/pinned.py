@@ -66,4 +66,4 @@ def _pinned(specs: Sequence[ServiceSpec], listed: Mapping[str, Node]) -> Pinned:
 
 
 def _spec(name: str, constraints: Sequence[str]) -> ServiceSpec:
-    return ServiceSpec({"Name": name, "TaskTemplate": {"Placement": {"Constraints": constraints}}})
+    return ServiceSpec({"Name": name}).with_constraints(constraints)

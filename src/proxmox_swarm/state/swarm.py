@@ -96,14 +96,8 @@ class RecordedMember(OnNode):
     def as_listed(self) -> Node:
         """Return the node as a manager would list it, as far as the state knows it."""
         role, availability, labels = self.actual
-        return Node(
-            {
-                "ID": self.node_id,
-                "Spec": {"Role": role, "Availability": availability, "Labels": {**labels, NAME_LABEL: self.name}},
-                "Description": {"Hostname": self.imported_as or self.name},
-                "Status": {"Addr": self._declared.get("address")},
-            }
-        )
+        node = Node.planned(self.node_id, self.imported_as or self.name, address=self._declared.get("address") or "")
+        return node.changed(role=role, availability=availability, labels={**labels, NAME_LABEL: self.name})
 
 
 class RecordedService(Resource):

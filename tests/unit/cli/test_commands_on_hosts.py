@@ -16,12 +16,13 @@ from proxmox_swarm.cli.output.nodes_table import nodes_table
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.nodes import start
 from proxmox_swarm.operations.recovery import forget_host
-from proxmox_swarm.project.stack_nodes import node_targets
-from proxmox_swarm.runner.scope.exclusions import CLUSTER, Exclusions, require_excludable, with_requested
-from proxmox_swarm.runner.state import HOST_STATE, MEMBER
+from proxmox_swarm.runner.scope.exclusions import Exclusions, require_excludable, with_requested
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.swarm.engine.node_view import Node
 from tests import golden
 from tests.unit.cli.output.test_next_step import OFF, node, whole, without_quorum
 from tests.unit.settings.test_existing_hosts import host, only_hosts
+from tests.unit.state.records import record, state_of
 
 SETTINGS = only_hosts(nodes={"ida": host("192.168.1.11"), "new": host("192.168.1.12")})
 
@@ -36,7 +37,8 @@ def on_hosts(status):
 
 def pi():
     one = as_host(node("ida"))
-    return replace(one, entry=replace(one.entry, hostname="raspberrypi", architecture="aarch64"))
+    description = {"Hostname": "raspberrypi", "Platform": {"Architecture": "aarch64"}}
+    return replace(one, entry=Node({**one.entry.raw, "Description": description}))
 
 
 def test_status_shows_a_host_s_own_name_and_architecture():
@@ -70,30 +72,24 @@ def test_forget_host_says_how_to_remove_a_host(monkeypatch, name):
     monkeypatch.setattr(forget_host, "read_settings", lambda *_: SETTINGS)
     monkeypatch.setattr(forget_host.killed_run, "release_lock", lambda _: None)
     with golden.raises(CommandError, name, "Pulumi.robots.yaml"):
-        forget_host.forget_host(SimpleNamespace(project=Path(), name="robots", deployment=dict), name, print, bool)
+        forget_host.forget_host(SimpleNamespace(project=Path(), name="robots", state=State), name, print, bool)
 
 
 def test_a_host_can_be_excluded_once_it_has_joined():
     inputs = {"node": "ida", "role": "worker"}
-    state = {"resources": [{"type": t, "urn": f"{CLUSTER}{t}::ida", "inputs": inputs} for t in (HOST_STATE, MEMBER)]}
+    state = state_of(*(record(kind, "ida", inputs) for kind in (Kind.HOST_STATE, Kind.MEMBER)))
     excluded = with_requested(SETTINGS, state, Exclusions(), ["ida"])
     require_excludable(SETTINGS, state, excluded)
-    assert all(map(excluded.covers, state["resources"]))
+    assert all(map(excluded.covers, state.resources))
     with pytest.raises(CommandError, match="new"):
         with_requested(SETTINGS, state, Exclusions(), ["new"])
-
-
-def test_a_reinstalled_host_is_reached_with_the_key_in_the_settings():
-    """`restore` needs it: `up` cannot record the new key while no manager has the swarm."""
-    targets = node_targets(SETTINGS, {"sshHostKeys": {"anton": "ssh-ed25519 former"}})
-    assert targets["anton"].host_key == SETTINGS.nodes["anton"].host_key
 
 
 @pytest.mark.parametrize("width", [80, 100, 120, 200])
 def test_a_label_is_never_split_across_lines(width):
     labels = {"CPU_ARCHITECTURE": "x86_64", "proxmox-swarm.may-be-offline": "true"}
     out = Console(width=width, record=True, file=io.StringIO())
-    out.print(nodes_table([replace(pi(), entry=replace(pi().entry, labels=labels))], hosts=True))
+    out.print(nodes_table([replace(pi(), entry=pi().entry.changed(labels=labels))], hosts=True))
     assert {f"{key}={value}" for key, value in labels.items()} <= set(out.export_text().split())
 
 

@@ -6,18 +6,19 @@ import pytest
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.operations import routing_mesh
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
+from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.services.service_spec import fields_of
+from tests.unit.state.records import state_of
 
 
 def state(**modes):
     node = {"node": "a", "address": "10.0.0.1", "user": "ops", "host_key": "ssh-ed25519 A"}
-    resources = [{"type": f"{MANAGED_TYPE_PREFIX}HostState", "urn": "u::a", "inputs": node}]
+    resources = [{"type": Kind.HOST_STATE, "urn": "u::a", "inputs": node}]
     for name, listed in modes.items():
         ports = [{"TargetPort": 80, "PublishedPort": 80 + n, "PublishMode": mode} for n, mode in enumerate(listed)]
         inputs = fields_of({"Name": name, "EndpointSpec": {"Ports": ports}})
-        resources.append({"type": f"{MANAGED_TYPE_PREFIX}Service", "urn": f"u::{name}", "inputs": inputs})
-    return {"resources": resources}
+        resources.append({"type": Kind.SERVICE, "urn": f"u::{name}", "inputs": inputs})
+    return state_of(*resources)
 
 
 @pytest.mark.parametrize(("in_lab", "ipvs", "warns"), [(True, False, True), (True, True, False), (False, False, False)])

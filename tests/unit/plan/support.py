@@ -4,7 +4,7 @@ from dataclasses import asdict
 
 
 def resource(kind, name, /, **inputs):
-    return {"urn": f"urn::a::{kind}::{name}", "type": kind, "custom": True, "inputs": inputs}
+    return {"urn": f"urn::a::swarm:index:SwarmCluster${kind}::{name}", "type": kind, "custom": True, "inputs": inputs}
 
 
 def create(new):

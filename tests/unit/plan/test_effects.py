@@ -6,22 +6,22 @@ from proxmox_swarm.common import effects
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import HIDDEN, Field
 from proxmox_swarm.plan.read import read
-from proxmox_swarm.plan.services import SERVICE
 from proxmox_swarm.providers.swarm.member import MemberProvider
-from proxmox_swarm.runner.state import CLUSTER, MEMBER, VM
+from proxmox_swarm.state import Kind, State
 from tests.unit.plan.support import create, preview_of, resource, update
 from tests.unit.providers.props import member
+from tests.unit.state.records import state_of
 
 NODE = resource(
-    MEMBER, "w1", node="w1", role="worker", availability="active", labels={"db": "true"}, address="10.0.0.1"
+    Kind.MEMBER, "w1", node="w1", role="worker", availability="active", labels={"db": "true"}, address="10.0.0.1"
 )
-WEB = resource(SERVICE, "web", image="a", mode="replicated", env={"A": HIDDEN})
-MACHINE = resource(VM, "w1", node="w1", vmId=100, disks=[{"size": 60, "datastoreId": "lvm"}])
+WEB = resource(Kind.SERVICE, "web", image="a", mode="replicated", env={"A": HIDDEN})
+MACHINE = resource(Kind.VM, "w1", node="w1", vmId=100, disks=[{"size": 60, "datastoreId": "lvm"}])
 TEXTS = ["LOST with its disk: volume a", "unreachable (x)", "x; drain, y", "engine 1 -> 2", "a\nw2: b", "Größe"]
 
 
 def changes(steps, announced=(), resources=()):
-    return read("prod", preview_of(steps, announced), {"resources": list(resources)}).changes
+    return read("prod", preview_of(steps, announced), state_of(*resources)).changes
 
 
 @pytest.fixture
@@ -35,11 +35,11 @@ def plan_of_diffs(tmp_path, monkeypatch, capsys):
         for news in each_news:
             MemberProvider().diff("app-2", olds, news)
         preview = {
-            "steps": [update(resource(MEMBER, "app-2", node="app-2"))],
+            "steps": [update(resource(Kind.MEMBER, "app-2", node="app-2"))],
             "diagnostics": [{"severity": "info#err", "message": capsys.readouterr().err}],
             "effects": effects.records(file.read_text()),
         }
-        return read("prod", preview, {}).changes
+        return read("prod", preview, State()).changes
 
     return plan
 
@@ -60,7 +60,7 @@ def test_the_wording_of_an_effect_cannot_change_its_impact(impact):
 def test_a_message_that_is_no_effect_has_no_impact():
     printed = [{"severity": "info#err", "message": f"w1: {text}"} for text in TEXTS]
     printed.append({"severity": "warning", "message": "warning: volume a: deleted"})
-    plan = read("prod", {"steps": [update(NODE)], "diagnostics": printed}, {})
+    plan = read("prod", {"steps": [update(NODE)], "diagnostics": printed}, State())
     assert {change.impact for change in plan.changes} == {Impact.CHANGE}
 
 
@@ -68,7 +68,7 @@ def test_a_message_that_is_no_effect_has_no_impact():
 def test_an_effect_is_not_repeated_as_a_warning(severity):
     lost = Effect("path", "/srv/my data", Impact.DATA, "deleted on w1")
     printed = [{"severity": severity, "message": f"warning: {lost}\n"}]
-    plan = read("prod", {**preview_of([], [lost, lost]), "diagnostics": printed}, {})
+    plan = read("prod", {**preview_of([], [lost, lost]), "diagnostics": printed}, State())
     assert ([change.names for change in plan.changes], plan.warnings) == ([("/srv/my data",)], ())
 
 
@@ -90,8 +90,8 @@ def test_a_takeover_replaces_the_creation_and_hides_secret_values():
 
 
 def test_an_imported_vm_is_not_new_even_if_it_cannot_be_reached():
-    imported = resource(MEMBER, "w1", node="w1", role="manager", adopted=True, proxmox={"vm_id": 100})
-    found = changes([create(MACHINE), create(resource(CLUSTER, "managers")), create(imported)])
+    imported = resource(Kind.MEMBER, "w1", node="w1", role="manager", adopted=True, proxmox={"vm_id": 100})
+    found = changes([create(MACHINE), create(resource(Kind.CLUSTER, "managers")), create(imported)])
     assert [(change.impact, change.words[:10]) for change in found] == [(Impact.CHANGE, "taken over")] * 2
 
 
@@ -144,8 +144,8 @@ def test_a_vm_update_shows_its_values():
     ],
 )
 def test_every_service_that_can_run_only_on_a_node_is_down_with_it(service, is_down):
-    manager = resource(MEMBER, "m1", role="manager", availability="active")
-    recorded = [NODE, manager, resource(SERVICE, "shop_db", **service)]
+    manager = resource(Kind.MEMBER, "m1", role="manager", availability="active")
+    recorded = [NODE, manager, resource(Kind.SERVICE, "shop_db", **service)]
     [change] = changes([{**update(MACHINE), "op": "replace"}], resources=recorded)
     assert ("shop_db" in change.words) is is_down
 

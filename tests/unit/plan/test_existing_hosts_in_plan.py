@@ -6,7 +6,8 @@ from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.host import claim
 from proxmox_swarm.plan.model import Impact
 from proxmox_swarm.plan.read import read
-from proxmox_swarm.runner.state import HOST_STATE, MANAGED_TYPE_PREFIX, MEMBER
+from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
+from proxmox_swarm.state import Kind, State
 from proxmox_swarm.swarm.membership.admission import check_daemon
 from tests.unit.components.test_host_admission import PLAIN, SSH
 from tests.unit.plan.support import preview_of
@@ -20,7 +21,7 @@ def resource(kind, node, **inputs):
 
 
 def new_daemon(node):
-    old, new = (resource(HOST_STATE, node, wanted={"daemon": daemon}) for daemon in ({}, DAEMON))
+    old, new = (resource(Kind.HOST_STATE, node, wanted={"daemon": daemon}) for daemon in ({}, DAEMON))
     return {"op": "update", "oldState": old, "newState": new}
 
 
@@ -31,7 +32,7 @@ def warned_of_ida(monkeypatch):
 
 
 def test_a_host_whose_containers_keep_dockerd_running_is_not_listed_as_restarting(warned_of_ida):
-    plan = read("prod", preview_of([new_daemon("anton"), new_daemon("ida")], warned_of_ida), {})
+    plan = read("prod", preview_of([new_daemon("anton"), new_daemon("ida")], warned_of_ida), State())
     assert [(change.names, change.impact) for change in plan.changes] == [
         (("anton",), Impact.RESTART),
         (("ida",), Impact.CHANGE),
@@ -40,8 +41,14 @@ def test_a_host_whose_containers_keep_dockerd_running_is_not_listed_as_restartin
 
 
 def test_new_hosts_are_listed_by_name():
-    steps = [{"op": "create", "newState": resource(MEMBER, name, address=name)} for name in ("pi10", "otto", "pi2")]
-    assert [change.names for change in read("prod", {"steps": steps}, {}).changes] == [("otto",), ("pi2",), ("pi10",)]
+    steps = [
+        {"op": "create", "newState": resource(Kind.MEMBER, name, address=name)} for name in ("pi10", "otto", "pi2")
+    ]
+    assert [change.names for change in read("prod", {"steps": steps}, State()).changes] == [
+        ("otto",),
+        ("pi2",),
+        ("pi10",),
+    ]
 
 
 def test_a_host_that_does_not_answer_is_explained_once():
@@ -49,8 +56,8 @@ def test_a_host_that_does_not_answer_is_explained_once():
         Effect("node", "ida", Impact.CHANGE, "timeout-1", Topic.UNREAD),
         Effect("node", "ida", Impact.DOWN, "timeout-2", Topic.UNREACHABLE),
     ]
-    step = {"op": "update", "oldState": resource(MEMBER, "ida"), "newState": resource(MEMBER, "ida")}
-    [change] = read("prod", preview_of([step], effects), {}).changes
+    step = {"op": "update", "oldState": resource(Kind.MEMBER, "ida"), "newState": resource(Kind.MEMBER, "ida")}
+    [change] = read("prod", preview_of([step], effects), State()).changes
     assert "timeout-2" in change.words and "timeout-1" not in change.words
 
 
@@ -66,4 +73,4 @@ def test_what_only_records_another_login_of_a_manager_is_not_listed(kind):
         for user in ("pi", "root")
     )
     step = {"op": "update", "oldState": old, "newState": new, "diffReasons": ["managers"]}
-    assert not read("prod", {"steps": [step]}, {}).changes
+    assert not read("prod", {"steps": [step]}, State()).changes

@@ -2,13 +2,16 @@
 
 import pytest
 
-from proxmox_swarm.plan.handover import NETWORK, SERVICE, with_handovers
+from proxmox_swarm.plan.handover import with_handovers
 from proxmox_swarm.plan.model import Impact
 from proxmox_swarm.plan.nodes import Step
 from proxmox_swarm.plan.services import of_services
+from proxmox_swarm.state import Kind
 
-TAKES_SUBNET = Step("create", NETWORK, "a_new", {}, {"predecessors": {"a_old": {"id": "1", "services": ["a_web"]}}})
-TAKES_PORT = Step("create", SERVICE, "b_web", {}, {"predecessors": {"ports": {"a_web": ["80/tcp"]}}})
+TAKES_SUBNET = Step(
+    "create", Kind.NETWORK, "a_new", {}, {"predecessors": {"a_old": {"id": "1", "services": ["a_web"]}}}
+)
+TAKES_PORT = Step("create", Kind.SERVICE, "b_web", {}, {"predecessors": {"ports": {"a_web": ["80/tcp"]}}})
 
 
 def planned(*steps):
@@ -16,14 +19,14 @@ def planned(*steps):
 
 
 def test_a_service_on_a_network_that_makes_way_goes_down():
-    update = Step("update", SERVICE, "a_web", {"networks": ["a_old"]}, {"networks": ["a_new"]})
+    update = Step("update", Kind.SERVICE, "a_web", {"networks": ["a_old"]}, {"networks": ["a_new"]})
     assert planned(update)["a_web"].impact is Impact.RESTART
     assert planned(TAKES_SUBNET, update)["a_web"].impact is Impact.DOWN
 
 
 @pytest.mark.parametrize(
     ("successor", "kind", "name"),
-    [(TAKES_SUBNET, SERVICE, "a_web"), (TAKES_PORT, SERVICE, "a_web"), (TAKES_SUBNET, NETWORK, "a_old")],
+    [(TAKES_SUBNET, Kind.SERVICE, "a_web"), (TAKES_PORT, Kind.SERVICE, "a_web"), (TAKES_SUBNET, Kind.NETWORK, "a_old")],
     ids=["service on the network", "service with the port", "network"],
 )
 def test_a_predecessor_that_was_removed_by_hand_is_only_created(successor, kind, name):

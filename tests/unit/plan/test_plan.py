@@ -15,28 +15,27 @@ from proxmox_swarm.common.effects import Effect
 from proxmox_swarm.common.fields import UNKNOWN
 from proxmox_swarm.plan.model import Change, Field, Impact, Plan
 from proxmox_swarm.plan.nodes import (
-    HA,
-    HOST_STATE,
-    VM_FIREWALL,
     Step,
     of_node,
 )
-from proxmox_swarm.plan.others import SWARM, VOLUME
+from proxmox_swarm.plan.others import SWARM
 from proxmox_swarm.plan.read import read
 from proxmox_swarm.plan.render import LIMIT, as_json, as_markdown, as_text
-from proxmox_swarm.plan.services import OBJECT_KINDS, SERVICE
-from proxmox_swarm.runner.state import CLUSTER, MANAGED_TYPE_PREFIX, MEMBER, VM
+from proxmox_swarm.plan.services import OBJECT_KINDS
+from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.state.urn import dynamic_type
 from tests import golden
 from tests.unit.plan.record import GOLDEN, PREVIEWS, ROOT, SCENARIOS, state
 from tests.unit.plan.support import preview_of
 
 MOUNT, FIREWALL, FILE_SERVER, LDAP, VIRTUAL_IP = (
-    f"{MANAGED_TYPE_PREFIX}{kind}" for kind in ("Mount", "Firewall", "GlusterServer", "Ldap", "VirtualIp")
+    dynamic_type(kind) for kind in ("Mount", "Firewall", "GlusterServer", "Ldap", "VirtualIp")
 )
-HOOKS = (f"{MANAGED_TYPE_PREFIX}BeforeJoin", f"{MANAGED_TYPE_PREFIX}InSwarm", f"{MANAGED_TYPE_PREFIX}AfterUp")
+HOOKS = (Kind.BEFORE_JOIN, Kind.IN_SWARM, Kind.AFTER_UP)
 
 RECORDED: dict[str, Any] = json.loads(gzip.decompress(PREVIEWS.read_bytes()))
-STATE = state()["deployment"]
+STATE = State(state()["deployment"])
 HOSTILE = "a|b `c` <img src=x> @admin #1 [x](http://y) **z**\n| d \x1b[2J"
 
 
@@ -67,9 +66,14 @@ def test_a_new_secret_restarts_its_users_and_its_value_is_not_told() -> None:
 
 def test_a_service_with_another_secret_value_is_not_left_out() -> None:
     """Pulumi shows old and new alike: that there is an update is all that can be seen."""
-    service = {"urn": "urn::a::b::shop_web", "type": SERVICE, "custom": True, "inputs": {"env": {"TOKEN": "[secret]"}}}
+    service = {
+        "urn": "urn::a::b::shop_web",
+        "type": Kind.SERVICE,
+        "custom": True,
+        "inputs": {"env": {"TOKEN": "[secret]"}},
+    }
     step = {"op": "update", "oldState": service, "newState": service, "diffReasons": ["env"]}
-    [change] = read("lab", {"steps": [step]}, {}).changes
+    [change] = read("lab", {"steps": [step]}, State()).changes
     assert (change.impact, change.names) == (Impact.RESTART, ("shop_web",))
     golden.check(change.words)
 
@@ -77,7 +81,7 @@ def test_a_service_with_another_secret_value_is_not_left_out() -> None:
 def updated(kind: str, old: dict[str, Any], new: dict[str, Any], keys: list[str]) -> Change:
     about = {"urn": "urn::a::b::app-1", "type": kind, "custom": True}
     sides = {"oldState": {**about, "inputs": old}, "newState": {**about, "inputs": new}}
-    [change] = read("lab", {"steps": [{"op": "update", **sides, "diffReasons": keys}]}, {}).changes
+    [change] = read("lab", {"steps": [{"op": "update", **sides, "diffReasons": keys}]}, State()).changes
     return change
 
 
@@ -95,36 +99,36 @@ def test_a_service_restarts_for_hidden_and_unknown_values_but_not_for_a_login(
     new: dict[str, Any], keys: list[str], impact: Impact
 ) -> None:
     old = {"env": {"A": "[secret]"}, "auth": "[secret]", "replicas": 1}
-    change = updated(SERVICE, old, {**old, **new}, keys)
+    change = updated(Kind.SERVICE, old, {**old, **new}, keys)
     assert change.impact == impact
     assert UNKNOWN not in as_text(Plan("lab", (change,)))
 
 
 def test_a_larger_data_disk_is_listed() -> None:
     old, new = ({"node": "app-1", "disk": {"size": size, "mount": "/data"}} for size in (10, 12))
-    assert updated(HOST_STATE, old, new, ["disk"]).fields == (Field("data", "10", "12"),)
+    assert updated(Kind.HOST_STATE, old, new, ["disk"]).fields == (Field("data", "10", "12"),)
 
 
-@pytest.mark.parametrize("kind", [FIREWALL, FILE_SERVER, MOUNT, LDAP, VIRTUAL_IP, VM])
+@pytest.mark.parametrize("kind", [FIREWALL, FILE_SERVER, MOUNT, LDAP, VIRTUAL_IP, Kind.VM])
 def test_an_update_without_words_of_its_own_names_the_input(kind: str) -> None:
     inputs = {"node": "app-1", "path": "/mnt/a"}
     assert "in_force" in updated(kind, inputs, inputs, ["in_force"]).words
 
 
 def test_a_node_that_does_not_answer_is_down_and_told_once() -> None:
-    member = {"urn": "urn::a::b::app-1", "type": MEMBER, "custom": True, "inputs": {"node": "app-1"}}
+    member = {"urn": "urn::a::b::app-1", "type": Kind.MEMBER, "custom": True, "inputs": {"node": "app-1"}}
     said = Effect("node", "app-1", Impact.DOWN, "unreachable (no route to host): refused until it answers")
     steps = [{"op": "update", "oldState": member, "newState": member}]
-    text = as_text(read("lab", preview_of(steps, [said, said]), {}))
+    text = as_text(read("lab", preview_of(steps, [said, said]), State()))
     assert text.count("no route to host") == 1
     golden.check(text, "lab", "down", "app-1")
 
 
 def test_an_engine_upgrade_is_a_restart_in_words() -> None:
-    host = {"urn": "urn::a::b::app-1", "type": HOST_STATE, "custom": True, "inputs": {"node": "app-1"}}
+    host = {"urn": "urn::a::b::app-1", "type": Kind.HOST_STATE, "custom": True, "inputs": {"node": "app-1"}}
     said = Effect("node", "app-1", Impact.RESTART, "engine 29.8.2 -> 29.9.0, drained for it")
     preview = preview_of([{"op": "update", "oldState": host, "newState": host}], [said])
-    [change] = read("lab", preview, {}).changes
+    [change] = read("lab", preview, State()).changes
     assert (change.impact, change.words) == (Impact.RESTART, "engine 29.8.2 -> 29.9.0, drained for it")
 
 
@@ -134,7 +138,7 @@ def test_a_virtual_ip_is_told_with_the_managers_that_may_hold_it() -> None:
         return {"op": operation, **{side: {**shared, "inputs": {"node": "app-1", **i}} for side, i in sides.items()}}
 
     def told(entry: dict[str, Any]) -> list[str]:
-        return as_text(read("lab", {"steps": [entry]}, {})).splitlines()[1:]
+        return as_text(read("lab", {"steps": [entry]}, State())).splitlines()[1:]
 
     golden.check(told(step("create", newState={"virtual": "10.0.4.9"})), "change", "app-1")
     changed = told(step("update", oldState={"virtual": "10.0.4.9"}, newState={"virtual": "10.0.4.8"}))
@@ -146,7 +150,7 @@ def test_what_a_firewall_leaves_open_is_told_in_its_provider_s_words() -> None:
         wall = {"urn": "urn::a::b::app-1", "type": FIREWALL, "custom": True, "inputs": {"node": "app-1"}}
         diagnostics = [{"severity": "info#err", "message": f"app-1: {words}\n"} for words in said]
         steps = [{"op": operation, side: wall}]
-        return as_text(read("lab", {"steps": steps, "diagnostics": diagnostics}, {})).splitlines()[1:]
+        return as_text(read("lab", {"steps": steps, "diagnostics": diagnostics}, State())).splitlines()[1:]
 
     golden.check(told("create", "newState", "firewall: 80/tcp"), "change", "app-1", "firewall", "80/tcp")
     golden.check(told("delete", "oldState"), "change", "app-1")
@@ -155,9 +159,9 @@ def test_what_a_firewall_leaves_open_is_told_in_its_provider_s_words() -> None:
 @pytest.mark.parametrize("operation", ["create", "update", "delete"])
 def test_a_machine_under_ha_is_told_with_its_node(operation: str) -> None:
     parent = "urn:pulumi:lab::swarm::swarm:index:SwarmCluster$swarm:index:VirtualMachine::app-1"
-    resource = {"urn": "urn::a::b::app-1", "type": HA, "custom": True, "parent": parent, "inputs": {}}
+    resource = {"urn": "urn::a::b::app-1", "type": Kind.HA, "custom": True, "parent": parent, "inputs": {}}
     step = {"op": operation, "oldState": resource, "newState": resource}
-    golden.check(as_text(read("lab", {"steps": [step]}, {})).splitlines()[1:], "change", "app-1")
+    golden.check(as_text(read("lab", {"steps": [step]}, State())).splitlines()[1:], "change", "app-1")
 
 
 def test_people_from_a_directory_are_told_without_their_password() -> None:
@@ -166,7 +170,7 @@ def test_people_from_a_directory_are_told_without_their_password() -> None:
         sides = {"oldState": old, "newState": new}
         entry = {key: {**about, "inputs": {"node": "app-1", **side}} for key, side in sides.items() if side is not None}
         operation = "update" if old and new else "create" if new else "delete"
-        return as_text(read("lab", {"steps": [{"op": operation, **entry}]}, {})).splitlines()[1:]
+        return as_text(read("lab", {"steps": [{"op": operation, **entry}]}, State())).splitlines()[1:]
 
     before = {"directory": {"base": "dc=a"}, "password": "canary", "differing": ["sssd.service"]}
     golden.check(told(None, before), "change", "app-1", "LDAP", without=["canary"])
@@ -184,7 +188,7 @@ def test_a_mount_is_told_with_its_folder() -> None:
     def told(operation: str, **sides: dict[str, Any]) -> list[str]:
         about = {"urn": "urn::a::b::app-1:/mnt/a", "type": MOUNT, "custom": True}
         both = {side: {**about, "inputs": {"node": "app-1", "path": "/mnt/a", **new}} for side, new in sides.items()}
-        return as_text(read("lab", {"steps": [{"op": operation, **both}]}, {})).splitlines()[1:]
+        return as_text(read("lab", {"steps": [{"op": operation, **both}]}, State())).splitlines()[1:]
 
     old, new = {"source": "nas:/a", "in_force": False}, {"source": "nas:/b", "in_force": True}
     golden.check(told("create", newState=new), "change", "app-1", "nas:/b", "/mnt/a")
@@ -198,7 +202,7 @@ def test_what_is_not_known_yet_is_known_as_pulumi_has_it() -> None:
 
 def test_a_plugin_that_answers_late_at_the_end_refuses_nothing() -> None:
     text = "Detected that x exited prematurely.\n  we have dumped the STDOUT and STDERR streams of the plugin:\n"
-    assert read("lab", {"diagnostics": [{"severity": "error", "message": text}]}, {}).refused == ()
+    assert read("lab", {"diagnostics": [{"severity": "error", "message": text}]}, State()).refused == ()
 
 
 def test_a_refused_change_says_why_and_nothing_else() -> None:
@@ -210,11 +214,11 @@ def test_a_refused_change_says_why_and_nothing_else() -> None:
 
 def test_what_the_program_refuses_is_told_one_by_one() -> None:
     said = {"severity": "error", "message": "error: shop_web: no limit\n  more\nshop_db: no limit"}
-    assert read("lab", {"diagnostics": [said]}, {}).refused == ("shop_web: no limit\n  more", "shop_db: no limit")
+    assert read("lab", {"diagnostics": [said]}, State()).refused == ("shop_web: no limit\n  more", "shop_db: no limit")
 
 
 def test_a_start_order_is_told_as_it_is_declared() -> None:
-    step = Step("update", VM, "app-1", {}, {"startup": {"order": 2, "upDelay": 30, "downDelay": -1}})
+    step = Step("update", Kind.VM, "app-1", {}, {"startup": {"order": 2, "upDelay": 30, "downDelay": -1}})
     change = of_node("app-1", [step], ())
     assert change is not None and [field.path for field in change.fields] == ["startup.order", "startup.up"]
 
@@ -247,25 +251,25 @@ def test_nothing_that_changes_is_left_out() -> None:
             *SILENT,
             *SWARM,
             *OBJECT_KINDS,
-            CLUSTER,
-            SERVICE,
-            MEMBER,
-            HOST_STATE,
+            Kind.CLUSTER,
+            Kind.SERVICE,
+            Kind.MEMBER,
+            Kind.HOST_STATE,
             VIRTUAL_IP,
             FIREWALL,
-            f"{MANAGED_TYPE_PREFIX}FirewallPeer",
-            VM_FIREWALL,
+            Kind.FIREWALL_PEER,
+            Kind.VM_FIREWALL,
             LDAP,
             MOUNT,
             FILE_SERVER,
-            VOLUME,
+            Kind.GLUSTER_VOLUME,
             *HOOKS,
         )
     }
     files = (ROOT / "providers").rglob("*.py")
     assert kinds == {name for file in files for name in re.findall(r'module="swarm", name="(\w+)"', file.read_text())}
     theirs = {"urn": "urn::a::b::dns", "type": "cloudflare:index:Record", "custom": True}
-    settings = {"urn": "urn::a::b::managers", "type": f"{MANAGED_TYPE_PREFIX}ClusterSettings", "custom": True}
+    settings = {"urn": "urn::a::b::managers", "type": Kind.CLUSTER_SETTINGS, "custom": True}
     steps = [
         {"op": "replace", "oldState": theirs, "newState": theirs},
         {
@@ -275,7 +279,7 @@ def test_nothing_that_changes_is_left_out() -> None:
         },
     ]
     golden.check(
-        as_text(read("lab", {"steps": steps}, {})).splitlines(),
+        as_text(read("lab", {"steps": steps}, State())).splitlines(),
         "down      cloudflare:index:Record dns",
         "fields.snapshotInterval: 5000 → 6000",
     )

@@ -16,13 +16,14 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.operations import context
 from proxmox_swarm.operations import status as status_operation
-from proxmox_swarm.project import declaration
-from proxmox_swarm.runner.stack import ROOT, SIGNATURE
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
+from proxmox_swarm.project import declaration, inventory
 from proxmox_swarm.settings.model import Node
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.state.resource import SIGNATURE
 from proxmox_swarm.swarm.services import overview
 from proxmox_swarm.swarm.status import collect
 from tests import golden
+from tests.unit.state.records import state_of
 from tests.unit.swarm.fake.world import World, in_world
 
 STACK = "urn:pulumi:prod::p::swarm:index:Workloads$swarm:index:Stack::web"
@@ -63,13 +64,13 @@ class Site:
             "dockerContext": "docker context create",
         }
         self.service = {
-            "type": f"{MANAGED_TYPE_PREFIX}Service",
+            "type": Kind.SERVICE,
             "urn": "u::web_page",
             "parent": STACK,
             "inputs": {"replicas": 2},
         }
         self.resources = [
-            {"type": ROOT, "urn": "u::root", "outputs": self.outputs},
+            {"type": Kind.ROOT, "urn": "u::root", "outputs": self.outputs},
             {"type": "swarm:index:Stack", "urn": STACK},
             self.service,
         ]
@@ -77,14 +78,13 @@ class Site:
         self.stack = SimpleNamespace(
             name="prod",
             project=tmp_path,
-            outputs=lambda: self.outputs,
-            deployment=lambda: self.read("state", {"resources": self.resources}),
+            state=lambda: self.read("state", state_of(*self.resources)),
         )
         monkeypatch.chdir(tmp_path)
         (tmp_path / "Pulumi.prod.yaml").write_text(yaml.safe_dump({}))
         monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-        monkeypatch.setattr(declaration, "open_stack", lambda *_: self.stack)
-        monkeypatch.setattr(declaration, "read_settings", lambda *_: self.read("settings", self.settings))
+        monkeypatch.setattr(inventory, "open_stack", lambda *_: self.stack)
+        monkeypatch.setattr(inventory, "read_settings", lambda *_: self.read("settings", self.settings))
         monkeypatch.setattr(
             declaration, "read_compose_files", lambda *_: self.read("compose", {"web": StackSpec("web", self.files)})
         )
@@ -227,8 +227,8 @@ def test_the_copy_is_private_and_goes_with_the_cluster(site, tmp_path):
 def test_a_backend_that_hangs_is_not_waited_for(site, monkeypatch):
     site.ask()
     release = threading.Event()
-    monkeypatch.setattr(declaration, "READ_TIMEOUT", 0.5)
-    site.stack.deployment = lambda: release.wait(30) and {}
+    monkeypatch.setattr(inventory, "STATE_TIMEOUT", 0.5)
+    site.stack.state = lambda: release.wait(30) and State()
     try:
         found = site.ask()
     finally:
@@ -329,7 +329,7 @@ def test_up_names_the_docker_context_once_and_a_next_step_only_for_a_problem(sit
 
 
 def test_an_empty_lab_does_not_send_the_owner_of_a_real_cluster_to_up(site, monkeypatch, tmp_path):
-    monkeypatch.setattr(declaration, "_read_state", lambda *_: None)
+    monkeypatch.setattr(inventory, "_read_state", lambda *_: None)
     monkeypatch.setattr("proxmox_swarm.common.default_stack.real", lambda: ["prod"])
     with pytest.raises(CommandError) as refused:
         declaration.read_declaration("lab", tmp_path)

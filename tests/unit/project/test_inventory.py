@@ -58,7 +58,7 @@ def test_all_commands_use_the_deployed_address(project, monkeypatch, ip):
     monkeypatch.setattr(unlock.autolock, "unlock_managers", lambda swarm, _: used.update(unlock=swarm.managers[0]))
     monkeypatch.setattr(connect, "run_ssh", lambda target, *a, **k: used.update(connect=target))
 
-    used["status"] = read_declaration("prod", project).nodes[0].target
+    used["status"] = read_declaration("prod", project).inventory.expected[0].target
     connect.connect("prod", project, NODE, [])
     drain.drain("prod", project, NODE, "new disk", said.append)
     drain.undrain("prod", project, NODE)

@@ -120,7 +120,7 @@ def _recorded(stack: Stack, services: Sequence[str]) -> Mapping[str, tuple[str, 
     found = _inputs(stack.state(), services)
     # Secrets are encrypted in the state. Decrypting them needs the passphrase, so it is done only if necessary.
     if any(isinstance(inputs.get(key), dict) for inputs in found.values() for key in ("auth", "image")):
-        found = _inputs(State.from_export(stack.run("stack", "export", "--show-secrets")), services)
+        found = _inputs(stack.export(secrets=True), services)
     return {
         name: (_plaintext(inputs["image"]), _plaintext(inputs.get("auth")), is_rollback_enabled(inputs))
         for name, inputs in found.items()

@@ -19,23 +19,27 @@ from proxmox_swarm.host.facts import Disk
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.nodes import start as start_command
 from proxmox_swarm.operations.nodes.connect import ssh_command
-from proxmox_swarm.project.stack_nodes import of_outputs
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.state import Kind
+from proxmox_swarm.state.deployed import Deployed
+from proxmox_swarm.state.inventory import Inventory
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.quorum.majority import Quorum
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
-from proxmox_swarm.swarm.status.inventory import NodeEntry
-from proxmox_swarm.swarm.status.report import GIB, DeclaredNode, NodeStatus, Status
+from proxmox_swarm.swarm.status.report import GIB, ExpectedNode, NodeStatus, Status
 from tests import golden
+from tests.unit.state.records import record, state_of
+from tests.unit.swarm.fake.views import listed_node
 
 ROOT = Path(__file__).parents[4]
 
 
 def node(name: str, role: str = "worker", **change: Any) -> NodeStatus:
-    declared = DeclaredNode(name, "10.0.0.1", "pve01", 100, role, "active", {}, None)  # type: ignore[arg-type]
+    declared = ExpectedNode(name, "10.0.0.1", "pve01", 100, role, "active", {}, None)  # type: ignore[arg-type]
     leader = name == "m1"
-    entry = NodeEntry(f"id-{name}", name, "10.0.0.1", role, "active", "ready", "reachable", leader, "29.8.2", {})
+    entry = listed_node(f"id-{name}", name, "10.0.0.1", role, "active", "ready", "reachable", leader, "29.8.2", {})
     made = NodeStatus(name, "10.0.0.1", role, declared, entry, "ok", "", engine="active", answers=True)
     return replace(made, **change)
 
@@ -168,7 +172,7 @@ def test_commands_of_the_lab_need_no_stack() -> None:
 def test_nodes_nobody_heard_after_an_election_are_looked_at_again() -> None:
     entry = whole().nodes[3].entry
     assert entry is not None
-    status = with_node("w1", verdict="not_ready", entry=replace(entry, state="unknown"))
+    status = with_node("w1", verdict="not_ready", entry=Node({**entry.raw, "Status": {"State": "unknown"}}))
     golden.check(next_step(status, "lab"))
 
 
@@ -197,10 +201,14 @@ def test_every_kind_of_status_is_json() -> None:
 
 def test_a_node_is_known_by_the_id_that_the_outputs_record() -> None:
     recorded = {"name": "docker-app-1", "id": "id-1", "address": "192.168.4.30", "role": "manager", "vmId": 4100}
-    outputs = {"clusterId": "c", "sshHostKeys": {}, "nodes": [recorded]}
-    found = of_outputs(read_settings(ROOT, "prod"), outputs).declared
+
+    def expected(nodes: list[dict] | None) -> list[ExpectedNode]:
+        state = state_of(record(Kind.ROOT, "root", {"clusterId": "c", "sshUser": "ansible", "nodes": nodes}))
+        return Inventory.of("prod", Deployed.of(state), read_settings(ROOT, "prod")).expected
+
+    found = expected([recorded])
     assert {node.name: node.node_id for node in found if node.node_id} == {"docker-app-1": "id-1"}
-    assert not any(node.node_id for node in of_outputs(read_settings(ROOT, "prod"), outputs | {"nodes": None}).declared)
+    assert not any(node.node_id for node in expected(None))
 
 
 def test_settings_that_cannot_be_used_have_an_exit_status_of_their_own(

@@ -34,8 +34,8 @@ def services(monkeypatch: pytest.MonkeyPatch) -> list[ServiceOverview]:
     settings = SimpleNamespace(stack="prod", stacks={"shop": None, "core": None}, stacks_in_order=["core", "shop"])
     declared = SimpleNamespace(
         managers=["a"],
-        nodes=[],
-        deployed=SimpleNamespace(cluster_id="id", nodes=()),
+        inventory=SimpleNamespace(swarm=None, joined=[]),
+        deployed=SimpleNamespace(nodes=()),
         settings=settings,
         warnings=(),
         services=lambda: ([], ()),

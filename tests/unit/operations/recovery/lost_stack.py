@@ -14,15 +14,17 @@ import pytest
 from proxmox_swarm.operations.recovery import recover as module
 from proxmox_swarm.operations.recovery.recover import Choices
 from proxmox_swarm.operations.recovery.restore import restore
-from proxmox_swarm.project import stack_nodes
+from proxmox_swarm.project import inventory
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings
+from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine import lock, managers
 from proxmox_swarm.swarm.recovery import force_new_cluster as steps
 from proxmox_swarm.swarm.recovery import restore as restoring
 from proxmox_swarm.swarm.recovery.backup_file import Contents, Manifest, write_backup
+from tests.unit.state.records import record, state_of
 from tests.unit.swarm.fake.lost import Disks
 from tests.unit.swarm.fake.world import FakeSwarm, World, in_world
 
@@ -55,7 +57,12 @@ class Lost:
 
     def outputs(self) -> dict[str, Any]:
         nodes = [{"name": name, "address": self.addresses[name], **node} for name, node in self.recorded.items()]
-        return {"clusterId": self.swarm.id, "sshHostKeys": self.keys, "nodes": nodes}
+        return {
+            "clusterId": self.swarm.id,
+            "sshUser": self.world.target(FIRST).user,
+            "sshHostKeys": self.keys,
+            "nodes": nodes,
+        }
 
     def declare(self, name: str, **change: Any) -> None:
         """Another declaration of a node since the last `up`; without one it is taken out."""
@@ -104,8 +111,9 @@ def lost_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Lost:
     lost = Lost(folder)
     monkeypatch.setattr(lock, "lock_folder", lambda: folder)
     monkeypatch.setattr(managers, "_last", {})
-    monkeypatch.setattr(stack_nodes, "read_settings", lambda project, stack: lost.settings)
-    monkeypatch.setattr(stack_nodes, "open_stack", lambda name, project: Stack(name, project, {}))
+    monkeypatch.setattr(inventory, "read_settings", lambda project, stack: lost.settings)
+    monkeypatch.setattr(inventory, "open_stack", lambda name, project: Stack(name, project, {}))
+    monkeypatch.setattr(Stack, "state", lambda _: state_of(record(Kind.ROOT, "root", lost.outputs())))
     monkeypatch.setattr(Stack, "outputs", lambda *_, **__: lost.outputs())
     monkeypatch.setattr(
         machines,

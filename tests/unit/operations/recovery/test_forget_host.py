@@ -18,9 +18,10 @@ from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.swarm.engine.errors import NoManager, QuorumAtRisk
 from proxmox_swarm.swarm.quorum.majority import Quorum
-from proxmox_swarm.swarm.status.inventory import Inventory, NodeEntry
+from proxmox_swarm.swarm.status.node_list import NodeList
 from tests import golden
 from tests.unit.runner.states import OURS, VM, Json, find, image, of_node
+from tests.unit.swarm.fake.views import listed_node
 
 ROOT = Path(__file__).parents[4]
 NODES = {"docker-app-1": "pve01", "docker-app-2": "pve02", "docker-infra-2": "pve02", "docker-app-3": "pve03"}
@@ -38,14 +39,14 @@ class Pulumi(Stack):
             if resource["type"] == f"{OURS}Member":
                 role = "manager" if "-app-" in resource["inputs"]["node"] else "worker"
                 resource["inputs"] |= {"user": "ansible", "host_key": "ssh-ed25519 A", "cluster_id": "c1", "role": role}
-        self.state: Json = {"resources": resources}
+        self.document: Json = {"resources": resources}
         self.imports = 0
 
     def run(self, *words: str) -> str:
         if words[:2] == ("stack", "export"):
-            return json.dumps({"version": 3, "deployment": self.state})
+            return json.dumps({"version": 3, "deployment": self.document})
         assert words[:2] == ("stack", "import")
-        self.state = json.loads(Path(words[-1]).read_text())["deployment"]
+        self.document = json.loads(Path(words[-1]).read_text())["deployment"]
         self.imports += 1
         return ""
 
@@ -70,7 +71,7 @@ class World:
         monkeypatch.setattr(
             module, "responding_addresses", lambda addresses: [a for a in addresses if a in self.answering]
         )
-        monkeypatch.setattr(module, "read_inventory", self._inventory)
+        monkeypatch.setattr(module, "read_node_list", self._node_list)
         monkeypatch.setattr(module, "remove", self._remove)
 
     def hosts(self) -> dict[str, str]:
@@ -87,16 +88,16 @@ class World:
             raise self.refuses
         self.removed.append(node_id)
 
-    def _inventory(self, handle: Any) -> Inventory:
+    def _node_list(self, handle: Any) -> NodeList:
         assert handle.id == "c1" and {target.node for target in handle.managers} == {"docker-app-1", "docker-app-3"}
         if not self.managers_answer:
             raise NoManager("looking for a manager", cause="nobody answers", hint="Bring them back.")
         entries = [
-            NodeEntry(f"id-{name}", name, "10.0.4.1", "manager", "active", state, "reachable", False, "29", {})
+            listed_node(f"id-{name}", name, "10.0.4.1", "manager", "active", state, "reachable", False, "29", {})
             for name in NODES
             for state in ["ready" if f"id-{name}" in self.ready else "down"]
         ]
-        return Inventory("c1", Quorum(3, 2), tuple(entries))
+        return NodeList("c1", Quorum(3, 2), tuple(entries))
 
 
 @pytest.fixture
@@ -130,8 +131,8 @@ def forget(pulumi: Pulumi) -> Forget:
 def test_it_leaves_the_state_and_the_state_before_is_kept_for_its_owner(
     pulumi: Pulumi, world: World, forget: Forget, tmp_path: Path
 ) -> None:
-    before, ids = pulumi.state, {name: find(pulumi.state, VM, name)["inputs"]["vmId"] for name in NODES}
-    holder = find(pulumi.state, VM, "docker-infra-2-data")["inputs"]["vmId"]
+    before, ids = pulumi.document, {name: find(pulumi.document, VM, name)["inputs"]["vmId"] for name in NODES}
+    holder = find(pulumi.document, VM, "docker-infra-2-data")["inputs"]["vmId"]
     world.listed = [Guest(int(ids["docker-app-2"]), "", "pve02", "qemu", "unknown", ())]
 
     said = forget()
@@ -153,7 +154,7 @@ def test_it_leaves_the_state_and_the_state_before_is_kept_for_its_owner(
     golden.check(said[-1], "Pulumi.prod.yaml", "docker-app-2, docker-infra-2")
     assert world.removed == ["id-docker-app-2", "id-docker-infra-2"]
     assert any(line.startswith("docker-infra-2 ") for line in said[:-2])
-    machines = {r["urn"].rpartition("::")[2] for r in pulumi.state["resources"] if r["type"] == VM}
+    machines = {r["urn"].rpartition("::")[2] for r in pulumi.document["resources"] if r["type"] == VM}
     assert machines == {"docker-app-1", "docker-app-3"}
     (kept,) = (tmp_path / "state" / "proxmox-swarm").iterdir()
     golden.check(said[-2], f"{kept}")
@@ -168,10 +169,10 @@ def test_a_second_time_there_is_nothing_to_do(pulumi: Pulumi, world: World, forg
 
 
 def refused(pulumi: Pulumi, forget: Forget, **options: Any) -> str:
-    before = pulumi.state
+    before = pulumi.document
     with pytest.raises(CommandError) as raised:
         forget(**options)
-    assert pulumi.state is before
+    assert pulumi.document is before
     return str(raised.value)
 
 
@@ -202,28 +203,28 @@ def test_a_machine_that_the_swarm_hears_is_not_gone(pulumi: Pulumi, world: World
 
 
 def test_a_machine_that_answers_is_not_gone(pulumi: Pulumi, world: World, forget: Forget) -> None:
-    world.answering.add(find(pulumi.state, f"{OURS}Member", "docker-app-2")["inputs"]["address"])
+    world.answering.add(find(pulumi.document, f"{OURS}Member", "docker-app-2")["inputs"]["address"])
     assert refused(pulumi, forget).startswith("docker-app-2 (")
 
 
 def test_without_a_quorum_nothing_is_changed(pulumi: Pulumi, world: World, forget: Forget) -> None:
     world.managers_answer = False
-    before = pulumi.state
+    before = pulumi.document
     with pytest.raises(NoManager):
         forget()
-    assert pulumi.state is before and world.removed == []
+    assert pulumi.document is before and world.removed == []
 
 
 def test_what_the_swarm_does_not_let_go_stays_in_the_state(pulumi: Pulumi, world: World, forget: Forget) -> None:
     world.refuses = QuorumAtRisk("taking a manager out", cause="it would cost the quorum", hint="Bring it back.")
-    before = pulumi.state
+    before = pulumi.document
     with pytest.raises(QuorumAtRisk):
         forget()
-    assert pulumi.state is before
+    assert pulumi.document is before
 
 
 def test_machines_that_never_joined_need_no_swarm(pulumi: Pulumi, world: World, forget: Forget) -> None:
-    pulumi.state["resources"] = [r for r in pulumi.state["resources"] if r["type"] != f"{OURS}Member"]
+    pulumi.document["resources"] = [r for r in pulumi.document["resources"] if r["type"] != f"{OURS}Member"]
     world.managers_answer = False
     said = forget()
     assert [line for line in said if line.endswith("never joined")]

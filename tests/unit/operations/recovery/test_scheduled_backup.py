@@ -58,7 +58,7 @@ class Site:
     def run(self, *words: str) -> str:
         if self.wrong_passphrase and "--show-secrets" in words:
             raise CommandError("incorrect passphrase")
-        return json.dumps({"deployment": {"resources": [self.state]}, "clear": "--show-secrets" in words})
+        return json.dumps({"deployment": {"resources": [{"urn": self.state}]}, "clear": "--show-secrets" in words})
 
     def take(self, *_: Any, **__: Any) -> backup.Backup:
         if self.now < self.offline_until:
@@ -192,7 +192,7 @@ def test_it_starts_again_after_an_up_in_between(site: Site) -> None:
     site.back_up()
     [file] = site.nas.iterdir()
     assert site.days == [2]
-    assert json.loads(read_backup(file, "right").files["state.json"].data)["deployment"]["resources"] == [2]
+    assert json.loads(read_backup(file, "right").files["state.json"].data)["deployment"]["resources"] == [{"urn": 2}]
 
 
 def test_only_a_scheduled_one_waits_for_the_network(site: Site) -> None:

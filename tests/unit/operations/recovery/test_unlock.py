@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.recovery import unlock as module
+from proxmox_swarm.project import inventory
 from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.cluster import autolock
 from tests import golden
+from tests.unit.state.records import record, state_of
 
 ROOT = Path(__file__).parents[4]
 HOST_KEYS = {f"docker-app-{n}": f"ssh-ed25519 {n}" for n in (1, 2, 3)}
@@ -43,6 +47,8 @@ def tried(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
         found.append(keys)
         return ["docker-app-2"]
 
+    state = state_of(record(Kind.ROOT, "root", {"clusterId": "c1", "sshHostKeys": HOST_KEYS}))
+    monkeypatch.setattr(inventory, "open_stack", lambda *_: SimpleNamespace(state=lambda: state))
     monkeypatch.setattr(autolock, "unlock_managers", unlock_managers)
     return found
 
@@ -56,7 +62,7 @@ def test_the_stacks_keys_are_tried_the_present_one_first(commands: list[Any], tr
 def test_a_key_of_ones_own_needs_no_secret_of_the_stack(commands: list[Any], tried: list[Any]) -> None:
     module.unlock("prod", ROOT, "SWMKEY-1-mine")
     assert tried == [["SWMKEY-1-mine"]]
-    assert commands == [("stack", "output", "--json")]
+    assert commands == []
 
 
 def test_no_key_on_standard_input_is_an_error(commands: list[Any], tried: list[Any]) -> None:

@@ -4,15 +4,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from proxmox_swarm.operations.stacks import lookup
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.declaration import Declaration
-from proxmox_swarm.project.deployed import Deployed
+from proxmox_swarm.state import inventory
+from proxmox_swarm.state.deployed import Deployed
+from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine import managers
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services.expected import ExpectedService
 from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.rollout import watch
-from proxmox_swarm.swarm.status.report import DeclaredNode
+from proxmox_swarm.swarm.status.report import ExpectedNode
 from tests.unit.swarm.fake.world import World
 
 
@@ -22,10 +24,10 @@ def cluster(monkeypatch, tmp_path):
     swarm = world.build(list("abc"), list("de"))
     monkeypatch.setattr(managers, "_last", {})
     monkeypatch.setattr(watch, "_watches", {})
-    monkeypatch.setattr(lookup, "Swarm", lambda *args: Swarm(*args, world))
+    monkeypatch.setattr(inventory, "Swarm", lambda *args: Swarm(*args, world))
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     nodes = tuple(
-        DeclaredNode(t.node, t.address, "pve", None, "manager" if t.node in "abc" else "worker", "active", {}, t)
+        ExpectedNode(t.node, t.address, "pve", None, "manager" if t.node in "abc" else "worker", "active", {}, t)
         for t in world.targets(*"abcde")
     )
     expected = (ExpectedService("shop_web", "shop"), ExpectedService("shop_gone", "shop"))
@@ -38,5 +40,6 @@ def cluster(monkeypatch, tmp_path):
                 task["Status"].setdefault("ContainerStatus", {"ContainerID": f"of-{task['ID']}"})
         return service
 
-    declared = Declaration(tmp_path, None, Deployed(swarm.id, nodes, expected, down=("wiki",)))
+    deployed = Deployed(swarm.id, nodes, expected, down=("wiki",))
+    declared = Declaration(tmp_path, Inventory.of("prod", deployed, CommandError("no settings")))
     return SimpleNamespace(world=world, swarm=swarm, declared=declared, add=add)

@@ -195,6 +195,13 @@ def test_a_declared_stack_keeps_its_values(project):
     project.refused(Incomplete, "storage", env={"DB_NODE": "manager-2"})
 
 
+def test_a_network_that_the_engine_cannot_encrypt_is_refused_as_in_a_plan(project):
+    project.set({("docker", "version"): "29.0.0"})
+    networks = {"default": {"driver_opts": {"encrypted": ""}}}
+    project.write("stacks/shop/compose.yaml", yaml.safe_dump({"services": {"a": {"image": "a"}}, "networks": networks}))
+    assert "shop_default is encrypted" in str(project.refused(operation.Invalid, "shop"))
+
+
 def test_a_port_that_is_taken_changes_nothing(project):
     error = project.refused(operation.Invalid, "traefik", "edge", ask=answer)
     assert all(word in str(error) for word in ("traefik_traefik", "edge_gateway", "80"))

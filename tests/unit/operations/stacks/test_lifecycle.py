@@ -171,7 +171,7 @@ def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
     def restart(handle: Any, name: str, *, timeout: float) -> ServiceStatus:
         assert timeout == 600
         done.append(name)
-        return ServiceStatus(name, name, "replicated", running=1, wanted=1, completed=0, whole=True, reason="")
+        return ServiceStatus(name, name, "replicated", running=1, wanted=1, completed=0, healthy=True, reason="")
 
     settings = stacks.read_settings(stack.project, "prod")
     nodes = SimpleNamespace(swarm=None, settings=settings, targets={})

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 from proxmox_swarm.cli import main
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks import move as command
-from proxmox_swarm.project.declaration import Declaration
+from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.services.move.request import Request
 from tests import golden
 from tests.unit.operations.stacks.cluster import cluster  # noqa: F401
@@ -57,7 +57,7 @@ def test_empty_and_existing_exclude_each_other(moves):
 def test_nodes_come_from_the_state_and_the_labels_from_the_settings(cluster, moves, monkeypatch, tmp_path):  # noqa: F811
     *managers, d, _ = cluster.declared.deployed.nodes
     d.labels["old"] = "1"
-    monkeypatch.setattr(Declaration, "nodes", [*managers, replace(d, labels={"db": "1"}), replace(d, name="new")])
+    monkeypatch.setattr(Inventory, "expected", [*managers, replace(d, labels={"db": "1"}), replace(d, name="new")])
     for node, word in (("new", "up"), ("typo", "a, b, c, d, e")):
         with golden.raises(CommandError, node, word):
             command.move(tmp_path, Request("prod", "data", node), print)

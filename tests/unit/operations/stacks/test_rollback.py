@@ -8,10 +8,13 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks.rollback import RollbackRefused, rollback
 from proxmox_swarm.runner.run import lock_stack
-from proxmox_swarm.runner.stack import SIGNATURE, Stack
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
+from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.state import Kind
+from proxmox_swarm.state.resource import SIGNATURE
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.services import deploy
 from proxmox_swarm.swarm.services.rollout import health
 from tests.unit.operations.stacks.cluster import cluster  # noqa: F401
@@ -36,11 +39,7 @@ class Shop(Stack):
 
     def deployment(self):
         services = self.outputs_of.items()
-        return {
-            "resources": [
-                {"type": f"{MANAGED_TYPE_PREFIX}Service", "urn": f"u::{n}", "outputs": o} for n, o in services
-            ]
-        }
+        return {"resources": [{"type": Kind.SERVICE, "urn": f"u::{n}", "outputs": o} for n, o in services]}
 
     def now(self, later=0):
         return (datetime(2026, 1, 1, tzinfo=UTC) + timedelta(seconds=self.world.now + later)).isoformat()
@@ -50,7 +49,7 @@ class Shop(Stack):
         for name, image in images.items():
             fields = declared(image, stack="shop", Name=f"shop_{name}", **copy.deepcopy(more or {}))
             deployed = {"change": {"run": f"run-{self.runs}", "at": self.now()}, "outcome": "running"}
-            written, waiting = deploy.write(self.swarm, fields, limit=self.swarm.deadline(60))
+            written, waiting = deploy.write(self.swarm, fields, deadline=self.swarm.deadline(60))
             waiting.wait()
             self.outputs_of[f"shop_{name}"] = {**fields, "written": {**written, "deployed": deployed}}
 
@@ -73,12 +72,12 @@ class Shop(Stack):
     def back(self, name="shop", confirm=None, **options):
         rollback(self, self.site.declared, name, self.said.append, confirm, **options)
         for live in self.site.swarm.services.values():
-            if health.is_rolled_back(live):
+            if Service(live).update.is_rollback:
                 live["UpdateStatus"].setdefault("StartedAt", self.now())
         return self.running()
 
     def running(self):
-        tasks = [t for node in self.site.swarm.nodes.values() for t in node.tasks if health.is_task_running(t, ())]
+        tasks = [t for node in self.site.swarm.nodes.values() for t in node.tasks if Task(t).is_serving()]
         return sorted({task["Spec"]["ContainerSpec"]["Image"].partition("@")[0] for task in tasks})
 
 
@@ -153,7 +152,7 @@ def test_a_restart_after_a_rollback_does_not_bring_the_bad_version_back(shop):
 def test_a_deployment_that_only_scaled_is_undone(shop):
     shop.up({"mode": {"Replicated": {"Replicas": 1}}}, web="web:1")
     shop.back()
-    assert health.replicas_of(shop.live("web")) == 2
+    assert Service(shop.live("web")).spec.replicas == 2
 
 
 @pytest.mark.parametrize("key", ["Secret", "Config"])

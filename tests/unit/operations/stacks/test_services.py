@@ -10,6 +10,7 @@ from proxmox_swarm.operations.stacks.logs import find_sources, parse_since
 from proxmox_swarm.operations.stacks.lookup import UnknownName
 from proxmox_swarm.operations.stacks.shell import exec_command, find_container
 from proxmox_swarm.operations.stacks.volumes import list_volumes
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services.labels import STACK
@@ -152,7 +153,7 @@ def test_a_volume_that_binds_a_local_folder_is_local(site):
 def test_paths_are_listed_with_their_storage_home_and_copies(site):
     known = [Home("/srv/db", "e"), Home("far", "c"), Home("lost", "e"), Home("old", "z"), Home("unused", "e")]
     world, service = site.world, site.add("shop_files", {"e": 1})
-    service["Spec"] = homes.with_constraints(service["Spec"], known[:-1])
+    service["Spec"] = homes.with_constraints(ServiceSpec(service["Spec"]), known[:-1]).raw
     homes.write(world.engine(world.target("a")), known, world.targets(*"abcde"), Deadline.after(9, world.clock))
     job = site.add("shop_job", {}, ContainerSpec={"Mounts": [{"Type": "bind", "Source": "/srv/db"}]})
     job["Spec"]["Mode"] = {"ReplicatedJob": {}}

@@ -12,13 +12,14 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks import update as command
-from proxmox_swarm.operations.stacks.update import SERVICE
+from proxmox_swarm.state import Kind, State
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.image_update import ResolvedImage
 from proxmox_swarm.swarm.services.of_stack import StackService
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from tests import golden
+from tests.unit.state.records import state_of
 
 #: What the registry has, by tag.
 TAGS = {"app:stable": "b" * 64, "db:17": "a" * 64}
@@ -27,8 +28,8 @@ TAGS = {"app:stable": "b" * 64, "db:17": "a" * 64}
 def recorded(name: str, image: str, login: str = "") -> dict[str, Any]:
     auth = {"auth": {"4dabf18193072939515e22adb298388d": "1b", "plaintext": json.dumps(login)}} if login else {}
     return {
-        "type": SERVICE,
-        "urn": f"urn:pulumi:prod::swarm::{SERVICE}::{name}",
+        "type": Kind.SERVICE,
+        "urn": f"urn:pulumi:prod::swarm::{Kind.SERVICE}::{name}",
         "inputs": {"name": name, "image": image, **auth},
     }
 
@@ -46,7 +47,7 @@ class Swarm:
                 StackService("shop_by_hand", "app:stable"),
             ],
         }
-        self.state = [
+        self.records = [
             recorded("storage_db", "db:17"),
             recorded("shop_app", "app:stable", "a login"),
             recorded("shop_fixed", f"app:stable{old}"),
@@ -69,18 +70,13 @@ class Swarm:
         command.update("prod", Path(), names, self.said.append, **options)
         return [name for name, _, _ in self.done]
 
-    def deployment(self) -> dict[str, Any]:
-        hidden = {"4dabf18193072939515e22adb298388d": "1b", "ciphertext": "v1:x"}
-        return {
-            "resources": [
-                {**r, "inputs": {**r["inputs"], **({"auth": hidden} if "auth" in r["inputs"] else {})}}
-                for r in self.state
-            ]
-        }
+    def state(self) -> State:
+        hidden = {"auth": {"4dabf18193072939515e22adb298388d": "1b", "ciphertext": "v1:x"}}
+        return state_of(*({**r, "inputs": r["inputs"] | hidden} if "auth" in r["inputs"] else r for r in self.records))
 
-    def run(self, *words: str) -> str:
-        assert words == ("stack", "export", "--show-secrets")
-        return json.dumps({"deployment": {"resources": self.state}})
+    def export(self, *, secrets: bool) -> State:
+        assert secrets
+        return state_of(*self.records)
 
     def _look_up(self, handle: Any, image: str, *, auth: str) -> ResolvedImage:
         if image not in TAGS:
@@ -92,7 +88,7 @@ class Swarm:
     ) -> Any:
         assert timeout == 600 and roll_back
         self.done.append((name, found.image, auth))
-        return ServiceStatus(name, name, "replicated", running=2, wanted=2, completed=0, whole=True, reason="")
+        return ServiceStatus(name, name, "replicated", running=2, wanted=2, completed=0, healthy=True, reason="")
 
 
 @pytest.fixture
@@ -143,7 +139,7 @@ def test_only_what_is_asked_for_is_updated(swarm: Swarm) -> None:
 
 
 def test_a_registry_that_does_not_answer_fails_the_command_after_the_others_are_done(swarm: Swarm) -> None:
-    swarm.state[0] = recorded("storage_db", "gone:1")
+    swarm.records[0] = recorded("storage_db", "gone:1")
     with golden.raises(CommandError, "storage_db"):
         swarm.update()
     assert [name for name, _, _ in swarm.done] == ["shop_app"]
