@@ -19,7 +19,7 @@ import yaml
 
 from proxmox_swarm import toolchain
 from proxmox_swarm.common import effects
-from proxmox_swarm.runner.state import VM
+from proxmox_swarm.state import Kind
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[2]
@@ -153,7 +153,7 @@ def _without_noise(preview: dict[str, Any]) -> dict[str, Any]:
         for side in ("oldState", "newState"):
             kept = ("urn", "custom", "type", "inputs", "parent", "replacementTrigger")
             step[side] = {key: value for key, value in (step.get(side) or {}).items() if key in kept}
-            if step[side].get("type", "").startswith("proxmoxve:") and step[side]["type"] != VM:
+            if step[side].get("type", "").startswith("proxmoxve:") and step[side]["type"] != Kind.VM:
                 step[side]["inputs"] = {}
     return {key: preview[key] for key in ("steps", "diagnostics", "changeSummary") if key in preview}
 

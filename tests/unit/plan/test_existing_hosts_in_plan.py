@@ -6,8 +6,8 @@ from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.host import claim
 from proxmox_swarm.plan.model import Impact
 from proxmox_swarm.plan.read import read
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
 from proxmox_swarm.state import Kind, State
+from proxmox_swarm.state.urn import DYNAMIC
 from proxmox_swarm.swarm.membership.admission import check_daemon
 from tests.unit.components.test_host_admission import PLAIN, SSH
 from tests.unit.plan.support import preview_of
@@ -66,7 +66,7 @@ def test_what_only_records_another_login_of_a_manager_is_not_listed(kind):
     old, new = (
         {
             "urn": "urn::x",
-            "type": MANAGED_TYPE_PREFIX + kind,
+            "type": DYNAMIC + kind,
             "custom": True,
             "inputs": {"managers": [{"ssh_port": "22", "user": user}]},
         }

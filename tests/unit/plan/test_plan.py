@@ -22,9 +22,8 @@ from proxmox_swarm.plan.others import SWARM
 from proxmox_swarm.plan.read import read
 from proxmox_swarm.plan.render import LIMIT, as_json, as_markdown, as_text
 from proxmox_swarm.plan.services import OBJECT_KINDS
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
 from proxmox_swarm.state import Kind, State
-from proxmox_swarm.state.urn import dynamic_type
+from proxmox_swarm.state.urn import DYNAMIC, dynamic_type
 from tests import golden
 from tests.unit.plan.record import GOLDEN, PREVIEWS, ROOT, SCENARIOS, state
 from tests.unit.plan.support import preview_of
@@ -225,7 +224,7 @@ def test_a_start_order_is_told_as_it_is_declared() -> None:
 
 #: Reported by their providers, or as part of another resource.
 SILENT = {
-    f"{MANAGED_TYPE_PREFIX}{name}"
+    f"{DYNAMIC}{name}"
     for name in (
         "TokenRotation",
         "CaRotation",

@@ -9,7 +9,7 @@ from proxmox_swarm.project.declaration import Declaration
 from proxmox_swarm.state import inventory
 from proxmox_swarm.state.deployed import Deployed
 from proxmox_swarm.state.inventory import Inventory
-from proxmox_swarm.swarm.engine import managers
+from proxmox_swarm.swarm.engine import lock, managers
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services.expected import ExpectedService
 from proxmox_swarm.swarm.services.labels import STACK
@@ -22,6 +22,7 @@ from tests.unit.swarm.fake.world import World
 def cluster(monkeypatch, tmp_path):
     world = World(list("abcde"))
     swarm = world.build(list("abc"), list("de"))
+    monkeypatch.setattr(lock, "lock_folder", lambda: tmp_path)  # Every fake swarm has the same ID.
     monkeypatch.setattr(managers, "_last", {})
     monkeypatch.setattr(watch, "_watches", {})
     monkeypatch.setattr(inventory, "Swarm", lambda *args: Swarm(*args, world))
