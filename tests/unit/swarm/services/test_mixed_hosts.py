@@ -24,7 +24,7 @@ def run(world, deploys, monkeypatch):  # noqa: F811
     def described(self, swarm, node):  # noqa: F811
         found = shown(self, swarm, node)
         if node.id in deploys.pis:
-            found["Description"]["Platform"]["Architecture"] = "aarch64"
+            found.raw["Description"]["Platform"]["Architecture"] = "aarch64"
         return found
 
     def published(self, image, *, auth=""):
