@@ -5,17 +5,17 @@ from __future__ import annotations
 import asyncio
 
 from proxmox_swarm.components.checks import stages
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.proxmox import rebuild_reasons
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import State
 
 
 async def check(
     settings: Settings,
-    recorded: Recorded,
+    recorded: State,
     run: RunOptions,
     endpoint: str,
     planned: Planned | None = None,
@@ -36,6 +36,6 @@ async def check(
     await asyncio.to_thread(stages.check, stages.Change(settings, recorded, run, endpoint, planned, taken_over))
 
 
-def rebuilt_for(settings: Settings, node: str, recorded: Recorded) -> list[str]:
+def rebuilt_for(settings: Settings, node: str, recorded: State) -> list[str]:
     """Return the changed settings that replace a node's recorded VM. The list is empty if the VM is kept."""
     return rebuild_reasons.reasons(settings, settings.vms[node], recorded)

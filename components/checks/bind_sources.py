@@ -8,13 +8,15 @@ from collections.abc import Collection
 import pulumi.runtime
 
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.internal.logins import Logins
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.compose.capacity.constraints import matching_nodes
 from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects.locations import ask_each
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.home_choice import needing_home
@@ -24,28 +26,26 @@ TIMEOUT = 5.0
 _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 
 
-def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Collection[str] | None) -> list[Finding]:
+def examine(settings: Settings, planned: Planned, recorded: State, only: Collection[str] | None) -> list[Finding]:
     """Return a warning for each service and missing path. Nodes are contacted only for new mounts or failing services."""
     if not (pulumi.runtime.is_dry_run() and has_credentials(settings)):
         return []
-    deployed = recorded.workloads("Service")
+    deployed = recorded.named(Kind.SERVICE, Kind.WORKLOADS)
     declared = {*_SOCKETS, *(mount.path for mount in settings.mounts)}
     # The services that need each path, by node.
     needed: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
-    homed = {spec["Name"] for spec in planned.services if any(not m.read_only for m in needing_home(spec, declared))}
+    homed = {spec.name for spec in planned.services if any(not m.read_only for m in needing_home(spec, declared))}
     for stack in (spec for name, spec in planned.specs.items() if only is None or name in only):
         for name, spec in stack.services.items():
-            old = deployed.get(name, {})
+            old = deployed[name].outputs if name in deployed else {}
             working = set() if old.get("trouble") else _sources(plain(old.get("mounts")))
             paths = _sources(service_spec.fields_of(spec).get("mounts")) - working - declared
-            for node in matching_nodes(spec, planned.nodes_as_read) if paths else ():
+            for node in matching_nodes(ServiceSpec(spec), planned.nodes_as_read) if paths else ():
                 disk = settings.nodes[node.name].data
                 for path in paths - {disk and disk.mount}:
                     if not stack.hides(path):  # A secret path would be visible as a command argument on the node.
                         needed[node.name][path].append(name)
-    members = targets(
-        member for name, member in recorded.of("Member").items() if name in needed and member.get("host_key")
-    )
+    members = targets(login for name, login in Logins.recorded(recorded).nodes.items() if name in needed)
     if not members:
         return []
     from proxmox_swarm.host import paths as host  # loads the SSH library

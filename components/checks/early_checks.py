@@ -13,23 +13,23 @@ from pydantic import SecretStr
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components import login
-from proxmox_swarm.components.internal.recorded import Recorded
+from proxmox_swarm.components.internal.logins import Logins
 from proxmox_swarm.components.internal.workloads.handover import Handover
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.compose.compose import StackSpec
-from proxmox_swarm.compose.succession import networks_of
 from proxmox_swarm.providers.support.base import targets
 from proxmox_swarm.providers.workloads.config import ConfigProvider
 from proxmox_swarm.providers.workloads.secret import SecretProvider
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.schema import Generate
 from proxmox_swarm.settings.stackfile import ENCRYPTED
-from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services import labels, service_spec
 
 
 def examine(
-    settings: Settings, planned: Planned, recorded: Recorded, handover: Handover, only: Collection[str] | None
+    settings: Settings, planned: Planned, recorded: State, handover: Handover, only: Collection[str] | None
 ) -> Iterator[Finding]:
     """Yield the reasons why the Docker stacks in ``only`` cannot be deployed. None selects all stacks."""
     for stack in (spec for name, spec in planned.specs.items() if only is None or name in only):
@@ -42,8 +42,8 @@ def _refusal(stack: StackSpec, reason: str) -> Finding:
 
 
 def _invalid(settings: Settings, stack: StackSpec) -> Iterator[str]:
-    for name, spec in stack.services.items():
-        yield from (f"{name}: {reason}" for reason in labels.objections(spec.get("Labels")))
+    for name, spec in stack.service_specs.items():
+        yield from (f"{name}: {reason}" for reason in labels.objections(spec.labels))
     for name in sorted(stack.external_secrets):
         if isinstance(value := settings.secrets.get(name), SecretStr):
             yield from SecretProvider.objections(name, len(value.get_secret_value().encode()))
@@ -53,31 +53,31 @@ def _invalid(settings: Settings, stack: StackSpec) -> Iterator[str]:
         yield from ConfigProvider.objections(name, len(content.data))
 
 
-def _missing_images(settings: Settings, stack: StackSpec, recorded: Recorded, handover: Handover) -> Iterator[Finding]:
+def _missing_images(settings: Settings, stack: StackSpec, recorded: State, handover: Handover) -> Iterator[Finding]:
     """Yield the unavailable images of services that a network replacement stops, and of their possible successors.
 
     The provider checks other services when it changes them.
     """
     from proxmox_swarm.swarm.engine.managers import Swarm
 
-    deployed = recorded.workloads("Service")
+    deployed = recorded.named(Kind.SERVICE, Kind.WORKLOADS)
     stopped = {name for network in handover.stopping.values() for name in network["services"]}
     if not stopped:
         return
     from proxmox_swarm.swarm.services import image_check  # loads the Docker and SSH libraries
 
-    members = [member for member in recorded.of("Member").values() if member.get("host_key")]
-    managers = targets(member for member in members if member.get("role") == "manager")
-    cluster_id = deployed[min(stopped)]["cluster_id"]
-    for name, spec in stack.services.items():
-        fields = service_spec.fields_of(spec)
+    logins = Logins.recorded(recorded)
+    managers = targets(logins.managers)
+    cluster_id = deployed[min(stopped)].outputs["cluster_id"]
+    for name, spec in stack.service_specs.items():
+        fields = service_spec.fields_of(stack.services[name])
         predecessors = {name} & stopped if name in deployed else _replaced_by(name, spec, handover) & stopped
-        if not predecessors or any(deployed[old].get("image") == fields["image"] for old in predecessors):
+        if not predecessors or any(deployed[old].outputs.get("image") == fields["image"] for old in predecessors):
             continue
         if (auth := _auth(settings, recorded, fields["image"])) is None:
             continue
         try:
-            image_check.check(Swarm(managers, cluster_id), fields, auth=auth, hosts=targets(members))
+            image_check.check(Swarm(managers, cluster_id), fields, auth=auth, hosts=targets(logins.nodes.values()))
         except image_check.ImageUnavailable as error:
             yield _refusal(stack, f"{name}: {error.cause}. {error.hint}")
         except OperationError as error:
@@ -85,16 +85,16 @@ def _missing_images(settings: Settings, stack: StackSpec, recorded: Recorded, ha
             return
 
 
-def _replaced_by(name: str, spec: Json, handover: Handover) -> set[str]:
+def _replaced_by(name: str, spec: ServiceSpec, handover: Handover) -> set[str]:
     """Return the services that a new service may replace: its predecessors, and the services on its replaced networks."""
-    networks = {old for new in networks_of(spec) for old in (new, *handover.networks.get(new, ()))}
+    networks = {old for new in spec.networks for old in (new, *handover.networks.get(new, ()))}
     attached = {
         service for old in networks & handover.stopping.keys() for service in handover.stopping[old]["services"]
     }
     return attached | set(handover.services.get(name, {}).get("removed", ()))
 
 
-def _auth(settings: Settings, recorded: Recorded, image: str) -> str | None:
+def _auth(settings: Settings, recorded: State, image: str) -> str | None:
     """Return the registry login for an image: "" if there is none, and None if its password is not known yet."""
     host = login.registry_of(image)
     if (registry := settings.registries.get(host)) is None:
@@ -103,6 +103,7 @@ def _auth(settings: Settings, recorded: Recorded, image: str) -> str | None:
     if not isinstance(secret, Generate):
         password = settings.typed_secret(registry.password) or ""
         return None if password == ENCRYPTED else login.encode(host, registry.username, password)
-    generated = recorded.workloads("Generated").get(registry.password, {})
-    is_current = generated.get("generation") == secret.generate
-    return login.encode(host, registry.username, generated["value"]) if is_current else None
+    generated = recorded.named(Kind.GENERATED, Kind.WORKLOADS).get(registry.password)
+    if generated is None or generated.outputs.get("generation") != secret.generate:
+        return None
+    return login.encode(host, registry.username, generated.outputs["value"])

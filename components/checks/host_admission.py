@@ -12,30 +12,30 @@ from functools import partial
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.components.internal.recorded import Outputs, Recorded
 from proxmox_swarm.components.machines.existing_host import own_swarms
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.model import HostNode, Settings
+from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 
 CONNECT_TIMEOUT = 3.0
 
 
-def examine(settings: Settings, recorded: Recorded, excluded: Container[str] = ()) -> list[Finding]:
+def examine(settings: Settings, recorded: State, excluded: Container[str] = ()) -> list[Finding]:
     """Return the reasons to refuse the run, and warnings about settings that a join cannot apply yet."""
     if found := list(_changed_identities(settings, recorded)):
         return found
-    claims, states = recorded.of("HostClaim"), recorded.of("HostState")
+    claims, states = recorded.host_claims, recorded.hosts
     checks = []
     for name, node in settings.hosts.items():
         if name in excluded:
             continue
         claim = claims.get(name)
-        if claim is None or claim["host_key"] != node.host_key:
+        if claim is None or claim.login.host_key != node.host_key:
             checks.append(partial(_check, settings, node, own_swarms(settings, recorded.swarm_id)))
             if claim is not None:
-                checks.append(partial(_check_former, claim))
+                checks.append(partial(_check_former, claim.login))
             if claim is not None and [manager.name for manager in settings.managers] == [name]:
                 found.append(
                     Finding.note(
@@ -44,17 +44,17 @@ def examine(settings: Settings, recorded: Recorded, excluded: Container[str] = (
                         f"{manual.page('disaster-recovery#all-managers-lost')}"
                     )
                 )
-        elif plain(states.get(name, {}).get("declared", {}).get("daemon") or {}) != plain(settings.docker.daemon):
+        elif plain(states[name].declared_daemon if name in states else {}) != plain(settings.docker.daemon):
             checks.append(partial(_check, settings, node, None))
     return found + [finding for of_host in map_parallel(lambda check: check(), checks) for finding in of_host]
 
 
-def _changed_identities(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
+def _changed_identities(settings: Settings, recorded: State) -> Iterator[Finding]:
     """Yield a problem for each node that changes its name or its kind of machine.
 
     Pulumi deletes last, so removing the host's old node would undo the setup of its new node.
     """
-    names = {claim["host_key"]: name for name, claim in recorded.of("HostClaim").items()}
+    names = {claim.login.host_key: name for name, claim in recorded.host_claims.items()}
     in_two_runs = "with one `up`, and add it with the next"
     for name, node in settings.hosts.items():
         if (former := names.get(node.host_key, name)) != name:
@@ -62,7 +62,7 @@ def _changed_identities(settings: Settings, recorded: Recorded) -> Iterator[Find
                 f"{name} has the host key of node {former}, and a host cannot be renamed in place. Restore the name, or "
                 f"remove {former} {in_two_runs} as {name}"
             )
-        if name in recorded.of("Claim"):
+        if name in recorded.claims:
             yield Finding.refusal(
                 f"{name} is a VM, and cannot become an existing host. Use another name, or remove {name} {in_two_runs}"
             )
@@ -90,17 +90,17 @@ def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> list
         return []
 
 
-def _check_former(claim: Outputs) -> list[Finding]:
+def _check_former(former: Target) -> list[Finding]:
     """Return a refusal if the old host key still responds: the new key then belongs to a second computer."""
     from proxmox_swarm.host.ssh.connection import connect
 
     try:
-        connect(Target.of(claim), CONNECT_TIMEOUT)
+        connect(former, CONNECT_TIMEOUT)
     except HostError:
         return []
     return [
         Finding.refusal(
-            f"{claim['node']} has a new hostKey, but {claim['address']} still responds with the old key, and that host would "
+            f"{former.node} has a new hostKey, but {former.address} still responds with the old key, and that host would "
             "stay in the swarm. Restore the old hostKey, and give the new host another name; see "
             f"{manual.page('hosts#reinstall-or-rename-a-host')}"
         )

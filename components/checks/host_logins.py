@@ -8,17 +8,17 @@ from dataclasses import replace
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.checks.host_admission import CONNECT_TIMEOUT
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 
 
-def examine(settings: Settings, recorded: Recorded, excluded: Container[str] = ()) -> list[Finding]:
+def examine(settings: Settings, recorded: State, excluded: Container[str] = ()) -> list[Finding]:
     """Return the reasons to refuse the run. Only hosts with an unchanged host key and a changed login are contacted."""
     changed = []
-    for name, claim in recorded.of("HostClaim").items():
-        node, former = settings.hosts.get(name), Target.of(claim)
+    for name, claim in recorded.host_claims.items():
+        node, former = settings.hosts.get(name), claim.login
         if node is not None and name not in excluded and node.host_key == former.host_key:
             declared = replace(former, address=node.address, user=node.user, port=node.port)
             if declared != former:

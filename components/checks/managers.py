@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
 
 
-def all_replaced(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
+def all_replaced(settings: Settings, recorded: State) -> Iterator[Finding]:
     """Yield a problem if the run replaces all managers. A new manager must join through one that has the Raft state."""
-    members = recorded.of("Member")
-    current = [name for name, member in members.items() if member.get("role") == "manager"]
+    members = recorded.members
+    current = [name for name, member in members.items() if member.is_manager]
     declared = [node.name for node in settings.managers]
     if current and not set(current) & set(declared) and (new := [name for name in declared if name not in members]):
         yield Finding.refusal(

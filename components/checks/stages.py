@@ -19,12 +19,12 @@ from proxmox_swarm.components.checks import (
     workload_checks,
 )
 from proxmox_swarm.components.internal.findings import enforce
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.internal.workloads import handover
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.proxmox import preflight as vms
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import State
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class Change:
     """What a run would change: from the ``recorded`` resources to the ``settings``."""
 
     settings: Settings
-    recorded: Recorded
+    recorded: State
     run: RunOptions
     #: The URL of the Proxmox VE API.
     endpoint: str
@@ -98,13 +98,9 @@ def examine(change: Change) -> Iterator[Finding]:
         yield from found
         if any(finding.blocks for finding in found):
             break
-    yield from _typed(_workloads(change))
+    yield from _workloads(change)
 
 
 def check(change: Change) -> None:
     """Log the warnings, and raise pulumi.RunError with one line for each reason to refuse the run."""
     enforce(examine(change), refuse=change.run.rules_refuse)
-
-
-def _typed(found: Iterable[Finding | str]) -> list[Finding]:
-    return [Finding.refusal(one) if isinstance(one, str) else one for one in found]

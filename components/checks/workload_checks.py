@@ -13,19 +13,20 @@ from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.components.internal.own_swarm import takes_over_swarm
-from proxmox_swarm.components.internal.recorded import Outputs, Recorded
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.compose.capacity import start_first, subnets
 from proxmox_swarm.compose.capacity.subnets import INGRESS, Range, Use
-from proxmox_swarm.compose.compose import StackSpec
-from proxmox_swarm.providers.support.base import targets
+from proxmox_swarm.compose.compose import StackSpec, services_of
+from proxmox_swarm.providers.support.base import Props, targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.daemon import address_pools
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.rules.networks import DEFAULT_ADDRESS_POOL
 from proxmox_swarm.settings.schema import Generate
+from proxmox_swarm.state import Kind, State
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import network_spec, secret_text, versioned_names
 from proxmox_swarm.swarm.objects.network_spec import Fields
 from proxmox_swarm.swarm.services import service_spec
@@ -34,22 +35,23 @@ from proxmox_swarm.swarm.services import service_spec
 _BRIDGES = (IPv4Network("172.17.0.0/16"), IPv4Network("172.18.0.0/16"))
 
 
-def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Collection[str] | None) -> list[Finding]:
+def examine(settings: Settings, planned: Planned, recorded: State, only: Collection[str] | None) -> list[Finding]:
     """Return the problems of the overlay networks and of the Docker stacks in ``only``. None selects all stacks."""
     stacks = [spec for name, spec in planned.specs.items() if only is None or name in only]
     services = {name: body for stack in stacks for name, body in stack.services.items()}
-    declared = {name: network_spec.read(body) for stack in stacks for name, body in stack.networks.items()}
+    declared = {name: fields for stack in stacks for name, fields in stack.network_fields.items()}
     for name, overlay in settings.overlays.items():
         declared[name] = network_spec.network_fields({**overlay.plain(), "ingress": name == INGRESS})
     networks = {name: fields for name, fields in declared.items() if subnets.is_overlay(fields)}
     before = {
-        name: network_spec.network_fields({key: plain(outputs.get(key)) for key in network_spec.FIELDS})
-        for name, outputs in recorded.workloads("Network").items()
+        name: network_spec.network_fields({key: plain(network.outputs.get(key)) for key in network_spec.FIELDS})
+        for name, network in recorded.named(Kind.NETWORK, Kind.WORKLOADS).items()
     }
-    running = {name: o for name, o in recorded.workloads("Service").items() if name in services}
+    deployed = recorded.named(Kind.SERVICE, Kind.WORKLOADS)
+    running: dict[str, Props] = {name: service.outputs for name, service in deployed.items() if name in services}
     size = settings.cluster.subnet_size
-    uses = subnets.uses(networks, services, planned.nodes, size)
-    members = recorded.of("Member")
+    uses = subnets.uses(networks, services_of(stacks), planned.nodes, size)
+    members = recorded.members
     joined = [node for node in planned.nodes if node.name in members]
     used = subnets.uses(before, {name: _spec(o) for name, o in running.items()}, joined, size)
     found = [*_subnets(settings, recorded, networks, before)]
@@ -63,7 +65,7 @@ def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Coll
     # Convert to fields and back, like the recorded services, so that both sides have the same defaults.
     staying = {name: _spec(service_spec.fields_of(services[name])) for name in running}
 
-    def obstacles(name: str, old: Outputs) -> list[str]:
+    def obstacles(name: str, old: Props) -> list[str]:
         spec, nodes = staying[name], planned.nodes
         return (
             start_first.blocked(_spec(old), spec, nodes)
@@ -74,7 +76,7 @@ def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Coll
     # `up` has refreshed the state by now. A preview does not save its refresh, so it queries the services that look blocked.
     may_query = pulumi.runtime.is_dry_run() and has_credentials(settings)
     for stack in stacks:
-        for name, spec in stack.services.items():
+        for name, spec in stack.service_specs.items():
             old = running.get(name)
             if old is None or not start_first.starts_first(spec) or subnets.networks_of(spec) & replaced:
                 continue
@@ -83,15 +85,15 @@ def examine(settings: Settings, planned: Planned, recorded: Recorded, only: Coll
                 old, may_query = (old, False) if live is None else (live, True)
             # A service that is missing or not running has no tasks that could block the update.
             reasons = obstacles(name, old) if old and not old.get("trouble") else []
-            if reasons and _replaces_tasks(spec, old, stack, settings, recorded):
+            if reasons and _replaces_tasks(services[name], old, stack, settings, recorded):
                 found.append(_blocked_update(name, reasons))
     # An imported swarm already runs these workloads, although the state does not contain them yet.
-    importing = not recorded.of("Cluster") and takes_over_swarm(settings)
+    importing = recorded.cluster is None and takes_over_swarm(settings)
     return [finding.blocking_if(not importing) for finding in found]
 
 
 def _subnets(
-    settings: Settings, recorded: Recorded, networks: Mapping[str, Fields], before: Mapping[str, Fields]
+    settings: Settings, recorded: State, networks: Mapping[str, Fields], before: Mapping[str, Fields]
 ) -> Iterator[Finding]:
     new = {name for name, fields in networks.items() if fields["subnets"] != before.get(name, {}).get("subnets")}
     for name, fields in networks.items():
@@ -114,9 +116,9 @@ def _subnets(
         yield Finding.refusal(message).blocking_if(bool(new))
 
 
-def _host_ranges(settings: Settings, recorded: Recorded) -> tuple[list[Range], set[Range]]:
+def _host_ranges(settings: Settings, recorded: State) -> tuple[list[Range], set[Range]]:
     """Return the address ranges of the nodes and their engines, and the ranges among them that this run adds."""
-    addresses = [IPv4Address(address) for claim in recorded.of("Claim").values() for address in claim["addresses"]]
+    addresses = [IPv4Address(address) for claim in recorded.claims.values() for address in claim.addresses]
     ranges = {
         Range(IPv4Network((nic.address, nic.prefix), strict=False), f"the nodes' network {nic.network}")
         for node in settings.nodes.values()
@@ -124,7 +126,7 @@ def _host_ranges(settings: Settings, recorded: Recorded) -> tuple[list[Range], s
     }
     new = {network for network in ranges if not any(address in network.subnet for address in addresses)}
     daemon = settings.docker.daemon
-    found = [(host.get("wanted") or {}).get("daemon") or {} for host in recorded.of("HostState").values()]
+    found = [host.daemon for host in recorded.hosts.values()]
     # A refresh records a broken daemon.json as text. If all are broken, no pool counts as new: that could refuse the repair.
     readable = [config for config in found if isinstance(config, Mapping)] or ([daemon] if found else [])
     applied = {subnet for config in readable for _, subnet in address_pools(config)}
@@ -135,17 +137,17 @@ def _host_ranges(settings: Settings, recorded: Recorded) -> tuple[list[Range], s
     return sorted(ranges | pools, key=lambda pool: (pool.subnet, pool.owner)), new
 
 
-def _live_ranges(recorded: Recorded, networks: Mapping[str, Fields], before: Collection[str]) -> list[Range] | None:
+def _live_ranges(recorded: State, networks: Mapping[str, Fields], before: Collection[str]) -> list[Range] | None:
     """Return the subnets that the swarm assigned or that unmanaged overlays use, or None if no manager responds."""
     from proxmox_swarm.swarm.engine.managers import Swarm
 
-    cluster = next(iter(recorded.of("Cluster").values()), None)
+    cluster = recorded.cluster
     if cluster is None:
         return None
     from proxmox_swarm.swarm.objects.live_subnets import live_subnets  # loads the Docker and SSH libraries
 
     try:
-        live = live_subnets(Swarm(targets(cluster["managers"]), cluster["cluster_id"]))
+        live = live_subnets(Swarm(targets(cluster.outputs["managers"]), cluster.swarm_id))
     except OperationError:
         return None
     return [
@@ -156,13 +158,13 @@ def _live_ranges(recorded: Recorded, networks: Mapping[str, Fields], before: Col
     ]
 
 
-def _full_networks(spec: Json, uses: Mapping[str, Use], used: Mapping[str, Use]) -> list[str]:
+def _full_networks(spec: ServiceSpec, uses: Mapping[str, Use], used: Mapping[str, Use]) -> list[str]:
     """Return a reason for each network that has no address for the additional task of a start-first update."""
     names = sorted(subnets.networks_of(spec) & uses.keys() & used.keys())
     return [f"network {name} has no free address" for name in names if uses[name].spare == used[name].spare == 0]
 
 
-def _live_outputs(old: Outputs) -> Outputs | None:
+def _live_outputs(old: Props) -> Props | None:
     """Return the outputs that a refresh would record for a service: empty if it is missing, None if no manager responds."""
     from proxmox_swarm.swarm.engine.managers import Swarm
     from proxmox_swarm.swarm.services import drift  # loads the Docker and SSH libraries
@@ -181,15 +183,15 @@ def _blocked_update(name: str, reasons: Sequence[str]) -> Finding:
     )
 
 
-def _fields(outputs: Outputs) -> dict[str, Any]:
+def _fields(outputs: Props) -> dict[str, Any]:
     return {key: value for key, value in plain(dict(outputs)).items() if service_spec.is_field(key)}
 
 
-def _spec(outputs: Outputs) -> Json:
-    return service_spec.spec_of(_fields(outputs))
+def _spec(outputs: Props) -> ServiceSpec:
+    return ServiceSpec(service_spec.spec_of(_fields(outputs)))
 
 
-def _replaces_tasks(spec: Json, old: Outputs, stack: StackSpec, settings: Settings, recorded: Recorded) -> bool:
+def _replaces_tasks(spec: Json, old: Props, stack: StackSpec, settings: Settings, recorded: State) -> bool:
     """Return whether an update would replace the service's tasks (swarmkit manager/orchestrator/task.go)."""
     declared, before = service_spec.fields_of(spec), _fields(old)
     if declared.get("mode") != before.get("mode"):
@@ -211,10 +213,10 @@ def _replaces_tasks(spec: Json, old: Outputs, stack: StackSpec, settings: Settin
 
 
 def _engine_names(
-    kind: str, name: str, previous: str, stack: StackSpec, settings: Settings, recorded: Recorded
+    kind: str, name: str, previous: str, stack: StackSpec, settings: Settings, recorded: State
 ) -> set[str]:
     """Return the names that a secret or config may have after this run. Another stack's object counts as unchanged."""
-    generated = recorded.workloads("Generated")
+    generated = {key: found.outputs for key, found in recorded.named(Kind.GENERATED, Kind.WORKLOADS).items()}
     content = getattr(stack, kind).get(name)
     value = settings.secrets.get(name) if kind == "secrets" else None
     if content is None and value is None:

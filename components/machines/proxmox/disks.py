@@ -8,12 +8,13 @@ from dataclasses import dataclass
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.proxmox import rebuild, rebuild_reasons
 from proxmox_swarm.proxmox import disk_checks, restored_vm
 from proxmox_swarm.proxmox.api.client import Client
 from proxmox_swarm.proxmox.data_disk import ActualDisk, Condition, repair_command
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
+from proxmox_swarm.state.rebuilds import digest_in
 
 
 @dataclass(frozen=True)
@@ -25,10 +26,10 @@ class Drift:
 
 
 def examine(
-    settings: Settings, recorded: Recorded, excluded: Collection[str], client: Client, offline: Collection[str]
+    settings: Settings, recorded: State, excluded: Collection[str], client: Client, offline: Collection[str]
 ) -> Iterator[Drift | Finding]:
     """Yield the drift of existing nodes, and a warning for each deleted data disk that the run creates again."""
-    first_boots, hosts = recorded.of("FirstBoot"), recorded.of("HostState")
+    first_boots, hosts, vms = recorded.first_boots, recorded.hosts, recorded.vms
     for found in disk_checks.read(settings, client, offline) if first_boots else ():
         node, name, disk = found.node, found.node.name, found.data
         if name in excluded or name not in first_boots:
@@ -37,11 +38,12 @@ def examine(
         requested = found.guest is None or rebuild.built_generation(name, recorded) != node.generation
         gets_new_vm = requested or bool(rebuild_reasons.reasons(settings, node, recorded))
         findings = [None if gets_new_vm else found.oversized_boot(), found.oversized_data()]
-        if node.generation == first_boots[name]["generation"]:
+        if node.generation == first_boots[name].generation:
             findings.append(_older_vm(settings, found, recorded, client))
         if disk is not None:
-            was_mounted = (hosts.get(name, {}).get("disk") or {}).get("serial") == disk.serial
-            was_attached = was_mounted or len(recorded.vms.get(name, {}).get("disks") or ()) > 1
+            mounted = hosts[name].data_disk if name in hosts else None
+            was_mounted = mounted is not None and mounted.serial == disk.serial
+            was_attached = was_mounted or (name in vms and len(vms[name].disks) > 1)
             deleted = disk.condition is Condition.LOST or (disk.condition is Condition.ABSENT and was_mounted)
             if deleted and requested and disk.of_holder is None:
                 text = f"gets an empty data disk: holder VM {disk.holder_id} was deleted with all volumes and files"
@@ -57,15 +59,15 @@ def examine(
         yield from (Drift(name, finding) for finding in findings if finding and finding.problem)
 
 
-def _older_vm(settings: Settings, found: disk_checks.NodeDisks, recorded: Recorded, client: Client) -> Finding | None:
+def _older_vm(settings: Settings, found: disk_checks.NodeDisks, recorded: State, client: Client) -> Finding | None:
     """Report a VM that was restored from before its last rebuild. Its first-boot file differs, which replaces a VM."""
     name, named = found.node.name, restored_vm.first_boot_file(found.config)
     snippet = recorded.snippets.get(name)
-    if found.guest is None or snippet is None or snippet["nodeName"] != found.guest.host:
+    if found.guest is None or snippet is None or snippet.host != found.guest.host:
         return None
-    if rebuild.digest_in(named) == rebuild.digest_in(snippet["id"]):  # a move to this host is unfinished
+    if digest_in(named) == digest_in(snippet.id):  # a move to this host is unfinished
         return None
-    if not restored_vm.predates_rebuild(client, found.guest, found.config, snippet["id"]):
+    if not restored_vm.predates_rebuild(client, found.guest, found.config, snippet.id):
         return None
     return Finding(
         f"VM of {name}",
@@ -74,15 +76,15 @@ def _older_vm(settings: Settings, found: disk_checks.NodeDisks, recorded: Record
     )
 
 
-def _outdated_state(settings: Settings, name: str, disk: ActualDisk, recorded: Recorded) -> Finding | None:
+def _outdated_state(settings: Settings, name: str, disk: ActualDisk, recorded: State) -> Finding | None:
     """Report that the state names another volume than the holder VM has. A rebuild would attach that volume."""
-    holder = next((vm for vm in recorded.vms.values() if vm.get("vmId") == disk.holder_id), None)
+    vms = recorded.vms
+    holder = next((vm for vm in vms.values() if vm.vm_id == disk.holder_id), None)
     if holder is None or disk.held is None:
         return None
-    held = [f"{entry.get('datastoreId')}:{entry.get('pathInDatastore')}" for entry in holder.get("disks") or []]
     # A refresh blanks the entry of a detached disk, and the provider then fails to update the VM.
-    slots = [entry.get("interface") for entry in recorded.vms.get(name, {}).get("disks") or []]
-    if disk.held.volume in held and (disk.used is None or all(slots)):
+    slots = [entry.slot for entry in vms[name].disks] if name in vms else []
+    if disk.held.volume in holder.volumes and (disk.used is None or all(slots)):
         return None
     return Finding(
         f"data disk of {name}",

@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterator, Mapping
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.effects import announce
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.machines.proxmox import disks
 from proxmox_swarm.proxmox import devices, failover, ownership
@@ -18,10 +17,11 @@ from proxmox_swarm.proxmox.hosts import NO_MEMBER, locate_vms, unavailable_hosts
 from proxmox_swarm.proxmox.rights import orders_start
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import State, renamed_hosts
 
 
 def examine(
-    settings: Settings, recorded: Recorded, excluded: Collection[str], endpoint: str, *, preview: bool
+    settings: Settings, recorded: State, excluded: Collection[str], endpoint: str, *, preview: bool
 ) -> list[Finding]:
     """Return the findings of the hosts, and of the VMs and disks of the nodes that are not ``excluded``."""
     homes = _home_hosts(settings, recorded)
@@ -29,7 +29,7 @@ def examine(
         endpoints = list(dict.fromkeys([endpoint, *settings.proxmox.endpoints]))
         client = Client(endpoints, insecure=settings.proxmox.insecure)
         located = locate_vms(settings, client)
-        used = {node.host for node in settings.vms.values()} | {vm["nodeName"] for vm in recorded.vms.values()}
+        used = {node.host for node in settings.vms.values()} | {vm.current_host for vm in recorded.vms.values()}
         offline = unavailable_hosts(client, {*used, *homes.values(), *located.values()})
         found = list(_offline_host_problems(settings, recorded, excluded, offline, located))
         found += failover.check_ha(settings, client.version, client.read)
@@ -55,7 +55,7 @@ def examine(
 
 
 def _disk_problems(
-    settings: Settings, recorded: Recorded, excluded: Collection[str], client: Client, offline: Collection[str]
+    settings: Settings, recorded: State, excluded: Collection[str], client: Client, offline: Collection[str]
 ) -> Iterator[Finding]:
     try:
         results = list(disks.examine(settings, recorded, excluded, client, offline))
@@ -70,16 +70,16 @@ def _disk_problems(
             announce(Effect("node", found.node, Impact.CHANGE, str(found.finding)))
 
 
-def _home_hosts(settings: Settings, recorded: Recorded) -> dict[str, str]:
+def _home_hosts(settings: Settings, recorded: State) -> dict[str, str]:
     """Return the host that each existing node was built for: the host of its first-boot file, which never migrates."""
     vms, snippets = recorded.vms, recorded.snippets
-    homes = {name: snippets.get(name, vms[name])["nodeName"] for name in recorded.of("Claim") if name in vms}
+    homes = {name: str(snippets.get(name, vms[name]).host) for name in recorded.claims if name in vms}
     return homes | {name: node.host for name, node in settings.vms.items() if node.adopted and name in homes}
 
 
 def _offline_host_problems(
     settings: Settings,
-    recorded: Recorded,
+    recorded: State,
     excluded: Collection[str],
     offline: Mapping[str, str],
     located: Mapping[str, str],
@@ -93,21 +93,24 @@ def _offline_host_problems(
                 f"{name} is declared on {node.host}, which {offline[node.host]}, so its VM cannot be created now. Declare "
                 f"the node on another host, or remove the node until {node.host} is online again"
             )
+    former = {host for host, reason in offline.items() if reason == NO_MEMBER}
+    reachable = {name: host for name, host in located.items() if host not in offline}
+    moves = renamed_hosts.moves(settings, recorded, former, reachable)
     for name, home in homes.items():
         current, declared = located.get(name), settings.vms[name].host if name in settings.vms else None
-        host = next((host for host in (vms[name]["nodeName"], home, current) if host in offline), None)
+        host = next((host for host in (vms[name].current_host, home, current) if host in offline), None)
         if host is None:
             continue
-        renamed = offline[host] == NO_MEMBER and current is not None and current not in offline
-        if renamed and declared == host:
+        move = moves.get(name)
+        if move and declared == move.old:
             yield Finding.refusal(
-                f"{host} {NO_MEMBER}, and its VMs are now on {current}. If the host was renamed, replace {host} with "
-                f"{current} in Pulumi.{settings.stack}.yaml, under proxmox.hosts and in its nodes. Then run {up}, which "
+                f"{move.old} {NO_MEMBER}, and its VMs are now on {move.new}. If the host was renamed, replace {move.old} with "
+                f"{move.new} in Pulumi.{settings.stack}.yaml, under proxmox.hosts and in its nodes. Then run {up}, which "
                 "keeps the VMs"
             )
-        elif renamed and declared == current:
+        elif move and declared == move.new:
             yield Finding.refusal(
-                f"the Pulumi state has VMs on {host}, which {NO_MEMBER}. The VMs are now on {current}, and Pulumi would "
+                f"the Pulumi state has VMs on {move.old}, which {NO_MEMBER}. The VMs are now on {move.new}, and Pulumi would "
                 f"rebuild them. Run {up}, which records the new host and keeps the VMs"
             )
         elif declared != home:
@@ -123,35 +126,41 @@ def _offline_host_problems(
             )
 
 
-def _id_conflicts(settings: Settings, recorded: Recorded, client: Client) -> Iterator[Finding]:
+def _id_conflicts(settings: Settings, recorded: State, client: Client) -> Iterator[Finding]:
     """Yield a problem for each new VM ID or address that the node's ``Claim`` would find in use."""
-    claims = recorded.of("Claim")
+    claims = recorded.claims
     for name, node in settings.vms.items():
-        claim = claims.get(name, {})
-        ids, held = [node.vm_id, *([node.data.holder_id] if node.data else [])], claim.get("addresses") or []
+        claim = claims.get(name)
+        ids, held = [node.vm_id, *([node.data.holder_id] if node.data else [])], claim.addresses if claim else []
         addresses = [nic.address for nic in node.nics]
-        if node.adopted or (ids, addresses) == (claim.get("vm_ids"), held):
+        if node.adopted or (claim and (ids, addresses) == (claim.vm_ids, held)):
             continue
-        marker = ownership.Marker(settings.project, settings.stack, name, claim.get("claim") or "")
+        marker = ownership.Marker(settings.project, settings.stack, name, claim.claim_id if claim else "")
         try:
             ownership.check_free(ownership.inventory(client), marker, ids, addresses, held=held)
         except ownership.TakenError as error:
             yield Finding.refusal(str(error).replace(" Nothing was changed.", "").removesuffix("."))
 
 
-def _device_problems(settings: Settings, node: Node, recorded: Recorded, client: Client) -> Iterator[Finding]:
+def _device_problems(settings: Settings, node: Node, recorded: State, client: Client) -> Iterator[Finding]:
     """Yield the findings of a node's devices.
 
     A problem blocks the run only if the node is new or changes, so that an unplugged device does not block deployments.
     """
-    vm, member = recorded.vms.get(node.name, {}), recorded.of("Member").get(node.name, {})
+    vm, first_boot = recorded.vms.get(node.name), recorded.first_boots.get(node.name)
     unchanged = (
-        [device.get("mapping") for device in vm.get("usbs") or [] if node.usb] == node.usb
-        and member.get("hardware") == machine_for(settings, node).hardware
-        and recorded.of("FirstBoot").get(node.name, {}).get("generation") == node.generation
+        (vm.usb_mappings if vm and node.usb else []) == node.usb
+        and _keeps_hardware(settings, node, recorded)
+        and first_boot is not None
+        and first_boot.generation == node.generation
     )
     for found in devices.examine(settings, node, client.read):
         yield found.blocking_if(not unchanged)
+
+
+def _keeps_hardware(settings: Settings, node: Node, recorded: State) -> bool:
+    member = recorded.members.get(node.name)
+    return member is not None and member.hardware == machine_for(settings, node).hardware
 
 
 def _start_order_problems(settings: Settings, client: Client) -> Iterator[Finding]:
@@ -168,23 +177,21 @@ def _start_order_problems(settings: Settings, client: Client) -> Iterator[Findin
         )
 
 
-def _migration_warning(node: Node, host: str, recorded: Recorded, client: Client) -> Finding:
-    stale = "" if recorded.vms[node.name]["nodeName"] == host else ". To change its VM, Pulumi needs --refresh"
+def _migration_warning(node: Node, host: str, recorded: State, client: Client) -> Finding:
+    stale = "" if recorded.vms[node.name].current_host == host else ". To change its VM, Pulumi needs --refresh"
     return Finding.note(
         f"{node.name} was migrated to {host}, and stays there. {failover.migration_hint(node, host, client.read)}{stale}"
     )
 
 
-def _restart_problems(
-    settings: Settings, node: Node, host: str, recorded: Recorded, client: Client
-) -> Iterator[Finding]:
+def _restart_problems(settings: Settings, node: Node, host: str, recorded: State, client: Client) -> Iterator[Finding]:
     """Yield a problem if a hardware change would stop a migrated VM whose current host cannot access all of its files."""
-    member, first_boot = (recorded.of(kind).get(node.name) for kind in ("Member", "FirstBoot"))
-    if member is None or (first_boot is not None and first_boot["generation"] != node.generation):
+    member, first_boot = recorded.members.get(node.name), recorded.first_boots.get(node.name)
+    if member is None or (first_boot is not None and first_boot.generation != node.generation):
         return  # The VM is rebuilt on its declared host.
-    disk = recorded.of("HostState").get(node.name, {}).get("disk") or {}
-    same_hardware = member.get("hardware") == machine_for(settings, node).hardware
-    if same_hardware and (node.data is None or disk.get("size") == node.data.size):
+    booted = recorded.hosts.get(node.name)
+    same_disk = node.data is None or (booted is not None and booted.data_size == node.data.size)
+    if same_disk and _keeps_hardware(settings, node, recorded):
         return
     if missing := failover.unshared_storage(settings, node, client.read):
         yield Finding.refusal(

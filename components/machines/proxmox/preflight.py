@@ -8,14 +8,13 @@ from collections.abc import Collection, Iterator
 import pulumi.runtime
 
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.proxmox import identities, rebuild
 from proxmox_swarm.proxmox.endpoint import has_credentials
-from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State, protection, rebuilds
 
 
-def names_and_hosts(settings: Settings, recorded: Recorded, excluded: Collection[str], endpoint: str) -> list[Finding]:
+def names_and_hosts(settings: Settings, recorded: State, excluded: Collection[str], endpoint: str) -> list[Finding]:
     """Return the problems of the VMs' names, generations, hosts and disks. Without credentials, the API is not asked."""
     # A renamed node looks like a removed node and a new node, so that problem is reported alone.
     problems = list(_renamed_nodes(settings, recorded)) or list(_lowered_generations(settings, recorded, excluded))
@@ -28,7 +27,7 @@ def names_and_hosts(settings: Settings, recorded: Recorded, excluded: Collection
     return host_checks.examine(settings, recorded, excluded, endpoint, preview=pulumi.runtime.is_dry_run())
 
 
-def _lowered_generations(settings: Settings, recorded: Recorded, excluded: Collection[str]) -> Iterator[Finding]:
+def _lowered_generations(settings: Settings, recorded: State, excluded: Collection[str]) -> Iterator[Finding]:
     """Yield a problem for each generation below that of the existing VM, as in a reverted commit or an old checkout."""
     for name, node in settings.vms.items():
         built = rebuild.built_generation(name, recorded)
@@ -39,9 +38,9 @@ def _lowered_generations(settings: Settings, recorded: Recorded, excluded: Colle
             )
 
 
-def _renamed_nodes(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
+def _renamed_nodes(settings: Settings, recorded: State) -> Iterator[Finding]:
     """Yield a problem for each renamed node. A rename edits the state, which a program cannot do."""
-    claims = recorded.of("Claim")
+    claims = recorded.claims
     renames = identities.renames(settings, claims)
     for old, new in renames.items():
         yield Finding.refusal(
@@ -52,15 +51,15 @@ def _renamed_nodes(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
         yield from map(Finding.refusal, identities.conflicts(settings, claims, recorded.vms))
 
 
-def moved_data_disks(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
+def moved_data_disks(settings: Settings, recorded: State) -> Iterator[Finding]:
     """Yield a problem for each data disk whose declared location has changed. Pulumi would replace its holder VM."""
-    hosts, vms = recorded.of("HostState"), recorded.vms
+    hosts, vms = recorded.hosts, recorded.vms
     for name, node in settings.vms.items():
-        place = str((hosts.get(name, {}).get("disk") or {}).get("place"))
+        place = mounted.place if name in hosts and (mounted := hosts[name].data_disk) else ""
         found = re.fullmatch(r"(\S+) on (\S+), VM (\d+)", place)
         if node.data is None or found is None or (holder := vms.get(node.data.holder_name)) is None:
             continue
-        datastores = {found[1], *(disk.get("datastoreId") for disk in holder.get("disks") or [])}
+        datastores = {found[1], *(disk.datastore for disk in holder.disks)}
         if (found[2], int(found[3])) != (node.host, node.data.holder_id) or node.data.datastore not in datastores:
             yield Finding.refusal(
                 f"the data disk of {name} in {place} cannot be moved, and all data on it would be lost. Restore host, "
@@ -68,50 +67,36 @@ def moved_data_disks(settings: Settings, recorded: Recorded) -> Iterator[Finding
             )
 
 
-def protected(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
+def protected(settings: Settings, recorded: State) -> Iterator[Finding]:
     """Yield a problem for each protected VM or data disk that the run would delete.
 
     Pulumi refuses such a deletion only at the end of the run, after it has rebuilt or drained the node.
     """
-    if not settings.proxmox.protect:
-        return
-    vms = recorded.vms
-    for name in recorded.of("Claim"):
-        node = settings.vms.get(name)
-        if node is None:
-            target, subject = name, f"{name} is no longer in the settings: its VM, its data disk and all its volumes"
-        elif node.data is None and holder_name(name) in vms:
-            target, subject = (
-                holder_name(name),
-                f"{name} no longer has `data`: its data disk and all volumes on the disk",
-            )
+    reason = (
+        "they are protected (proxmox.protect)"
+        if settings.proxmox.protect
+        else "they may still be protected (`proxmox.protect: false` applies only after an `up` that declares them)"
+    )
+    for target, name in protection.removals(settings, recorded).items():
+        if target == name:
+            subject = f"{name} is no longer in the settings: its VM, its data disk and all its volumes"
         else:
-            continue
+            subject = f"{name} no longer has `data`: its data disk and all volumes on the disk"
         yield Finding.refusal(
-            f"{subject} would be deleted, but they are protected (proxmox.protect). "
+            f"{subject} would be deleted, but {reason}. "
             f"To delete them, run `proxmox-swarm up --stack {settings.stack} --remove {target}`"
         )
 
 
-def abandoned_rebuilds(settings: Settings, recorded: Recorded) -> Iterator[Finding]:
+def abandoned_rebuilds(settings: Settings, recorded: State) -> Iterator[Finding]:
     """Yield a problem for each node whose settings changed after a failed rebuild.
 
     A failed rebuild leaves the VM's first-boot file pending deletion. A return to the old settings would upload that
     file again, and then delete it.
     """
-    first_boots, vms, last_hosts = recorded.of("FirstBoot"), recorded.vms, recorded.declared_hosts
-    for name, snippet in recorded.snippets.items():
-        node, first_boot, used = settings.vms.get(name), first_boots.get(name), rebuild.file_of(vms.get(name, {}))
-        if node is None or first_boot is None or not used:
-            continue
-        unfinished = (
-            snippet["id"] != used
-            or first_boot["digest"] != rebuild.digest_in(used)
-            or snippet["nodeName"] != last_hosts.get(name, snippet["nodeName"])
+    for found in rebuilds.abandoned(settings, recorded):
+        yield Finding.refusal(
+            f"an earlier rebuild of {found.node} did not finish, and its settings have changed since. Pulumi could delete "
+            f"the first-boot file that its VM needs at every start. Run `proxmox-swarm up --stack {settings.stack}`, "
+            "which keeps that file"
         )
-        if unfinished and rebuild.needs_other_file(settings, node, first_boot, snippet):
-            yield Finding.refusal(
-                f"an earlier rebuild of {name} did not finish, and its settings have changed since. Pulumi could delete "
-                f"the first-boot file that its VM needs at every start. Run `proxmox-swarm up --stack {settings.stack}`, "
-                "which keeps that file"
-            )

@@ -13,8 +13,8 @@ from proxmox_swarm.enroll.codes import Codes
 from proxmox_swarm.swarm.cluster.rotation import rotate_token
 from proxmox_swarm.swarm.cluster.tokens import join_token
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.membership.member import Role
 from proxmox_swarm.swarm.quorum.majority import quorum_of
 
@@ -98,7 +98,7 @@ class Admission:
             token = join_token(engine, role, limit)
             if limit.over:
                 raise Busy("the swarm is responding too slowly")
-            earlier = frozenset(node["ID"] for node in all_nodes)
+            earlier = frozenset(node.id for node in all_nodes)
             self._joining.append(_Join(host, role, earlier, self._swarm.deadline(JOIN_TIMEOUT)))
             self._exposed.add(role)
             code.used = True
@@ -107,8 +107,8 @@ class Admission:
         note = "" if role == code.role else ", as " + self._worker_reason(host)
         self.report("admitted", f"{host} with code {code.number}: {role}{note}")
         # The engine tries only the first address, so put the leader first.
-        reachable = sorted(filter(nodes.reachable, all_nodes), key=lambda n: not n["ManagerStatus"].get("Leader"))
-        return Grant(role, token, token.split("-")[-2], tuple(node["ManagerStatus"]["Addr"] for node in reachable))
+        reachable = sorted((n for n in all_nodes if n.is_reachable_manager), key=lambda n: not n.is_leader)
+        return Grant(role, token, token.split("-")[-2], tuple(node.raft_address for node in reachable))
 
     def settle(self) -> None:
         """Record completed joins and rotate the tokens that are no longer needed. The next call retries a failure."""
@@ -136,7 +136,7 @@ class Admission:
                     f"a join token that was sent to hosts is still valid. Run {commands} on a manager", str(error)
                 ) from error
 
-    def _role(self, all_nodes: list[Json]) -> Role:
+    def _role(self, all_nodes: list[Node]) -> Role:
         if quorum_of(all_nodes).managers >= self._managers:
             return "worker"
         # Raft adds one member at a time, and this host's role depends on whether the other join succeeds.
@@ -156,7 +156,7 @@ class Admission:
             all_nodes = nodes.list_nodes(self._swarm.manager(limit).engine, limit)
             for join in list(self._joining):
                 if node := self._node_of(join, all_nodes):
-                    self.joined.append(node["ID"])
+                    self.joined.append(node.id)
                     self._joining.remove(join)
                     self.report("joined", f"{join.host} as {join.role}, node {node['ID']}")
         finally:
@@ -164,20 +164,20 @@ class Admission:
                 self._joining.remove(join)
                 self.report("missing", f"{join.host} did not join in {JOIN_TIMEOUT:.0f} s, and needs a new code")
 
-    def _node_of(self, join: _Join, all_nodes: list[Json]) -> Json | None:
+    def _node_of(self, join: _Join, all_nodes: list[Node]) -> Node | None:
         """Find a joining host's node by address, else by host name, because NAT can change a worker's address."""
         new = [
             node
             for node in all_nodes
-            if node["ID"] not in {*join.earlier, *self.joined}
-            and nodes.role_of(node) == join.role
-            and nodes.is_ready(node)
-            and (join.role == "worker" or nodes.reachable(node))
+            if node.id not in {*join.earlier, *self.joined}
+            and node.role == join.role
+            and node.is_ready
+            and (join.role == "worker" or node.is_reachable_manager)
         ]
         # Hosts from one image often share a host name.
         others = {other.host.address for other in self._joining}
-        named = [n for n in new if nodes.hostname_of(n) == join.host.hostname and nodes.address_of(n) not in others]
-        return next((node for node in new if nodes.address_of(node) == join.host.address), named[0] if named else None)
+        named = [n for n in new if n.hostname == join.host.hostname and n.address not in others]
+        return next((node for node in new if node.address == join.host.address), named[0] if named else None)
 
     def _rotate(self, roles: set[Role]) -> None:
         for role in sorted(roles):

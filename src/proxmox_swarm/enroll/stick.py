@@ -41,7 +41,7 @@ def for_swarm(folder: Path, key: bytes, swarm: Swarm, managers: int | None) -> i
     require_unused(folder)
     limit = swarm.deadline(TIMEOUT)
     engine = swarm.manager(limit).engine
-    addresses = sorted(node["ManagerStatus"]["Addr"] for node in nodes.list_nodes(engine, limit) if nodes.in_raft(node))
+    addresses = sorted(node.raft_address for node in nodes.list_nodes(engine, limit) if node.in_raft)
     tokens = {role: join_token(engine, role, limit) for role in ("worker", "manager")}
     manager_count = managers or len(addresses)
     plan = {"managers": manager_count, "start": False}

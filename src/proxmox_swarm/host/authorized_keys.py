@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from proxmox_swarm.common.errors import AuthenticationFailed, CommandFailed
-from proxmox_swarm.host.public_keys import describe_keys, printable
+from proxmox_swarm.host.public_keys import describe_keys, printable_key
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection, verify_login
 
@@ -70,4 +70,4 @@ def _run(conn: Connection, args: dict[str, Any]) -> dict[str, Any]:
 
 
 def _authorized(result: dict[str, Any]) -> Authorized:
-    return Authorized([printable(key) for key in result["found"]], [printable(key) for key in result["ours"]])
+    return Authorized([printable_key(key) for key in result["found"]], [printable_key(key) for key in result["ours"]])

@@ -7,6 +7,8 @@ import hashlib
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
+from proxmox_swarm.common.text import printable
+
 #: The prefix of every log line about a key change.
 PREFIX = "SSH key"
 ADDED, REVOKED, KEPT = f"{PREFIX} added", f"{PREFIX} revoked", f"{PREFIX} NOT revoked"
@@ -27,14 +29,14 @@ def fingerprints(keys: Iterable[str]) -> set[str]:
     return {fingerprint(key) for key in keys}
 
 
-def printable(key: str) -> str:
+def printable_key(key: str) -> str:
     """Return a key as one line, with control characters in its comment replaced by ``?``."""
-    return "".join(char if char.isprintable() else "?" for char in " ".join(key.split()))
+    return printable(" ".join(key.split()), replacement="?")
 
 
 def describe_keys(keys: Iterable[str]) -> str:
     """Format keys for a message, each as its comment and fingerprint."""
-    return ", ".join(f"{' '.join(printable(key).split()[2:]) or 'no comment'} ({fingerprint(key)})" for key in keys)
+    return ", ".join(f"{' '.join(printable_key(key).split()[2:]) or 'no comment'} ({fingerprint(key)})" for key in keys)
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,6 @@ from proxmox_swarm.runner.backend import require_backend
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import booted_nodes
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.status import checkup
 
@@ -39,7 +38,7 @@ def _nodes(stack: str, project: Path, settings: Settings, has_backend: bool) -> 
     known = []
     try:
         if has_backend and (opened := open_stack(stack, project)).exists():
-            known = booted_nodes(opened.deployment())
+            known = opened.state().booted
     except CommandError as error:
         yield Finding("Pulumi's state", str(error))
     for name, found in host_checks.examine(settings, {target.node for target in known}).items():

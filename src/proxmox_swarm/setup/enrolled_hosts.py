@@ -13,7 +13,7 @@ from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.import_settings import cluster_settings
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.checks.ssh_key import host_key
 from proxmox_swarm.settings.checks.values import label_name
@@ -43,7 +43,7 @@ def adopt_hosts(stack: str, choice: Choice, confirm: Confirm, say: Say) -> None:
             "USER@ADDRESS"
         )
     enter_stack(stack)
-    nodes = stack_nodes(stack, Path.cwd())
+    nodes = read_inventory(stack, Path.cwd())
     found = read_swarm(nodes.swarm.manager(nodes.swarm.deadline(READ_TIMEOUT)).target)
     addresses = {node.address for node in nodes.settings.nodes.values()}
     keys = {node.host_key for node in nodes.settings.nodes.values() if node.host_key}

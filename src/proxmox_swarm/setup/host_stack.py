@@ -17,7 +17,6 @@ from proxmox_swarm.runner.backend import create_stack, has_backend, make_backend
 from proxmox_swarm.runner.environment import save_variables, use_tools
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
-from proxmox_swarm.runner.state import resources_of
 from proxmox_swarm.settings import edit, stackfile
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.setup.address_pool import free_pool
@@ -80,7 +79,7 @@ def _require_unused(name: str, say: Say) -> None:
         return
     use_tools(os.environ, say)
     stack = Stack(name, Path.cwd(), os.environ)
-    if stack.exists() and resources_of(stack.deployment()):
+    if stack.exists() and stack.state().resources:
         raise CommandError(
             f"the backend {stack.backend()} already has a stack {name}, and its settings are not in this folder. "
             "Run this command in that stack's project, or choose another name with --stack"

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.components.internal.node_events import _events
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
+from proxmox_swarm.components.checks.node_events import _events
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.state import Kind
 from tests.unit.components.graph import run
 from tests.unit.providers import props
 from tests.unit.settings.test_existing_hosts import host, only_hosts, refused
+from tests.unit.state.records import record, state_of
 
 
 def graph_of(**sections):
@@ -35,13 +36,12 @@ def test_the_virtual_ip_is_not_a_host_s_address():
 
 
 def test_the_volumes_of_a_removed_host_are_not_reported_as_deleted():
-    kind = f"swarm:index:SwarmCluster${DYNAMIC_TYPE_PREFIX}HostState"
-    state = {f"{kind}::ida": {"outputs": {"shared": True}}, f"{kind}::vm": {"outputs": {}}}
-    assert [name for name, event in _events(only_hosts(), Recorded(state), ()) if event.deleted] == ["vm"]
+    state = state_of(record(Kind.HOST_STATE, "ida", {"shared": True}), record(Kind.HOST_STATE, "vm"))
+    assert [name for name, event in _events(only_hosts(), state, ()) if event.deleted] == ["vm"]
 
 
 def test_the_first_vm_and_the_last_vm_do_not_change_the_data_path(monkeypatch):
-    monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
+    monkeypatch.setattr(provider_run, "current", provider_run.ProviderRun())
     vms = props.settings()
     hosts = {**vms, "init": graph_of()["ClusterSettings managers"].inputs["init"]}
     vms["init"] = {**hosts["init"], "data_path": "main"}

@@ -11,14 +11,16 @@ import pytest
 from proxmox_swarm.common.errors import CommandFailed, Unreachable
 from proxmox_swarm.common.finding import refusals_in
 from proxmox_swarm.components.checks import host_admission
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.host import claim
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.state import State
+from proxmox_swarm.state.urn import dynamic_type
 from proxmox_swarm.swarm.membership.admission import admit
 from tests.unit.components.graph import run
 from tests.unit.settings.test_existing_hosts import host, only_hosts
+from tests.unit.state.records import record, state_of
 
 SWARM = "a" * 25
 SSH = SimpleNamespace(target=Target("ida", "192.168.1.11", "pi", "key"))
@@ -33,12 +35,8 @@ def has(monkeypatch, found):
 
 
 def problems(settings, **resources):
-    urns = {
-        f"urn::swarm:index:SwarmCluster${DYNAMIC_TYPE_PREFIX}{kind}::{name}": {"outputs": outputs}
-        for kind, named in resources.items()
-        for name, outputs in named.items()
-    }
-    return refusals_in(host_admission.examine(settings, Recorded(urns)))
+    records = [record(dynamic_type(kind), *entry) for kind, named in resources.items() for entry in named.items()]
+    return refusals_in(host_admission.examine(settings, state_of(*records)))
 
 
 def claim_of(node, **changes):
@@ -155,7 +153,7 @@ def test_a_key_that_keeps_a_member_s_engine_from_starting_can_be_removed(monkeyp
 
 def test_an_excluded_host_is_not_contacted(monkeypatch):
     monkeypatch.setattr(connection, "connect", lambda *_: pytest.fail("connected"))
-    assert refusals_in(host_admission.examine(only_hosts(), Recorded(), ["anton"])) == []
+    assert refusals_in(host_admission.examine(only_hosts(), State(), ["anton"])) == []
 
 
 def test_a_host_is_declared_by_its_key_too():

@@ -5,9 +5,10 @@ import pytest
 from proxmox_swarm.common.errors import AuthenticationFailed, HostKeyMismatch, Unreachable
 from proxmox_swarm.common.finding import refusals_in
 from proxmox_swarm.components.checks import host_logins
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
 from proxmox_swarm.host.ssh import connection
+from proxmox_swarm.state import Kind
 from tests.unit.settings.test_existing_hosts import only_hosts
+from tests.unit.state.records import record, state_of
 
 SETTINGS = only_hosts()
 NODE = SETTINGS.hosts["anton"]
@@ -25,7 +26,7 @@ def problems(monkeypatch, former, errors, excluded=()):
 
     monkeypatch.setattr(connection, "connect", connect)
     claim = {"node": "anton", "address": NODE.address, "user": NODE.user, "host_key": NODE.host_key, **former}
-    recorded = Recorded({f"urn::swarm:index:SwarmCluster${DYNAMIC_TYPE_PREFIX}HostClaim::anton": {"outputs": claim}})
+    recorded = state_of(record(Kind.HOST_CLAIM, "anton", claim))
     return refusals_in(host_logins.examine(SETTINGS, recorded, excluded)), len(tried)
 
 

@@ -14,8 +14,7 @@ from proxmox_swarm.components.checks import node_events
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.proxmox.rebuild_reasons import reasons
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
-from proxmox_swarm.providers.support import node_data
-from proxmox_swarm.providers.workarounds import declared_now
+from proxmox_swarm.providers.support import live_swarm, node_data, provider_run
 from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS, RunOptions
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.locations import SERVICE
@@ -37,15 +36,15 @@ class Site:
         self.swarm = world.build([MANAGER], [PLAIN, WITH_DISK])
         world[WITH_DISK].file_systems = {"/var/lib/data": "data", "/var/lib/docker/volumes": "data"}
         self.homes, self.effects, self.state, self.vm_deleted = [], [], state(), False
-        monkeypatch.setattr(declared_now, "run", declared_now.Declarations())
+        monkeypatch.setattr(provider_run, "current", provider_run.ProviderRun())
         monkeypatch.setattr(node_events, "has_credentials", lambda _: True)
         monkeypatch.setattr(node_events, "is_deleted", lambda _: self.vm_deleted)
-        monkeypatch.setattr(node_data, "read_swarm", self.survey)
+        monkeypatch.setattr(live_swarm, "survey", self.survey)
         monkeypatch.setattr(node_data, "login_of", lambda p: world.target(p["node"]) if world[p["node"]].on else None)
         for module in (node_events, node_data):
             monkeypatch.setattr(module, "announce", self.effects.append)
 
-    def survey(self, *_):
+    def survey(self, *_, **__):
         world, hosts = self.world, self.world.targets(MANAGER, PLAIN, WITH_DISK)
         found = Survey.read(world.engine(hosts[0]), hosts, world, Deadline.after(5, world.clock))
         return replace(found, homes=self.homes)
@@ -200,7 +199,7 @@ def test_a_declared_network_mount_is_shared_while_its_server_is_offline(site):
 
 def test_without_credentials_the_state_names_the_data(site, monkeypatch):
     monkeypatch.setattr(node_events, "has_credentials", lambda _: False)
-    monkeypatch.setattr(node_data, "read_swarm", lambda *_: None)
+    monkeypatch.setattr(live_swarm, "survey", lambda *_: None)
     assert not site.refusal({"docker-infra-1": REBUILD}, guards=STRICT)
     assert "storage_" in site.refusal({"docker-infra-1": {"data": 0}}, guards=STRICT) and site.lost
 

@@ -10,7 +10,6 @@ import pytest
 from proxmoxer.core import ResourceException
 
 from proxmox_swarm.components import preflight
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.proxmox import host_checks, rebuild, stale_uploads
 from proxmox_swarm.lab.pve.faults import Fault
 from proxmox_swarm.lab.pve.hosts.reports import report
@@ -19,6 +18,7 @@ from proxmox_swarm.proxmox.api import client
 from proxmox_swarm.settings import load, read_stack_file
 from proxmox_swarm.settings.parse import NO_PROXMOX
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import Kind, State, protection
 from tests.unit.components import graph
 from tests.unit.lab.pve.support import Cluster
 from tests.upgrade.compare import recorded
@@ -48,7 +48,7 @@ def declared(nodes=(), rename=("", ""), protect=True, **more):
 
 
 def state(rename=("", "")):
-    return Recorded(json.loads(json.dumps(STATE).replace(*rename)))
+    return State.from_invoke({"outputs": json.loads(json.dumps(STATE).replace(*rename))})
 
 
 class Requests:
@@ -219,7 +219,10 @@ def test_without_an_answer_only_the_change_of_a_host_is_refused(site, monkeypatc
 def test_what_is_protected_is_deleted_by_the_command_alone(change, name):
     names(offline(declared({WITH_DISK: change})), f"{UP} --remove {name}`")
     assert offline(declared({WITH_DISK: change}), prepared=True) == []
-    assert offline(declared({WITH_DISK: change}, protect=False)) == []
+    unprotected = state()
+    for component in unprotected.named(Kind.VIRTUAL_MACHINE).values():
+        component.record["outputs"][protection.OUTPUT] = False
+    assert offline(declared({WITH_DISK: change}, protect=False), unprotected) == []
 
 
 @pytest.mark.parametrize("change", [{"host": "pve03"}, {"dataId": 4790}])

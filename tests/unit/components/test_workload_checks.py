@@ -8,11 +8,12 @@ import pytest
 
 from proxmox_swarm.components import preflight
 from proxmox_swarm.components.checks import workload_checks
-from proxmox_swarm.components.internal.recorded import DYNAMIC_TYPE_PREFIX, Recorded
 from proxmox_swarm.components.internal.workloads import planned
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import State
+from proxmox_swarm.state.urn import DYNAMIC
 from proxmox_swarm.swarm.objects import live_subnets, network_spec, versioned_names
 from proxmox_swarm.swarm.services import drift
 from proxmox_swarm.swarm.services.service_spec import fields_of
@@ -45,10 +46,10 @@ def stack(name="a", subnet=None, replicas=1, vip=False, order=None, env="1", por
 
 def recorded(stacks):
     found = dict(CLUSTER)
-    within = f"urn:pulumi:lab::swarm::swarm:index:Workloads$swarm:index:Stack${DYNAMIC_TYPE_PREFIX}"
+    within = f"urn:pulumi:lab::swarm::swarm:index:Workloads$swarm:index:Stack${DYNAMIC}"
     for one in stacks:
-        for name, body in one.networks.items():
-            found[f"{within}Network::{name}"] = {"outputs": network_spec.read(body)}
+        for name, network in one.network_fields.items():
+            found[f"{within}Network::{name}"] = {"outputs": network}
         for name, body in one.services.items():
             fields = {**fields_of(body), "timeout": 600.0, "written": {"a": 1}, "managers": [], "cluster_id": "c"}
             for entry in fields.get("configs", {}).values():
@@ -56,7 +57,7 @@ def recorded(stacks):
                     "c", versioned_names.config_version(one.configs["c"].data, "")
                 )
             found[f"{within}Service::{name}"] = {"outputs": fields}
-    return Recorded(found)
+    return State.from_invoke({"outputs": found})
 
 
 @pytest.fixture(autouse=True)
@@ -95,12 +96,13 @@ def test_a_subnet_that_the_nodes_or_the_swarm_use_is_refused(subnet, other):
 def test_a_broken_daemon_json_does_not_prevent_its_repair(readable, is_new):
     """A refresh records such a file as text. Only the other nodes can tell that an address pool is new."""
     running = stack(subnet="172.20.0.0/24")
-    state = dict(recorded([running]).resources)
-    first, *others = [urn for urn in state if f"{DYNAMIC_TYPE_PREFIX}HostState::" in urn]
-    state |= {urn: {"outputs": {"wanted": {"daemon": {} if readable else "{}{}"}}} for urn in others}
-    state[first] = {"outputs": {"wanted": {"daemon": "{}{}"}}}
+    state = recorded([running])
+    first, *others = state.hosts.values()
+    for host in others:
+        host.record["outputs"] = {"wanted": {"daemon": {} if readable else "{}{}"}}
+    first.record["outputs"] = {"wanted": {"daemon": "{}{}"}}
     plan = replace(planned.plan(SETTINGS), specs={"a": running})
-    [found] = workload_checks.examine(SETTINGS, plan, Recorded(state), None)
+    [found] = workload_checks.examine(SETTINGS, plan, state, None)
     assert "default-address-pools" in found.problem and found.blocks == is_new
 
 
@@ -222,4 +224,4 @@ def test_a_new_swarm_on_existing_hosts_is_checked_like_one_on_vms(cluster, refus
     settings = only_hosts(cluster=cluster)
     ingress = next(settings.cluster.address_pool[0].subnets(new_prefix=24))
     plan = replace(planned.plan(settings), specs={"a": stack(subnet=str(ingress))})
-    assert [found.blocks for found in workload_checks.examine(settings, plan, Recorded(), None)] == refusals
+    assert [found.blocks for found in workload_checks.examine(settings, plan, State(), None)] == refusals

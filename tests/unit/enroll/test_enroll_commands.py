@@ -107,7 +107,7 @@ def test_a_stick_whose_folder_is_a_link_is_refused(root, tmp_path):
 def test_a_stack_with_a_firewall_gets_no_stick_but_can_revoke_one(root, monkeypatch):
     found = SimpleNamespace(settings=SimpleNamespace(os=SimpleNamespace(firewall={})), swarm="the swarm")
     done = []
-    monkeypatch.setattr(access, "stack_nodes", lambda *_: found)
+    monkeypatch.setattr(access, "read_inventory", lambda *_: found)
     monkeypatch.setattr("proxmox_swarm.cli.commands.enroll.enter_stack", lambda _: None)
     monkeypatch.setattr(prepare, "prepare_stick", lambda *_: done.append("stick"))
     monkeypatch.setattr(prepare, "revoke", lambda swarm, _: done.append(swarm))

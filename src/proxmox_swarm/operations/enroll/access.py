@@ -9,10 +9,9 @@ from urllib.parse import urlsplit
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.ssh.pinned import pinned_key
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.project.stack_nodes import stack_nodes
+from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner.known_hosts import known_hosts_file
 from proxmox_swarm.swarm.engine.access import SSH
-from proxmox_swarm.swarm.engine.local import local_swarm
 from proxmox_swarm.swarm.engine.managers import Swarm
 
 
@@ -38,7 +37,7 @@ def target_at(login: str) -> Target:
 def swarm_at(login: str) -> Swarm:
     """Return the swarm of the manager at ``[USER@]HOST[:PORT]``. Raises CommandError, OperationError."""
     target = target_at(login)
-    local = local_swarm(SSH.engine(target).info())
+    local = SSH.engine(target).info()
     if not local.manages:
         state = "a worker" if local.state == "active" and not local.control else f"{local.state} {local.error}".strip()
         others = f" The managers are at {', '.join(local.managers)}." if local.managers else ""
@@ -48,7 +47,7 @@ def swarm_at(login: str) -> Swarm:
 
 def stack_swarm(stack: str, *, to_join: bool) -> Swarm:
     """Return a Pulumi stack's swarm. With ``to_join``, raise CommandError if its firewall prevents enrollment."""
-    found = stack_nodes(stack, Path.cwd())
+    found = read_inventory(stack, Path.cwd())
     if to_join and found.settings.os.firewall is not None:
         raise CommandError(
             f"stack {stack} sets os.firewall, which opens the swarm's ports only to declared nodes, so no host can "

@@ -16,7 +16,7 @@ from proxmox_swarm.enroll.server import listening
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster.bootstrap import InitOptions, find_or_init
 from proxmox_swarm.swarm.engine import nodes
-from proxmox_swarm.swarm.engine.local import local_swarm, with_port
+from proxmox_swarm.swarm.engine.local import with_port
 from proxmox_swarm.swarm.engine.local_socket import LocalAccess, LocalEngine
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.ports import MANAGEMENT
@@ -45,7 +45,7 @@ def own_swarm(report: Report, *, start_at: str = "") -> Swarm:
     Raises CommandError, OperationError.
     """
     engine = LocalEngine()
-    access, local = LocalAccess(local=engine), local_swarm(engine.info())
+    access, local = LocalAccess(local=engine), engine.info()
     if local.state == "inactive" and start_at:
         target = Target(local.hostname, start_at, "", "")
         cluster_id = find_or_init([target], InitOptions(), deadline=INIT_TIMEOUT, access=access).cluster_id
