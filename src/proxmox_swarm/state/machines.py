@@ -72,6 +72,17 @@ class RecordedVm(Resource):
         return [str(device.get("macAddress")).upper() for device in self.outputs.get("networkDevices") or ()]
 
     @property
+    def usb_mappings(self) -> list[str | None]:
+        """The resource mapping of each USB device, or None for a device without one."""
+        return [device.get("mapping") for device in self.outputs.get("usbs") or ()]
+
+    @property
+    def volumes(self) -> list[str]:
+        """The volume ID of each disk, as ``DATASTORE:NAME``."""
+        entries = filter(None, self.outputs.get("disks") or ())
+        return [f"{entry.get('datastoreId')}:{entry.get('pathInDatastore')}" for entry in entries]
+
+    @property
     def disks(self) -> list[Disk]:
         """The disks, with the boot disk first. The provider blanks the entry of a slot that it found empty."""
         entries = (entry or {} for entry in self.outputs.get("disks") or ())
@@ -167,6 +178,21 @@ class RecordedHost(OnNode):
         """The mounted data disk, if any."""
         disk = self._declared.get("disk")
         return DataDisk(*(disk.get(key) or "" for key in DataDisk._fields)) if disk else None
+
+    @property
+    def data_size(self) -> int | None:
+        """The size of the data disk in GiB, if there is one."""
+        return (self._declared.get("disk") or {}).get("size")
+
+    @property
+    def machine_deleted(self) -> bool:
+        """Whether the last refresh found that the machine does not exist any more."""
+        return bool(self.outputs.get("deleted"))
+
+    @property
+    def declared_daemon(self) -> Json:
+        """The keys of daemon.json that the last `up` declared."""
+        return (self.outputs.get("declared") or {}).get("daemon") or {}
 
     @property
     def daemon(self) -> Json:

@@ -89,6 +89,11 @@ class RecordedMember(OnNode):
         return str(self.outputs.get("imported_as") or "")
 
     @property
+    def hardware(self) -> Json | None:
+        """The machine's settings that take effect at a power cycle, if any are recorded."""
+        return self.outputs.get("hardware")
+
+    @property
     def description(self) -> Json:
         """The host name and size that Docker Engine reported. Empty if the settings declare the size."""
         return self.outputs.get("description") or {}
