@@ -110,8 +110,8 @@ def _offline_host_problems(
             )
         elif move and declared == move.new:
             yield Finding.refusal(
-                f"the Pulumi state has VMs on {move.old}, which {NO_MEMBER}. The VMs are now on {move.new}, and Pulumi would "
-                f"rebuild them. Run {up}, which records the new host and keeps the VMs"
+                f"the Pulumi state has VMs on {move.old}, which {NO_MEMBER}. The VMs are now on {move.new}, and Pulumi "
+                f"would rebuild them. Run {up}, which records the new host and keeps the VMs"
             )
         elif declared != home:
             change = f"now declared on {declared}" if declared else "no longer in the settings"

@@ -14,7 +14,7 @@ from proxmox_swarm.components import preflight
 from proxmox_swarm.components.internal.workloads import handover, planned
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions
-from proxmox_swarm.state import State
+from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import image_check
 from tests.unit.components.test_workload_checks import SETTINGS, recorded, stack, warnings  # noqa: F401
@@ -48,10 +48,10 @@ def running(image, name="a", subnet=NEW):
 
 def refused(after, settings=SETTINGS):
     ids = {"cluster_id": "c", "network_name": "a_net", "network_id": "n"}
-    entries = recorded([stack("a", OLD)]).resources.items()
-    state = State.from_invoke(
-        {"outputs": {urn: {"outputs": {**e["outputs"], **ids}} if "Workloads" in urn else e for urn, e in entries}}
-    )
+    state = recorded([stack("a", OLD)])
+    for resource in state.resources:
+        if resource.urn.within(Kind.WORKLOADS):
+            resource.outputs.update(ids)
     plan = replace(planned.plan(SETTINGS), specs={after.name: after})
     taken_over = handover.find(SimpleNamespace(stacks_in_order=[after.name], overlays={}), plan, state, None)
     try:

@@ -17,7 +17,6 @@ from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
 from proxmox_swarm.providers.support import live_swarm, node_data, provider_run
 from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS, RunOptions
 from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.objects.locations import SERVICE
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.node_data import ALL_DISKS, Event, NodeData
 from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared, state
@@ -61,7 +60,9 @@ class Site:
             listed["Name"] = (source or "a" * 64).replace("{{.Task.Slot}}", "1")
             machine.volumes[listed["Name"]] = {"Driver": "local", "Options": options, "empty": empty}
         if replicas:
-            machine.containers.append({"Names": [f"/{name}.1"], "Labels": {SERVICE: name}, "Mounts": [listed]})
+            machine.containers.append(
+                {"Names": [f"/{name}.1"], "Labels": {"com.docker.swarm.service.name": name}, "Mounts": [listed]}
+            )
         container = {"Image": "db", "Mounts": [] if source is None else [mount]}
         return self.world.add_service(self.swarm, name, {node: replicas}, ContainerSpec=container)["Spec"]
 
@@ -163,7 +164,7 @@ def test_a_home_cannot_be_removed(site, homes):
 
 
 def test_a_home_can_be_removed_together_with_its_service(site):
-    site.service("files", name=next(iter(site.state.workloads("Service"))))
+    site.service("files", name=next(iter(site.state.services)))
     site.homes.append(Home("files", PLAIN))
     assert not site.refusal({PLAIN: None}) and site.lost == {"files": "deleted"}
 
@@ -179,7 +180,7 @@ def test_a_deleted_vm_needs_no_permission_but_its_data_disk_does(site):
 def test_a_deleted_holder_vm_needs_no_permission(site):
     site.service("files", WITH_DISK)
     site.world[WITH_DISK].on = False
-    del site.state.resources[next(urn for urn in site.state.resources if urn.endswith(f"::{WITH_DISK}-data"))]
+    site.state.remove(lambda resource: resource.name == f"{WITH_DISK}-data")
     assert not site.refusal({WITH_DISK: REBUILD}, guards=STRICT) and site.lost == {"files": "starts"}
 
 
@@ -205,7 +206,7 @@ def test_without_credentials_the_state_names_the_data(site, monkeypatch):
 
 
 def test_volumes_that_the_next_up_moves_to_the_data_disk_are_always_guarded(site):
-    del site.state.of("HostState")[WITH_DISK]["disk"]["volumes"]
+    del site.state.hosts[WITH_DISK].outputs["disk"]["volumes"]
     site.world[WITH_DISK].file_systems.clear()
     site.service("files", WITH_DISK)
     assert "files" in site.refusal({WITH_DISK: REBUILD})
@@ -218,14 +219,14 @@ def test_a_drain_names_the_data_of_tasks_and_replicas(site, change, drains):
     site.service(None)
     site.service("uploads", name="web", replicas=2)
     site.service("files", name="single")
-    member = site.state.of("Member")[PLAIN]
+    member = site.state.members[PLAIN].outputs
     node_data.announce_member_change(member, {**member, **change})
     assert site.lost == ({"db:/data": "starts", "uploads": "may"} if drains else {})
 
 
 def test_the_provider_guards_a_rebuild_that_the_program_did_not_predict(site, monkeypatch):
     site.service("/srv/db")
-    host = site.state.of("HostState")[PLAIN]
+    host = site.state.hosts[PLAIN].outputs
     with pytest.raises(OperationError, match=f"--allow-data-loss {PLAIN}"):
         node_data.check_rebuild(host)
     monkeypatch.setenv(ALLOW_DATA_LOSS, PLAIN)
@@ -258,7 +259,7 @@ def test_rebuilds_are_predicted(change, rename, expected):
 
 def test_manual_changes_of_a_vm_predict_no_rebuild():
     settings, recorded = declared(), state()
-    vm = recorded.vms[PLAIN]
+    vm = recorded.vms[PLAIN].outputs
     vm["nodeName"], vm["disks"][0]["datastoreId"] = "pve02", "local-lvm"
     vm["networkDevices"][0] |= {"macAddress": "BC:24:11:00:00:01", "vlanId": 9}
     vm["initialization"]["ipConfigs"][0]["ipv4"]["address"] = "dhcp"

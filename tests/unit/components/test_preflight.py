@@ -158,7 +158,7 @@ def test_settings_with_the_old_name_of_a_host_are_refused_with_the_new_one(site)
 def test_a_state_with_the_old_name_of_a_host_is_left_to_the_command(site, refreshed):
     before = state(("pve02", "rack-2"))
     for name in ON_PVE02 if refreshed else ():
-        before.vms[name]["nodeName"] = "pve02"
+        before.vms[name].outputs["nodeName"] = "pve02"
     names(site.check(declared(), before), "rack-2", "pve02", UP)
 
 
@@ -240,8 +240,8 @@ def test_new_managers_need_one_that_stays():
 
 def test_a_failed_rebuild_may_be_finished_but_not_undone():
     failed = state()
-    failed.of("FirstBoot")[PLAIN].update(generation=2, digest="0" * 12)
-    failed.snippets[PLAIN]["id"] = re.sub("[0-9a-f]{12}", "0" * 12, failed.snippets[PLAIN]["id"])
+    failed.first_boots[PLAIN].outputs.update(generation=2, digest="0" * 12)
+    failed.snippets[PLAIN].outputs["id"] = re.sub("[0-9a-f]{12}", "0" * 12, failed.snippets[PLAIN].outputs["id"])
     assert offline(declared({PLAIN: {"generation": 2}}), failed) == []
     names(offline(declared(), failed), PLAIN, UP)
     assert offline(declared(), failed, prepared=True) == []
@@ -253,22 +253,22 @@ def test_a_first_boot_file_has_another_name_after_each_move():
     before, moved = state(), state()
     ending = rebuild.file_ending(away, before)
     assert rebuild.file_ending(home, before) == ".yaml" != ending
-    snippet = moved.snippets[PLAIN]
+    snippet = moved.snippets[PLAIN].outputs
     snippet.update(nodeName="pve03", id=snippet["id"].replace(".yaml", ending))
     assert (rebuild.file_ending(away, moved), rebuild.file_ending(home, moved)) == (ending, ".yaml")
-    assert rebuild.digest_in(snippet["id"]) == before.of("FirstBoot")[PLAIN]["digest"]
+    assert rebuild.digest_in(snippet["id"]) == before.first_boots[PLAIN].outputs["digest"]
 
 
 def test_an_earlier_generation_does_not_get_its_old_file_name_back():
     rebuilt = state()
-    rebuilt.of("FirstBoot")[PLAIN]["generation"] = 2
+    rebuilt.first_boots[PLAIN].outputs["generation"] = 2
     nodes = [declared({PLAIN: {"generation": number}}).nodes[PLAIN] for number in (1, 2, 3)]
     assert [rebuild.file_ending(node, rebuilt) == ".yaml" for node in nodes] == [False, True, True]
 
 
 def test_only_this_stacks_leftover_uploads_are_deleted(tmp_path, monkeypatch):
     monkeypatch.setenv("PROXMOX_VE_TMPDIR", str(tmp_path))
-    ours = state().of("FirstBoot")[PLAIN]["user_data"]
+    ours = state().first_boots[PLAIN].outputs["user_data"]
     for name, text in {"raw1": ours, "raw2": "#cloud-config\nhostname: other\n", "notes": ours}.items():
         (tmp_path / name).write_text(text)
     stale_uploads.remove(state())

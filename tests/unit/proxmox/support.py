@@ -41,7 +41,7 @@ class Site:
         self._log_in(monkeypatch)
         monkeypatch.setattr(pulumi.log, "warn", self.warnings.append)
         monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: False)
-        notes = self.recorded.of("Claim")[NAME]["marker"]
+        notes = self.recorded.claims[NAME].outputs["marker"]
         self.root("POST", "storage", storage="backups", type="nfs", content="backup")
         self.root("POST", QEMU, vmid=4700, description=notes, scsi0=f"tank:{self.node.data.size},backup=0,discard=on")
         asyncio.run_coroutine_threadsafe(api.download(), loop).result()

@@ -90,7 +90,7 @@ def test_older_settings_cannot_shrink_a_disk(site, key):
 
 
 def test_a_generation_cannot_be_lowered_once_its_vm_exists(site):
-    first_boot = site.recorded.of("FirstBoot")[NAME]
+    first_boot = site.recorded.first_boots[NAME].outputs
     first_boot["generation"] = 3
     [refusal] = site.refusals(generation=2)
     assert "`generation: 3`" in refusal

@@ -22,8 +22,9 @@ from proxmox_swarm.runner.operations.preview import Refresh, preview
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.scope import deletion
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import HOST_STATE, MEMBER
+from proxmox_swarm.state import Kind
 from tests.unit.runner.fake_pulumi import FakePulumi
+from tests.unit.state.records import record, state_of
 
 FOR_VMS = re.compile(r"VM|boot|adopted|image|machine is")
 INPUTS = {"node": "ida", "address": "ida.test", "role": "manager", "shared": True}
@@ -75,14 +76,14 @@ def test_progress_plan_and_destroy_describe_hosts(pulumi):
     said = []
     progress = Progress(read_settings(pulumi.project, "prod"), said.append)
     for name in ("ida", "otto"):
-        metadata = {"op": "create", "type": HOST_STATE, "urn": f"urn::{HOST_STATE}::{name}"}
+        metadata = {"op": "create", "type": Kind.HOST_STATE, "urn": f"urn::{Kind.HOST_STATE}::{name}"}
         progress.feed(json.dumps({"resOutputsEvent": {"metadata": metadata}}))
     assert "2 of 2" in said[0]
-    new = of_node("ida", [Step("create", MEMBER, "ida", {}, INPUTS)], [])
-    removed = of_node("ida", [Step("delete", MEMBER, "ida", INPUTS, {})], [], lambda: ["shop_db"])
+    new = of_node("ida", [Step("create", Kind.MEMBER, "ida", {}, INPUTS)], [])
+    removed = of_node("ida", [Step("delete", Kind.MEMBER, "ida", INPUTS, {})], [], lambda: ["shop_db"])
     assert (new.impact, removed.impact) == (Impact.NEW, Impact.DOWN)
     assert "ida.test" in new.words and "shop_db" in removed.words
-    rows = deletion.summary({"resources": [{"type": MEMBER, "urn": "urn::ida", "inputs": INPUTS}]}, [])
+    rows = deletion.summary(state_of(record(Kind.MEMBER, "ida", INPUTS)), [])
     assert "ida" in rows[0]
     assert not FOR_VMS.findall("\n".join([*said, new.words, removed.words, *rows]))
 

@@ -20,6 +20,7 @@ from proxmox_swarm.cli.host_keys import KeysNotConfirmed
 from proxmox_swarm.cli.main import app
 from proxmox_swarm.common import default_stack
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.host import claim
 from proxmox_swarm.project import new_project
 from proxmox_swarm.runner import project_file
 from proxmox_swarm.runner.stack_settings import read_settings
@@ -35,6 +36,7 @@ case "$*" in
 *) printf '%s\\n' 'default via 192.168.7.1 dev eth0' '0.0.0.0/1 dev wg0' '10.201.8.0/24 dev wg0 scope link' ;;
 esac
 """
+WITHOUT_DOCKER = claim.Inspection(True, "debian trixie", True, "none", {}, {}, [])
 
 
 class Site:
@@ -89,6 +91,7 @@ def site(tmp_path, monkeypatch):
 
     monkeypatch.setattr(host_stack, "create_stack", create)
     monkeypatch.setattr(host_stack, "use_tools", lambda *_: None)
+    monkeypatch.setattr(claim, "inspect", lambda _: WITHOUT_DOCKER)  # the real script would inspect this computer
     made = Site(tmp_path)
     yield made
     for server in made.servers.values():
@@ -211,7 +214,9 @@ def test_the_state_of_another_project_is_not_taken_over(site, monkeypatch):
     site.added(site.host("a"))
     state = Path.home() / ".local/share/proxmox-swarm/state/.pulumi/stacks/swarm/prod.json"
     state.parent.mkdir(parents=True)
-    state.write_text('{"version": 3, "checkpoint": {"latest": {"resources": [{"type": "pulumi:pulumi:Stack"}]}}}')
+    state.write_text(
+        '{"version": 3, "checkpoint": {"latest": {"resources": [{"urn": "urn:pulumi:prod::swarm::t::n"}]}}}'
+    )
     new_project.write(site.folder / "other")
     monkeypatch.chdir(site.folder / "other")
     assert "--stack" in str(site.add(site.host("b"), "--accept-new").exception)
