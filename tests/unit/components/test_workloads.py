@@ -181,7 +181,9 @@ def test_what_encrypted_variables_become_is_secret(tmp_path: Path) -> None:
     stack = {"file": str(file), "env": {"TAG": "1", "TOKEN": "very-hidden"}}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("pulumi.runtime.is_config_secret", lambda key: key == "swarm:stacks")
-        patch.setattr("proxmox_swarm.components.stack_config.encrypted_variables", lambda *_: {"shop": {"TOKEN"}})
+        patch.setattr(
+            "proxmox_swarm.components.internal.workloads.planned.encrypted_variables", lambda *_: {"shop": {"TOKEN"}}
+        )
         inputs = started(stacks={"shop": stack})["Service shop_web"].inputs
     assert next(iter(SECRET)) in inputs["env"]
     assert inputs["image"] == "nginx:1"
