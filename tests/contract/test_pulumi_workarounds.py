@@ -1,8 +1,9 @@
-"""What Pulumi does that providers/workarounds answers. A test that fails here says which of them can go, or needs a look."""
+"""The behavior of Pulumi that each workaround exists for. If a test fails, remove or adapt the workaround that it names."""
 
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -16,14 +17,23 @@ from pulumi.dynamic import ResourceProvider
 from pulumi.runtime import rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
-from proxmox_swarm.providers.workarounds import thread_limit
+from proxmox_swarm.common import fields
+from proxmox_swarm.providers import workarounds
+from proxmox_swarm.providers.workarounds import event_log, silent_exit, thread_limit
 from tests.contract.broken_provider import BrokenProvider
 from tests.contract.test_dynamic_process import Plugin, plugin, struct
+from tests.contract.test_plain_pulumi import PROD, project, sh
 
-__all__ = ["plugin"]
+__all__ = ["plugin", "project"]
 
 
 SDK = {file.name: file.read_text() for file in Path(pulumi.dynamic.__path__[0]).glob("*.py")}
+
+
+def test_every_workaround_has_a_test() -> None:
+    modules = [file.stem for file in Path(workarounds.__path__[0]).glob("[a-z]*.py")]
+    assert modules
+    assert [module for module in modules if not any(name.startswith(f"test_{module}_") for name in globals())] == []
 
 
 def test_thread_limit_the_process_has_four_threads() -> None:
@@ -59,6 +69,83 @@ def test_declared_now_a_delete_gets_last_outputs_alone() -> None:
 
 def test_wire_values_whole_numbers_arrive_as_floats() -> None:
     assert isinstance(rpc.deserialize_properties(struct({"number": 22}))["number"], float)
+
+
+def test_wire_values_plans_use_the_same_placeholder() -> None:
+    assert fields.UNKNOWN == rpc.UNKNOWN
+
+
+def test_all_config_every_method_needs_a_key() -> None:
+    methods = dict(inspect.getmembers(pulumi.Config, inspect.isfunction))
+    assert [name for name, method in methods.items() if "key" not in inspect.signature(method).parameters] == [
+        "__init__"
+    ]
+
+
+def test_failed_resource_the_error_is_not_exported() -> None:
+    assert "ResourceRegistrationFailed" not in {*pulumi.__all__, *pulumi.runtime.__all__}
+
+
+def test_own_state_the_sdk_does_not_read_it() -> None:
+    assert not [file for file in Path(pulumi.__path__[0]).rglob("*.py") if "pulumi:readStack" in file.read_text()]
+
+
+OWN_STATE = """
+import pulumi
+from proxmox_swarm.providers.workarounds import own_state
+
+print("found", bool(own_state.resources_sync()), own_state.outputs_sync())
+pulumi.export("a", "b")
+"""
+
+
+@pytest.mark.end_to_end
+def test_own_state_is_readable_before_and_after_the_first_up(project: Path) -> None:
+    (project / "__main__.py").write_text(OWN_STATE)
+    printed = sh(PROD, "pulumi preview", "pulumi up --yes --skip-preview >/dev/null", "pulumi preview")
+    assert re.findall(r"^ +found (.*)", printed, re.MULTILINE) == ["False {}", "True {'a': 'b'}"]
+
+
+@pytest.mark.end_to_end
+def test_silent_exit_the_language_host_does_not_handle_ctrl_c(project: Path) -> None:
+    script = sh(PROD, 'cat "$(command -v pulumi-language-python-exec)"')
+    assert f"USER_ACTIONABLE_MESSAGE_CODE = {silent_exit.STATUS}\n" in script
+    assert "KeyboardInterrupt" not in script and "SIGINT" not in script
+
+
+@pytest.mark.end_to_end
+def test_event_log_the_option_is_hidden(project: Path) -> None:
+    option, file = event_log.options(project / "events")
+    assert f"unknown flag: {option}" in sh(PROD, f"pulumi preview {option} {file} 2>&1 || true")
+
+
+@pytest.mark.end_to_end
+def test_file_backend_no_command_lists_locks(project: Path) -> None:
+    assert not re.search(r"\blocks?\b", sh(PROD, "pulumi --help", "pulumi stack --help", "pulumi state --help"))
+
+
+#: Creates the file ``started`` when Python starts as the provider process.
+START_MARKER = "import sys\nif 'pulumi.dynamic' in sys.orig_argv: open('started', 'w').close()"
+EARLY_START = """
+import os, time
+from proxmox_swarm.providers.workarounds import early_start
+
+time.sleep(1)
+assert not os.path.exists("started"), "Pulumi starts the provider process by itself"
+early_start.provider_process()
+while not os.path.exists("started"):
+    time.sleep(0.05)
+"""
+
+
+@pytest.mark.end_to_end
+def test_early_start_pulumi_starts_the_provider_only_on_request(project: Path) -> None:
+    sh(PROD, "pulumi up --yes --skip-preview")
+    (project / "sitecustomize.py").write_text(START_MARKER)
+    program = project / "__main__.py"
+    program.write_text(EARLY_START + program.read_text())
+    sh(PROD, "PYTHONPATH=$PWD pulumi preview --refresh=false")
+    assert (project / "started").exists()
 
 
 def told(call: Callable[[], object]) -> dict[str, Any]:
