@@ -6,9 +6,6 @@ input, the Pulumi state would permanently store it twice more. A delete also get
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import HostError, OperationError
 from proxmox_swarm.providers.support import provider_run
@@ -16,30 +13,10 @@ from proxmox_swarm.providers.support.base import Props, target
 from proxmox_swarm.providers.support.power_cycle import is_deleted
 from proxmox_swarm.swarm.engine.errors import RebuildRefused
 
-if TYPE_CHECKING:
-    from proxmox_swarm.swarm.recovery import rebuild
-
 KEPT = (
     "its machine is replaced and continues as the same node, with the swarm's state; meanwhile the swarm has no manager"
 )
 NOTHING_TO_KEEP = "its machine is replaced; it has no swarm state to keep"
-
-
-@dataclass
-class Declared:
-    """The only declared manager, and the copy of its Raft state that is stored in the Pulumi state.
-
-    ``current`` is true if this run has saved the Raft state, will save it after the preview, or found none to save.
-    Otherwise ``problem`` may contain the reason.
-    """
-
-    node: str
-    address: str
-    data_path: str
-    copy: rebuild.Copy | None = None
-    copy_id: str = ""
-    current: bool = False
-    problem: OperationError | None = None
 
 
 def is_only_manager(member: Props) -> bool:

@@ -13,9 +13,27 @@ from proxmox_swarm.providers.workarounds.declared_now import Declarations
 from proxmox_swarm.providers.workarounds.unknown_outputs import ChangingOutputs
 
 if TYPE_CHECKING:
+    from proxmox_swarm.common.errors import OperationError
     from proxmox_swarm.host.target import Target
-    from proxmox_swarm.providers.support.only_manager import Declared
     from proxmox_swarm.swarm.engine.managers import Swarm
+    from proxmox_swarm.swarm.recovery import rebuild
+
+
+@dataclass
+class OnlyManager:
+    """The only declared manager, and the copy of its Raft state that is stored in the Pulumi state.
+
+    ``current`` is true if this run has saved the Raft state, will save it after the preview, or found none to save.
+    Otherwise ``problem`` may contain the reason.
+    """
+
+    node: str
+    address: str
+    data_path: str
+    copy: rebuild.Copy | None = None
+    copy_id: str = ""
+    current: bool = False
+    problem: OperationError | None = None
 
 
 @dataclass
@@ -29,7 +47,7 @@ class ProviderRun:
     #: The outputs that may get a new value.
     changing: ChangingOutputs = field(default_factory=ChangingOutputs)
     #: The only declared manager and its saved Raft state, or None if no ``SavedState`` was checked.
-    only_manager: Declared | None = None
+    only_manager: OnlyManager | None = None
     #: The updates whose diff found only a changed login; see ``logins.update_key``.
     login_updates: set[bytes] = field(default_factory=set)
     #: The ID of each network whose diff found no change. A preview hides the ID if the network records a changed login.

@@ -81,14 +81,14 @@ class ClusterSettingsProvider(Provider[State]):
         Unreachable managers are recorded as ``away``, so that a preview can describe the quorum.
         """
         from proxmox_swarm.swarm.cluster import cluster_settings
-        from proxmox_swarm.swarm.status import inventory
+        from proxmox_swarm.swarm.status import node_list
 
         swarm = swarm_of(props)
         actual = cluster_settings.observe(swarm, plain(props["fields"]))
         outputs = {key: value for key, value in props.items() if key != "away"}
         if actual is not None:
             outputs["fields"] = actual
-            if unreachable := inventory.unreachable_managers(swarm):
+            if unreachable := node_list.unreachable_managers(swarm):
                 outputs["away"] = unreachable
         return ReadResult(id_, outputs, inputs=outputs)
 

@@ -56,7 +56,7 @@ class SavedStateProvider(Provider[State]):
 
     def on_check(self, olds: State, news: State) -> CheckResult:
         """Record the declared manager. For a new resource, test that the state can be saved: a preview calls no create."""
-        declared = only_manager.Declared(news["node"], news["address"], news["data_path"])
+        declared = provider_run.OnlyManager(news["node"], news["address"], news["data_path"])
         provider_run.current.only_manager = declared
         if not olds and news["established"]:
             _save(declared, news, news, mark=False)
@@ -111,7 +111,7 @@ class SavedStateProvider(Provider[State]):
         return UpdateResult(_record(olds, news))
 
 
-def _refuse_early(declared: only_manager.Declared, olds: State) -> None:
+def _refuse_early(declared: provider_run.OnlyManager, olds: State) -> None:
     """Refuse a changed address, and a machine whose Raft state cannot be read.
 
     A refusal at the VM would come after its first-boot file was replaced. Undoing the change would then make Pulumi delete
@@ -136,7 +136,7 @@ def _record(olds: State, news: State) -> dict[str, Any]:
     return {**news, **{key: olds.get(key) for key in kept}}
 
 
-def _load_recorded_copy(declared: only_manager.Declared, olds: State) -> None:
+def _load_recorded_copy(declared: provider_run.OnlyManager, olds: State) -> None:
     """Load the copy from the Pulumi state into ``declared``."""
     declared.copy = None
     if olds[COPY]:
@@ -146,7 +146,7 @@ def _load_recorded_copy(declared: only_manager.Declared, olds: State) -> None:
     declared.copy_id, declared.current, declared.problem = olds["copy_id"], False, None
 
 
-def _save(declared: only_manager.Declared, olds: State, news: State, *, mark: bool) -> rebuild.Copy | None:
+def _save(declared: provider_run.OnlyManager, olds: State, news: State, *, mark: bool) -> rebuild.Copy | None:
     """Copy the Raft state and record the outcome in ``declared``. Return the copy, or None if none was made."""
     from proxmox_swarm.swarm.recovery import rebuild
 

@@ -23,7 +23,7 @@ async def resources() -> Mapping[str, Any]:
 
 
 def resources_sync(after: Awaitable[None] | None = None) -> Mapping[str, Any]:
-    """Return the ``type`` and ``outputs`` of each resource by URN. Pulumi omits inputs, options and pending deletions.
+    """Return the same as :func:`resources`, for code that cannot await.
 
     The state is read when ``after`` has finished. The SDK keeps its event loop running while it waits for an argument.
     """
@@ -39,11 +39,6 @@ def resources_sync(after: Awaitable[None] | None = None) -> Mapping[str, Any]:
 def outputs_sync() -> Mapping[str, Any]:
     """Return the outputs of the current Pulumi stack, as the last ``up`` recorded them."""
     return _result(pulumi.runtime.invoke(_OUTPUTS, {"name": _stack_name()}).value)
-
-
-async def outputs() -> Mapping[str, Any]:
-    """Return the outputs of the current Pulumi stack, as the last ``up`` recorded them."""
-    return _result(await pulumi.runtime.invoke_async(_OUTPUTS, {"name": _stack_name()}))
 
 
 def _stack_name() -> str:

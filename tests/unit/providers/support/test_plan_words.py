@@ -10,7 +10,7 @@ from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvid
 from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.swarm.cluster import cluster_settings
 from proxmox_swarm.swarm.quorum.majority import Quorum
-from proxmox_swarm.swarm.status import inventory
+from proxmox_swarm.swarm.status import node_list
 from tests import golden
 from tests.unit.providers.props import MANAGERS, manager, member, settings
 
@@ -131,7 +131,7 @@ def test_what_a_refresh_found_away_is_told_at_every_manager_before_its_own_turn(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_settings, "observe", lambda *_: {"task_history": 5, "labels": {}})
-    monkeypatch.setattr(inventory, "unreachable_managers", lambda *_: ["app-3"])
+    monkeypatch.setattr(node_list, "unreachable_managers", lambda *_: ["app-3"])
     provider = ClusterSettingsProvider()
     inputs = provider.read("settings", settings()).inputs or {}
     assert not provider.diff("settings", inputs, settings()).changes
@@ -144,7 +144,7 @@ def test_what_a_refresh_found_away_is_told_at_every_manager_before_its_own_turn(
     assert after.endswith(str(Quorum(3, 2)))
     golden.check(before, "app-3")
 
-    monkeypatch.setattr(inventory, "unreachable_managers", lambda *_: [])
+    monkeypatch.setattr(node_list, "unreachable_managers", lambda *_: [])
     assert "away" not in (provider.read("settings", inputs).inputs or {})
 
 

@@ -13,7 +13,7 @@ from proxmox_swarm.providers.swarm.cluster_settings import INIT_ONLY, ClusterSet
 from proxmox_swarm.swarm.cluster import bootstrap, cluster_settings
 from proxmox_swarm.swarm.cluster.bootstrap import ClusterFacts, ClusterView, InitOptions
 from proxmox_swarm.swarm.engine.errors import NoManager, SplitDeclaration, SwarmError
-from proxmox_swarm.swarm.status import inventory
+from proxmox_swarm.swarm.status import node_list
 from tests import golden
 from tests.unit.providers.props import KEY, MANAGERS, cluster, settings
 
@@ -143,7 +143,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
 
     monkeypatch.setattr(cluster_settings, "apply", apply)
     monkeypatch.setattr(cluster_settings, "observe", lambda *_: spec["actual"])
-    monkeypatch.setattr(inventory, "unreachable_managers", lambda *_: [])
+    monkeypatch.setattr(node_list, "unreachable_managers", lambda *_: [])
     return spec
 
 

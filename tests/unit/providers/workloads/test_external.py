@@ -13,6 +13,7 @@ from proxmox_swarm.plan.read import read as read_plan
 from proxmox_swarm.providers.support import provider_run
 from proxmox_swarm.providers.workloads.external import ExternalProvider
 from proxmox_swarm.providers.workloads.network import NetworkProvider
+from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
 from proxmox_swarm.swarm.objects import external, networks
 from proxmox_swarm.swarm.objects.network_spec import network_fields
@@ -94,7 +95,7 @@ def test_a_secret_that_is_added_later_is_a_warning_of_the_plan(
 ) -> None:
     EXTERNAL.check(props(swarm), props(swarm, **USED | {"secrets": {"api_key": ["shop_api"], "token": ["shop_api"]}}))
     diagnostic = {"severity": "info#err", "message": capsys.readouterr().err}
-    plan = read_plan("prod", {"diagnostics": [diagnostic, diagnostic]}, {})
+    plan = read_plan("prod", {"diagnostics": [diagnostic, diagnostic]}, State())
     [warning] = plan.warnings
     assert not plan.changes and "secret set token" in warning and "api_key" not in warning
 
