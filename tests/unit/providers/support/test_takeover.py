@@ -13,14 +13,14 @@ from proxmox_swarm.providers.swarm import member as member_module
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.providers.workloads.network import NetworkProvider
-from proxmox_swarm.runner.state import MEMBER
+from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.cluster import quick_look
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import networks
 from proxmox_swarm.swarm.objects.network_spec import network_fields
-from tests.unit.plan.support import resource
 from tests.unit.providers.props import MANAGERS, member
+from tests.unit.state.records import record, state_of
 from tests.unit.swarm.fake.world import World
 
 
@@ -105,5 +105,8 @@ def test_a_service_of_another_project_is_pinned_by_a_manual_label(swarm):
     engine, node_id = label_worker(swarm, db="true")
     template = {"ContainerSpec": {"Image": "a"}, "Placement": {"Constraints": ["node.labels.db == true"]}}
     engine.make("services", {"Name": "db", "Mode": {"Replicated": {"Replicas": 1}}, "TaskTemplate": template})
-    state = {"resources": [resource(MEMBER, "m1", **member()), resource(MEMBER, "w1", node_id=node_id)]}
+    state = state_of(
+        record(Kind.MEMBER, "m1", member()),
+        record(Kind.MEMBER, "w1", member(node="w1", role="worker", node_id=node_id)),
+    )
     assert pinned.in_swarm(state) == {"w1": ["db"]}
