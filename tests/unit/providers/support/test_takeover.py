@@ -106,7 +106,7 @@ def test_a_service_of_another_project_is_pinned_by_a_manual_label(swarm):
     template = {"ContainerSpec": {"Image": "a"}, "Placement": {"Constraints": ["node.labels.db == true"]}}
     engine.make("services", {"Name": "db", "Mode": {"Replicated": {"Replicas": 1}}, "TaskTemplate": template})
     state = state_of(
-        record(Kind.MEMBER, "m1", member()),
+        record(Kind.MEMBER, "m1", member(node="m1")),
         record(Kind.MEMBER, "w1", member(node="w1", role="worker", node_id=node_id)),
     )
     assert pinned.in_swarm(state) == {"w1": ["db"]}
