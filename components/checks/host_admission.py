@@ -7,7 +7,6 @@ skipped, because a preview may have no SSH key. The host's ``HostClaim`` checks 
 from __future__ import annotations
 
 from collections.abc import Container, Iterator
-from functools import partial
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import HostError
@@ -24,32 +23,21 @@ CONNECT_TIMEOUT = 3.0
 
 def examine(settings: Settings, recorded: State, excluded: Container[str] = ()) -> list[Finding]:
     """Return the reasons to refuse the run, and warnings about settings that a join cannot apply yet."""
-    if found := list(_changed_identities(settings, recorded)):
+    if found := list(changed_identities(settings, recorded)):
         return found
-    claims, states = recorded.host_claims, recorded.hosts
-    checks = []
-    for name, node in settings.hosts.items():
-        if name in excluded:
-            continue
-        claim = claims.get(name)
-        if claim is None or claim.login.host_key != node.host_key:
-            checks.append(partial(_check, settings, node, own_swarms(settings, recorded.swarm_id)))
-            if claim is not None:
-                checks.append(partial(_check_former, claim.login))
-            if claim is not None and [manager.name for manager in settings.managers] == [name]:
-                found.append(
-                    Finding.note(
-                        f"{name}, the only manager, has a new hostKey. If the host was reinstalled, the swarm's state is "
-                        "lost: `up` sets the host up, then fails. After that, restore a backup: see "
-                        f"{manual.page('disaster-recovery#all-managers-lost')}"
-                    )
-                )
-        elif plain(states[name].declared_daemon if name in states else {}) != plain(settings.docker.daemon):
-            checks.append(partial(_check, settings, node, None))
-    return found + [finding for of_host in map_parallel(lambda check: check(), checks) for finding in of_host]
+
+    def check(node: HostNode) -> list[Finding]:
+        try:
+            of_engine = examine_engine(settings, node, recorded)
+        except HostError:
+            of_engine = []
+        return [*of_engine, *examine_key(settings, node, recorded)]
+
+    nodes = [node for node in settings.hosts.values() if node.name not in excluded]
+    return [finding for of_host in map_parallel(check, nodes) for finding in of_host]
 
 
-def _changed_identities(settings: Settings, recorded: State) -> Iterator[Finding]:
+def changed_identities(settings: Settings, recorded: State) -> Iterator[Finding]:
     """Yield a problem for each node that changes its name or its kind of machine.
 
     Pulumi deletes last, so removing the host's old node would undo the setup of its new node.
@@ -72,36 +60,47 @@ def _changed_identities(settings: Settings, recorded: State) -> Iterator[Finding
         )
 
 
-def _check(settings: Settings, node: HostNode, swarms: list[str] | None) -> list[Finding]:
-    """Return the findings of one host. ``swarms`` is None for a host that was admitted before."""
-    from proxmox_swarm.host.claim import HostRefused
+def login_of(node: HostNode) -> Target:
+    """Return the login that the settings declare for a host."""
+    return Target(node.name, node.address, node.user, node.host_key, node.port, node.may_be_offline)
+
+
+def examine_engine(settings: Settings, node: HostNode, recorded: State | None) -> list[Finding]:
+    """Check a host that is new, or whose daemon.json changes. ``recorded`` is None if it is unknown. Raises HostError."""
+    state, daemon = recorded or State(), settings.docker.daemon
+    claim, booted = state.host_claims.get(node.name), state.hosts.get(node.name)
+    admitted = claim is not None and claim.login.host_key == node.host_key
+    if admitted and plain(booted.declared_daemon if booted else {}) == plain(daemon):
+        return []
     from proxmox_swarm.host.ssh.connection import connect
     from proxmox_swarm.swarm.membership import admission
 
-    host = Target(node.name, node.address, node.user, node.host_key, node.port, node.may_be_offline)
-    try:
-        ssh, daemon = connect(host, CONNECT_TIMEOUT), settings.docker.daemon
-        if swarms is None:
-            return list(map(Finding.of, admission.check_daemon(ssh, daemon)))
-        return list(map(Finding.of, admission.admit(ssh, daemon, swarms, settings.marker)))
-    except HostRefused as error:
-        return [Finding.refusal(str(error).rstrip("."))]
-    except HostError:
-        return []
+    ssh = connect(login_of(node), CONNECT_TIMEOUT)
+    if admitted:
+        return admission.examine_member(ssh, daemon)
+    swarms = None if recorded is None else own_swarms(settings, recorded.swarm_id)
+    return admission.examine(ssh, daemon, swarms, settings.marker)
 
 
-def _check_former(former: Target) -> list[Finding]:
-    """Return a refusal if the old host key still responds: the new key then belongs to a second computer."""
+def examine_key(settings: Settings, node: HostNode, recorded: State) -> Iterator[Finding]:
+    """Check a changed host key. If the old key still responds, the new key belongs to a second computer."""
+    claim = recorded.host_claims.get(node.name)
+    if claim is None or (former := claim.login).host_key == node.host_key:
+        return
+    if [manager.name for manager in settings.managers] == [node.name]:
+        yield Finding.note(
+            f"{node.name}, the only manager, has a new hostKey. If the host was reinstalled, the swarm's state is "
+            "lost: `up` sets the host up, then fails. After that, restore a backup: see "
+            f"{manual.page('disaster-recovery#all-managers-lost')}"
+        )
     from proxmox_swarm.host.ssh.connection import connect
 
     try:
         connect(former, CONNECT_TIMEOUT)
     except HostError:
-        return []
-    return [
-        Finding.refusal(
-            f"{former.node} has a new hostKey, but {former.address} still responds with the old key, and that host would "
-            "stay in the swarm. Restore the old hostKey, and give the new host another name; see "
-            f"{manual.page('hosts#reinstall-or-rename-a-host')}"
-        )
-    ]
+        return
+    yield Finding.refusal(
+        f"{former.node} has a new hostKey, but {former.address} still responds with the old key, and that host would "
+        "stay in the swarm. Restore the old hostKey, and give the new host another name; see "
+        f"{manual.page('hosts#reinstall-or-rename-a-host')}"
+    )

@@ -38,7 +38,7 @@ def examine(
             found += _id_conflicts(settings, recorded, client)
         for node in settings.vms.values():
             if node.devices and node.name not in excluded and node.host not in offline:
-                found += _device_problems(settings, node, recorded, client)
+                found += devices.examine(settings, node, client.read, unchanged=is_unchanged(settings, node, recorded))
         for name, host in located.items():
             node = settings.vms[name]
             if homes.get(name) == node.host != host and name not in excluded and node.host not in offline:
@@ -104,9 +104,9 @@ def _offline_host_problems(
         move = moves.get(name)
         if move and declared == move.old:
             yield Finding.refusal(
-                f"{move.old} {NO_MEMBER}, and its VMs are now on {move.new}. If the host was renamed, replace {move.old} with "
-                f"{move.new} in Pulumi.{settings.stack}.yaml, under proxmox.hosts and in its nodes. Then run {up}, which "
-                "keeps the VMs"
+                f"{move.old} {NO_MEMBER}, and its VMs are now on {move.new}. If the host was renamed, replace "
+                f"{move.old} with {move.new} in Pulumi.{settings.stack}.yaml, under proxmox.hosts and in its nodes. "
+                f"Then run {up}, which keeps the VMs"
             )
         elif move and declared == move.new:
             yield Finding.refusal(
@@ -142,20 +142,15 @@ def _id_conflicts(settings: Settings, recorded: State, client: Client) -> Iterat
             yield Finding.refusal(str(error).replace(" Nothing was changed.", "").removesuffix("."))
 
 
-def _device_problems(settings: Settings, node: Node, recorded: State, client: Client) -> Iterator[Finding]:
-    """Yield the findings of a node's devices.
-
-    A problem blocks the run only if the node is new or changes, so that an unplugged device does not block deployments.
-    """
+def is_unchanged(settings: Settings, node: Node, recorded: State) -> bool:
+    """Return whether a node keeps its VM, its hardware and its devices."""
     vm, first_boot = recorded.vms.get(node.name), recorded.first_boots.get(node.name)
-    unchanged = (
+    return (
         (vm.usb_mappings if vm and node.usb else []) == node.usb
         and _keeps_hardware(settings, node, recorded)
         and first_boot is not None
         and first_boot.generation == node.generation
     )
-    for found in devices.examine(settings, node, client.read):
-        yield found.blocking_if(not unchanged)
 
 
 def _keeps_hardware(settings: Settings, node: Node, recorded: State) -> bool:

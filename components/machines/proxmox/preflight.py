@@ -16,8 +16,7 @@ from proxmox_swarm.state import State, protection, rebuilds
 
 def names_and_hosts(settings: Settings, recorded: State, excluded: Collection[str], endpoint: str) -> list[Finding]:
     """Return the problems of the VMs' names, generations, hosts and disks. Without credentials, the API is not asked."""
-    # A renamed node looks like a removed node and a new node, so that problem is reported alone.
-    problems = list(_renamed_nodes(settings, recorded)) or list(_lowered_generations(settings, recorded, excluded))
+    problems = names_and_generations(settings, recorded, excluded)
     if problems or not has_credentials():
         return problems
     if not (settings.vms or recorded.vms):  # The credentials belong to another stack.
@@ -25,6 +24,12 @@ def names_and_hosts(settings: Settings, recorded: State, excluded: Collection[st
     from proxmox_swarm.components.machines.proxmox import host_checks  # loads the HTTP libraries
 
     return host_checks.examine(settings, recorded, excluded, endpoint, preview=pulumi.runtime.is_dry_run())
+
+
+def names_and_generations(settings: Settings, recorded: State, excluded: Collection[str]) -> list[Finding]:
+    """Return the problems of the VMs' names and generations."""
+    # A renamed node looks like a removed node and a new node, so that problem is reported alone.
+    return list(_renamed_nodes(settings, recorded)) or list(_lowered_generations(settings, recorded, excluded))
 
 
 def _lowered_generations(settings: Settings, recorded: State, excluded: Collection[str]) -> Iterator[Finding]:

@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from proxmox_swarm.common.errors import HostError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.host import authorized_keys, files, state
 from proxmox_swarm.host.remote.shared.packages import SUPPORTED
 from proxmox_swarm.host.script import run_script
@@ -31,6 +32,11 @@ _CHECK_PYTHON = f"import sys; sys.exit(3 * (sys.version_info < {OLDEST_PYTHON}))
 
 class HostRefused(HostError):
     """An existing host does not meet the requirements to join. The host was not changed."""
+
+    @property
+    def finding(self) -> Finding:
+        """The refusal as the result of a check."""
+        return Finding.refusal(str(self).rstrip("."))
 
 
 @dataclass(frozen=True)

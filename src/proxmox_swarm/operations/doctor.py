@@ -8,6 +8,7 @@ from pathlib import Path
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.components.checks import from_state
 from proxmox_swarm.operations import host_checks
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.runner.backend import require_backend
@@ -15,6 +16,9 @@ from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.state import State
+from proxmox_swarm.state.deployed import Deployed
+from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.status import checkup
 
 
@@ -27,26 +31,32 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
     except CommandError as error:
         yield Finding("Pulumi.yaml", str(error))
     yield (backend := _backend(stack, project))
-    renew = hints.for_lab("up") if stack == hints.LAB else hints.command(stack, "setup")
-    if settings.vms:
-        yield from preflight.checks(settings, renew)
-    yield from _nodes(stack, project, settings, not backend.problem)
-
-
-def _nodes(stack: str, project: Path, settings: Settings, has_backend: bool) -> Iterator[Finding]:
-    """Check the existing hosts and the nodes in the state. A failed first `up` leaves no outputs, so those are not used."""
-    known = []
+    state = None
     try:
-        if has_backend and (opened := open_stack(stack, project)).exists():
-            known = opened.state().booted
+        if not backend.problem:
+            state = opened.state() if (opened := open_stack(stack, project)).exists() else State()
     except CommandError as error:
         yield Finding("Pulumi's state", str(error))
-    for name, found in host_checks.examine(settings, {target.node for target in known}).items():
+    recorded = state or State()
+    yield from from_state.examine(settings, recorded)
+    if settings.vms:
+        renew = hints.for_lab("up") if stack == hints.LAB else hints.command(stack, "setup")
+        yield from preflight.checks(settings, renew, unchanged=from_state.with_unchanged_devices(settings, recorded))
+    yield from _nodes(stack, settings, state)
+
+
+def _nodes(stack: str, settings: Settings, state: State | None) -> Iterator[Finding]:
+    """Check the existing hosts, the nodes that have joined, and those that an unfinished `up` has booted."""
+    known = {target.node: target for target in state.booted} if state else {}
+    if state and (deployed := Deployed.of(state)):
+        known |= {
+            target.node: target for target in Inventory.of(stack, deployed, settings).joined if target.node in known
+        }
+    for name, found in host_checks.examine(settings, state).items():
         yield from found
         if found[0].problem:
-            known = [target for target in known if target.node != name]
-    places = {(target.node, target.address): target for target in known}
-    targets = [places[place] for node in settings.nodes.values() if (place := (node.name, node.address)) in places]
+            known.pop(name, None)
+    targets = [known[name] for name in settings.nodes if name in known]
     yield from checkup.examine(settings, targets, f"`{hints.command(stack, 'status')}`")
 
 

@@ -14,14 +14,16 @@ from proxmox_swarm.settings.model import Node, Settings
 _MENU = "Datacenter, Resource Mappings"
 
 
-def examine(settings: Settings, node: Node, ask: Ask) -> Iterator[Finding]:
-    """Check each declared device on the node's host, which must be online. Raises ProxmoxError."""
+def examine(settings: Settings, node: Node, ask: Ask, *, unchanged: bool = False) -> Iterator[Finding]:
+    """Check each declared device on the node's host, which must be online. Raises ProxmoxError.
+
+    The problems of an ``unchanged`` node are warnings, so that an unplugged device does not block deployments.
+    """
     for kind, names in node.devices.items():
         listed = {entry["id"]: entry for entry in ask(f"cluster/mapping/{kind}", **{"check-node": node.host})}
         for name in dict.fromkeys(names):
-            yield Finding(
-                f"{kind.upper()} device {name} of {node.name}", *_problem(settings, node, kind, name, listed, ask)
-            )
+            problem, fix = _problem(settings, node, kind, name, listed, ask)
+            yield Finding(f"{kind.upper()} device {name} of {node.name}", problem, fix, warning=unchanged)
     if node.devices and "genericcloud" in settings.proxmox.image.url:
         yield Finding(
             f"drivers of {node.name}",

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import Any
 
 from proxmox_swarm.common.finding import Finding as Finding
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.proxmox import devices
-from proxmox_swarm.proxmox.api.client import GIB, Ask, ProxmoxError
+from proxmox_swarm.proxmox.api.client import GIB, Ask, ProxmoxError, tags_of
 from proxmox_swarm.proxmox.bridges import check_vlans
 from proxmox_swarm.proxmox.failover import check_ha
 from proxmox_swarm.proxmox.grants import grant, role_changes
+from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.proxmox.rights import NO_PROPAGATION, privileges, release, required_roles
 from proxmox_swarm.proxmox.storage_types import can_hold
 from proxmox_swarm.proxmox.survey import configured_addresses
+from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Node, Settings
 
 #: The approximate size of a cloud image in GiB.
@@ -24,7 +26,9 @@ OLDEST = (8, 4)
 _GRANT_HINT = "if it exists, run `proxmox-swarm setup` to grant the missing privilege"
 
 
-def examine(settings: Settings, version: str, ask: Ask, user: str = "USER") -> Iterator[Finding]:
+def examine(
+    settings: Settings, version: str, ask: Ask, user: str = "USER", unchanged: Container[str] = ()
+) -> Iterator[Finding]:
     """Yield the findings of all checks, likely causes first. ``user`` is the Proxmox VE user of the credentials."""
     yield check_version(version)
     members = {str(entry["node"]): entry for entry in ask("nodes")}
@@ -38,22 +42,23 @@ def examine(settings: Settings, version: str, ask: Ask, user: str = "USER") -> I
     yield from check_privileges(required_roles(settings, version), version, ask, user)
     yield from check_ha(settings, version, ask)
     yield from _check_firewall(settings, ask)
-    yield _check_ids(settings, guests)
+    yield _check_ids(settings, {int(entry["vmid"]): entry for entry in listed}, ask)
     yield _check_addresses(settings, guests, configured_addresses(listed, ask))
     for host in settings.proxmox.hosts:
+        nodes = [node for node in settings.vms.values() if node.host == host]
         if host not in members:
             names = ", ".join(sorted(members))
             yield Finding(f"host {host}", f"not in the cluster, which has {names}", "correct swarm:proxmox.hosts")
         elif members[host].get("status") != "online":
-            yield Finding(f"host {host}", "offline", "start it, or continue without it: `up` excludes its nodes")
+            offline = Finding(f"host {host}", "offline", "start it, or continue without it: `up` excludes its nodes")
+            yield offline.blocking_if(any(node.vm_id not in guests for node in nodes))  # `up` cannot create a VM there
         else:
-            nodes = [node for node in settings.vms.values() if node.host == host]
             if "maxmem" in members[host]:  # reported only with Sys.Audit, which is otherwise not required
                 yield _check_memory(host, members[host], nodes)
             yield from _check_storages(settings, host, [n for n in settings.vms.values() if n.vm_id not in guests], ask)
             yield from _check_bridges(host, nodes, ask)
             for node in nodes:
-                yield from devices.examine(settings, node, ask)
+                yield from devices.examine(settings, node, ask, unchanged=node.name in unchanged)
 
 
 def check_version(version: str) -> Finding:
@@ -94,16 +99,31 @@ def _check_firewall(settings: Settings, ask: Ask) -> Iterator[Finding]:
     yield Finding(subject, "" if enabled else "disabled, so the rules of os.firewall.proxmox have no effect", fix)
 
 
-def _check_ids(settings: Settings, guests: Mapping[int, str]) -> Finding:
+def _check_ids(settings: Settings, guests: Mapping[int, Mapping[str, Any]], ask: Ask) -> Finding:
     """Check that no other guest uses a declared VM id."""
-    declared = {node.vm_id: node.name for node in settings.vms.values()}
-    declared |= {node.data.holder_id: node.data.holder_name for node in settings.vms.values() if node.data}
     taken = [
-        f"{vm_id} is used by '{guests[vm_id]}'"
-        for vm_id, name in declared.items()
-        if guests.get(vm_id, name) not in (name, "")
+        f"{vm_id} is used by '{guests[vm_id]['name']}'"
+        for node in settings.vms.values()
+        for vm_id in (node.vm_id, node.holder_id)
+        if vm_id in guests and _is_foreign(settings, node, guests[vm_id], ask)
     ]
     return Finding("VM ids", ", ".join(taken), "give these nodes another `id`")
+
+
+def _is_foreign(settings: Settings, node: Node, guest: Mapping[str, Any], ask: Ask) -> bool:
+    """Return whether the guest with a node's ID is known to be another's. As for `up`, the same name is not enough."""
+    if not (name := guest.get("name")):  # its host has not reported it
+        return False
+    if not any(name in (own, holder_name(own)) for own in (node.name, node.renamed_from) if own):
+        return True
+    if node.adopted or settings.marker in tags_of(guest):
+        return False
+    try:
+        config = ask(f"nodes/{guest['node']}/{guest.get('type', 'qemu')}/{guest['vmid']}/config")
+    except ProxmoxError:  # its host is offline
+        return False
+    marker = Marker.find(str(config.get("description", "")))
+    return marker is None or marker.tag != settings.marker
 
 
 def _check_addresses(settings: Settings, guests: Mapping[int, str], used: Iterator[tuple[str, int]]) -> Finding:

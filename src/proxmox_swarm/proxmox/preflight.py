@@ -23,8 +23,13 @@ from proxmox_swarm.settings.model import Node, Settings
 _API = "Proxmox VE API"
 
 
-def checks(settings: Settings, renew: str = "proxmox-swarm setup") -> Iterator[Finding]:
-    """Yield every finding, causes before their effects. ``renew`` is the command that creates new credentials."""
+def checks(
+    settings: Settings, renew: str = "proxmox-swarm setup", unchanged: Collection[str] = ()
+) -> Iterator[Finding]:
+    """Yield every finding, causes before their effects. ``renew`` is the command that creates new credentials.
+
+    ``unchanged`` names the nodes that already run with their declared devices.
+    """
     with ThreadPoolExecutor() as pool:
         tried = pool.map(
             lambda endpoint: _check_endpoint(endpoint, settings.proxmox.insecure), settings.proxmox.endpoints
@@ -54,7 +59,7 @@ def checks(settings: Settings, renew: str = "proxmox-swarm setup") -> Iterator[F
     online = [name for name in settings.proxmox.hosts if name in members and name not in offline]
     yield from _check_hosts(settings, online, client, new)
     try:
-        yield from examine(settings, client.version, client.read, user())
+        yield from examine(settings, client.version, client.read, user(), unchanged)
         yield from guest_checks.examine(settings, client.read)
         yield from disk_checks.examine(settings, client, offline)
     except ProxmoxError as error:

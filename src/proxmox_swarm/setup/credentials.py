@@ -4,22 +4,15 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from pathlib import Path
 
-from dotenv import dotenv_values
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
 from proxmox_swarm.common.default_stack import config_home
-from proxmox_swarm.runner.environment import environment_file
 
 #: The system CA bundles of Debian, Red Hat and their derivatives.
 _BUNDLES = (Path("/etc/ssl/certs/ca-certificates.crt"), Path("/etc/pki/tls/certs/ca-bundle.crt"))
-
-
-def stored(stack: str) -> Mapping[str, str | None]:
-    """Return the variables in the stack's environment file, or {} if the file does not exist."""
-    return dotenv_values(environment_file(stack)) if environment_file(stack).exists() else {}
 
 
 def bundle(pems: Iterable[str]) -> str:

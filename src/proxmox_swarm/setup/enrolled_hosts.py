@@ -55,7 +55,7 @@ def adopt_hosts(stack: str, choice: Choice, confirm: Confirm, say: Say) -> None:
         and node.engine_labels.get(LABEL_HOST_KEY) not in keys
     ]
     if hosts := addresses_of(enrolled, choice, say):
-        add_hosts(stack, hosts, confirm, say)
+        add_hosts(stack, hosts, confirm, say, swarm_id=found.cluster_id)
 
 
 def adopt_swarm(stack: str, manager: Address, choice: Choice, confirm: Confirm, say: Say) -> None:
@@ -74,7 +74,8 @@ def adopt_swarm(stack: str, manager: Address, choice: Choice, confirm: Confirm, 
             confirm(others)
 
     if hosts := addresses_of(found.nodes, choice, say):
-        add_hosts(stack, hosts, confirm_others, say, {"adopt": found.cluster_id, **cluster_settings(found)})
+        cluster = {"adopt": found.cluster_id, **cluster_settings(found)}
+        add_hosts(stack, hosts, confirm_others, say, cluster, swarm_id=found.cluster_id)
 
 
 def addresses_of(found: Sequence[FoundNode], choice: Choice, say: Say) -> list[Address]:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from proxmox_swarm.common import default_stack, hints, manual
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.finding import Finding, warnings_in
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.runner import project_file
 from proxmox_swarm.runner.backend import create_stack, has_backend, make_backend
@@ -20,7 +21,7 @@ from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_setti
 from proxmox_swarm.settings import edit, stackfile
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.setup.address_pool import free_pool
-from proxmox_swarm.setup.hosts import Address, Confirm, Proposal, node_entries
+from proxmox_swarm.setup.hosts import Address, Confirm, Proposal, admit, node_entries
 from proxmox_swarm.setup.new_stack import closing_lines, example_stacks, own_settings, require_replaceable
 
 Say = Callable[[str], None]
@@ -33,16 +34,23 @@ def proposed_text(stack: str, addresses: Sequence[Address], confirm: Confirm, sa
     enter_stack(stack)
     settings = own_settings(stack)
     proposal = node_entries(addresses, settings, confirm)
-    _report(proposal, settings, say)
+    _report(proposal, _examine(stack, proposal, settings), say)
     return "\n".join(_node_lines(proposal)) if proposal.entries else ""
 
 
 def add_hosts(
-    stack: str, addresses: Sequence[Address], confirm: Confirm, say: Say, cluster: Mapping[str, object] | None = None
+    stack: str,
+    addresses: Sequence[Address],
+    confirm: Confirm,
+    say: Say,
+    cluster: Mapping[str, object] | None = None,
+    *,
+    swarm_id: str = "",
 ) -> None:
     """Add all hosts to the stack file, or none if one fails. The hosts themselves are not changed. Raises CommandError.
 
-    ``cluster`` contains the ``cluster`` settings for a new stack whose swarm already exists.
+    ``cluster`` contains the ``cluster`` settings for a new stack whose swarm already exists. ``swarm_id`` is the
+    stack's swarm, if the hosts are known to be in it.
     """
     project, file = Path.cwd(), Path(f"Pulumi.{stack}.yaml")
     if not (project / "Pulumi.yaml").exists():
@@ -55,7 +63,7 @@ def add_hosts(
         with file_errors(file):
             edit.require_own_sections(stackfile.read(file, PROJECT), [("nodes",)])
     proposal = node_entries(addresses, settings, confirm)
-    _report(proposal, settings, say)
+    _report(proposal, _examine(stack, proposal, settings, swarm_id), say)
     if proposal.entries:
         if settings is None:
             require_replaceable(file)
@@ -102,26 +110,35 @@ def _update_project(stack: str, say: Say) -> None:
         say("written      Pulumi.yaml: the sections proxmox and networks are now optional")
 
 
-def _report(proposal: Proposal, settings: Settings | None, say: Say) -> None:
+def _report(proposal: Proposal, findings: Sequence[Finding], say: Say) -> None:
     for address, name in proposal.declared.items():
         say(f"declared     {address} has the host key of node {name}, which is already in the settings")
     for name, entry in proposal.entries.items():
         say(f"{entry['role']:<12} {name} ({entry['user']}@{entry['address']})")
-    for warning in _warnings(proposal, settings):
+    for warning in warnings_in(findings):
         say(f"warning      {warning}")
 
 
-def _warnings(proposal: Proposal, settings: Settings | None) -> Iterator[str]:
+def _examine(stack: str, proposal: Proposal, settings: Settings | None, swarm_id: str = "") -> list[Finding]:
+    """Return the findings of the new hosts. Raises CommandError for a host that `up` would refuse.
+
+    Without ``swarm_id``, a host may be in any swarm, because the user can set ``cluster.adopt`` only afterwards.
+    """
+    daemon, marker = (settings.docker.daemon, settings.marker) if settings else ({}, f"{PROJECT}-{stack}".lower())
+    return [*admit(proposal, daemon, [swarm_id] if swarm_id else None, marker), *_warnings(proposal, settings)]
+
+
+def _warnings(proposal: Proposal, settings: Settings | None) -> Iterator[Finding]:
     host_names = [*(host.name for host in proposal.hosts.values()), *(settings.nodes if settings else ())]
     for name, host in proposal.hosts.items():
         if host_names.count(host.name) > 1:
-            yield (
+            yield Finding.note(
                 f"{name} has the same host name as another node, and the swarm lists nodes by host name. "
                 f"Run `hostnamectl set-hostname {name}` on {name} and restart Docker"
             )
         pools = (settings.cluster.address_pool or [_DEFAULT_POOL]) if settings else []
         if overlapping := [str(network) for network in host.networks if any(map(network.overlaps, pools))]:
-            yield (
+            yield Finding.note(
                 f"{name} uses {', '.join(overlapping)}, which overlaps cluster.addressPool: "
                 "containers cannot reach addresses in that range if an overlay network also uses them"
             )

@@ -10,9 +10,11 @@ from itertools import count
 from typing import Any, TypeVar
 
 from proxmox_swarm.common.errors import CommandError, HostError
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.host import prerequisites
 from proxmox_swarm.host.public_keys import fingerprint
+from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.ssh.credentials import known_hosts
 from proxmox_swarm.host.ssh.pinned import PREFERRED, pinned_key
 from proxmox_swarm.host.ssh.scan import scan_host_key
@@ -21,6 +23,7 @@ from proxmox_swarm.settings.checks.network import host_address
 from proxmox_swarm.settings.checks.values import is_word
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.parallel import map_parallel
+from proxmox_swarm.swarm.membership import admission
 
 FORM = "[NAME=][USER@]ADDRESS[:PORT]"
 TIMEOUT = 10.0
@@ -96,6 +99,11 @@ class Proposal:
         """The networks of all new nodes."""
         return {network for host in self.hosts.values() for network in host.networks}
 
+    def target(self, name: str) -> Target:
+        """Return the login of a new node."""
+        entry = self.entries[name]
+        return Target(name, entry["address"], entry["user"], entry["hostKey"], entry.get("port", 22))
+
 
 #: A callback that raises CommandError unless every host key is confirmed.
 Confirm = Callable[[Sequence[ScannedKey]], None]
@@ -117,6 +125,17 @@ def node_entries(addresses: Sequence[Address], settings: Settings | None, confir
     roles = _roles([scan.address for scan in new], len(settings.managers) if settings else 0)
     entries = {name: _entry(scan, role) for name, scan, role in zip(names, new, roles, strict=True)}
     return Proposal(entries, dict(zip(names, hosts, strict=True)), declared)
+
+
+def admit(
+    proposal: Proposal, daemon: Mapping[str, object], swarms: Collection[str] | None, stack: str
+) -> list[Finding]:
+    """Check the proposed hosts as `up` will; see ``admission.admit``. Raises CommandError if it would refuse any."""
+
+    def check(name: str) -> list[Finding]:
+        return admission.admit(connect(proposal.target(name), TIMEOUT), daemon, swarms, stack)
+
+    return [finding for found in _on_each(check, list(proposal.entries), "cannot be used") for finding in found]
 
 
 def _on_each(step: Callable[[T], R], items: Sequence[T], failure: str) -> list[R]:

@@ -22,7 +22,13 @@ from proxmox_swarm.proxmox.grants import USER, Change, changes, new_token
 from proxmox_swarm.proxmox.shell import Shell
 from proxmox_swarm.proxmox.survey import Survey, survey_cluster
 from proxmox_swarm.runner.backend import create_stack, data_home, has_backend, make_backend
-from proxmox_swarm.runner.environment import environment_file, has_proxmox_credentials, save_variables, use_environment
+from proxmox_swarm.runner.environment import (
+    environment_file,
+    has_proxmox_credentials,
+    save_variables,
+    stored_variables,
+    use_environment,
+)
 from proxmox_swarm.runner.project_file import has_only_hosts
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import SettingsError, load
@@ -64,7 +70,7 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
     required_changes = [*changes(settings, found.version, login.read)]
     if not print_only:
         _apply(login, required_changes, given)
-    stored_token = credentials.stored(stack).get("PROXMOX_VE_API_TOKEN", "") or ""
+    stored_token = stored_variables(stack).get("PROXMOX_VE_API_TOKEN", "")
     if print_only or not (stored_token.startswith(f"{USER}!") and login.accepts(stored_token)):
         token = _token(login, required_changes, given, printed=print_only)
         save_variables(stack, {"PROXMOX_VE_API_TOKEN": token} if token else {})
@@ -96,7 +102,7 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
 
 def _trust_saved_ca(stack: str) -> None:
     """Trust the CA that an earlier run saved, so that the user compares the fingerprint only once."""
-    saved = credentials.stored(stack).get("SSL_CERT_FILE")
+    saved = stored_variables(stack).get("SSL_CERT_FILE")
     if saved and Path(saved).is_file():
         os.environ.setdefault("SSL_CERT_FILE", saved)
 
@@ -141,7 +147,7 @@ def _settings_and_key(
     else:
         found, usable = endpoints.find_reachable(found, login.endpoint, bundle)
         servers = [(host.address, 22) for host in found.hosts]
-    key = ssh_access.choose_key(credentials.stored(stack), servers[:1])
+    key = ssh_access.choose_key(stored_variables(stack), servers[:1])
     shells = ssh_access.open_hosts([Shell(*server, key.login()) for server in servers], given, change=change)
     if settings is None:
         _propose(file, found, usable, given, key.public, next(iter(shells), None))

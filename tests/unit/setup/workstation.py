@@ -28,8 +28,8 @@ from proxmox_swarm.lab.pve.state import HOSTS
 from proxmox_swarm.proxmox.api.first_login import fingerprint_of
 from proxmox_swarm.proxmox.doctor import examine
 from proxmox_swarm.proxmox.survey import bracketed
+from proxmox_swarm.runner.environment import stored_variables
 from proxmox_swarm.settings import load, read_stack_file
-from proxmox_swarm.setup import credentials
 from tests.unit.lab.pve.support import GIB, IMAGE_SHA, IMAGE_URL, SCHEMA, SECRET, TOKEN_ID, Api, Cluster, Site
 
 PASSWORD = "correct horse"
@@ -83,7 +83,7 @@ class Machine:
         return load(read_stack_file(file, "swarm"), project="swarm", stack="prod", base=self.folder)
 
     def kept(self) -> dict[str, str]:
-        return dict(credentials.stored("prod"))
+        return dict(stored_variables("prod"))
 
     async def findings(self, token: str) -> dict[str, str]:
         """What `doctor` says with the token that was made, which may do no more than it was given."""

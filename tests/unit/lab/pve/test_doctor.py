@@ -36,6 +36,7 @@ def look(
     version: str = "9.2.1",
     guest: dict[str, Any] | None = None,
     settings: Settings = SETTINGS,
+    **options: Any,
 ) -> list[Finding]:
     """All findings, with the API's answers changed by ``wrong``; there may be a ``guest``."""
 
@@ -48,7 +49,7 @@ def look(
         def ask(path: str, /, **parameters: str) -> Any:
             return wrong(path, asyncio.run_coroutine_threadsafe(api.get(path, **parameters), loop).result())
 
-        return await asyncio.to_thread(lambda: list(examine(settings, version, ask, "swarm@pve")))
+        return await asyncio.to_thread(lambda: list(examine(settings, version, ask, "swarm@pve", **options)))
 
     found: list[Finding] = cluster.run(scenario)
     return found
