@@ -158,7 +158,7 @@ class Admission:
                 if node := self._node_of(join, all_nodes):
                     self.joined.append(node.id)
                     self._joining.remove(join)
-                    self.report("joined", f"{join.host} as {join.role}, node {node['ID']}")
+                    self.report("joined", f"{join.host} as {join.role}, node {node.id}")
         finally:
             for join in [join for join in self._joining if join.limit.over]:
                 self._joining.remove(join)

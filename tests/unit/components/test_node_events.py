@@ -200,7 +200,7 @@ def test_a_declared_network_mount_is_shared_while_its_server_is_offline(site):
 
 def test_without_credentials_the_state_names_the_data(site, monkeypatch):
     monkeypatch.setattr(node_events, "has_credentials", lambda _: False)
-    monkeypatch.setattr(live_swarm, "survey", lambda *_: None)
+    monkeypatch.setattr(live_swarm, "survey", lambda *_, **__: None)
     assert not site.refusal({"docker-infra-1": REBUILD}, guards=STRICT)
     assert "storage_" in site.refusal({"docker-infra-1": {"data": 0}}, guards=STRICT) and site.lost
 
