@@ -92,9 +92,6 @@ class EngineApi(Protocol):
     def distribution(self, image: str, *, auth: str = "") -> ImageManifest:
         """Return an image's digest and platforms from its registry (``GET /distribution/{image}/json``)."""
 
-    def listing(self, kind: str) -> list[Json]:
-        """Return all objects of a kind: services, networks, secrets, configs or volumes (``GET /{kind}``)."""
-
     def networks(self) -> list[Network]:
         """Return the swarm's networks and this node's local networks (``GET /networks``)."""
 
@@ -124,9 +121,6 @@ class EngineApi(Protocol):
 
     def make(self, kind: str, body: Json, *, auth: str = "") -> str:
         """Create an object (``POST /{kind}/create``) and return its id, or a volume's name."""
-
-    def look(self, kind: str, name: str) -> Json:
-        """Return one object (``GET /{kind}/{id or name}``). Raises EngineError with status 404 if it is missing."""
 
     def remove(self, kind: str, name: str) -> None:
         """Remove one object (``DELETE /{kind}/{id or name}``)."""

@@ -149,10 +149,6 @@ class Engine:
     def distribution(self, image: str, *, auth: str = "") -> ImageManifest:  # noqa: D102
         return ImageManifest(self._request("GET", f"/distribution/{image}/json", auth=auth).json())
 
-    def listing(self, kind: str) -> list[Json]:  # noqa: D102
-        found = self._request("GET", f"/{kind}").json()
-        return list((found["Volumes"] or []) if kind == "volumes" else found)
-
     def networks(self) -> list[Network]:  # noqa: D102
         return [Network(one) for one in self._list("/networks")]
 
@@ -185,9 +181,6 @@ class Engine:
         body = _with_placement(body) if kind == "services" else body
         created = dict(self._request("POST", f"/{kind}/create", body=body, auth=auth).json())
         return str(created.get("ID") or created.get("Id") or created["Name"])
-
-    def look(self, kind: str, name: str) -> Json:  # noqa: D102
-        return self._get(f"/{kind}/{name}")
 
     def remove(self, kind: str, name: str) -> None:  # noqa: D102
         self._request("DELETE", f"/{kind}/{name}")

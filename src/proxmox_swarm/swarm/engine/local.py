@@ -28,9 +28,6 @@ class LocalSwarm:
     cpus: int
     memory_bytes: int
 
-    def __getitem__(self, key: str) -> Any:  # transitional
-        return {"Name": self.hostname, "NCPU": self.cpus, "MemTotal": self.memory_bytes}[key]
-
     @property
     def manages(self) -> bool:
         """Whether the engine is a manager of a swarm that has a leader."""
@@ -56,8 +53,6 @@ def local_swarm(info: dict[str, Any]) -> LocalSwarm:
     cleared. Such an engine counts as active if it reports a node id and no error text: it has no id while it waits to
     restart, and it keeps the error text until it is ready.
     """
-    if isinstance(info, LocalSwarm):  # transitional
-        return info
     swarm = info.get("Swarm") or {}
     state = swarm.get("LocalNodeState") or "inactive"
     if state == "error" and swarm.get("NodeID") and not swarm.get("Error"):

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime, timedelta
-from typing import Any
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.text import printable
@@ -13,8 +11,8 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import none_if_missing
-from proxmox_swarm.swarm.engine.local import LocalSwarm, host_of
-from proxmox_swarm.swarm.engine.node_view import KEY_LABEL, Node
+from proxmox_swarm.swarm.engine.local import LocalSwarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 
 #: Seconds, in addition to the heartbeat timeout, between a node's last heartbeat and the last update of its object.
@@ -135,79 +133,3 @@ def edit(engine: EngineApi, node_id: str, change: Callable[[Node], Node], deadli
 def remove(engine: EngineApi, node_id: str, deadline: Deadline) -> None:
     """Remove a node object. Succeeds if the object is already deleted. Raises EngineError, NoManager."""
     none_if_missing(lambda: retry_until(lambda: engine.node_remove(node_id, force=True), deadline))
-
-
-# transitional
-
-
-def address_of(node: Any) -> str:
-    """Return a node's address: the Raft address of a manager, otherwise the source of the last heartbeat."""
-    raft = (node.get("ManagerStatus") or {}).get("Addr")
-    return host_of(raft) if raft else str((node.get("Status") or {}).get("Addr") or "")
-
-
-def key_of(node: Any) -> str:
-    """Return the host key fingerprint in the node's labels, or "" if there is none."""
-    return labels_of(node).get(KEY_LABEL, "")
-
-
-def hostname_of(node: Any) -> str:
-    """Return the host name that the node's engine reported."""
-    return sanitize((node.get("Description") or {}).get("Hostname"))
-
-
-def sanitize(value: object) -> str:
-    """Return text that a node reported, with control characters replaced so that it is safe to print."""
-    return "".join(character if character.isprintable() else "?" for character in str(value or ""))
-
-
-def state_of(node: Any) -> str:
-    """Return the node's state: ready, down, unknown or disconnected."""
-    return str((node.get("Status") or {}).get("State") or "unknown")
-
-
-def is_ready(node: Any) -> bool:
-    """Return whether the managers receive the node's heartbeats."""
-    return state_of(node) == "ready"
-
-
-def in_raft(node: Any) -> bool:
-    """Return whether the node is a Raft member."""
-    return bool(node.get("ManagerStatus"))
-
-
-def reachable(node: Any) -> bool:
-    """Return whether the node is a manager that the leader can reach."""
-    return (node.get("ManagerStatus") or {}).get("Reachability") == "reachable"
-
-
-def role_of(node: Any) -> str:
-    """Return the node's desired role. The actual role follows after a delay."""
-    return str(node["Spec"].get("Role") or "worker")
-
-
-def availability_of(node: Any) -> str:
-    """Return the node's availability: active, pause or drain."""
-    return str(node["Spec"].get("Availability") or "active")
-
-
-def labels_of(node: Any) -> dict[str, str]:
-    """Return the labels that placement constraints see as ``node.labels``."""
-    return dict(node["Spec"].get("Labels") or {})
-
-
-def update(engine: EngineApi, node_id: str, change: Callable[[dict[str, Any]], None], deadline: Deadline) -> Any:
-    """Read a node, let ``change`` edit its spec, and write the spec back if it changed. Return the node as it was read.
-
-    Retries after version conflicts and during leader elections. Raises EngineError.
-    """
-
-    def attempt() -> Any:
-        node = engine.node(node_id)
-        spec = copy.deepcopy(node["Spec"])
-        change(spec)
-        if spec != node["Spec"]:
-            engine.node_update(node_id, node["Version"]["Index"], spec)
-        return node
-
-    return retry_until(attempt, deadline)

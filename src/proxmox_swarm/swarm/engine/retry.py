@@ -20,7 +20,6 @@ LEADER_TIMEOUT = 90.0
 READ_TIMEOUT = 30.0
 #: Seconds that `status` or a refresh waits for a leader before it reports that there is none.
 REPORT_TIMEOUT = 5.0
-ELECTION_TIMEOUT = READ_TIMEOUT  # transitional
 
 _LEADERLESS = (
     "does not have a leader",

@@ -42,18 +42,6 @@ class View:
     def _list(self, *path: str) -> list[Any]:
         return list(self._at(*path) or ())
 
-    def __getitem__(self, key: str) -> Any:  # transitional
-        return self.raw[key]
-
-    def keys(self) -> Any:  # noqa: D102 - transitional
-        return self.raw.keys()
-
-    def __contains__(self, key: str) -> bool:  # transitional
-        return key in self.raw
-
-    def get(self, key: str, default: Any = None) -> Any:  # noqa: D102 - transitional
-        return self.raw.get(key, default)
-
 
 class SwarmObject(View):
     """An object in the managers' store: a node, a service, a task, a secret, a config or the swarm itself."""

@@ -10,11 +10,6 @@ LABEL_HOST_KEY = "proxmox-swarm.host-key"
 LABEL_MANAGER = "proxmox-swarm.can-become-manager"
 
 
-def engine_labels(node: Node) -> dict[str, str]:
-    """Return the engine labels that a node reports."""
-    return dict(((node.get("Description") or {}).get("Engine") or {}).get("Labels") or {})
-
-
 def is_enrolled(node: Node) -> bool:
     """Return whether the node's engine labels mark it as an enrolled host."""
     return LABEL_WAY in node.engine_labels

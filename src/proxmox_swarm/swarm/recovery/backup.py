@@ -21,7 +21,6 @@ from proxmox_swarm.swarm.recovery.state_files import SSH_FILES, Packed, StateFil
 MANAGER_TIMEOUT = 30.0
 #: Seconds for a manager's Raft log to catch up with the leader's.
 CATCH_UP_TIMEOUT = 30.0
-ELECTION_TIMEOUT = MANAGER_TIMEOUT  # transitional
 
 
 @dataclass(frozen=True)

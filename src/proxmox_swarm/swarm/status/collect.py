@@ -38,7 +38,6 @@ from proxmox_swarm.swarm.status.report import ExpectedNode, NodeCertificate, Nod
 #: Seconds after which collection stops waiting. A machine that is powered off takes 6 s to fail, and an engine that has
 #: lost its quorum takes 20 s for its first response.
 STATUS_TIMEOUT = 45.0
-ELECTION_TIMEOUT = 5.0  # transitional
 
 
 @dataclass(frozen=True)

@@ -351,6 +351,3 @@ def _service_problems(services: Sequence[ServiceStatus]) -> Iterator[Problem]:
     for service in services:
         if not service.healthy:
             yield Problem("service", service.name, f"{service.progress}: {service.reason}")
-
-
-DeclaredNode = ExpectedNode  # transitional

@@ -122,9 +122,9 @@ class ForcingEngine(FakeEngine):
         return str(machine.certificate[1])
 
     def services(self) -> list[Service]:
-        return [Service(one) for one in self.listing("services")]
+        return [Service(one) for one in self._listing("services")]
 
-    def listing(self, kind: str) -> list[dict[str, Any]]:
+    def _listing(self, kind: str) -> list[dict[str, Any]]:
         self._manage("listing", kind)
         scopes = {"networks": [{"Scope": "swarm"}, {"Scope": "local"}]}
         return scopes.get(kind, [{"ID": kind}])

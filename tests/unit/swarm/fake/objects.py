@@ -16,9 +16,9 @@ VXLAN = "com.docker.network.driver.overlay.vxlanid_list"
 
 
 class ObjectsOfEngine:
-    """The four requests that all kinds share. Texts are the engine's (swarmkit manager/controlapi)."""
+    """The requests about networks, secrets, configs and volumes. Texts are the engine's (swarmkit manager/controlapi)."""
 
-    def listing(self: Any, kind: str) -> list[dict[str, Any]]:
+    def _listing(self: Any, kind: str) -> list[dict[str, Any]]:
         if kind == "volumes":
             machine = self._call("listing", kind)
             return [self._volume(machine, name) for name in machine.volumes]
@@ -26,29 +26,29 @@ class ObjectsOfEngine:
         local = [{"Id": "b0", "Name": "bridge", "Scope": "local", "Driver": "bridge", "Ingress": False}]
         return copy.deepcopy([*(local if kind == "networks" else []), *self._kept(swarm, kind).values()])
 
-    def look(self: Any, kind: str, name: str) -> dict[str, Any]:
+    def _look(self: Any, kind: str, name: str) -> dict[str, Any]:
         if kind == "volumes":
             return copy.deepcopy(self._volume(self._call("look", (kind, name)), name))
         _, swarm = self._manage("look", (kind, name))
         return copy.deepcopy(self._named(swarm, kind, name))
 
     def networks(self) -> list[Network]:
-        return [Network(one) for one in self.listing("networks")]
+        return [Network(one) for one in self._listing("networks")]
 
     def network(self, name: str) -> Network:
-        return Network(self.look("networks", name))
+        return Network(self._look("networks", name))
 
     def stored_files(self, kind: str) -> list[StoredFile]:
-        return [StoredFile(one) for one in self.listing(kind)]
+        return [StoredFile(one) for one in self._listing(kind)]
 
     def stored_file(self, kind: str, name: str) -> StoredFile:
-        return StoredFile(self.look(kind, name))
+        return StoredFile(self._look(kind, name))
 
     def volumes(self) -> list[Volume]:
-        return [Volume(one) for one in self.listing("volumes")]
+        return [Volume(one) for one in self._listing("volumes")]
 
     def volume(self, name: str) -> Volume:
-        return Volume(self.look("volumes", name))
+        return Volume(self._look("volumes", name))
 
     def running_containers(self: Any) -> list[Container]:
         return [Container(one) for one in copy.deepcopy(self._call("running_containers").containers)]

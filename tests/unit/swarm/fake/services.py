@@ -90,15 +90,6 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
                 return Service(copy.deepcopy(one))
         raise self._error(404, f"service {service_id} not found")
 
-    def listing(self: Any, kind: str) -> list[dict[str, Any]]:
-        return self.services() if kind == "services" else super().listing(kind)
-
-    def look(self: Any, kind: str, name: str) -> dict[str, Any]:
-        if kind != "services":
-            return super().look(kind, name)
-        found = next((s["ID"] for s in self.services() if name in (s["ID"], s["Spec"]["Name"])), name)
-        return self.service(found)
-
     def make(self: Any, kind: str, body: dict[str, Any], *, auth: str = "") -> str:
         if kind != "services":
             return super().make(kind, body, auth=auth)

@@ -11,6 +11,7 @@ from proxmox_swarm.cli.output.next_step import next_step
 from proxmox_swarm.host.facts import Disk
 from proxmox_swarm.swarm.engine import offline_label
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.membership import maintenance, manual_drain, removal
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.objects import homes
@@ -109,7 +110,7 @@ class Cluster:
         return [(affected.waits, len(affected.lost)) for affected in found]
 
     def is_held(self) -> bool:
-        return all(homes.holding(service["Spec"], [HOME]) for service in self.fake.services.values())
+        return all(homes.holding(Service(service).spec, [HOME]) for service in self.fake.services.values())
 
 
 @pytest.fixture
