@@ -75,8 +75,10 @@ def _probes(settings: Settings, source: str, target: Target) -> Iterator[Probe]:
     route = f"{source} → {node.name}"
     for port in spec.tcp:
         yield Probe("tcp", target.address, port, f"{port}/tcp {route}")
-    for port in spec.udp:
-        yield Probe("udp", target.address if port == GOSSIP else data_path, port, f"{port}/udp {route}")
+    yield Probe("udp", target.address, GOSSIP, f"{GOSSIP}/udp {route}")
+    if target.address not in (data_path, node.address):
+        return  # `up` has not applied the node's new `ip` yet, so its separate data path address is unknown
+    yield Probe("udp", data_path, spec.data_path_port, f"{spec.data_path_port}/udp {route}")
     if any(overlay.encrypted for overlay in settings.overlays.values()):
         yield Probe("esp", data_path, 0, f"IP protocol 50 {route}")
 
