@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from proxmox_swarm.runner.scope import failed_workloads
+from proxmox_swarm.state import State
 from tests.contract.test_plain_pulumi import PROD, project, sh
 
 pytestmark = pytest.mark.end_to_end
@@ -88,7 +89,7 @@ def test_a_second_run_leaves_out_what_failed_and_what_depends_on_it(project):
     failed = {f"{prefix}job", f"{prefix}refused"}
     assert up("2", *failed_workloads.options(failed)) == 0
     state = json.loads(sh(PROD, "pulumi stack export"))["deployment"]
-    assert up("2", *failed_workloads.removals(failed, state)) == 0
+    assert up("2", *failed_workloads.removals(failed, State(state))) == 0
     there = {file.name: file.read_text() for file in (project / "swarm").iterdir()}
     assert there == {"job": "1", "app": "1", "db": "2", "predecessor": "1"}
     assert [file.read_text() for file in project.glob("job runs")] == runs

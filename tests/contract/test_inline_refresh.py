@@ -17,7 +17,7 @@ __all__ = ["project"]
 PROGRAM = """
 import os, pathlib, pulumi
 from pulumi.dynamic import *
-from proxmox_swarm.components.internal import refresh_verdict
+from proxmox_swarm.components.internal import recorded, refresh_verdict
 from proxmox_swarm.providers.workarounds import early_start
 from proxmox_swarm.settings.run_options import RunOptions
 
@@ -41,7 +41,7 @@ class Thing(Resource):
     pass
 
 async def main():
-    await refresh_verdict.wait(RunOptions.of(os.environ))
+    recorded.read_sync(after=refresh_verdict.wait(RunOptions.of(os.environ)))
     if not pathlib.Path("nothing").exists():
         Thing(Provider(), "thing", {"text": "declared"})
     pulumi.export("kept", "yes")
@@ -60,7 +60,7 @@ def test_a_drift_stops_the_program_and_only_up_stores_it(project):
     stack, record = open_stack("prod", project), project / "session"
 
     def run(*words):
-        return InlineRefresh(stack.deployment(), DEAF, lambda: None).run(stack, record, words, DEAF)
+        return InlineRefresh(stack.state(), DEAF, lambda: None).run(stack, record, words, DEAF)
 
     def stored(kind):
         return [r.get("outputs", {}).get("text") for r in stack.deployment()["resources"] if r["type"] == kind]

@@ -27,10 +27,10 @@ def renames(settings: Settings, claims: Claims) -> dict[str, str]:
 def conflicts(settings: Settings, claims: Claims, machines: Container[str]) -> Iterator[str]:
     """Yield a problem for each node that uses the VM ID or address of another recorded VM. Pulumi deletes that VM last."""
     owners = {
-        _label(value): name
+        label: name
         for name, claim in claims.items()
         if name in machines
-        for value in (*claim.vm_ids, *claim.addresses)
+        for label in (*map(_label, claim.vm_ids), *map(_label, claim.addresses))
     }
     for name, node in settings.vms.items():
         old = node.renamed_from

@@ -19,7 +19,7 @@ from proxmox_swarm.providers.workarounds import event_log
 from proxmox_swarm.runner import sessions, temp_folder
 from proxmox_swarm.runner.lock import locked_error, locks_in
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.state import Json
+from proxmox_swarm.state.resource import Json
 
 POLL_INTERVAL = 0.1
 

@@ -10,8 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.common.steps import OUTPUT, RESTARTING, UPDATE_FAILED
-from proxmox_swarm.common.steps import progress_line as progress_line
+from proxmox_swarm.common.steps import OUTPUT, RESTARTING, UPDATE_FAILED, progress_line
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise, reason
 from proxmox_swarm.runner.machines import advice
@@ -118,14 +117,14 @@ class Progress:
         if operation not in QUIET and not resource.is_provider:
             self.changed += 1
             self.steps[metadata["urn"]] = operation
-        elif operation == "same" and changes_protection(*before_and_after(metadata)):
+        elif operation == "same" and changes_protection(*_old_and_new(metadata)):
             self.changed += 1
         if kind == Kind.STACK:
             self._report_stack(name)
         if not resource.is_dynamic or operation in UNFINISHED:
             return
         if kind == Kind.SERVICE:
-            old, new = map(_deployment, before_and_after(metadata))
+            old, new = map(_deployment, _old_and_new(metadata))
             if operation == "update" and new is not None and new == old:
                 return  # the step deployed nothing, so the recorded outcome is that of an earlier run
             self._outcomes[name] = (new or {}).get("outcome") or "applied"
@@ -222,9 +221,9 @@ class Progress:
         return new
 
 
-def before_and_after(step: Json) -> tuple[Resource | None, Resource | None]:
-    """Return the old and the new resource of a step, from an engine event or from a preview's JSON."""
-    old, new = (step.get(side, step.get(f"{side}State")) for side in ("old", "new"))
+def _old_and_new(step: Json) -> tuple[Resource | None, Resource | None]:
+    """Return the old and the new resource of an engine event's step."""
+    old, new = step.get("old"), step.get("new")
     return None if old is None else Resource(old), None if new is None else Resource(new)
 
 

@@ -25,10 +25,6 @@ from proxmox_swarm.settings import edit
 from proxmox_swarm.settings.run_options import RunOptions, with_lenient_rules
 from proxmox_swarm.state import State
 
-#: The type of the resource that has a stack's outputs, and the key that marks a secret in a state.
-ROOT = "pulumi:pulumi:Stack"
-SIGNATURE = "4dabf18193072939515e22adb298388d"
-
 
 class Stack:
     """One Pulumi stack of a project. The environment selects the backend and the passphrase."""

@@ -55,7 +55,9 @@ def use_working_endpoint(settings: Settings, state: State) -> Callable[[State], 
 
 
 def _other_endpoint(settings: Settings, state: State) -> str | None:
-    return machines.replacement_endpoint(settings, [provider.inputs.get("endpoint") for provider in _providers(state)])
+    return machines.replacement_endpoint(
+        settings, [provider.inputs.get("endpoint", "") for provider in _providers(state)]
+    )
 
 
 def _use_endpoint(state: State, settings: Settings, working: str) -> None:

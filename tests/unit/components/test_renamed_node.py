@@ -6,10 +6,9 @@ import json
 import pytest
 
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.components.internal.recorded import Recorded
 from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.runner.scope import renamed_nodes
-from proxmox_swarm.runner.state import name_of, node_of
+from proxmox_swarm.state import Resource, State
 from tests.unit.components.test_preflight import PLAIN, UP, WITH_DISK, declared, names, offline
 from tests.upgrade.compare import recorded
 from tests.upgrade.engine import plain
@@ -37,7 +36,7 @@ def test_a_new_name_is_refused_with_the_way_to_rename(change):
     for prepared in (False, True):
         names(offline(renamed(**change), prepared=prepared), "db1", f"renamedFrom: {WITH_DISK}")
     with pytest.raises(CommandError, match="renamedFrom"):
-        renamed_nodes.require_no_conflict(renamed(**change), deployment())
+        renamed_nodes.require_no_conflict(renamed(**change), State(deployment()))
 
 
 def test_swapped_addresses_are_refused():
@@ -57,12 +56,16 @@ def test_a_rename_keeps_the_id():
 @pytest.mark.parametrize("written", [WITH_DISK, "its-first-name"])
 def test_the_state_follows_and_then_passes(written):
     settings, state, before = renamed(renamedFrom=written), deployment(), deployment()
-    assert renamed_nodes.record_renames(state, renamed_nodes.pending_renames(settings, state))
-    assert renamed_nodes.pending_renames(settings, state) == {}
+    assert renamed_nodes.record_renames(State(state), renamed_nodes.pending_renames(settings, State(state)))
+    assert renamed_nodes.pending_renames(settings, State(state)) == {}
     assert [r.get("id") for r in state["resources"]] == [r.get("id") for r in before["resources"]]
-    assert not [r for r in state["resources"] if WITH_DISK in (node_of(r), name_of(r).removesuffix("-data"))]
+    assert not [
+        r for r in state["resources"] if WITH_DISK in (Resource(r).node, Resource(r).name.removesuffix("-data"))
+    ]
     assert f"::{WITH_DISK}" not in json.dumps(state) and f'"node": "{WITH_DISK}"' not in json.dumps(state)
-    after = Recorded({r["urn"]: {"outputs": plain(r.get("outputs", {}))} for r in state["resources"]})
+    after = State.from_invoke(
+        {"outputs": {r["urn"]: {"outputs": plain(r.get("outputs", {}))} for r in state["resources"]}}
+    )
     assert offline(settings, after) == offline(renamed(), after) == []
     assert [rebuild.file_stem(settings, name, after) for name in ("db1", PLAIN, "new")] == [WITH_DISK, PLAIN, "new"]
 
@@ -71,10 +74,18 @@ def test_a_services_own_values_are_not_renamed():
     state = deployment()
     service = next(r for r in state["resources"] if r["type"].endswith(":Service"))
     service["inputs"]["env"] = {"node": WITH_DISK}
-    renamed_nodes.record_renames(state, {WITH_DISK: "db1"})
+    renamed_nodes.record_renames(State(state), {WITH_DISK: "db1"})
     assert next(r for r in state["resources"] if r["urn"] == service["urn"])["inputs"]["env"] == {"node": WITH_DISK}
 
 
 def test_no_rename_after_a_killed_run():
     with pytest.raises(CommandError, match="refresh"):
-        renamed_nodes.pending_renames(renamed(renamedFrom=WITH_DISK), {**deployment(), "pending_operations": [{}]})
+        renamed_nodes.pending_renames(
+            renamed(renamedFrom=WITH_DISK),
+            State(
+                {
+                    **deployment(),
+                    "pending_operations": [{"type": "updating", "resource": deployment()["resources"][-1]}],
+                }
+            ),
+        )

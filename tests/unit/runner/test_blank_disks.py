@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from proxmox_swarm.runner import state_updates
-from proxmox_swarm.runner.state import name_of, own_vms
+from proxmox_swarm.state import State
 from tests.unit.components.test_preflight import declared
 from tests.upgrade.compare import recorded
 
@@ -15,8 +15,8 @@ from tests.upgrade.compare import recorded
 def test_a_blank_entry_gets_its_slot_back(monkeypatch, name, index):
     monkeypatch.setattr(state_updates.machines, "replacement_endpoint", lambda *_: None)
     state = copy.deepcopy(recorded("state.json.gz")["deployment"])
-    [vm] = [vm for vm in own_vms(state) if name_of(vm) == name]
+    vm = State(state).vms[name].record
     for side in ("inputs", "outputs"):
         vm[side]["disks"][index] = dict.fromkeys(vm[side]["disks"][index])
-    state_updates.update(SimpleNamespace(edit=lambda change: change(state)), declared(), state)
+    state_updates.update(SimpleNamespace(edit=lambda change: change(State(state))), declared(), State(state))
     assert [vm[side]["disks"][index]["interface"] for side in ("inputs", "outputs")] == [f"scsi{index}"] * 2

@@ -9,15 +9,18 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.components.internal import refresh_verdict
+from proxmox_swarm.providers.workarounds import silent_exit
 from proxmox_swarm.runner import engine, machines
 from proxmox_swarm.runner.operations.up import up
-from proxmox_swarm.runner.stack import SIGNATURE, Stack
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import CLUSTER, MANAGED_TYPE_PREFIX, MEMBER, VM
 from proxmox_swarm.runner.state_updates import PURGE, UNREFERENCED, record_option
 from proxmox_swarm.settings.run_options import CONTINUE, STOP, RunOptions
+from proxmox_swarm.state import Kind, Resource
+from proxmox_swarm.state.resource import SIGNATURE
+from proxmox_swarm.state.urn import DYNAMIC
 from tests.unit.runner.fake_pulumi import FakePulumi
-from tests.unit.runner.states import find, of_node
+from tests.unit.runner.states import find, of_node, urn
 
 NODE = "docker-app-1"
 
@@ -74,13 +77,13 @@ class Engine:
 def pulumi(tmp_path, monkeypatch):
     fake = FakePulumi(tmp_path)
     state = {"resources": of_node(NODE, "pve01")}
-    vm = find(state, VM, NODE)
+    vm = find(state, Kind.VM, NODE)
     vm["inputs"]["vmId"] = 4100
-    record_option(vm, UNREFERENCED, False)
-    record_option(vm, PURGE, read_settings(fake.project, fake.name).nodes[NODE].purged_on_rebuild)
-    find(state, MEMBER, NODE)["outputs"] = {"node": NODE, "verdict": "ok"}
+    record_option(Resource(vm), UNREFERENCED, False)
+    record_option(Resource(vm), PURGE, read_settings(fake.project, fake.name).nodes[NODE].purged_on_rebuild)
+    find(state, Kind.MEMBER, NODE)["outputs"] = {"node": NODE, "verdict": "ok"}
     state["resources"] += [
-        {"type": CLUSTER, "urn": f"urn::{CLUSTER}::managers", "outputs": {}},
+        {"type": Kind.CLUSTER, "urn": urn(Kind.CLUSTER, "managers"), "outputs": {}},
         {"type": "pulumi:pulumi:Stack", "urn": "urn::pulumi:pulumi:Stack::swarm-prod", "outputs": fake.outputs},
     ]
     fake.state = state
@@ -97,7 +100,7 @@ def fake(pulumi, monkeypatch):
 
     made = Engine(pulumi)
     monkeypatch.setattr(engine, "run", made.run)
-    monkeypatch.setattr(refresh_verdict, "os", SimpleNamespace(_exit=end))
+    monkeypatch.setattr(silent_exit, "os", SimpleNamespace(_exit=end))
     monkeypatch.setattr(refresh_verdict, "TIMEOUT", 0)
     return made
 
@@ -139,13 +142,13 @@ def test_the_refresh_counts_the_nodes_that_exist(pulumi, fake):
 
 @pytest.mark.parametrize("more", [{"networkInterfaceNames": ["eth0", "veth1"]}, {"__meta": '{"private_state":"e30="}'}])
 def test_the_interfaces_of_containers_and_a_providers_own_notes_are_no_drift(pulumi, fake, more):
-    fake.world = lambda r: {**r, "outputs": {**r["outputs"], **more}} if r["type"] == VM else r
+    fake.world = lambda r: {**r, "outputs": {**r["outputs"], **more}} if r["type"] == Kind.VM else r
     up(pulumi.stack, print)
     assert runs(pulumi, fake) == ["up --refresh"]
 
 
 def test_a_node_that_the_refresh_finds_unhealthy_goes_first_and_nothing_is_read_twice(pulumi, fake):
-    fake.world = changing(MEMBER, outputs={"node": NODE, "verdict": "left"})
+    fake.world = changing(Kind.MEMBER, outputs={"node": NODE, "verdict": "left"})
     up(pulumi.stack, print)
     assert runs(pulumi, fake) == ["up --refresh", "up"]
     assert [options.first for options in fake.deployed_with] == [(NODE,)]
@@ -153,7 +156,11 @@ def test_a_node_that_the_refresh_finds_unhealthy_goes_first_and_nothing_is_read_
 
 @pytest.mark.parametrize(
     "world",
-    [lambda r: None if r["type"] == VM else r, changing(VM, id="other"), changing(MEMBER, initErrors=["failed"])],
+    [
+        lambda r: None if r["type"] == Kind.VM else r,
+        changing(Kind.VM, id="other"),
+        changing(Kind.MEMBER, initErrors=["failed"]),
+    ],
     ids=["gone", "id", "init-errors"],
 )
 def test_any_difference_stops_the_first_program(pulumi, fake, world):
@@ -164,7 +171,7 @@ def test_any_difference_stops_the_first_program(pulumi, fake, world):
 
 def test_with_a_question_pulumi_runs_twice(pulumi, fake):
     asked = []
-    fake.steps = [("update", find(pulumi.state, MEMBER, NODE))]
+    fake.steps = [("update", find(pulumi.state, Kind.MEMBER, NODE))]
     up(pulumi.stack, print, confirm=lambda _: asked.append([*fake.runs]))
     assert asked == [["preview --refresh"]]
     assert runs(pulumi, fake) == ["preview --refresh", "up"]
@@ -172,8 +179,8 @@ def test_with_a_question_pulumi_runs_twice(pulumi, fake):
 
 def test_the_question_is_about_the_refreshed_state(pulumi, fake):
     asked = []
-    fake.world = changing(MEMBER, outputs={"node": NODE, "verdict": "left"})
-    fake.steps = [("update", find(pulumi.state, MEMBER, NODE))]
+    fake.world = changing(Kind.MEMBER, outputs={"node": NODE, "verdict": "left"})
+    fake.steps = [("update", find(pulumi.state, Kind.MEMBER, NODE))]
     up(pulumi.stack, print, confirm=lambda _: asked.append([*fake.runs]))
     assert asked == [["preview --refresh", "refresh", "preview"]]
     assert [options.first for options in fake.deployed_with] == [(NODE,)]
@@ -185,8 +192,8 @@ def test_a_drift_in_a_secret_that_only_the_preview_saw_is_repaired(pulumi, fake)
         (
             "update",
             {
-                "type": f"{MANAGED_TYPE_PREFIX}Service",
-                "urn": f"urn::{MANAGED_TYPE_PREFIX}Service::a_b",
+                "type": f"{DYNAMIC}Service",
+                "urn": f"urn::{DYNAMIC}Service::a_b",
                 "outputs": masked,
             },
         )
@@ -196,7 +203,7 @@ def test_a_drift_in_a_secret_that_only_the_preview_saw_is_repaired(pulumi, fake)
 
 
 def test_a_program_that_does_not_wait_is_not_run_again(pulumi, fake):
-    fake.world, fake.program_waits = changing(VM, id="other"), False
+    fake.world, fake.program_waits = changing(Kind.VM, id="other"), False
     up(pulumi.stack, print)
     assert runs(pulumi, fake) == ["up --refresh"]
 
@@ -212,10 +219,10 @@ def test_a_refresh_that_fails_is_reported_with_its_reason(pulumi, fake):
 @pytest.mark.parametrize(
     ("kind", "values"),
     [
-        (MEMBER, {"outputs": {"node": NODE, "verdict": "unreachable"}}),
-        (VM, {"pendingReplacement": True}),
-        (VM, {"replacementTrigger": "of an earlier image"}),
-        (CLUSTER, {"type": f"{MANAGED_TYPE_PREFIX}Other"}),
+        (Kind.MEMBER, {"outputs": {"node": NODE, "verdict": "unreachable"}}),
+        (Kind.VM, {"pendingReplacement": True}),
+        (Kind.VM, {"replacementTrigger": "of an earlier image"}),
+        (Kind.CLUSTER, {"type": f"{DYNAMIC}Other"}),
     ],
     ids=["unhealthy", "half-rebuilt", "rebuild", "no-swarm"],
 )
@@ -228,7 +235,7 @@ def test_a_state_that_needs_attention_is_refreshed_by_itself(pulumi, fake, kind,
 @pytest.mark.parametrize(("verdict", "continues"), [(CONTINUE, True), (STOP, False), (None, False)])
 def test_the_program_continues_only_when_it_is_told_to(tmp_path, monkeypatch, verdict, continues):
     statuses = []
-    monkeypatch.setattr(refresh_verdict, "os", SimpleNamespace(_exit=statuses.append))
+    monkeypatch.setattr(silent_exit, "os", SimpleNamespace(_exit=statuses.append))
     monkeypatch.setattr(refresh_verdict, "TIMEOUT", 0)
     if verdict:
         (tmp_path / "verdict").write_text(verdict)
@@ -255,9 +262,9 @@ def test_pulumi_is_asked_once_where_it_is_logged_in(tmp_path, monkeypatch):
 
 def test_a_null_that_a_refresh_leaves_out_is_no_drift(pulumi, fake):
     """A provider that returns the outputs as it got them, as for an offline worker, has lost their nulls."""
-    stored = changing(CLUSTER, outputs={"wanted": {"prune": None, "daemon": {}}})
+    stored = changing(Kind.CLUSTER, outputs={"wanted": {"prune": None, "daemon": {}}})
     pulumi.state = {"resources": [stored(resource) for resource in pulumi.state["resources"]]}
-    fake.world = changing(CLUSTER, outputs={"wanted": {"daemon": {}}})
+    fake.world = changing(Kind.CLUSTER, outputs={"wanted": {"daemon": {}}})
     up(pulumi.stack, print)
     assert runs(pulumi, fake) == ["up --refresh"]
 
@@ -265,6 +272,6 @@ def test_a_null_that_a_refresh_leaves_out_is_no_drift(pulumi, fake):
 @pytest.mark.parametrize("confirm", [None, lambda _: None], ids=["yes", "question"])
 def test_a_refresh_that_finds_drift_is_reported_once(pulumi, fake, confirm):
     lines = []
-    fake.world = changing(VM, id="other")
+    fake.world = changing(Kind.VM, id="other")
     up(pulumi.stack, lines.append, confirm=confirm)
     assert [line.split()[0] for line in lines].count("refresh") == 1

@@ -16,10 +16,11 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.proxmox.ownership import Marker
-from proxmox_swarm.runner import killed_run, machines
+from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.killed_run import release_lock
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings import Settings, load, read_stack_file
+from proxmox_swarm.state import State
 from tests import golden
 
 ROOT = Path(__file__).parents[3]
@@ -210,7 +211,7 @@ def marked(claim: str = OURS, node: str = "docker-app-1") -> str:
 
 def test_a_half_made_machine_of_ours_is_removed_once_its_lock_is_free(proxmox: Proxmox, settings: Settings) -> None:
     proxmox.has(4100, "docker-app-1", marked())
-    assert machines.remove_unfinished(state(pending("docker-app-1")), settings) == ["docker-app-1"]
+    assert machines.remove_unfinished(State(state(pending("docker-app-1"))), settings) == ["docker-app-1"]
     boot = settings.deadlines.boot
     assert proxmox.done == [("unlocked", "docker-app-1", boot), ("destroy", "docker-app-1", boot)]
 
@@ -223,7 +224,7 @@ def test_a_machine_that_was_just_made_has_no_name_in_the_list_and_is_found_by_it
     proxmox.has(4200, "", "")
     making = pending("docker-app-1")
     making["resource"]["inputs"] = {"vmId": 4100.0}
-    assert machines.remove_unfinished(state(making), settings) == ["docker-app-1"]
+    assert machines.remove_unfinished(State(state(making)), settings) == ["docker-app-1"]
     assert [step for step, _, _ in proxmox.done] == ["unlocked", "destroy"]
     assert len(proxmox.read) == 1, "and no other is asked about"
 
@@ -237,14 +238,14 @@ def test_a_machine_without_a_claim_in_state_is_not_touched(
     proxmox: Proxmox, settings: Settings, description: str
 ) -> None:
     proxmox.has(4100, "docker-app-1", description)
-    assert machines.remove_unfinished(state(pending("docker-app-1")), settings) == []
+    assert machines.remove_unfinished(State(state(pending("docker-app-1"))), settings) == []
     assert proxmox.done == []
 
 
 def test_a_machine_that_was_not_being_made_is_not_even_asked_about(proxmox: Proxmox, settings: Settings) -> None:
     proxmox.has(4101, "docker-app-2", marked())
     proxmox.has(100, "web", "")
-    assert machines.remove_unfinished(state(pending("docker-app-1")), settings) == []
+    assert machines.remove_unfinished(State(state(pending("docker-app-1"))), settings) == []
     assert proxmox.read == []
 
 
@@ -253,7 +254,7 @@ def test_an_operation_that_was_interrupted_on_a_machine_costs_no_machine(
     proxmox: Proxmox, settings: Settings, operation: str
 ) -> None:
     proxmox.has(4700, "docker-infra-1-data", marked())
-    assert machines.remove_unfinished(state(pending("docker-infra-1-data", operation)), settings) == []
+    assert machines.remove_unfinished(State(state(pending("docker-infra-1-data", operation))), settings) == []
     assert proxmox.done == []
 
 
@@ -261,7 +262,7 @@ def test_a_data_holder_that_state_holds_is_never_removed(proxmox: Proxmox, setti
     """Its replacement could not be made under the same id: what is there is the old one, with the data."""
     proxmox.has(4700, "docker-infra-1-data", marked())
     made = ({"urn": urn("docker-infra-1-data"), "type": VM, "outputs": {}},)
-    assert machines.remove_unfinished(state(pending("docker-infra-1-data"), made=made), settings) == []
+    assert machines.remove_unfinished(State(state(pending("docker-infra-1-data"), made=made)), settings) == []
     assert proxmox.done == []
 
 
@@ -271,7 +272,7 @@ def test_a_half_made_successor_of_a_machine_that_is_gone_is_removed(
 ) -> None:
     proxmox.has(4100, "docker-app-1", marked())
     made = ({"urn": urn("docker-app-1"), "type": VM, "outputs": {}, mark: True},)
-    assert machines.remove_unfinished(state(pending("docker-app-1"), made=made), settings) == ["docker-app-1"]
+    assert machines.remove_unfinished(State(state(pending("docker-app-1"), made=made)), settings) == ["docker-app-1"]
 
 
 def test_without_a_pending_machine_proxmox_is_not_asked(settings: Settings, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -279,10 +280,10 @@ def test_without_a_pending_machine_proxmox_is_not_asked(settings: Settings, monk
         raise AssertionError("asked")
 
     monkeypatch.setattr(machines, "open_client", refuse)
-    assert machines.remove_unfinished(state(), settings) == []
+    assert machines.remove_unfinished(State(state()), settings) == []
     other = pending("docker-app-1", of="pulumi-python:dynamic/swarm:Member")
-    assert machines.remove_unfinished(state(other), settings) == []
-    assert machines.remove_unfinished({}, settings) == []
+    assert machines.remove_unfinished(State(state(other)), settings) == []
+    assert machines.remove_unfinished(State(), settings) == []
 
 
 def test_tasks_of_machines_that_are_recorded_or_were_being_made_are_waited_for(
@@ -295,13 +296,15 @@ def test_tasks_of_machines_that_are_recorded_or_were_being_made_are_waited_for(
     )
     making = pending("docker-infra-1")
     making["resource"]["inputs"] = {"vmId": 4200, "nodeName": "pve02"}
-    machines.wait_for_tasks(state(making, made=made), settings, {"pve03": "offline"})
+    machines.wait_for_tasks(State(state(making, made=made)), settings, {"pve03": "offline"})
     assert proxmox.waited == [({"pve01", "pve02"}, {4100, 4101, 4102, 4200}, settings.deadlines.boot)]
-    machines.wait_for_tasks(state(), settings)
+    machines.wait_for_tasks(State(state()), settings)
     assert len(proxmox.waited) == 1
 
 
 def test_unfinished_names_every_pending_operation() -> None:
-    found = killed_run.pending_urns(state(pending("docker-app-1"), pending("docker-app-2", "updating")))
+    found = [
+        resource.urn for resource in State(state(pending("docker-app-1"), pending("docker-app-2", "updating"))).pending
+    ]
     assert found == [urn("docker-app-1"), urn("docker-app-2")]
-    assert killed_run.pending_urns({}) == []
+    assert State().pending == []

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.runner.progress import Progress, progress_line
+from proxmox_swarm.common.steps import progress_line
+from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests import golden
 

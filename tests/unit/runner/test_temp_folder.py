@@ -15,9 +15,9 @@ from tests.unit.runner.fake_pulumi import FakePulumi
 UP = """
 import os
 from pathlib import Path
-from proxmox_swarm.runner.operations import up
+from proxmox_swarm.runner.operations import apply, up
 with up.lock_stack(up.Stack("prod", Path.cwd(), os.environ), print) as run:
-    up._pulumi_up(run, up.Progress(up.read_settings(Path.cwd(), "prod"), print), up.Exclusions(), [])
+    apply._pulumi_up(run, apply.Progress(up.read_settings(Path.cwd(), "prod"), print), up.Exclusions(), [])
 """
 
 

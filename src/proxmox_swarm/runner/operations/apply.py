@@ -9,11 +9,11 @@ from contextlib import suppress
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.common.steps import BOARD
+from proxmox_swarm.common.steps import BOARD, progress_line
 from proxmox_swarm.runner import engine
 from proxmox_swarm.runner.inline_refresh import InlineRefresh
 from proxmox_swarm.runner.known_hosts import pin
-from proxmox_swarm.runner.progress import Progress, progress_line
+from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.run import Run
 from proxmox_swarm.runner.scope import (
     failed_workloads,

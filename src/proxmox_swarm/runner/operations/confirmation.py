@@ -11,13 +11,14 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.runner import engine
 from proxmox_swarm.runner.diagnostics import reason
-from proxmox_swarm.runner.progress import QUIET, WARNING, Progress, before_and_after
+from proxmox_swarm.runner.progress import QUIET, WARNING, Progress
 from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.runner.run import Confirm, Run
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.state import Resource, State, Urn
+from proxmox_swarm.state import State, Urn
 from proxmox_swarm.state.resource import Json, changes_protection
+from proxmox_swarm.state.steps import PreviewStep, steps_of
 
 #: Options of ``pulumi up`` that ``pulumi preview`` does not accept.
 UP_ONLY_OPTIONS = {"--yes", "-y", "--skip-preview", "-f", "--continue-on-error"}
@@ -55,14 +56,14 @@ def review(run: Run, preview: Json, describe: Describe | None, confirm: Confirm)
     if describe is not None:
         run.say(describe(run.stack.name, preview, run.state))
         run.warned.update(_warnings(preview))
-    if any(map(_is_change, preview.get("steps") or [])):
+    if any(map(_is_change, steps_of(preview))):
         confirm(f"Make these changes to stack {run.stack.name}?")
 
 
-def _is_change(step: Json) -> bool:
-    if step["op"] == "same":
-        return changes_protection(*before_and_after(step))
-    return step["op"] not in QUIET and not Resource(step).is_provider
+def _is_change(step: PreviewStep) -> bool:
+    if step.operation == "same":
+        return changes_protection(step.old, step.new)
+    return step.operation not in QUIET and not step.resource.is_provider
 
 
 def _warnings(preview: Json) -> list[str]:

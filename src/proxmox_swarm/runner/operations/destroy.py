@@ -25,6 +25,7 @@ from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
+from proxmox_swarm.state.steps import steps_of
 
 #: Pulumi's options that select a part of the stack. Only Pulumi knows which resources depend on that part.
 SELECTION_OPTIONS = ("--target", "-t", "--exclude", "-x", "--exclude-protected")
@@ -151,7 +152,7 @@ def _preview(run: Run, args: Sequence[str]) -> None:
         errors = [entry["message"] for entry in preview.get("diagnostics") or [] if entry["severity"] == "error"]
         raise CommandError("the preview failed. Nothing was destroyed", "".join(errors) or result.output)
     run.say(f"This deletes from stack {run.stack.name}:")
-    for row in deletion.partial_summary(preview.get("steps") or []):
+    for row in deletion.partial_summary(steps_of(preview)):
         run.say(row)
 
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.common.steps import progress_line
 from proxmox_swarm.runner import engine, machines, state_updates
 from proxmox_swarm.runner.environment import has_proxmox_credentials
 from proxmox_swarm.runner.inline_refresh import Drifted, InlineRefresh
@@ -21,7 +22,6 @@ from proxmox_swarm.runner.known_hosts import NotWritable, undeclared_lines, unpi
 from proxmox_swarm.runner.node_health import report_unreachable, unhealthy_nodes
 from proxmox_swarm.runner.operations.apply import apply
 from proxmox_swarm.runner.operations.confirmation import Describe, review, run_silent_preview
-from proxmox_swarm.runner.progress import progress_line
 from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.runner.run import Confirm, Run, Say, lock_stack, refresh_state, refreshed_line, say_excluded
 from proxmox_swarm.runner.scope import (

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from proxmox_swarm.runner.machines import Vm
 from proxmox_swarm.runner.resource_steps import noun_of
-from proxmox_swarm.state import Kind, Resource, State, Urn
-from proxmox_swarm.state.resource import Json
+from proxmox_swarm.state import Kind, State
+from proxmox_swarm.state.steps import PreviewStep
 from proxmox_swarm.state.swarm import RecordedMember
 
 
@@ -48,12 +48,12 @@ def summary(state: State, vms: Sequence[Vm]) -> list[str]:
     return [f"  {kind:<10} {text}" for kind, text in rows]
 
 
-def partial_summary(steps: Sequence[Json]) -> list[str]:
+def partial_summary(steps: Sequence[PreviewStep]) -> list[str]:
     """Return one line for each kind of resource that the preview of a partial ``destroy`` deletes."""
     names: dict[str, list[str]] = {}
     for step in steps:
-        if step["op"] == "delete" and (old := Resource(step["oldState"])).custom and not old.retained:
-            names.setdefault(noun_of(old), []).append(Urn(step["urn"]).name)
+        if step.operation == "delete" and (old := step.resource).custom and not old.retained:
+            names.setdefault(noun_of(old), []).append(old.name)
     return [f"  {noun:<10} {', '.join(sorted(found))}" for noun, found in sorted(names.items())] or ["  nothing"]
 
 

@@ -12,6 +12,7 @@ from proxmox_swarm.runner.operations.confirmation import review, run_silent_prev
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.run import Run
 from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.state import State
 from tests.unit.runner.fake_pulumi import FakePulumi
 from tests.unit.runner.states import OURS, urn
 
@@ -27,7 +28,7 @@ def site(tmp_path, monkeypatch):
         pulumi=pulumi,
         said=said,
         settings=read_settings(pulumi.project, "prod"),
-        run=lambda: Run(pulumi.stack, tmp_path / "session", {}, said.append),
+        run=lambda: Run(pulumi.stack, tmp_path / "session", State(), said.append),
     )
 
 
@@ -90,7 +91,7 @@ def test_only_the_keys_of_deleted_nodes_are_unpinned_even_after_a_failure(site):
     before = {"resources": [declared, left, booted("gone", "10.0.0.3"), booted("reused", "10.0.0.4")]}
     kept = ["192.168.4.30 ssh-ed25519 docker-app-1", "10.0.0.2 ssh-ed25519 left", "10.0.0.4 ssh-ed25519 other"]
     file = known_hosts.pin([*kept, "10.0.0.3 ssh-ed25519 gone"])
-    leaving = known_hosts.undeclared_lines(site.settings, before)
+    leaving = known_hosts.undeclared_lines(site.settings, State(before))
     with pytest.raises(CommandError), known_hosts.unpin_removed_nodes(site.pulumi.stack, leaving):
         site.pulumi.state = {"resources": [left]}
         raise CommandError("failed")

@@ -11,6 +11,8 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.runner import engine, machines
+from proxmox_swarm.runner.node_health import report_unreachable, unhealthy_nodes
+from proxmox_swarm.runner.operations import apply
 from proxmox_swarm.runner.operations import up as module
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.run import Run
@@ -19,9 +21,11 @@ from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import Kind, State
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
 from tests.unit.runner.states import VM, find, of_node, references
+from tests.unit.state.records import record
 
 ROOT = Path(__file__).parents[4]
 MEMBER = "pulumi-python:dynamic/swarm:Member"
@@ -50,23 +54,25 @@ def test_members_whose_recorded_verdict_is_not_ok_come_first() -> None:
         member("app-4"),
         {"type": MEMBER, "urn": "being made"},
     ]
-    assert module._unhealthy_nodes({"resources": resources}) == ["app-2", "app-3"]
-    assert module._unhealthy_nodes({}) == []
+    assert unhealthy_nodes(State({"resources": resources})) == ["app-2", "app-3"]
+    assert unhealthy_nodes(State()) == []
 
 
 def test_those_that_are_drifted_come_after_those_that_are_dead() -> None:
     """A run that ended between draining a manager and demoting it leaves it drifted: taking it out first would be refused."""
     resources = [member("app-1", verdict="drifted"), member("app-2", verdict="left"), member("app-3", verdict="ok")]
-    assert module._unhealthy_nodes({"resources": resources}) == ["app-2", "app-1"]
+    assert unhealthy_nodes(State({"resources": resources})) == ["app-2", "app-1"]
 
 
 def test_a_state_without_a_swarm_gets_the_shape_of_bring_up_whatever_its_outputs_say(tmp_path: Path) -> None:
     machine = {"type": "proxmoxve:index/vmLegacy:VmLegacy", "urn": "urn"}
-    swarm = {"type": "pulumi-python:dynamic/swarm:Cluster", "urn": "urn"}
+    swarm = record(Kind.CLUSTER, "managers")
     stack = Stack("prod", tmp_path, {"PROXMOX_SWARM_FIRST": "app-9"})
-    assert module._run_options(stack, {}, Exclusions()).established is False
-    assert module._run_options(stack, {"resources": [machine]}, Exclusions()).established is False
-    found = module._run_options(stack, {"resources": [machine, swarm, member("app-1", verdict="left")]}, Exclusions())
+    assert module._run_options(stack, State(), Exclusions()).established is False
+    assert module._run_options(stack, State({"resources": [machine]}), Exclusions()).established is False
+    found = module._run_options(
+        stack, State({"resources": [machine, swarm, member("app-1", verdict="left")]}), Exclusions()
+    )
     assert (found.established, found.first) == (None, ("app-9", "app-1"))
 
 
@@ -106,7 +112,7 @@ def up(
     progress = Progress(settings, said.append)
     environment = RunOptions(first=tuple(first or [])).added_to(stack.environment)
     stack.environment = environment
-    module._pulumi_up(Run(stack, folder / "session", {}, said.append), progress, left, [])
+    apply._pulumi_up(Run(stack, folder / "session", State(), said.append), progress, left, [])
     return progress, said
 
 
@@ -224,7 +230,7 @@ def test_a_backend_that_is_gone_hides_no_reason(pulumi: FakePulumi, monkeypatch:
         monkeypatch.setattr(Stack, "deployment", gone)
         raise CommandError("pulumi up failed at docker-app-1")
 
-    monkeypatch.setattr(module, "_pulumi_up", fail)
+    monkeypatch.setattr(apply, "_pulumi_up", fail)
     with pytest.raises(CommandError, match="pulumi up failed at docker-app-1"):
         module.up(pulumi.stack, print)
 
@@ -329,7 +335,7 @@ def waiting_lines(pulumi, settings, verdicts, stopped=()):
     resources = [member(name, role="manager", **outputs) for name, outputs in verdicts.items()]
     resources += [{"type": VM, "urn": f"urn::{VM}::{name}", "outputs": {"started": False}} for name in stopped]
     said = []
-    module._report_unreachable(settings, {"resources": resources}, pulumi.stack, NOTHING, said.append)
+    report_unreachable(settings, State({"resources": resources}), pulumi.stack, NOTHING, said.append)
     return "\n".join(said)
 
 
@@ -356,3 +362,16 @@ def test_a_locked_manager_counts_toward_the_quorum(pulumi, settings):
 def test_a_vm_that_up_starts_is_not_waited_for(pulumi, settings):
     said = waiting_lines(pulumi, settings, {"m-1": OK, "m-2": SILENT, "m-3": SILENT}, stopped=["m-2"])
     golden.check(said, "--exclude m-3", without=["m-2"])
+
+
+def test_a_known_hosts_file_that_cannot_be_written_is_only_a_warning(pulumi, tmp_path, monkeypatch):
+    link = tmp_path / ".ssh" / "known_hosts"
+    link.parent.mkdir()
+    link.symlink_to(tmp_path / "unmounted" / "known_hosts")
+    said = []
+    module.up(pulumi.stack, said.append, report=lambda *_: said.append("the table"))
+    assert link.is_symlink() and said[-1] == "the table"
+    assert said[-2].startswith("warning: ") and "PROXMOX_SWARM_KNOWN_HOSTS" in said[-2]
+    monkeypatch.setenv("PROXMOX_SWARM_KNOWN_HOSTS", str(tmp_path / "writable"))
+    module.up(pulumi.stack, print)
+    assert "192.168.4.30" in (tmp_path / "writable").read_text()

@@ -24,8 +24,9 @@ from proxmox_swarm.runner.scope.exclusions import (
     require_excludable,
     with_requested,
 )
-from proxmox_swarm.runner.state import MANAGED_TYPE_PREFIX
 from proxmox_swarm.settings import Settings, load, read_stack_file, schema
+from proxmox_swarm.state import Resource, State
+from proxmox_swarm.state.urn import DYNAMIC
 from tests import golden
 from tests.unit.runner.states import IMAGE, PREFIX, VM, Json, dangling, find, image, of_node, references, urn
 
@@ -70,7 +71,7 @@ def excluded(left: Exclusions, state: Json) -> set[tuple[str, str]]:
 
 
 def test_all_of_the_nodes_there_and_the_image_are_left_alone_and_nothing_else(state: Json) -> None:
-    left = on_hosts(state, OFFLINE)
+    left = on_hosts(State(state), OFFLINE)
     assert left.nodes == {"docker-app-2": "pve02", "docker-infra-2": "pve02"}
     of_each = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
     nodes = {(kind, name) for kind in of_each for name in ("docker-app-2", "docker-infra-2")}
@@ -81,7 +82,7 @@ def test_all_of_the_nodes_there_and_the_image_are_left_alone_and_nothing_else(st
 def test_any_node_is_left_alone_by_wish_with_all_that_is_its_own(
     declared: Callable[..., Settings], state: Json
 ) -> None:
-    left = with_requested(declared(), state, on_hosts(state, {}), ["docker-infra-2"])
+    left = with_requested(declared(), State(state), on_hosts(State(state), {}), ["docker-infra-2"])
     of_each = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
     assert excluded(left, state) == {
         *((kind, "docker-infra-2") for kind in of_each),
@@ -89,69 +90,69 @@ def test_any_node_is_left_alone_by_wish_with_all_that_is_its_own(
     }
     assert left
     golden.check(str(left), "docker-infra-2")
-    assert drop_ordering(state, left)
+    assert drop_ordering(State(state), left)
     assert "docker-infra-1" not in str(find(state, VM, "docker-infra-2")["dependencies"])
-    both = with_requested(declared(), state, on_hosts(state, OFFLINE), ["docker-infra-2", "docker-app-1"])
+    both = with_requested(declared(), State(state), on_hosts(State(state), OFFLINE), ["docker-infra-2", "docker-app-1"])
     golden.check(str(both), "pve02", "docker-app-2, docker-infra-2", "docker-app-1")
 
 
 def test_network_mounts_wait_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
     for name in ("docker-app-1", "docker-app-2"):
         there = {
-            "urn": urn(f"{MANAGED_TYPE_PREFIX}Mount", f"{name}:/mnt/old"),
-            "type": f"{MANAGED_TYPE_PREFIX}Mount",
+            "urn": urn(f"{DYNAMIC}Mount", f"{name}:/mnt/old"),
+            "type": f"{DYNAMIC}Mount",
             "inputs": {"node": name},
         }
         state["resources"].append(there)
-    left = on_hosts(state, OFFLINE)
+    left = on_hosts(State(state), OFFLINE)
     assert ("Mount", "docker-app-2:/mnt/old") in excluded(left, state)
     assert "docker-app-1:/mnt/old" not in left.names
     settings = declared()
     new = schema.NetworkMount(source="nas:/new", path="/mnt/new")
     settings = replace(settings, os=settings.os.model_copy(update={"mounts": [new]}))
-    names = with_requested(settings, state, left, ["docker-app-1"]).names
+    names = with_requested(settings, State(state), left, ["docker-app-1"]).names
     assert {"docker-app-1:/mnt/old", "docker-app-1:/mnt/new", "docker-app-2:/mnt/new"} <= set(names)
 
 
 def test_the_cluster_s_hooks_wait_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
-    kind, name = f"{MANAGED_TYPE_PREFIX}InSwarm", "docker-app-2:cluster"
+    kind, name = f"{DYNAMIC}InSwarm", "docker-app-2:cluster"
     state["resources"].append({"urn": urn(kind, name), "type": kind, "inputs": {"node": "docker-app-2"}})
-    left = on_hosts(state, OFFLINE)
+    left = on_hosts(State(state), OFFLINE)
     assert ("InSwarm", name) in excluded(left, state)
     settings = declared()
     settings = replace(settings, cluster=settings.cluster.model_copy(update={"hooks": schema.Hooks(afterJoin="true")}))
-    assert "docker-app-1:cluster" in with_requested(settings, state, left, ["docker-app-1"]).names
+    assert "docker-app-1:cluster" in with_requested(settings, State(state), left, ["docker-app-1"]).names
 
 
 def test_what_else_has_the_nodes_name_is_worked_on(state: Json) -> None:
     stack = f"{PREFIX.replace('SwarmCluster', 'Workloads')}$swarm:index:Stack::docker-infra-2"
     state["resources"].append({"urn": stack, "type": "swarm:index:Stack"})
-    left = on_hosts(state, OFFLINE)
+    left = on_hosts(State(state), OFFLINE)
     assert ("Stack", "docker-infra-2") not in excluded(left, state)
-    assert not left.covers(state["resources"][-1])
+    assert not left.covers(Resource(state["resources"][-1]))
 
 
 def test_a_data_disk_declared_meanwhile_waits_with_its_node(declared: Callable[..., Settings], state: Json) -> None:
     settings = declared(docker_app_1={"data": 20})
-    assert "docker-app-1-data" in with_requested(settings, state, Exclusions(), ["docker-app-1"]).names
+    assert "docker-app-1-data" in with_requested(settings, State(state), Exclusions(), ["docker-app-1"]).names
 
 
 @pytest.mark.parametrize("node", ["gone", "docker-new"])
 def test_what_is_not_there_cannot_be_on_hosts(declared: Callable[..., Settings], state: Json, node: str) -> None:
     settings = declared(docker_new={"pool": "infra", "host": "pve02", "id": 4999, "ip": 99})
     with golden.raises(CommandError, node, "docker-infra-2"):
-        with_requested(settings, state, Exclusions(), [node])
+        with_requested(settings, State(state), Exclusions(), [node])
 
 
 def test_a_name_that_only_ends_alike_is_not_on_hosts(state: Json) -> None:
     state["resources"] += of_node("my-docker-app-2", "pve01")
-    assert not any(name.startswith("my-") for _, name in excluded(on_hosts(state, OFFLINE), state))
+    assert not any(name.startswith("my-") for _, name in excluded(on_hosts(State(state), OFFLINE), state))
 
 
 def test_hosts_without_anything_of_ours_are_not_spoken_of(state: Json) -> None:
-    left = on_hosts(state, {"pve02": "is offline", "pve09": "is offline"})
+    left = on_hosts(State(state), {"pve02": "is offline", "pve09": "is offline"})
     assert "pve09" not in str(left)
-    nothing = on_hosts(state, {"pve09": "is offline"})
+    nothing = on_hosts(State(state), {"pve09": "is offline"})
     assert (nothing.nodes, nothing.options, str(nothing)) == ({}, [], "")
 
 
@@ -160,7 +161,7 @@ def test_a_machine_that_only_waits_to_be_deleted_is_not_the_nodes(state: Json) -
     old = copy.deepcopy(find(state, VM, "docker-app-3"))
     old.update(delete=True, inputs={"nodeName": "pve02"})
     state["resources"].append(old)
-    assert "docker-app-3" not in on_hosts(state, OFFLINE).nodes
+    assert "docker-app-3" not in on_hosts(State(state), OFFLINE).nodes
 
 
 # -- what is refused ---------------------------------------------------------------------------------------------------
@@ -168,12 +169,12 @@ def test_a_machine_that_only_waits_to_be_deleted_is_not_the_nodes(state: Json) -
 
 def refusal(settings: Settings, state: Json) -> str:
     with pytest.raises(CommandError) as refused:
-        require_excludable(settings, state, on_hosts(state, OFFLINE))
+        require_excludable(settings, State(state), on_hosts(State(state), OFFLINE))
     return str(refused.value)
 
 
 def test_changes_elsewhere_are_possible(declared: Callable[..., Settings], state: Json) -> None:
-    left = on_hosts(state, OFFLINE)
+    left = on_hosts(State(state), OFFLINE)
     new = {"pool": "infra", "host": "pve03", "id": 4205, "ip": 45}
     for change in (
         {},
@@ -182,7 +183,7 @@ def test_changes_elsewhere_are_possible(declared: Callable[..., Settings], state
         {"docker_infra_9": new},
         {"docker_infra_1": {"generation": 2}, "docker_infra_2": {"generation": 2}},
     ):
-        require_excludable(declared(**change), state, left)
+        require_excludable(declared(**change), State(state), left)
 
 
 @pytest.mark.parametrize("kind", ["Member", "FirstBoot"])
@@ -194,25 +195,30 @@ def test_around_a_node_that_has_not_joined_nothing_can_be_done(
     said = refusal(declared(), state)
     golden.check(said, "docker-infra-2", "pve02")
     with golden.raises(CommandError, "docker-infra-2"):
-        require_excludable(declared(), state, with_requested(declared(), state, Exclusions(), ["docker-infra-2"]))
+        require_excludable(
+            declared(), State(state), with_requested(declared(), State(state), Exclusions(), ["docker-infra-2"])
+        )
 
 
 def test_a_node_that_is_left_alone_does_not_change_its_role(declared: Callable[..., Settings], state: Json) -> None:
     """Another one would be demoted in exchange for it."""
     changed = declared(docker_infra_2={"role": "manager"}, docker_app_2={"role": "worker"})
-    for left in (on_hosts(state, OFFLINE), with_requested(changed, state, Exclusions(), ["docker-infra-2"])):
+    for left in (
+        on_hosts(State(state), OFFLINE),
+        with_requested(changed, State(state), Exclusions(), ["docker-infra-2"]),
+    ):
         with golden.raises(CommandError, "docker-infra-2", "worker", "manager"):
-            require_excludable(changed, state, left)
+            require_excludable(changed, State(state), left)
 
 
 def test_what_a_killed_run_left_half_made_there_is_not_forgotten(state: Json) -> None:
     made = {"urn": urn(VM, "docker-infra-9"), "type": VM, "inputs": {"nodeName": "pve02"}}
     state["pending_operations"] = [{"type": "creating", "resource": made}]
-    require_clearable("prod", state, on_hosts(state, {"pve03": "is offline"}))
+    require_clearable("prod", State(state), on_hosts(State(state), {"pve03": "is offline"}))
     with golden.raises(CommandError, "docker-infra-9", "pve02"):
-        require_clearable("prod", state, on_hosts(state, OFFLINE))
+        require_clearable("prod", State(state), on_hosts(State(state), OFFLINE))
     state["pending_operations"] = [{"type": "updating", "resource": made}]
-    require_clearable("prod", state, on_hosts(state, OFFLINE))
+    require_clearable("prod", State(state), on_hosts(State(state), OFFLINE))
 
 
 # -- order between nodes -----------------------------------------------------------------------------------------------
@@ -222,13 +228,13 @@ def test_what_is_left_alone_hangs_on_no_other_node_afterwards(state: Json) -> No
     """Or the engine would keep a node that is declared no more, because one that is left alone came after it."""
     before = copy.deepcopy(state)
     assert "docker-infra-1" in str(find(state, VM, "docker-infra-2")["dependencies"])
-    left = on_hosts(state, OFFLINE)
+    left = on_hosts(State(state), OFFLINE)
 
-    assert drop_ordering(state, left)
+    assert drop_ordering(State(state), left)
 
     for resource in state["resources"]:
         was = next(r for r in before["resources"] if r["urn"] == resource["urn"])
-        if not left.covers(resource):
+        if not left.covers(Resource(resource)):
             assert resource == was
             continue
         names = {each.rpartition("::")[2] for each in references(resource)}
@@ -239,13 +245,13 @@ def test_what_is_left_alone_hangs_on_no_other_node_afterwards(state: Json) -> No
         find(state, VM, "docker-infra-2-data")["urn"],
     ]
     assert dangling(state) == set()
-    assert not drop_ordering(state, left), "once is enough"
+    assert not drop_ordering(State(state), left), "once is enough"
 
 
 def test_nor_on_another_that_is_on_hosts(state: Json) -> None:
     """Their order changes, too: what was ill at last comes first."""
     state["resources"] += of_node("docker-infra-9", "pve02", after="docker-infra-2")
-    drop_ordering(state, on_hosts(state, OFFLINE))
+    drop_ordering(State(state), on_hosts(State(state), OFFLINE))
     assert "docker-infra-2" not in str(find(state, VM, "docker-infra-9")["dependencies"])
 
 
@@ -272,7 +278,7 @@ def test_a_migrated_node_is_excluded_only_while_its_old_or_new_host_is_offline(
     )
     if refreshed:
         find(state, VM, "docker-infra-2")["inputs"]["nodeName"] = "pve07"
-    left = exclusions.find(declared(), state)
+    left = exclusions.find(declared(), State(state))
     assert left.nodes.get("docker-infra-2") == offline
     assert ("docker-infra-2-data" in left.names) == (offline is not None)
 
@@ -283,7 +289,7 @@ def test_a_node_that_is_declared_elsewhere_now_is_moved_there(
     client = SimpleNamespace(guests=guests(declared()))
     monkeypatch.setattr(machines, "open_client", lambda *_, **__: client)
     monkeypatch.setattr(machines, "unavailable_hosts", lambda *_: {})
-    assert not exclusions.find(declared(docker_infra_2={"host": "pve03"}), state)
+    assert not exclusions.find(declared(docker_infra_2={"host": "pve03"}), State(state))
 
 
 # -- who is asked ------------------------------------------------------------------------------------------------------
@@ -301,8 +307,8 @@ def test_the_hosts_declared_and_recorded_are_asked_about(
     monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
     monkeypatch.setattr(machines, "unavailable_hosts", answer)
     state["resources"] += of_node("gone", "pve07")
-    assert exclusions.find(declared(), state).hosts == OFFLINE
-    exclusions.find(declared(), {"resources": []}, declared=False)
+    assert exclusions.find(declared(), State(state)).hosts == OFFLINE
+    exclusions.find(declared(), State({"resources": []}), declared=False)
     assert asked == [{"pve01", "pve02", "pve03", "pve07"}]
 
 
@@ -313,4 +319,4 @@ def test_without_anything_recorded_nobody_is_asked(
         raise AssertionError("not needed")
 
     monkeypatch.setattr(machines, "open_client", client)
-    assert exclusions.find(declared(), {}, declared=False) == Exclusions()
+    assert exclusions.find(declared(), State(), declared=False) == Exclusions()

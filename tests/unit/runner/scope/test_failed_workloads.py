@@ -7,14 +7,16 @@ import json
 import pytest
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.runner.operations import apply
 from proxmox_swarm.runner.operations import up as module
 from proxmox_swarm.runner.scope import failed_workloads
-from proxmox_swarm.runner.state import MEMBER
+from proxmox_swarm.state import Kind, State
 from proxmox_swarm.swarm.services import handover
 from tests.unit.runner.operations.test_up import pulumi as pulumi
+from tests.unit.state.records import record
 
-SERVICE, WORKLOADS = failed_workloads.SERVICE, failed_workloads.WORKLOADS
-NODE = f"urn:pulumi:prod::swarm::swarm:index:SwarmCluster${MEMBER}::docker-app-1"
+SERVICE, WORKLOADS = Kind.SERVICE, Kind.WORKLOADS
+NODE = f"urn:pulumi:prod::swarm::swarm:index:SwarmCluster${Kind.MEMBER}::docker-app-1"
 
 
 def urn(name):
@@ -38,7 +40,7 @@ def run(pulumi, monkeypatch, *passes):
         if any("resOpFailedEvent" in one for one in events):
             raise CommandError("failed")
 
-    monkeypatch.setattr(module, "_pulumi_up", pulumi_up)
+    monkeypatch.setattr(apply, "_pulumi_up", pulumi_up)
     with pytest.raises(CommandError) as failed:
         module.up(pulumi.stack, said.append)
     return given, said, str(failed.value)
@@ -64,8 +66,7 @@ def test_a_failed_node_ends_the_run(pulumi, monkeypatch):
 
 
 def test_the_last_line_names_a_service_whose_replacement_did_not_come(pulumi, monkeypatch):
-    cluster = "pulumi-python:dynamic/swarm:Cluster"
-    pulumi.state = {"resources": [{"type": cluster, "urn": f"urn:x::y::{cluster}::c", "outputs": {"cluster_id": "c"}}]}
+    pulumi.state = {"resources": [record(Kind.CLUSTER, "c", {"cluster_id": "c"})]}
     monkeypatch.setattr(handover, "down_services", lambda _swarm, names, missing: sorted(names))
     events = [event("resOutputsEvent", "delete-replaced", urn(name)) for name in ("net_db", "net_web")]
     events += [
@@ -88,7 +89,7 @@ def test_a_service_stays_until_its_successor_is_deployed():
     resources = [{"type": WORKLOADS, "urn": "w", "outputs": {"successors": successors, "undeclared": [*map(urn, old)]}}]
     resources += [{"type": SERVICE, "urn": urn(name)} for name in (*old, "a_failed", "c_new")]
     resources[-1]["dependencies"] = [urn("d_needed")]
-    options = failed_workloads.removals({urn("a_failed")}, {"resources": resources})
+    options = failed_workloads.removals({urn("a_failed")}, State({"resources": resources}))
     assert {word.rpartition("::")[2] for word in options if "::" in word} == {"c_old", "d_alone"}
 
 
@@ -97,7 +98,7 @@ def test_a_service_that_is_not_declared_any_more_is_down_only_while_its_successo
     undeclared = [urn(name) for name in ("with_network", "for_subnet", "waits")]
     before = {"resources": [{"type": SERVICE, "urn": one} for one in undeclared]}
     outputs = {"undeclared": undeclared, "successors": {"waits": ["new"]}}
-    cluster = {"type": failed_workloads.CLUSTER, "urn": "c", "outputs": {"cluster_id": "c"}}
+    cluster = record(Kind.CLUSTER, "c", {"cluster_id": "c"})
     after = {"resources": [cluster, {"type": WORKLOADS, "urn": "w", "outputs": outputs}]}
     steps = {urn("with_network"): "delete-replaced"}
-    assert failed_workloads.down_services(before, after, steps, [urn("new")]) == ["new", "waits"]
+    assert failed_workloads.down_services(State(before), State(after), steps, [urn("new")]) == ["new", "waits"]

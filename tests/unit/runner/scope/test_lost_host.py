@@ -6,7 +6,8 @@ import copy
 
 import pytest
 
-from proxmox_swarm.runner.scope.lost_host import forget, members, resources_on
+from proxmox_swarm.runner.scope.lost_host import forget, resources_on
+from proxmox_swarm.state import State
 from tests.unit.runner.states import IMAGE, OURS, PREFIX, VM, Json, dangling, find, image, of_node, urn
 
 
@@ -39,17 +40,17 @@ def kinds(state: Json, name: str) -> set[str]:
 
 
 def test_machines_disks_and_files_there_are_named(state: Json) -> None:
-    lost = resources_on(state, "pve02")
+    lost = resources_on(State(state), "pve02")
     assert set(lost.nodes) == {"app-2", "infra-2"}
     assert set(lost.disks) == {"infra-2"}
     assert lost.vm_ids == {*lost.nodes.values(), lost.disks["infra-2"]}
     assert lost.files == ("image-pve02", "app-2", "infra-2")
-    assert not resources_on(state, "pve09")
+    assert not resources_on(State(state), "pve09")
 
 
 def test_all_that_stands_for_the_machines_goes_protected_or_not(state: Json) -> None:
     before = copy.deepcopy(state)
-    assert forget(state, "pve02")
+    assert forget(State(state), "pve02")
     for name in ("app-2", "infra-2"):
         assert kinds(state, name) == {"VirtualMachine", "FirstBoot"}, "its host key is kept for its successor"
     for name in ("app-1", "app-3", "infra-1"):
@@ -58,11 +59,11 @@ def test_all_that_stands_for_the_machines_goes_protected_or_not(state: Json) -> 
         "image-pve01",
         "image-pve03",
     ]
-    assert not forget(state, "pve02"), "once is enough"
+    assert not forget(State(state), "pve02"), "once is enough"
 
 
 def test_nothing_refers_to_what_is_gone(state: Json) -> None:
-    forget(state, "pve02")
+    forget(State(state), "pve02")
     assert dangling(state) == set()
     assert find(state, VM, "app-3")["urn"] in find(state, f"{OURS}Member", "app-3")["dependencies"]
 
@@ -75,7 +76,7 @@ def test_what_is_on_a_machine_goes_with_it(state: Json, kind: str) -> None:
     for name in ("app-1", "app-2"):
         there = {"urn": urn(f"{OURS}{kind}", name), "type": f"{OURS}{kind}", "inputs": {"node": name}}
         state["resources"].append({**there, "deletedWith": find(state, VM, name)["urn"]})
-    forget(state, "pve02")
+    forget(State(state), "pve02")
     assert kind in kinds(state, "app-1") and kind not in kinds(state, "app-2")
 
 
@@ -85,7 +86,7 @@ def test_a_machine_that_only_waits_to_be_deleted_there_goes_alone(state: Json) -
     old.update(delete=True)
     old["inputs"] = {**old["inputs"], "nodeName": "pve02"}
     state["resources"].append(old)
-    forget(state, "pve02")
+    forget(State(state), "pve02")
     assert kinds(state, "app-3") == kinds(state, "app-1")
     assert find(state, VM, "app-3")["inputs"]["nodeName"] == "pve03"
     assert find(state, VM, "app-3")["urn"] in find(state, f"{OURS}Member", "app-3")["dependencies"]
@@ -107,8 +108,8 @@ def test_what_a_killed_run_was_doing_there_goes_too(state: Json) -> None:
         other,
     ]
     state["resources"].append(claim)
-    assert resources_on(state, "pve02").nodes["infra-9"] == 4209
-    forget(state, "pve02")
+    assert resources_on(State(state), "pve02").nodes["infra-9"] == 4209
+    forget(State(state), "pve02")
     assert state["pending_operations"] == [other]
     assert "Claim" not in kinds(state, "infra-9"), "whoever has its id is asked anew"
 
@@ -117,7 +118,8 @@ def test_the_way_to_each_member_is_known(state: Json) -> None:
     for resource in state["resources"]:
         if resource["type"] == f"{OURS}Member":
             resource["inputs"] |= {"user": "ansible", "host_key": "ssh-ed25519 A", "cluster_id": "c1", "role": "worker"}
-    found = members(state)
+            resource["outputs"] |= resource["inputs"]
+    found = State(state).members
     assert set(found) == {"app-1", "app-2", "app-3", "infra-1", "infra-2"}
-    assert (found["app-2"].node_id, found["app-2"].cluster_id, found["app-2"].role) == ("id-app-2", "c1", "worker")
+    assert (found["app-2"].node_id, found["app-2"].swarm_id, found["app-2"].actual.role) == ("id-app-2", "c1", "worker")
     assert str(found["app-2"].target).startswith("app-2 (10.0.4.")

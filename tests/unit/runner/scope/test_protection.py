@@ -11,7 +11,8 @@ from proxmox_swarm.runner.operations import preview as previews
 from proxmox_swarm.runner.operations import up
 from proxmox_swarm.runner.scope import exclusions, protection
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.runner.state import Json
+from proxmox_swarm.state import Resource, State
+from proxmox_swarm.state.resource import Json
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
 from tests.unit.runner.states import of_node
@@ -32,7 +33,7 @@ def pulumi(tmp_path, monkeypatch) -> FakePulumi:
 
 def guarded(state: Json) -> set[str | None]:
     """The nodes that have something protected."""
-    return {protection.node_of(r) for r in state["resources"] if r.get("protect")}
+    return {Resource(r).node for r in state["resources"] if r.get("protect")}
 
 
 @pytest.mark.parametrize(("named", "typed"), [((GONE,), None), ((), GONE)])
@@ -40,7 +41,7 @@ def test_it_is_unprotected_where_it_is_named(named, typed, pulumi: FakePulumi) -
     asked: list[str] = []
     ask = (lambda question: asked.append(question) or typed) if typed else None
     settings = read_settings(pulumi.project, "prod")
-    with protection.unprotected(pulumi.stack, settings, pulumi.state, named, ask):
+    with protection.unprotected(pulumi.stack, settings, State(pulumi.state), named, ask):
         pass
     assert guarded(pulumi.state) == {STAYS}
     assert len(asked) == (typed is not None)
@@ -54,7 +55,7 @@ def test_without_its_name_nothing_is_changed(typed, pulumi: FakePulumi) -> None:
     settings = read_settings(pulumi.project, "prod")
     with (
         golden.raises(CommandError, *([f"--remove {GONE}"] if ask is None else [])),
-        protection.unprotected(pulumi.stack, settings, pulumi.state, (), ask),
+        protection.unprotected(pulumi.stack, settings, State(pulumi.state), (), ask),
     ):
         raise AssertionError("begun all the same")
     assert guarded(pulumi.state) == {GONE, STAYS}
@@ -74,7 +75,7 @@ def test_a_node_that_is_declared_is_not_removed(pulumi: FakePulumi) -> None:
     settings = read_settings(pulumi.project, "prod")
     with (
         golden.raises(CommandError, "swarm:nodes"),
-        protection.unprotected(pulumi.stack, settings, pulumi.state, [STAYS], None),
+        protection.unprotected(pulumi.stack, settings, State(pulumi.state), [STAYS], None),
     ):
         raise AssertionError("begun all the same")
 
@@ -82,7 +83,9 @@ def test_a_node_that_is_declared_is_not_removed(pulumi: FakePulumi) -> None:
 @pytest.mark.parametrize("named", ["docker-app-1-data", "docker-app-1", None])
 def test_a_data_disk_that_is_declared_no_more_is_unprotected_alone_when_it_is_named(named, pulumi):
     pulumi.state = {"resources": [{**r, "protect": True} for r in of_node("docker-app-1", "pve01", data=True)]}
-    lifted = protection.unprotected(pulumi.stack, read_settings(pulumi.project, "prod"), pulumi.state, [named], None)
+    lifted = protection.unprotected(
+        pulumi.stack, read_settings(pulumi.project, "prod"), State(pulumi.state), [named], None
+    )
     with nullcontext() if named else pytest.raises(CommandError, match="--remove docker-app-1-data"), lifted:
         pass
     free = [r["urn"].rpartition("::")[2] for r in pulumi.state["resources"] if not r.get("protect")]

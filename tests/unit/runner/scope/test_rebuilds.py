@@ -5,26 +5,26 @@ import copy
 import pytest
 
 from proxmox_swarm.runner.scope import rebuilds
-from proxmox_swarm.runner.state import FIRST_BOOT, HOST_STATE, SNIPPET, VM, name_of
+from proxmox_swarm.state import Kind, State
 from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared
 from tests.upgrade.compare import recorded
 
 
 @pytest.fixture
 def state():
-    return recorded("state.json.gz")["deployment"]
+    return State(recorded("state.json.gz")["deployment"])
 
 
 def find(state, kind):
-    return next(r for r in state["resources"] if r["type"] == kind and name_of(r) == PLAIN)
+    return state.named(kind)[PLAIN].record
 
 
 def fail_rebuild(state):
     """As Pulumi leaves it when the VM's turn fails: the new file is recorded, and the old one awaits deletion."""
     state = copy.deepcopy(state)
-    first_boot, new = find(state, FIRST_BOOT), find(state, SNIPPET)
+    first_boot, new = find(state, Kind.FIRST_BOOT), find(state, Kind.SNIPPET)
     old = {**copy.deepcopy(new), "delete": True}
-    state["resources"].append(old)
+    state.deployment["resources"].append(old)
     new["id"] = new["outputs"]["id"] = old["id"].replace(first_boot["outputs"]["digest"], "0" * 12)
     first_boot["inputs"]["generation"] = 2
     first_boot["outputs"].update(generation=2, digest="0" * 12, user_data="rendered again")
@@ -40,9 +40,9 @@ def test_a_failed_rebuild_is_rolled_back_when_its_settings_change(state, generat
 
 
 def test_the_ssh_keys_of_the_first_boot_are_rolled_back_with_its_user_data(state):
-    find(state, HOST_STATE)["inputs"]["first_keys"] = find(state, FIRST_BOOT)["outputs"]["keys"]
+    find(state, Kind.HOST_STATE)["inputs"]["first_keys"] = find(state, Kind.FIRST_BOOT)["outputs"]["keys"]
     failed, _ = fail_rebuild(state)
-    find(failed, FIRST_BOOT)["outputs"]["keys"] = ["ssh-ed25519 AAAA declared with the rebuild"]
+    find(failed, Kind.FIRST_BOOT)["outputs"]["keys"] = ["ssh-ed25519 AAAA declared with the rebuild"]
     assert rebuilds.roll_back(declared(), failed, (), [])
     assert failed == state
 
@@ -69,5 +69,5 @@ def test_which_changes_delete_a_vm(state, change, deletes):
     settings = declared({WITH_DISK: change})
     assert rebuilds.would_delete_vm(settings, state, ()) is deletes
     assert rebuilds.would_delete_vm(settings, state, [WITH_DISK]) is (change is None)
-    find(state, VM)["pendingReplacement"] = True
+    find(state, Kind.VM)["pendingReplacement"] = True
     assert not rebuilds.would_delete_vm(settings, state, ())

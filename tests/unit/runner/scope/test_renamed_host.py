@@ -14,8 +14,8 @@ from proxmox_swarm.proxmox.hosts import NO_MEMBER
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.renamed_host import moved_nodes, record_moves
-from proxmox_swarm.runner.state import vm_hosts
 from proxmox_swarm.settings import Settings, load, read_stack_file
+from proxmox_swarm.state import State
 from tests import golden
 from tests.unit.runner.states import IMAGE, VM, Json, dangling, find, image, of_node
 
@@ -60,32 +60,32 @@ def proxmox(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
 def test_the_state_follows_after_a_refresh_has_recorded_the_new_name_of_the_vms(proxmox, state):
     for name in THERE:
         find(state, VM, name)["inputs"]["nodeName"] = NEW
-    assert moved_nodes(declared(pve02=NEW), state) == dict.fromkeys(THERE, (OLD, NEW))
+    assert moved_nodes(declared(pve02=NEW), State(state)) == dict.fromkeys(THERE, (OLD, NEW))
 
 
 def test_a_dead_host_whose_machines_run_elsewhere_is_no_renamed_one(
     proxmox: Any, state: Json, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(machines, "unavailable_hosts", lambda *_: {OLD: "is offline"})
-    left = exclusions.find(declared(), state)
+    left = exclusions.find(declared(), State(state))
     golden.check(str(left), "pve02", "docker-app-2", "rack-2", "docker-infra-2")
 
 
 def test_the_state_follows_settings_with_the_new_name(proxmox: Any, state: Json) -> None:
     settings = declared(pve02=NEW)
-    found = moved_nodes(settings, state)
+    found = moved_nodes(settings, State(state))
     assert found == dict.fromkeys(THERE, (OLD, NEW))
-    assert record_moves(state, found)
-    assert vm_hosts(state) == {name: node.host for name, node in settings.nodes.items()}
+    assert record_moves(State(state), found)
+    assert State(state).vm_hosts == {name: node.host for name, node in settings.nodes.items()}
     assert f'"{OLD}"' not in str(state).replace("'", '"') and f"host {OLD}" not in str(state)
     assert find(state, IMAGE, f"image-{NEW}")["inputs"]["nodeName"] == NEW
     assert not dangling(state)
-    assert not moved_nodes(settings, state) and not exclusions.find(settings, state)
+    assert not moved_nodes(settings, State(state)) and not exclusions.find(settings, State(state))
 
 
 def test_an_image_that_the_other_host_has_already_is_the_one(proxmox: Any, state: Json) -> None:
     """As where high availability has started machines on a host that has others."""
-    record_moves(state, dict.fromkeys(THERE, (OLD, "pve03")))
+    record_moves(State(state), dict.fromkeys(THERE, (OLD, "pve03")))
     names = [r["urn"].rpartition("::")[2] for r in state["resources"] if r["type"] == IMAGE]
     assert sorted(names) == ["image-pve01", "image-pve03"]
     assert not dangling(state)
@@ -94,4 +94,4 @@ def test_an_image_that_the_other_host_has_already_is_the_one(proxmox: Any, state
 def test_a_node_that_moves_to_another_host_by_settings_is_made_there(proxmox: Any, state: Json) -> None:
     """Its machine is where it was."""
     settings = declared(pve01="pve03", pve03="pve01")
-    assert set(moved_nodes(settings, state)) == set()
+    assert set(moved_nodes(settings, State(state))) == set()
