@@ -14,7 +14,7 @@ from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.remote.features import gluster_server, gluster_volume
-from proxmox_swarm.host.remote.shared import commands, packages
+from proxmox_swarm.host.remote.shared import commands, packages, polling
 from proxmox_swarm.host.target import Target
 from tests import golden
 
@@ -73,7 +73,7 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         monkeypatch.setattr(gluster_server, name, value)
     monkeypatch.setattr(commands, "run", there.run)
     monkeypatch.setattr(packages, "need", lambda *_: None)
-    monkeypatch.setattr(gluster_server.time, "sleep", lambda _: None)
+    monkeypatch.setattr(polling.time, "sleep", lambda _: None)
     return there
 
 

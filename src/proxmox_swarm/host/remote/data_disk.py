@@ -30,6 +30,7 @@ from typing import Any
 
 from proxmox_swarm.host.remote.shared.commands import must, run
 from proxmox_swarm.host.remote.shared.files import MARK, write
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 BY_ID = Path("/dev/disk/by-id")
 BY_UUID = Path("/dev/disk/by-uuid")
@@ -61,8 +62,7 @@ def serials() -> dict[Path, str]:
 
 def find(serial: str, timeout: float) -> Path:
     """Return the disk with this serial, as reported by lsblk or as the suffix of a name in /dev/disk/by-id."""
-    end = time.monotonic() + timeout
-    while True:
+    for _ in attempts(timeout, 0.2):
         by_device = serials()
         found = [device for device, device_serial in by_device.items() if device_serial == serial]
         if len(found) > 1:
@@ -72,10 +72,8 @@ def find(serial: str, timeout: float) -> Path:
         found += [path for path in sorted(BY_ID.glob("*")) if path.name.endswith((f"_{serial}", f"-{serial}"))]
         if found:
             return found[0]
-        if time.monotonic() > end:
-            present = ", ".join(sorted(filter(None, by_device.values()))) or "none"
-            raise AbsentError(f"no disk with serial {serial} (serials on this node: {present})")
-        time.sleep(0.2)
+    present = ", ".join(sorted(filter(None, by_device.values()))) or "none"
+    raise AbsentError(f"no disk with serial {serial} (serials on this node: {present})")
 
 
 def by_uuid(device: Path, *, mounted: bool) -> Path:
@@ -89,11 +87,8 @@ def by_uuid(device: Path, *, mounted: bool) -> Path:
         raise SystemExit(f"the file system on {device} has no UUID. Give it one with tune2fs or xfs_admin")
     if mounted and not BY_UUID.exists():  # no udev, so no device units either
         return link
-    end = time.monotonic() + UDEV_TIMEOUT
-    while not link.exists():
-        if time.monotonic() > end:
-            raise SystemExit(f"udev did not link {link} to {device} within {UDEV_TIMEOUT:.0f} s. Restart the node")
-        time.sleep(0.1)
+    if not any(link.exists() for _ in attempts(UDEV_TIMEOUT, 0.1)):
+        raise SystemExit(f"udev did not link {link} to {device} within {UDEV_TIMEOUT:.0f} s. Restart the node")
     if link.resolve() != device.resolve():
         raise SystemExit(f"{link.resolve()} has the same file system UUID as {device}. Detach the copy from the VM")
     return link

@@ -32,6 +32,7 @@ from proxmox_swarm.host.remote.shared.commands import run
 from proxmox_swarm.host.remote.shared.dnf import Dnf
 from proxmox_swarm.host.remote.shared.engine import dockerd, is_responding
 from proxmox_swarm.host.remote.shared.manager import PackageManager, dns_advice
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 PACKAGES = ("docker-ce", "docker-ce-cli", "containerd.io")
 #: Kernel modules that dockerd and swarm networks need. On RHEL 10 and its rebuilds, the first two are in an extra package.
@@ -140,15 +141,17 @@ def service(verb: str) -> str:
 
 def wait_for_dockerd(end: float) -> None:
     """Wait until dockerd responds. Raises SystemExit with its log if the unit fails or the deadline ``end`` passes."""
-    while not is_responding():
-        if service("is-active") == "failed" or time.monotonic() > end:
-            log = output_of("journalctl", "-u", "docker.service", "-n", "30", "--no-pager", "-o", "cat", timeout=30)
-            reasons = [line for line in log.splitlines() if "failed to start daemon" in line or "level=fatal" in line]
-            raise SystemExit(
-                f"{log}\nDocker is installed but does not start: {(reasons or ['see journalctl -u docker'])[-1]}. "
-                "If the reason is in daemon.json, correct swarm:docker.daemon. Then run `up` again"
-            )
-        time.sleep(0.1)
+    for _ in attempts(end - time.monotonic(), 0.1):
+        if is_responding():
+            return
+        if service("is-active") == "failed":
+            break
+    log = output_of("journalctl", "-u", "docker.service", "-n", "30", "--no-pager", "-o", "cat", timeout=30)
+    reasons = [line for line in log.splitlines() if "failed to start daemon" in line or "level=fatal" in line]
+    raise SystemExit(
+        f"{log}\nDocker is installed but does not start: {(reasons or ['see journalctl -u docker'])[-1]}. "
+        "If the reason is in daemon.json, correct swarm:docker.daemon. Then run `up` again"
+    )
 
 
 def update_lists(manager: PackageManager, args: dict[str, Any]) -> None:

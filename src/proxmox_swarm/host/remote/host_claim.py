@@ -19,7 +19,6 @@ import json
 import shlex
 import shutil
 import sys
-import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -27,6 +26,7 @@ from typing import Any
 from proxmox_swarm.host.remote.shared import engine, packages, undo
 from proxmox_swarm.host.remote.shared.commands import is_active, run
 from proxmox_swarm.host.remote.shared.files import read, write
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 DAEMON = Path("/etc/docker/daemon.json")
 RESOLV = Path("/etc/resolv.conf")
@@ -100,12 +100,12 @@ def restore_daemon_file(text: str | None, mode: int) -> None:
 
 def remove_bridge() -> list[str]:
     """Remove docker_gwbridge and the routing mesh's iptables rules, which outlast the swarm. Return any leftovers."""
-    end = time.monotonic() + DISCONNECT
-    while engine.request(f"/networks/{BRIDGE}") is not None:
-        if engine.request(f"/networks/{BRIDGE}", "DELETE") is None:
-            if time.monotonic() > end:
-                return [f"the network {BRIDGE}, which is in use"]
-            time.sleep(0.2)
+    path = f"/networks/{BRIDGE}"
+    for _ in attempts(DISCONNECT, 0.2):
+        if engine.request(path) is None or engine.request(path, "DELETE") is not None:
+            break
+    else:
+        return [f"the network {BRIDGE}, which is in use"]
     for table in ("nat", "filter") if shutil.which("iptables") else ():
         for rule in map(shlex.split, run("iptables", "-w", "-t", table, "-S").stdout.splitlines()):
             if rule[0] == "-A" and is_leftover(rule):

@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared.files import write
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 DOCKER = ("docker", "--host", "unix:///var/run/docker.sock")
 
@@ -26,13 +28,16 @@ def leave(timeout: float) -> None:
     sent to the stale address (libnetwork/networkdb/cluster.go, bulkSyncNode).
     """
     deadline = time.monotonic() + timeout
-    while (done := run(*DOCKER, "swarm", "leave", timeout=timeout)).returncode != 0:
-        if "deadline exceeded" not in done.stderr or time.monotonic() > deadline:
-            raise SystemExit(f"docker swarm leave: {done.stderr.strip()}")
-        time.sleep(1)
+    for _ in attempts(timeout, 1):
+        done = run(*DOCKER, "swarm", "leave", timeout=timeout)
+        if done.returncode == 0 or "deadline exceeded" not in done.stderr:
+            break
+    if done.returncode != 0:
+        raise SystemExit(f"docker swarm leave: {done.stderr.strip()}")
     # A remaining swarm network would keep the stale address. A network that a standalone container uses is never removed.
-    while time.monotonic() < deadline and run(*DOCKER, "network", "ls", "-qf", "scope=swarm").stdout.strip():
-        time.sleep(1)
+    for _ in attempts(deadline - time.monotonic(), 1):
+        if not run(*DOCKER, "network", "ls", "-qf", "scope=swarm").stdout.strip():
+            return
 
 
 def main(args: dict[str, Any]) -> None:
@@ -46,4 +51,4 @@ def main(args: dict[str, Any]) -> None:
     os.umask(0o077)
     folder.mkdir(parents=True, exist_ok=True)
     for file, content in kept.items():
-        file.write_bytes(content)
+        write(file, content.decode(errors="surrogateescape"), 0o600)

@@ -30,12 +30,13 @@ import stat
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.host.remote.shared.commands import must, run
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 DATA = "_data"
 #: The suffix that turns a volume's name into the name of its staging directory.
@@ -52,16 +53,13 @@ TAR = ("tar", "--extract", "--preserve-permissions", "--numeric-owner", "--acls"
 def transfer_lock(root: Path) -> Iterator[None]:
     """Lock the directory that receives the data, so that it receives only one copy at a time."""
     handle = os.open(root, os.O_RDONLY)
-    end = time.monotonic() + LOCK_TIMEOUT
     try:
-        while True:
-            try:
+        for _ in attempts(LOCK_TIMEOUT, 0.5):
+            with suppress(BlockingIOError):
                 fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 break
-            except BlockingIOError:
-                if time.monotonic() > end:
-                    raise SystemExit("another volume is being copied to this node: wait for it to finish") from None
-                time.sleep(0.5)
+        else:
+            raise SystemExit("another volume is being copied to this node: wait for it to finish")
         yield
     finally:
         os.close(handle)

@@ -15,7 +15,6 @@ import os
 import re
 import socket
 import subprocess
-import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,7 @@ from typing import Any
 from proxmox_swarm.host.remote.shared import undo
 from proxmox_swarm.host.remote.shared.commands import is_active, journal, must, run
 from proxmox_swarm.host.remote.shared.files import is_managed, read, write
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 FEATURE = "glusterfs"
 UNIT = "glusterd.service"
@@ -102,19 +102,14 @@ def exists_on_peer(volume: str, peers: Iterable[str]) -> bool:
 
 def retry(*arguments: str, before: tuple[str, ...] = ()) -> None:
     """Retry a gluster command: servers need time to connect and to exchange their volumes."""
-    end = time.monotonic() + PEER_TIMEOUT
-    while True:
+    for _ in attempts(PEER_TIMEOUT, 1):
         if before:
             gluster(*before)
         done = gluster(*arguments)
         if done.returncode == 0:
             return
-        if time.monotonic() > end:
-            output = (done.stderr or done.stdout).strip()
-            raise SystemExit(
-                f"{output}\nthe lost brick cannot be recreated: {output}. All three servers must be running"
-            )
-        time.sleep(1)
+    output = (done.stderr or done.stdout).strip()
+    raise SystemExit(f"{output}\nthe lost brick cannot be recreated: {output}. All three servers must be running")
 
 
 def reset_brick(volume: str, brick: Path, address: str) -> None:

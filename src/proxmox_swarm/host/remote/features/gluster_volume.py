@@ -15,6 +15,7 @@ from typing import Any
 from xml.etree import ElementTree
 
 from proxmox_swarm.host.remote.shared.commands import must, run
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 #: Seconds to wait until all servers are peers of each other.
 PEER_TIMEOUT = 60.0
@@ -78,9 +79,9 @@ def online(name: str) -> int:
 
 def await_servers(number: int) -> None:
     """Wait for all servers to connect. A server that connects during a change misses it; one that is down syncs later."""
-    end = time.monotonic() + CONNECT_TIMEOUT
-    while gluster("pool", "list").count("\tConnected") < number and time.monotonic() < end:
-        time.sleep(0.5)
+    for _ in attempts(CONNECT_TIMEOUT, 0.5):
+        if gluster("pool", "list").count("\tConnected") >= number:
+            return
 
 
 def make_folders(name: str, folders: list[str]) -> None:

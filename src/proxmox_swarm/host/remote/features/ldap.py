@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import re
 import shutil
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -20,6 +19,7 @@ from proxmox_swarm.host.remote.shared import packages, undo
 from proxmox_swarm.host.remote.shared.apt import Apt
 from proxmox_swarm.host.remote.shared.commands import is_active, journal, run
 from proxmox_swarm.host.remote.shared.files import is_foreign, is_managed, matches, read, write
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 FEATURE = "ldap"
 UNIT = "sssd.service"
@@ -148,12 +148,11 @@ def activate(files: Files) -> None:
 
 def missing_groups(groups: list[str]) -> list[str]:
     """Return the groups that SSSD has not found after ``GROUP_TIMEOUT`` seconds."""
-    end = time.monotonic() + GROUP_TIMEOUT
-    while missing := [name for name in groups if run("getent", "-s", "sss", "group", name).returncode != 0]:
-        if time.monotonic() > end:
-            return missing
-        time.sleep(0.5)
-    return []
+    for _ in attempts(GROUP_TIMEOUT, 0.5):
+        missing = [name for name in groups if run("getent", "-s", "sss", "group", name).returncode != 0]
+        if not missing:
+            break
+    return missing
 
 
 def apply(files: Files, groups: list[str]) -> None:

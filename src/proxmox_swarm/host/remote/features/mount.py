@@ -12,7 +12,6 @@ import fcntl
 import json
 import re
 import socket
-import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -21,6 +20,7 @@ from typing import Any
 from proxmox_swarm.host.remote.shared import undo
 from proxmox_swarm.host.remote.shared.commands import is_active, must, run
 from proxmox_swarm.host.remote.shared.files import MARK, read, write
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 UNITS = Path("/etc/systemd/system")
 PROCESSES = Path("/proc")
@@ -91,14 +91,14 @@ def users(path: str) -> list[str]:
 
 def unmount(path: str) -> None:
     """Unmount the folder and stop its automount. Raises SystemExit while it is in use."""
-    end = time.monotonic() + BUSY_TIMEOUT
-    while using := users(path):
-        if time.monotonic() > end:
-            raise SystemExit(
-                f"the mount is used by {', '.join(using)}. Stop its users or drain the node, then run `up` again. "
-                "Nothing was changed"
-            )
-        time.sleep(1)
+    for _ in attempts(BUSY_TIMEOUT, 1):
+        if not (using := users(path)):
+            break
+    else:
+        raise SystemExit(
+            f"the mount is used by {', '.join(using)}. Stop its users or drain the node, then run `up` again. "
+            "Nothing was changed"
+        )
     automount = unit(path, "automount").name
     # Remove dockerd's dependency on the automount first, or systemd would stop dockerd too.
     for link in UNITS.glob(f"*/{automount}"):

@@ -8,6 +8,8 @@ import socket
 import time
 from typing import Any
 
+from proxmox_swarm.host.remote.shared.polling import attempts
+
 SOCKET = "/var/run/docker.sock"
 #: Without these keys of daemon.json, an engine no longer finds the data that it stored with them.
 STORAGE_KEYS = ("storage-driver", "userns-remap")
@@ -20,7 +22,7 @@ def dockerd() -> str | None:
 
 def is_responding(deadline: float = 0) -> bool:
     """Return whether dockerd responds to a ping before ``deadline`` (monotonic seconds). By default, tries once."""
-    while True:
+    for _ in attempts(deadline - time.monotonic(), 0.1):
         try:
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.settimeout(5)
@@ -30,9 +32,7 @@ def is_responding(deadline: float = 0) -> bool:
                     return True
         except OSError:
             pass
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
+    return False
 
 
 def request(path: str, method: str = "GET") -> Any:

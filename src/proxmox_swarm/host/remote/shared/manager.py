@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from proxmox_swarm.host.remote.shared.commands import run
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 #: How apt and dnf (through curl) report a name that does not resolve.
 UNRESOLVED = re.compile(r"(?:Temporary failure resolving|Could not resolve(?: host:| proxy:)?) '?([\w.-]+)")
@@ -114,7 +115,7 @@ class PackageManager(ABC):
         """Return whether an installed update requires a reboot."""
 
     def _attempt(self, *argv: str) -> subprocess.CompletedProcess[str]:
-        while True:
+        for _ in attempts(self._end - time.monotonic(), 1):
             try:
                 done = run(*argv, timeout=max(self._end - time.monotonic(), 5))
             except subprocess.TimeoutExpired:
@@ -124,9 +125,9 @@ class PackageManager(ABC):
                 ) from None
             if found := UNRESOLVED.search(done.stderr):
                 self.unresolved = found[1]
-            if done.returncode == 0 or not self.locked.search(done.stderr) or time.monotonic() > self._end:
-                return done
-            time.sleep(1)
+            if done.returncode == 0 or not self.locked.search(done.stderr):
+                break
+        return done
 
     def _must(self, *argv: str) -> str:
         done = self._attempt(*argv)
