@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterator, Mapping
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.effects import announce
-from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.machines.proxmox import disks
 from proxmox_swarm.proxmox import devices, failover, ownership
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
@@ -154,8 +153,10 @@ def is_unchanged(settings: Settings, node: Node, recorded: State) -> bool:
 
 
 def _keeps_hardware(settings: Settings, node: Node, recorded: State) -> bool:
-    member = recorded.members.get(node.name)
-    return member is not None and member.hardware == machine_for(settings, node).hardware
+    from proxmox_swarm.components.machines.proxmox.vms import CreatedVm, ImportedVm  # loads the Proxmox VE SDK
+
+    member, vm = recorded.members.get(node.name), (ImportedVm if node.adopted else CreatedVm)(settings, node)
+    return member is not None and member.hardware == vm.hardware
 
 
 def _start_order_problems(settings: Settings, client: Client) -> Iterator[Finding]:

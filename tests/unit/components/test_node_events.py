@@ -253,7 +253,7 @@ def test_the_provider_guards_a_rebuild_that_the_program_did_not_predict(site, mo
 )
 def test_rebuilds_are_predicted(change, rename, expected):
     settings, recorded = declared({PLAIN: change}, rename), state()
-    recorded.last_nodes[PLAIN]["datastore"] = "tank"
+    next(node for node in recorded.outputs.values["nodes"] if node["name"] == PLAIN)["datastore"] = "tank"
     assert reasons(settings, settings.vms[PLAIN], recorded) == expected
 
 

@@ -79,8 +79,10 @@ def test_progress_plan_and_destroy_describe_hosts(pulumi):
         metadata = {"op": "create", "type": Kind.HOST_STATE, "urn": f"urn::{Kind.HOST_STATE}::{name}"}
         progress.feed(json.dumps({"resOutputsEvent": {"metadata": metadata}}))
     assert "2 of 2" in said[0]
-    new = of_node("ida", [Step("create", Kind.MEMBER, "ida", {}, INPUTS)], [])
-    removed = of_node("ida", [Step("delete", Kind.MEMBER, "ida", INPUTS, {})], [], lambda: ["shop_db"])
+    new = of_node("ida", [Step("create", Kind.MEMBER, "ida", {}, INPUTS, on_existing_host=True)], [])
+    removed = of_node(
+        "ida", [Step("delete", Kind.MEMBER, "ida", INPUTS, {}, on_existing_host=True)], [], lambda: ["shop_db"]
+    )
     assert (new.impact, removed.impact) == (Impact.NEW, Impact.DOWN)
     assert "ida.test" in new.words and "shop_db" in removed.words
     rows = deletion.summary(state_of(record(Kind.MEMBER, "ida", INPUTS)), [])
