@@ -10,7 +10,7 @@ early_start.provider_process()  # The process starts while the imports below run
 from proxmox_swarm.common.gc_tuning import tune_gc
 from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
-from proxmox_swarm.providers.workarounds import debug_log, stack_traces
+from proxmox_swarm.providers.workarounds import debug_log
 from proxmox_swarm.providers.workarounds.silent_exit import stop_on_interrupt as stop_on_interrupt
 
 
@@ -37,6 +37,5 @@ async def declare() -> SwarmCluster:
     """
     tune_gc()
     debug_log.silence()
-    stack_traces.omit()
     settings = read_settings()
     return SwarmCluster(settings.stack, settings)

@@ -10,9 +10,9 @@ import pytest
 from pulumi.runtime.mocks import MockMonitor
 
 from proxmox_swarm.common import atomic
-from proxmox_swarm.components.machines.proxmox import virtual_machine
 from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.host import first_boot
 from proxmox_swarm.providers.workarounds import silent_exit
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.settings.run_options import CONTINUE, RunOptions
@@ -126,7 +126,7 @@ def test_released_arguments_declare_only_the_nodes_and_accept_their_released_def
 
 
 def test_released_arguments_reach_the_resources(monkeypatch):
-    monkeypatch.setattr(virtual_machine, "with_keys", lambda text, _keys: text)  # The mocks render no cloud-config.
+    monkeypatch.setattr(first_boot, "with_keys", lambda text, _keys: text)  # The mocks render no cloud-config.
     arguments = {"file_stems": {NODE: "former"}, "file_endings": {NODE: ".yml"}, "rekeyed": [NODE]}
     graph = run(
         lambda: SwarmCluster("prod", prod(), established=True, endpoint="own", data_examined=[NODE], **arguments)
