@@ -3,10 +3,13 @@
 import os
 import sys
 
+import pytest
+
 from proxmox_swarm.runner.environment import open_stack, use_environment
 from tests.contract.test_plain_pulumi import project
 
 __all__ = ["project"]
+pytestmark = pytest.mark.end_to_end
 
 PROGRAM = """
 import pathlib, pulumi

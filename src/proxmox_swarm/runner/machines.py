@@ -211,7 +211,7 @@ def look_up(settings: Settings, state: State, resources: Sequence[RecordedVm]) -
         return []
     client = open_client(settings.proxmox)
     guests = {guest.vm_id: guest for guest in client.guests()}
-    vms = []
+    vms, claim_ids = [], state.claim_ids
     for resource in resources:
         guest = guests.get(resource.vm_id)
         if guest is None:
@@ -220,7 +220,7 @@ def look_up(settings: Settings, state: State, resources: Sequence[RecordedVm]) -
         config = client.config(guest)
         marker = Marker.find(str(config.get("description", "")))
         # Users can edit the notes, so a VM without a marker is identified by its name.
-        is_managed = marker.claim in state.claim_ids if marker else config.get("name") == resource.name
+        is_managed = marker.claim in claim_ids if marker else config.get("name") == resource.name
         vms.append(Vm(resource, guest, config, foreign=not is_managed))
     if any(vm.guest is None for vm in vms):
         client.require_all_guests_visible()  # a VM that the token cannot see must not count as deleted

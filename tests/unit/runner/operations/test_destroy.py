@@ -165,7 +165,8 @@ def test_of_a_part_all_that_pulumi_would_delete_is_listed_first(pulumi):
         raise CommandError("no")
 
     def step(op, name):
-        return {"op": op, "urn": f"urn:x::{name}", "oldState": {"type": f"{OURS}Service", "custom": True}}
+        old = {"urn": f"urn:x::{name}", "type": f"{OURS}Service", "custom": True}
+        return {"op": op, "urn": old["urn"], "oldState": old}
 
     pulumi.preview = {"steps": [step("delete", "shop_web"), step("delete", "shop_db"), step("same", "other_web")]}
     said = []

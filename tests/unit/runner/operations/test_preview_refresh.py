@@ -8,10 +8,10 @@ import pytest
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.runner import machines, reachability
-from proxmox_swarm.runner.operations import preview as module
 from proxmox_swarm.runner.operations.preview import Refresh, preview
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import State
 from tests.unit.runner.fake_pulumi import FakePulumi
 from tests.unit.runner.states import of_node
 
@@ -23,7 +23,7 @@ def pulumi(tmp_path, monkeypatch):
     monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
     monkeypatch.setattr(machines, "unavailable_hosts", lambda *_: {})
     monkeypatch.setattr(reachability, "unreachable", lambda _: [])
-    monkeypatch.setattr(module, "booted_nodes", lambda _: [Target(name, "127.0.0.1", "u", KEY) for name in "ab"])
+    monkeypatch.setattr(State, "booted", [Target(name, "127.0.0.1", "u", KEY) for name in "ab"])
     fake = FakePulumi(tmp_path)
     fake.state = {"resources": of_node("docker-app-1", "pve01")}
     return fake
