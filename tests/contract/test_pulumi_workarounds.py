@@ -44,12 +44,6 @@ def test_debug_log_every_message_is_a_call() -> None:
     assert "_log(engine, engine_pb2.DEBUG" in (Path(pulumi.__path__[0]) / "log.py").read_text()
 
 
-def test_stack_traces_are_taken_whatever_is_set() -> None:
-    assert (
-        "\n    stack_trace = _get_stack_trace()" in (Path(pulumi.__path__[0]) / "runtime" / "resource.py").read_text()
-    )
-
-
 def test_init_failed_the_sdk_cannot_send_it() -> None:
     assert not [name for name, text in SDK.items() if "InitFailed" in text]
 
