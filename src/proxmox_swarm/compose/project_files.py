@@ -64,11 +64,8 @@ def convert_mounts(
         if mount.type == "bind" and source.is_relative_to(root):
             mounted.append(_mounted(service, mount, Path("/") / source.relative_to(root), base, project or base))
         elif source.is_relative_to(root.parent):
-            target = mount.target
-            refuse(
-                target,
-                project_folders.refused(service, target, "~ is not expanded on the nodes", "Use an absolute path."),
-            )
+            why, hint = "~ is not expanded on the nodes", "Use an absolute path."
+            refuse(mount.target, project_folders.refused(service, mount.target, why, hint))
         else:
             kept.append(mount)
     if not mounted:

@@ -28,6 +28,7 @@ TOO_LARGE = "Put it in an image or a volume."
 _GIT_PLACEHOLDERS = frozenset({".gitkeep", ".keep"})
 
 Choice = Literal["exact", "merged"]
+_CHOICES: dict[str, Choice] = {"exact": "exact", "merged": "merged"}
 
 
 @dataclass(frozen=True)
@@ -119,13 +120,13 @@ def refused(service: str, path: str, why: str, hint: str) -> StackUnreadable:
 def choice_of(service: str, spec: ServiceSpec) -> Choice | None:
     """Return the value of the service's ``proxmox-swarm.folders`` label, or None. Raises StackUnreadable."""
     value = spec.labels.get(FOLDERS)
-    if value not in (None, "exact", "merged"):
+    if value is not None and value not in _CHOICES:
         raise StackUnreadable(
             f"reading the labels of service {service}",
             cause=f"{FOLDERS} is {value!r}",
             hint="Use exact to show only the project's files in mounted folders, or merged to keep the image's files too.",
         )
-    return value
+    return _CHOICES.get(value or "")
 
 
 def hiding_mount(folder: ProjectMount) -> Json:

@@ -79,20 +79,10 @@ class DeclaredNode:
     def as_listed(self) -> Node:
         """Return the node as the managers will list it, with the fields that are already known."""
         cpu, memory = self.capacity
-        listed = {
-            "ID": self.name,
-            "Spec": {
-                "Role": self.role,
-                "Availability": self.availability,
-                "Labels": {**self.labels, NAME_LABEL: self.name},
-            },
-            "Description": {
-                "Hostname": self.hostname,
-                "Resources": {"NanoCPUs": cpu, "MemoryBytes": memory},
-            },
-            "Status": {"State": "ready"},
-        }
-        return Node(listed)
+        node = Node.planned(self.name, self.hostname, nano_cpus=cpu, memory_bytes=memory)
+        return node.changed(
+            role=self.role, availability=self.availability, labels={**self.labels, NAME_LABEL: self.name}
+        )
 
 
 def matching_nodes(spec: ServiceSpec, nodes: Sequence[DeclaredNode]) -> list[DeclaredNode]:

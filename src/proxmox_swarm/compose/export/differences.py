@@ -58,8 +58,8 @@ def name_in(stack: str, service: str, spec: StackSpec) -> str:
 def of_networks(spec: StackSpec, running: Running) -> dict[str, str]:
     """Return the differences by network. A network cannot be changed, so any difference blocks the deployment."""
     found = {
-        name: network_spec.differences(network_spec.read(body), running.networks[name])
-        for name, body in spec.networks.items()
+        name: network_spec.differences(fields, running.networks[name])
+        for name, fields in spec.network_fields.items()
         if name in running.networks
     }
     return {name: difference for name, difference in found.items() if difference}

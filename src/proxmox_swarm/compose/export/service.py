@@ -13,6 +13,7 @@ from typing import Any
 from proxmox_swarm.compose.compose import BUILT_IN, IMAGE_LABEL
 from proxmox_swarm.compose.export.declared import Declared, Kind
 from proxmox_swarm.compose.export.running import Fields, stack_of
+from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services.labels import BY_HAND, STACK
 
@@ -261,7 +262,7 @@ def _network(fields: Fields) -> dict[str, Any]:
             "driver": fields["driver"] if fields["driver"] != "overlay" else None,
             "attachable": fields["attachable"] or None,
             "internal": fields["internal"] or None,
-            "driver_opts": network_spec.request_body("", fields)["Options"],
+            "driver_opts": Network(network_spec.request_body("", fields)).options,
             "labels": _labels(fields["labels"]),
             "ipam": {
                 "driver": fields.get("ipam_driver"),
