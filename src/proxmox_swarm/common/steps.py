@@ -128,11 +128,6 @@ class Board:
 BOARD = Board()
 
 
-def printable(text: str) -> str:
-    """Replace control characters other than line breaks and tabs: a container's output must not control the terminal."""
-    return "".join(character if character.isprintable() or character in "\n\t" else " " for character in text)
-
-
 def progress_line(phase: str, text: str, seconds: float) -> str:
     """Format a progress line: subject, detail and duration."""
     width = max(min(54, shutil.get_terminal_size().columns - 18), 1)

@@ -10,9 +10,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from proxmox_swarm.common.finding import refusals_in, warnings_in
 from proxmox_swarm.compose.capacity import DeclaredNode, objections, risks, schedulable_nodes, totals
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from tests import golden
 
 GIB = 1 << 30
@@ -40,7 +42,7 @@ def service(
     limit: float = 0,
     ports: tuple[str, ...] = (),
     accept: str | None = None,
-) -> dict[str, Any]:
+) -> ServiceSpec:
     """A spec as the CLI sends it; ``ports`` such as host:80/udp or ingress:80."""
     published = []
     for port in ports:
@@ -49,7 +51,7 @@ def service(
         published.append({"TargetPort": 80, "PublishedPort": int(number), "PublishMode": how})
         if protocol:
             published[-1]["Protocol"] = protocol
-    return {
+    body = {
         "Labels": {} if accept is None else {"proxmox-swarm.accept": accept},
         "Mode": mode or {"Replicated": {} if replicas is None else {"Replicas": replicas}},
         "TaskTemplate": {
@@ -61,13 +63,14 @@ def service(
         },
         "EndpointSpec": {"Ports": published},
     }
+    return ServiceSpec(body)
 
 
-def everywhere(*constraints: str, **more: Any) -> dict[str, Any]:
+def everywhere(*constraints: str, **more: Any) -> ServiceSpec:
     return service(*constraints, mode={"Global": {}}, **more)
 
 
-def job(replicas: int, *constraints: str, **more: Any) -> dict[str, Any]:
+def job(replicas: int, *constraints: str, **more: Any) -> ServiceSpec:
     mode = {"ReplicatedJob": {"MaxConcurrent": replicas, "TotalCompletions": replicas}}
     return service(*constraints, mode=mode, **more)
 
@@ -83,6 +86,7 @@ ON_1 = "node.hostname == docker-infra-1"
         (["node.role != manager"], [*INFRAS, MGMT]),
         (["node.hostname==Docker-Infra-2"], [INFRAS[1]]),
         (["node.labels.storage == ssd"], INFRAS),
+        (["node.Labels.storage==ssd"], INFRAS),
         (["node.labels.storage != ssd"], [*APPS, MGMT]),
         (["node.labels.portainer.data == true"], [MGMT]),
         (["node.role == manager", "node.labels.storage == ssd"], []),
@@ -159,8 +163,8 @@ def test_labels_that_nobody_declared_may_be_on_adopted_nodes() -> None:
         (service(accept="two"), ["proxmox-swarm.accept", "two"]),
     ],
 )
-def test_a_service_that_fits_nowhere_is_refused_with_the_reason(spec: dict[str, Any], parts: list[str]) -> None:
-    (found,) = objections({"a_b": spec}, CLUSTER)
+def test_a_service_that_fits_nowhere_is_refused_with_the_reason(spec: ServiceSpec, parts: list[str]) -> None:
+    (found,) = refusals_in(objections({"a_b": spec}, CLUSTER))
     assert found.startswith("a_b: ")
     golden.check(found, *parts)
 
@@ -179,7 +183,7 @@ def test_a_service_that_fits_nowhere_is_refused_with_the_reason(spec: dict[str, 
         everywhere("engine.labels.disk == nvme", memory=7),
     ],
 )
-def test_a_service_that_may_run_is_not_refused(spec: dict[str, Any]) -> None:
+def test_a_service_that_may_run_is_not_refused(spec: ServiceSpec) -> None:
     assert objections({"a_b": spec}, CLUSTER) == []
 
 
@@ -215,8 +219,8 @@ INGRESS, HOST = "ingress", "host"
         ),
     ],
 )
-def test_two_services_on_one_port(a: dict[str, Any], b: dict[str, Any], parts: list[str]) -> None:
-    found = objections({"a": a, "b": b}, CLUSTER)
+def test_two_services_on_one_port(a: ServiceSpec, b: ServiceSpec, parts: list[str]) -> None:
+    found = refusals_in(objections({"a": a, "b": b}, CLUSTER))
     assert len(found) == bool(parts)
     for text in found:
         golden.check(text, "80/tcp", *parts)
@@ -250,7 +254,7 @@ def test_a_port_in_mode_host_is_refused_exactly_when_no_placement_works(
         len({n for taken in placement for n in taken}) == sum(map(len, placement))
         for placement in itertools.product(*choices)
     )
-    assert (objections(services, nodes) == []) is possible
+    assert (refusals_in(objections(services, nodes)) == []) is possible
 
 
 def test_more_is_reserved_than_there_is() -> None:
@@ -259,15 +263,15 @@ def test_more_is_reserved_than_there_is() -> None:
         "cache": service(ON_1, memory=3),
         "web": service(replicas=20, memory=1.9),
     }
-    (node_full,) = objections(services, CLUSTER)
+    (node_full,) = refusals_in(objections(services, CLUSTER))
     golden.check(node_full, "docker-infra-1", "9 GiB", "7.83", "6", "db", "3", "cache")
     services["web"] = service(replicas=24, memory=1.9)
-    _, cluster_full = objections(services, CLUSTER)
+    _, cluster_full = refusals_in(objections(services, CLUSTER))
     golden.check(cluster_full, EVERY_NODE, "54.6 GiB", "52.8")
 
 
 def test_global_services_crowd_every_node_and_one_is_named() -> None:
-    first = objections({"a": everywhere(cpu=3), "b": everywhere(cpu=1.5)}, CLUSTER)[0]
+    first = refusals_in(objections({"a": everywhere(cpu=3), "b": everywhere(cpu=1.5)}, CLUSTER))[0]
     golden.check(first, "docker-app-1", "4.5", "3", "a", "1.5", "b")
 
 
@@ -288,13 +292,13 @@ def test_totals_count_every_task_that_runs_at_once_on_nodes_that_take_any() -> N
     }
 
 
-def stack(**services: dict[str, Any]) -> StackSpec:
-    return StackSpec("shop", services=services)
+def stack(**services: ServiceSpec) -> StackSpec:
+    return StackSpec("shop", services={name: spec.raw for name, spec in services.items()})
 
 
-def first(spec: dict[str, Any], field: str = "UpdateConfig") -> dict[str, Any]:
+def first(spec: ServiceSpec, field: str = "UpdateConfig") -> ServiceSpec:
     """The same service, whose new tasks start before the old ones stop."""
-    return {**spec, field: {"Order": "start-first"}}
+    return ServiceSpec({**spec.raw, field: {"Order": "start-first"}})
 
 
 @pytest.mark.parametrize(
@@ -311,9 +315,9 @@ def first(spec: dict[str, Any], field: str = "UpdateConfig") -> dict[str, Any]:
         (everywhere(most=1), ["max_replicas_per_node"]),
     ],
 )
-def test_what_runs_but_cannot_be_updated_is_a_warning(spec: dict[str, Any], parts: list[str]) -> None:
+def test_what_runs_but_cannot_be_updated_is_a_warning(spec: ServiceSpec, parts: list[str]) -> None:
     assert objections({"a": spec}, CLUSTER) == []
-    (found,) = risks([stack(a=spec)], CLUSTER, None)
+    (found,) = warnings_in(risks([stack(a=spec)], CLUSTER, None))
     assert found.startswith("a: ")
     golden.check(found, *parts)
 
@@ -330,7 +334,7 @@ def test_what_runs_but_cannot_be_updated_is_a_warning(spec: dict[str, Any], part
         service(most=1),
     ],
 )
-def test_an_update_with_room_is_no_risk(spec: dict[str, Any]) -> None:
+def test_an_update_with_room_is_no_risk(spec: ServiceSpec) -> None:
     assert risks([stack(a=spec)], CLUSTER, None) == []
 
 
@@ -339,20 +343,24 @@ NFS = {**LOCAL, "VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {
 MADE_BY_HAND = {"Type": "volume", "Source": "data", "Target": "/data"}
 
 
-def with_volume(spec: dict[str, Any], mount: dict[str, Any] = LOCAL, label: str = "") -> dict[str, Any]:
+def with_volume(spec: ServiceSpec, mount: dict[str, Any] = LOCAL, label: str = "") -> ServiceSpec:
     container = {"ContainerSpec": {"Mounts": [mount]}}
     labels = {"proxmox-swarm.volumes": label} if label else {}
-    return {**spec, "Labels": labels, "TaskTemplate": {**spec["TaskTemplate"], **container}}
+    return ServiceSpec({**spec.raw, "Labels": labels, "TaskTemplate": {**spec.template.raw, **container}})
 
 
 def test_replicas_on_a_local_volume_get_a_warning_with_the_constraint_to_add() -> None:
-    (found,) = risks([stack(shop_db=with_volume(service("node.labels.storage == ssd", replicas=2)))], CLUSTER, None)
+    (found,) = warnings_in(
+        risks([stack(shop_db=with_volume(service("node.labels.storage == ssd", replicas=2)))], CLUSTER, None)
+    )
     golden.check(found, "shop_db", "shop_data", "docker-infra-1, docker-infra-2, docker-infra-3")
     assert "deploy.placement.constraints: [node.labels.proxmox-swarm.node == NODE]" in found
     golden.check(found, "proxmox-swarm.volumes: anywhere")
     for constraints in ([], ["node.platform.arch == x86_64"], [f"{ON_1[:13]} != x"]):
-        assert len(risks([stack(a=with_volume(service(*constraints, replicas=2)))], CLUSTER, None)) == 1, constraints
-    assert len(risks([stack(a=with_volume(service(replicas=2), MADE_BY_HAND))], CLUSTER, None)) == 1
+        assert len(warnings_in(risks([stack(a=with_volume(service(*constraints, replicas=2)))], CLUSTER, None))) == 1, (
+            constraints
+        )
+    assert len(warnings_in(risks([stack(a=with_volume(service(replicas=2), MADE_BY_HAND))], CLUSTER, None))) == 1
 
 
 @pytest.mark.parametrize(
@@ -371,14 +379,14 @@ def test_replicas_on_a_local_volume_get_a_warning_with_the_constraint_to_add() -
         with_volume(service("engine.labels.disk == nvme", replicas=2)),
     ],
 )
-def test_a_service_that_stays_with_its_data_or_can_do_without_is_no_risk(spec: dict[str, Any]) -> None:
+def test_a_service_that_stays_with_its_data_or_can_do_without_is_no_risk(spec: ServiceSpec) -> None:
     assert risks([stack(a=spec)], CLUSTER, None) == []
 
 
 def test_a_label_that_an_adopted_node_may_have_may_be_a_pin() -> None:
     nodes = [replace(one, adopted=True) for one in CLUSTER]
     assert risks([stack(a=with_volume(service("node.labels.db == true", replicas=2)))], nodes, None) == []
-    assert len(risks([stack(a=with_volume(service("node.role == worker", replicas=2)))], nodes, None)) == 1
+    assert len(warnings_in(risks([stack(a=with_volume(service("node.role == worker", replicas=2)))], nodes, None))) == 1
 
 
 @pytest.mark.parametrize(
@@ -389,7 +397,7 @@ def test_more_in_configs_than_some_engines_can_send(engine: str | None, warned: 
     """All stacks together count, and only managers that join or were away are concerned."""
     content = {f"c{n}": Content(b"x" * 1_000_000) for n in range(3)}
     stacks = [StackSpec("a", configs=content), StackSpec("b", secrets=content)]
-    found = risks(stacks, CLUSTER, engine)
+    found = warnings_in(risks(stacks, CLUSTER, engine))
     assert len(found) == warned
     assert all("5.7 MiB" in text and "docker.version" in text for text in found)
     assert risks(stacks[:1], CLUSTER, engine) == []
@@ -399,11 +407,11 @@ def test_more_in_configs_than_some_engines_can_send(engine: str | None, warned: 
 def test_a_global_service_that_no_node_matches_yet_is_a_warning(mode: dict[str, Any]) -> None:
     services = {"shop_gpu": service("node.labels.gpu == yes", mode=mode, memory=1, ports=("host:80",))}
     assert objections(services, CLUSTER) == []
-    (warning,) = risks([StackSpec("shop", services)], CLUSTER, "29.8.2")
+    (warning,) = warnings_in(risks([stack(**services)], CLUSTER, "29.8.2"))
     assert golden.mentions(warning, "shop_gpu", "node.labels.gpu == yes")
 
 
 @pytest.mark.parametrize("constraint", ["node.label.gpu == yes", "node.role == master"])
 def test_a_global_service_that_no_node_can_ever_match_is_refused(constraint: str) -> None:
-    (objection,) = objections({"shop_gpu": everywhere(constraint)}, CLUSTER)
+    (objection,) = refusals_in(objections({"shop_gpu": everywhere(constraint)}, CLUSTER))
     assert golden.mentions(objection, "shop_gpu", constraint)

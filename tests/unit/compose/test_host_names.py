@@ -7,17 +7,19 @@ from proxmox_swarm.components.machines.kinds import declared_nodes
 from proxmox_swarm.compose.capacity.constraints import accept_host_names, explain_no_match, likely_nodes, matching_nodes
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, effects
 from proxmox_swarm.plan.pinned import in_state
-from proxmox_swarm.plan.services import SERVICE
-from proxmox_swarm.runner.state import MEMBER
+from proxmox_swarm.state import Kind
+from proxmox_swarm.swarm.engine.constraint import Constraint
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services.data_survey import Survey
 from tests.unit.settings.test_existing_hosts import host, only_hosts
+from tests.unit.state.records import record, state_of
 
 SETTINGS = only_hosts(nodes={"berta": host("192.168.1.11"), "ida": host("192.168.1.12")})
 JOINED = {"anton": "anton", "berta": "raspberrypi", "ida": "raspberrypi"}
 
 
 def matching(constraint, hostnames):
-    spec = {"TaskTemplate": {"Placement": {"Constraints": [constraint]}}}
+    spec = ServiceSpec({}).with_constraints([constraint])
     return [node.name for node in matching_nodes(spec, declared_nodes(SETTINGS, hostnames))]
 
 
@@ -25,7 +27,7 @@ def test_a_constraint_matches_the_host_name_and_not_the_key():
     assert matching("node.hostname == raspberrypi", JOINED) == ["berta", "ida"]
     assert matching("node.hostname != raspberrypi", JOINED) == ["anton"]
     assert matching("node.hostname == ida", JOINED) == []
-    why = explain_no_match(["node.hostname == ida"], declared_nodes(SETTINGS, JOINED))
+    why = explain_no_match([Constraint.parse("node.hostname == ida")], declared_nodes(SETTINGS, JOINED))
     assert "raspberrypi" in why and "node.labels" in why
 
 
@@ -38,7 +40,7 @@ def test_a_host_that_has_not_joined_may_have_any_name_that_no_other_node_has():
 def test_the_name_label_selects_a_node_and_no_other_computer_is_suggested():
     assert matching("node.labels.proxmox-swarm.node == ida", JOINED) == ["ida"]
     assert "Did you mean" not in explain_no_match(
-        ["node.hostname == ida"], declared_nodes(SETTINGS, {**JOINED, "berta": "ida2"})
+        [Constraint.parse("node.hostname == ida")], declared_nodes(SETTINGS, {**JOINED, "berta": "ida2"})
     )
 
 
@@ -49,12 +51,12 @@ def test_a_host_name_in_place_of_a_node_name_keeps_working():
 
 
 def test_the_plan_finds_the_services_that_are_pinned_to_a_host():
-    resources = [
-        {"type": MEMBER, "urn": "::ida", "outputs": {"imported_as": "RaspberryPi"}},
-        {"type": MEMBER, "urn": "::otto", "outputs": {}},
-        {"type": SERVICE, "urn": "::camera", "inputs": {"constraints": ["node.hostname == raspberrypi"]}},
-    ]
-    assert in_state({"resources": resources}) == {"ida": ["camera"]}
+    state = state_of(
+        record(Kind.MEMBER, "ida", {"imported_as": "RaspberryPi"}),
+        record(Kind.MEMBER, "otto"),
+        record(Kind.SERVICE, "camera", {"constraints": ["node.hostname == raspberrypi"]}),
+    )
+    assert in_state(state) == {"ida": ["camera"]}
 
 
 def volume_notices(before, after, deleted=()):
@@ -70,8 +72,8 @@ def volume_notices(before, after, deleted=()):
     def declared(labelled):
         nodes = [replace(n, labels={"disk": "ssd"}) if n.name == labelled else n for n in declared_nodes(SETTINGS)]
         return Declaration(
-            {"shop": StackVolumes("shop", False, {}, [spec])} if labelled else {},
-            {"shop_db": [node.name for node in likely_nodes(spec, nodes)]},
+            {"shop": StackVolumes("shop", False, {}, [ServiceSpec(spec)])} if labelled else {},
+            {"shop_db": [node.name for node in likely_nodes(ServiceSpec(spec), nodes)]},
         )
 
     found = effects(declared(before), replace(declared(after), deleted=deleted), Survey())

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from proxmox_swarm.common.finding import refusals_in, warnings_in
+from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.policy import judge
 from proxmox_swarm.settings import Settings, read_stack_file, resolve
 from proxmox_swarm.settings.schema import Policy
@@ -34,6 +36,11 @@ SERVICES = [
 ]  # fmt: skip
 
 
+def verdicts(settings: Settings, specs: dict[str, StackSpec]) -> tuple[list[str], list[str]]:
+    found = judge(settings, specs)
+    return refusals_in(found), warnings_in(found)
+
+
 def settled(policy: dict[str, Any], **changes: Any) -> Settings:
     good = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")
     return resolve({**good, **changes, "policy": policy}, project="swarm", stack="prod")
@@ -43,18 +50,18 @@ def settled(policy: dict[str, Any], **changes: Any) -> Settings:
 def test_a_service(project: Project, rule: str, kept: str, broken: str, line: int, words: list[str]) -> None:
     volumes = "\nvolumes: {data: {}}\n"
     good, bad = (project.read(f"{HEAD}{text}{volumes}") for text in (kept, broken))
-    assert judge(settled({rule: "refuse"}), {"shop": good}) == ([], [])
-    [refused], advised = judge(settled({rule: "refuse"}), {"shop": bad})
+    assert verdicts(settled({rule: "refuse"}), {"shop": good}) == ([], [])
+    [refused], advised = verdicts(settled({rule: "refuse"}), {"shop": bad})
     assert advised == []
     assert refused.startswith("shop_web: ")
     golden.check(refused, *words)
     golden.check(refused, "shop", f"{project.folder}/stacks/shop/compose.yaml", f"line {line}")
     exception = f"{{rule: {rule}, service: shop_web, reason: WHY}}"
     golden.check(refused, f"policy.{rule}", "policy.exceptions", exception)
-    assert judge(settled({rule: "advise"}), {"shop": bad}) == ([], [refused])
-    assert judge(settled({rule: "off"}), {"shop": bad}) == ([], [])
+    assert verdicts(settled({rule: "advise"}), {"shop": bad}) == ([], [refused])
+    assert verdicts(settled({rule: "off"}), {"shop": bad}) == ([], [])
     exempt = {"rule": rule, "service": "shop_web", "reason": "it has to be"}
-    assert judge(settled({rule: "refuse", "exceptions": [exempt]}), {"shop": bad}) == ([], [])
+    assert verdicts(settled({rule: "refuse", "exceptions": [exempt]}), {"shop": bad}) == ([], [])
 
 
 def test_every_rule_is_tried_here() -> None:
@@ -65,39 +72,39 @@ def test_every_rule_is_tried_here() -> None:
 def test_a_volume_may_be_the_socket_too(project: Project) -> None:
     device = "{driver_opts: {type: none, o: bind, device: /run}}"
     spec = project.read(f"services: {{web: {{image: a, volumes: ['sock:/s']}}}}\nvolumes: {{sock: {device}}}")
-    [refused], _ = judge(settled({"dockerSocket": "refuse"}), {"shop": spec})
+    [refused], _ = verdicts(settled({"dockerSocket": "refuse"}), {"shop": spec})
     golden.check(refused, "/run")
 
 
 def test_the_virtual_ip_s_port_is_a_way_in(project: Project) -> None:
     spec = project.read("services: {web: {image: a, ports: ['8443:80']}}")
     policy = {"publishedPorts": "refuse"}
-    assert judge(settled(policy), {"shop": spec})[0]
+    assert verdicts(settled(policy), {"shop": spec})[0]
     cluster = {"addressPool": "10.201.0.0/16", "virtualIp": {"address": "192.168.4.20", "port": 8443}}
-    assert judge(settled(policy, cluster=cluster), {"shop": spec}) == ([], [])
+    assert verdicts(settled(policy, cluster=cluster), {"shop": spec}) == ([], [])
 
 
 def test_managers_are_spread_evenly() -> None:
     policy, guards = {"managersSpread": "refuse"}, {"managersOnOneHost": True}
-    assert judge(settled(policy), {}) == ([], [])
+    assert verdicts(settled(policy), {}) == ([], [])
     nodes = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")["nodes"]
     assert isinstance(nodes, dict)
     nodes["docker-app-2"]["host"] = "pve01"
-    [refused], _ = judge(settled(policy, nodes=nodes, guards=guards), {})
+    [refused], _ = verdicts(settled(policy, nodes=nodes, guards=guards), {})
     golden.check(refused, "docker-app-2", "pve01", "docker-app-1")
     assert (
         "(nodes.docker-app-2.host)" in refused and "{rule: managersSpread, node: docker-app-2, reason: WHY}" in refused
     )
     policy["exceptions"] = [{"rule": "managersSpread", "node": "docker-app-2", "reason": "pve02 is full"}]  # type: ignore[assignment]
-    assert judge(settled(policy, nodes=nodes, guards=guards), {}) == ([], [])
+    assert verdicts(settled(policy, nodes=nodes, guards=guards), {}) == ([], [])
 
 
 def test_managers_are_protected() -> None:
     policy = {"managersProtected": "refuse"}
     proxmox = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")["proxmox"]
     assert isinstance(proxmox, dict)
-    assert judge(settled(policy, proxmox={**proxmox, "protect": True}), {}) == ([], [])
-    [refused], _ = judge(settled(policy, proxmox={**proxmox, "protect": False}), {})
+    assert verdicts(settled(policy, proxmox={**proxmox, "protect": True}), {}) == ([], [])
+    [refused], _ = verdicts(settled(policy, proxmox={**proxmox, "protect": False}), {})
     assert "(proxmox.protect)" in refused and "{rule: managersProtected, reason: WHY}" in refused
 
 
@@ -109,7 +116,7 @@ def test_an_exception_that_nothing_needs_is_said(project: Project) -> None:
         {"rule": "managersProtected", "reason": "it is on"},
         {"rule": "managersSpread", "node": "docker-ap-1", "reason": "misspelt, and spread"},
     ]
-    refused, advised = judge(settled({"limits": "refuse", "exceptions": exceptions}), {"shop": spec})
+    refused, advised = verdicts(settled({"limits": "refuse", "exceptions": exceptions}), {"shop": spec})
     assert len(refused) == 1
     golden.check(
         advised,
@@ -131,5 +138,5 @@ def test_an_exception_that_nothing_needs_is_said(project: Project) -> None:
 def test_what_is_encrypted_is_not_shown(project: Project) -> None:
     spec = project.read("services: {web: {image: 'nginx/${TOKEN}'}}", TOKEN="very-hidden")
     spec = replace(spec, hidden=frozenset({"very-hidden"}))
-    [refused], _ = judge(settled({"imagesPinned": "refuse"}), {"shop": spec})
+    [refused], _ = verdicts(settled({"imagesPinned": "refuse"}), {"shop": spec})
     assert "nginx/[secret]" in refused and "very-hidden" not in refused

@@ -20,8 +20,9 @@ from proxmox_swarm.compose.compose import StackSpec, read_stack
 from proxmox_swarm.compose.document import Refused
 from proxmox_swarm.compose.limits import Budget
 from proxmox_swarm.compose.report import Report, Stop
+from proxmox_swarm.swarm.engine.constraint import Constraint
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
-from proxmox_swarm.swarm.objects import network_spec
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services import placement, service_spec
 
 #: A thorough run: PROPERTY_SCALE=20 pytest tests/unit/compose/test_properties.py
@@ -122,10 +123,10 @@ def test_a_changed_file_is_refused_with_a_line_or_can_be_planned(docker: Path, c
             faults = str(error).splitlines()
         else:
             faults = []
-            if not capacity.objections(spec.services, NODES):
+            if not capacity.objections(spec.service_specs, NODES):
                 capacity.risks([spec], NODES, None)
-                capacity.totals(spec.services, NODES)
-                assert all(map(network_spec.read, spec.networks.values()))
+                capacity.totals(spec.service_specs, NODES)
+                assert all(spec.network_fields.values())
                 assert all(map(service_spec.fields_of, spec.services.values()))
     assert all(re.search(r": line \d+: ", fault) for fault in faults)
 
@@ -207,15 +208,15 @@ def placed(listed: list[str], mode: str) -> dict[str, Any]:
 @examples(300)
 @given(st.lists(expressions | st.text(max_size=8), min_size=1, max_size=2), st.sampled_from(["Replicated", "Global"]))
 def test_a_service_is_refused_or_warned_of_exactly_when_no_node_can_run_it(listed: list[str], mode: str) -> None:
-    spec = placed(listed, mode)
+    spec = ServiceSpec(placed(listed, mode))
     objections = capacity.objections({"web": spec}, NODES)
-    if not all(map(constraints.is_valid_constraint, listed)):
+    if not all(one.is_valid for one in spec.constraints):
         assert objections
         return
-    told = objections or capacity.risks([StackSpec("shop", {"web": spec})], NODES, None)
+    told = objections or capacity.risks([StackSpec("shop", {"web": spec.raw})], NODES, None)
     assert bool(told) != bool(capacity.schedulable_nodes(spec, NODES))
     for node in NODES:
-        if all(constraints.is_known(one, node) for one in listed):
+        if all(constraints.is_known(one, node) for one in spec.constraints):
             assert (node in capacity.schedulable_nodes(spec, NODES)) == placement.may_run(spec, node.as_listed())
 
 
@@ -228,4 +229,4 @@ def test_a_constraint_is_valid_exactly_when_swarmkit_parses_it(expression: str) 
     valid = re.fullmatch(r"[a-zA-Z_][a-zA-Z0-9\-_.]+", key) and re.fullmatch(
         r"[a-zA-Z0-9:\-_\t\n\f\r .*()?+\[\]\\^$|/]+", value
     )
-    assert constraints.is_valid_constraint(expression) == bool(operator and valid)
+    assert Constraint.parse(expression).is_valid == bool(operator and valid)

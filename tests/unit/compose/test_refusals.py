@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from proxmox_swarm.common.finding import refusals_in
 from proxmox_swarm.compose.capacity import DeclaredNode, objections
 from proxmox_swarm.compose.capacity.placeholders import escaped, unknown
 from proxmox_swarm.compose.compose import read_stack
 from proxmox_swarm.swarm.engine.api import Json
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.toolchain import docker_cli
 from tests import golden
 
@@ -101,20 +103,22 @@ def services(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Json]:
 @pytest.mark.parametrize("name", MISTAKES)
 def test_it_is_refused_with_what_to_write(services: dict[str, Json], name: str) -> None:
     full = f"shop_{name}"
-    (found,) = objections({full: services[full]}, NODES)
+    (found,) = refusals_in(objections({full: ServiceSpec(services[full])}, NODES))
     assert found.startswith(f"{full}: ")
     golden.check(found, *MISTAKES[name][1])
 
 
 @pytest.mark.parametrize("name", RIGHT)
 def test_what_the_engine_takes_is_not_refused(services: dict[str, Json], name: str) -> None:
-    assert objections({name: services[f"shop_{name}"]}, NODES) == []
+    assert objections({name: ServiceSpec(services[f"shop_{name}"])}, NODES) == []
 
 
 def test_two_files_at_one_path_are_refused() -> None:
     """Files of the project become configs; the CLI has not seen them as such."""
     configs = [{"ConfigName": name, "File": {"Name": "/etc/a"}} for name in ("one", "two")]
-    (found,) = objections({"a": {"TaskTemplate": {"ContainerSpec": {"Configs": configs}}}}, NODES)
+    (found,) = refusals_in(
+        objections({"a": ServiceSpec({"TaskTemplate": {"ContainerSpec": {"Configs": configs}}})}, NODES)
+    )
     golden.check(found, "a", "configs", "2", "/etc/a")
 
 

@@ -103,7 +103,7 @@ def test_the_docker_cli_and_the_engine_accept_it(stack: Path) -> None:
     spec = read_stack(stack.name, stack / "compose.yaml", required, docker_cli.program())
     assert spec.services.keys() == {f"{stack.name}_{name}" for name in compose(stack)["services"]}
     assert spec.warnings == ()
-    assert [reason for name, body in spec.services.items() for reason in refusals(name, body)] == []
+    assert [reason for name, body in spec.service_specs.items() for reason in refusals(name, body)] == []
     assert risks([spec], declared_nodes(), None) == []
 
 

@@ -15,6 +15,7 @@ from proxmox_swarm.compose.compose import read_stack
 from proxmox_swarm.compose.export import compose_file, differences
 from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services.drift import live_fields
 from proxmox_swarm.swarm.services.labels import STACK
 from tests import golden
@@ -34,7 +35,7 @@ def create(tmp_path: Path, docker: Path) -> Create:
                 [*command, "--detach", "--no-resolve-image", *words.split()], check=True, capture_output=True
             )
         socket.unlink()
-        return live_fields(next(iter(recorded.made["services"].values())))
+        return live_fields(ServiceSpec(next(iter(recorded.made["services"].values()))))
 
     return run
 

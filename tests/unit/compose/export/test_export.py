@@ -29,7 +29,7 @@ def deployed(spec: StackSpec) -> Running:
     """What a swarm has of a stack."""
     return Running(
         {name: fields_of(body) for name, body in spec.services.items()},
-        {name: network_spec.read(body) for name, body in spec.networks.items()},
+        spec.network_fields,
     )
 
 

@@ -3,6 +3,8 @@
 import pytest
 
 from proxmox_swarm.host.remote import storage
+from proxmox_swarm.swarm.engine.object_views import Container
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import locations, mounts
 from proxmox_swarm.swarm.objects.mounts import Mount, Place
 
@@ -54,7 +56,22 @@ def test_options_that_mount_nothing_leave_a_volume_in_dockers_folder(world, opti
 def test_a_volume_that_the_service_does_not_declare_comes_from_the_image():
     spec = {"TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": "volume", "Target": "/a/"}]}}}
     container = {"Mounts": [{"Type": "volume", "Name": name * 64, "Destination": f"/{name}"} for name in "ab"]}
-    assert [mount.kind for mount in mounts.of_container(container, [], spec)] == ["anonymous", "image"]
+    assert [mount.kind for mount in mounts.of_container(Container(container), [], ServiceSpec(spec))] == [
+        "anonymous",
+        "image",
+    ]
+
+
+@pytest.mark.parametrize("filled", "ab")
+def test_an_image_volume_has_content_if_it_has_in_any_replica(world, filled):
+    for name in "ab":
+        world["a"].volumes[name * 64] = {"Driver": "local", "empty": name != filled}
+        mount = {"Type": "volume", "Name": name * 64, "Destination": "/data"}
+        labels = {"com.docker.swarm.service.name": "db"}
+        world["a"].containers.append({"Names": [f"/db.{name}"], "Labels": labels, "Mounts": [mount]})
+    found = locations.image_volumes(world.target("a"), [ServiceSpec({"Name": "db"})], access=world)
+    assert {mount.target: location.empty for mount, location in found["db"].items()} == {"/data": False}
+    assert locations.image_volumes(world.target("a"), [ServiceSpec({"Name": "web"})], access=world) == {"web": {}}
 
 
 def test_the_node_follows_links_and_bind_mounts_to_the_data_disk(tmp_path, monkeypatch):

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.objects import network_spec, networks
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, network_fields
 from tests import golden
@@ -79,7 +80,7 @@ def test_what_is_written_is_read_again(body: dict[str, Any]) -> None:
     fields = network_fields(body)
     assert [*fields] == [key for key in FIELDS if key != "ipam_driver" or body.get(key, "default") != "default"]
     assert network_fields(fields) == fields
-    assert network_spec.read(network_spec.request_body("web", fields)) == fields
+    assert network_spec.read(Network(network_spec.request_body("web", fields))) == fields
 
 
 def test_what_is_none_of_a_networks_fields_is_refused() -> None:
@@ -104,9 +105,9 @@ def test_a_network_has_what_is_declared_and_compares_equal_to_it(site: Site) -> 
 def test_the_ipam_driver_is_the_one_that_is_declared(site: Site) -> None:
     """The Docker CLI sends one for every network of a Compose file, the engine's own unless the file has another."""
     sent = {"Driver": "overlay", "IPAM": {"Driver": "infoblox", "Config": None}}
-    made = site.make(**network_spec.read(sent))
+    made = site.make(**network_spec.read(Network(sent)))
     assert site.swarm.objects["networks"][made]["IPAM"]["Driver"] == "infoblox"
-    assert "ipam_driver" not in network_spec.read({**sent, "IPAM": {"Driver": "default", "Config": None}})
+    assert "ipam_driver" not in network_spec.read(Network({**sent, "IPAM": {"Driver": "default", "Config": None}}))
     with golden.raises(SwarmError, "ipam_driver default", "infoblox"):
         site.engine.make("networks", {"Name": "other", "Driver": "overlay", "Ingress": False})
         site.make("other", ipam_driver="infoblox")

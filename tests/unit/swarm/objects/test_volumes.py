@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import volumes
-from proxmox_swarm.swarm.objects.volumes import Volume
+from proxmox_swarm.swarm.objects.volumes import Driver
 from tests import golden
 from tests.unit.swarm.fake.world import World
 
@@ -22,7 +23,8 @@ def test_volumes_are_found_in_mounts() -> None:
         {"Type": "volume", "Target": "/anonymous"},
         {"Type": "bind", "Source": "/srv", "Target": "/srv"},
     ]
-    assert volumes.declared_in(mounts) == {"db": Volume(), "nfs": Volume("local", NFS)}
+    spec = ServiceSpec({"TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}})
+    assert volumes.declared_in(spec) == {"db": Driver(), "nfs": Driver("local", NFS)}
 
 
 def test_another_option_is_refused_by_node_and_volume_and_nodes_that_are_away_are_told(world: World) -> None:
@@ -30,10 +32,10 @@ def test_another_option_is_refused_by_node_and_volume_and_nodes_that_are_away_ar
     world["a"].volumes["db"] = {"Driver": "local", "Options": None}
     world["b"].volumes["db"] = {"Driver": "local", "Options": NFS}
     world["d"].on = False
-    assert volumes.check({"db": Volume()}, world.targets("a", "c", "d"), access=world) == world.targets("d")
+    assert volumes.check({"db": Driver()}, world.targets("a", "c", "d"), access=world) == world.targets("d")
     assert volumes.check({}, nodes, access=world) == []
     with pytest.raises(SwarmError) as raised:
-        volumes.check({"db": Volume(), "new": Volume()}, nodes, access=world)
+        volumes.check({"db": Driver(), "new": Driver()}, nodes, access=world)
     text = str(raised.value)
     golden.check(text, "db", "b", "10.0.0.2", "local, device=:/data, o=addr=10.0.0.9, type=nfs", "local")
     assert "(10.0.0.1)" not in text

@@ -7,6 +7,7 @@ import pytest
 from proxmox_swarm.swarm.cluster import cluster_settings
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.membership import labels
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.services import deploy, homing, task_data
@@ -32,13 +33,13 @@ class Cluster:
         self.swarm, self.engine = Swarm(world.targets("a"), self.store.id, world), world.engine(world.target("a"))
 
     def deploy(self, declared, **options):
-        deploy.write(self.swarm, declared, limit=self.swarm.deadline(60), hosts=self.hosts, renew=False, **options)
+        deploy.write(self.swarm, declared, deadline=self.swarm.deadline(60), hosts=self.hosts, renew=False, **options)
         self.world.pass_time(10)
         return self.allowed(declared["name"])
 
     def deploy_together(self, *declared):
         """Deploy as a run does: with the program's proposals, and in an order that the program does not control."""
-        choice = homing.in_live_swarm([spec_of(one) for one in declared], self.survey())
+        choice = homing.in_live_swarm([ServiceSpec(spec_of(one)) for one in declared], self.survey())
         assert choice.conflicts == []
         return [self.deploy(one, proposed=choice.held[one["name"]]) for one in declared]
 
@@ -56,11 +57,11 @@ class Cluster:
         return Survey.read(self.engine, self.hosts, self.world, self.swarm.deadline(60))
 
     def allowed(self, name, version="Spec"):
-        spec = self.engine.look("services", name)[version]
-        return "".join(node["Description"]["Hostname"] for node in self.engine.nodes() if may_run(spec, node))
+        spec = ServiceSpec(self.engine.service(name).raw[version])
+        return "".join(node.hostname for node in self.engine.nodes() if may_run(spec, node))
 
     def image(self, name):
-        return self.engine.look("services", name)["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
+        return self.engine.service(name).spec.image
 
 
 @pytest.fixture
@@ -208,7 +209,7 @@ def test_a_renamed_or_rejoined_node_keeps_its_data(cluster, world):
     cluster.deploy(fields("db", "data", on="c"))
     node, member = world.node_of(world["c"]), MemberSpec(replace(world.target("c"), node="new"), "worker", "active", {})
     cluster.hosts[2] = member.target
-    planned = homing.in_live_swarm([spec_of(fields("db", "data"))], cluster.survey().after_renames())
+    planned = homing.in_live_swarm([ServiceSpec(spec_of(fields("db", "data")))], cluster.survey().after_renames())
     assert [home.node for home in planned.held["db"]] == ["new"]
     for _ in range(2):
         labels.apply(cluster.engine, node.id, member, cluster.swarm.deadline(60))
@@ -222,7 +223,7 @@ def test_replaced_tasks_lose_anonymous_volumes_and_used_image_volumes(cluster, w
     world["c"].volumes = {name: {"Driver": "local", "empty": target == "/unused"} for name, target in targets.items()}
     mounted = [{"Type": "volume", "Name": name, "Destination": target} for name, target in targets.items()]
     world["c"].containers = [{"Names": ["/db.1"], "Labels": {"com.docker.swarm.service.name": "db"}, "Mounts": mounted}]
-    lost = list(task_data.losses(spec_of(declared), cluster.survey()))
+    lost = list(task_data.losses(ServiceSpec(spec_of(declared)), cluster.survey()))
     assert [(effect.name, effect.impact.name) for effect in lost] == [("db:/m0", "DATA"), ("db:/var/lib/db", "DATA")]
 
 

@@ -5,6 +5,7 @@ import pytest
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import own_volumes, shared_data
 from proxmox_swarm.swarm.services.labels import STACK
@@ -16,7 +17,7 @@ def mounts(*names):
 
 
 def spec(listed):
-    return {"Name": "lemp_web", "TaskTemplate": {"ContainerSpec": {"Mounts": listed}}}
+    return ServiceSpec({"Name": "lemp_web", "TaskTemplate": {"ContainerSpec": {"Mounts": listed}}})
 
 
 def test_volumes_of_a_template_are_removed_and_no_others(world, deploys):  # noqa: F811
@@ -61,7 +62,7 @@ def stopping(deploys):  # noqa: F811
     """The node of a task whose service was removed; the managers list it until its container has stopped."""
     node = list(deploys.swarm.nodes.values())[-1]
     task = {"ID": "old", "ServiceID": "gone", "DesiredState": "remove", "Status": {"State": "running"}}
-    node.tasks.append({**task, "Spec": spec(mounts("db"))["TaskTemplate"]})
+    node.tasks.append({**task, "Spec": spec(mounts("db")).template.raw})
     return node
 
 

@@ -14,9 +14,10 @@ from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.objects import homes, mounts
 from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.objects.locations import SERVICE
 from proxmox_swarm.swarm.objects.volume_data import DataPath, Measurement
 from proxmox_swarm.swarm.services.move.procedure import move
 from proxmox_swarm.swarm.services.move.request import Request
@@ -24,6 +25,7 @@ from proxmox_swarm.swarm.services.placement import is_schedulable, may_run
 from tests.unit.swarm.fake.world import FakeEngine, World
 
 GIB = 1 << 30
+SERVICE = "com.docker.swarm.service.name"
 
 
 class Engine(FakeEngine):
@@ -82,7 +84,7 @@ class Shop:
         service = self.world.add_service(
             self.store, name, {}, ContainerSpec={"Image": "db", "Mounts": used}, **template
         )
-        service["Spec"] = {**homes.with_constraints(service["Spec"], own), "Mode": {"Replicated": {"Replicas": 1}}}
+        service["Spec"] = homes.with_constraints(Service(service).spec, own).with_replicas(1).raw
         self._start(service, self.world.add_task(service, self.nodes[on], 1), on)
         return service
 
@@ -112,7 +114,10 @@ class Shop:
         self.move(name, to, mode=mode, source=rest[1] if rest[0] == "--from" else "")
 
     def homes(self) -> dict[str, str]:
-        return {home.key: "" if home.moving_to else home.node for home in homes.of_swarm({"Spec": self.store.spec})}
+        return {
+            home.key: "" if home.moving_to else home.node
+            for home in homes.of_swarm(SwarmInfo({"Spec": self.store.spec}))
+        }
 
     def running(self) -> dict[str, str]:
         return {one["Labels"][SERVICE]: n for n in "mab" if self.world[n].on for one in self.world[n].containers}
@@ -134,16 +139,16 @@ class Shop:
         """Do what swarmkit's manager/orchestrator does in constraintenforcer, restart/restart.go and IsTaskDirty."""
         shown = {node.id: self.engine._shown(self.store, node) for node in self.store.nodes.values()}
         for service in self.store.services.values():
-            spec, task = service["Spec"], self.tasks(service)[-1]
-            template, node = spec["TaskTemplate"], shown.get(task["NodeID"])
+            spec, task = Service(service).spec, self.tasks(service)[-1]
+            template, node = spec.template.raw, shown.get(task["NodeID"])
             policy, fits = template.get("RestartPolicy", {}), node is not None and may_run(spec, node)
             is_live = task["DesiredState"] in ("ready", "running")
             if task["Spec"] != template and (task["Spec"]["ForceUpdate"] != template["ForceUpdate"] or not fits):
                 self._stop(service, task, "shutdown")
                 self.world.add_task(service, None, 1, Status={"State": "pending"})
             elif is_live and node:
-                crashes = node["Description"]["Hostname"] == self.crashes_on
-                if crashes or (not fits and node["Spec"]["Availability"] == "active"):
+                crashes = node.hostname == self.crashes_on
+                if crashes or (not fits and node.is_active):
                     self._stop(service, task, "failed" if crashes else "rejected")
                     if policy.get("Condition") != "none":
                         due = self.world.now + policy.get("Delay", 5e9) / 1e9
@@ -159,7 +164,7 @@ class Shop:
 
     def _start(self, service: Json, task: Json, node: str) -> None:
         task.update(NodeID=self.nodes[node].id, Status={"State": "running"})
-        name, keys = service["Spec"]["Name"], [mount.key for mount in mounts.of_service(service["Spec"])]
+        name, keys = service["Spec"]["Name"], [mount.key for mount in mounts.of_service(Service(service).spec)]
         assert self.running().get(name) != node, "two containers write to the same data"
         self.container(node, f"{name}.1", *keys, service=name)
         task["container"] = node, self.world[node].containers[-1]
@@ -170,7 +175,7 @@ class Shop:
 
         def exit_container() -> None:
             self.world[node].containers.remove(container)
-            for mount in mounts.data_of(service["Spec"]):
+            for mount in mounts.data_of(Service(service).spec):
                 self.put(node, mount.key, self.data.get((node, mount.key), "") + ".")
 
         if node and self.world[node].on:

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.objects import homes, volume_move
 from proxmox_swarm.swarm.objects.homes import Home
 from tests import golden
@@ -173,7 +174,7 @@ def test_the_declaration_can_allow_a_target_that_the_live_service_excludes(
 ) -> None:
     shop.nodes["a"].spec["Labels"] = {"db": "1"}
     service = shop.add("db", "data", Placement={"Constraints": ["node.labels.db==1", "node.role==worker"]})
-    shop.move(declared={"db": {"TaskTemplate": {"Placement": {"Constraints": [constraint]}}}}, declared_labels=labels)
+    shop.move(declared={"db": ServiceSpec({}).with_constraints([constraint])}, declared_labels=labels)
     assert shop.running() == {"db": "b"}
     constraints = service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]
     assert constraints == ["node.role==worker", Home("data", "b").constraint]
@@ -182,7 +183,7 @@ def test_the_declaration_can_allow_a_target_that_the_live_service_excludes(
 def test_a_service_that_is_renamed_and_pinned_to_the_target_in_one_edit_can_move(shop: Shop) -> None:
     spec = shop.add("db", "data", Placement={"Constraints": ["node.hostname==a"]})["Spec"]
     template = {**spec["TaskTemplate"], "Placement": {"Constraints": ["node.hostname==b"]}}
-    shop.move(declared={"sql": {**spec, "Name": "sql", "TaskTemplate": template}})
+    shop.move(declared={"sql": ServiceSpec({**spec, "Name": "sql", "TaskTemplate": template})})
     assert shop.running() == {"db": "b"}
 
 
@@ -267,7 +268,7 @@ def test_the_user_chooses_the_copy_of_a_service_that_runs_away_from_its_home(sho
     shop.follow(shop.refused(), f"--to {node}")
     assert (shop.running(), shop.data["a", "data"]) == ({"db": node}, "first")
     assert shop.homes() == {"data": node, "/srv": node}
-    assert homes.is_constrained(service["Spec"])
+    assert homes.is_constrained(Service(service).spec)
 
 
 def test_one_of_several_homes_is_chosen_with_from_and_never_replaces_another(shop: Shop) -> None:
