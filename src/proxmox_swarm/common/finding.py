@@ -44,6 +44,11 @@ class Finding:
         """Whether the problem must be fixed before `up` can work."""
         return bool(self.problem) and not self.warning
 
+    @property
+    def summary(self) -> str:
+        """The subject and the problem, without ``fix``."""
+        return ": ".join(filter(None, (self.what, self.problem)))
+
     def blocking_if(self, condition: bool) -> Finding:
         """Return this finding, reduced to a warning unless the condition holds."""
         return self if condition else replace(self, warning=True)
@@ -54,7 +59,7 @@ class Finding:
         return replace(self, what=what, problem=problem, fix=fix)
 
     def __str__(self) -> str:
-        return _summary(self) + (f" → {self.fix}" if self.problem and self.fix else "")
+        return self.summary + (f" → {self.fix}" if self.problem and self.fix else "")
 
 
 def refusals_in(findings: Iterable[Finding]) -> list[str]:
@@ -72,8 +77,4 @@ def format_finding(finding: Finding) -> str:
     if not finding.problem:
         return f"{'ok':<6} {finding.what}"
     fix = f"\n{'':<6} → {hints.as_typed(finding.fix)}" if finding.fix else ""
-    return f"{'WRONG' if finding.blocks else 'note':<6} {_summary(finding)}{fix}"
-
-
-def _summary(finding: Finding) -> str:
-    return ": ".join(filter(None, (finding.what, finding.problem)))
+    return f"{'WRONG' if finding.blocks else 'note':<6} {finding.summary}{fix}"

@@ -104,7 +104,7 @@ def _check_ids(settings: Settings, guests: Mapping[int, Mapping[str, Any]], ask:
     taken = [
         f"{vm_id} is used by '{guests[vm_id]['name']}'"
         for node in settings.vms.values()
-        for vm_id in (node.vm_id, node.holder_id)
+        for vm_id in filter(None, (node.vm_id, node.holder_id))
         if vm_id in guests and _is_foreign(settings, node, guests[vm_id], ask)
     ]
     return Finding("VM ids", ", ".join(taken), "give these nodes another `id`")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -29,7 +30,8 @@ def beside(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Non
     monkeypatch.setenv("NO_PROXY", "*")
     for name in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"):
         monkeypatch.delenv(name, raising=False)
-    monkeypatch.setattr("proxmox_swarm.operations.doctor._nodes", lambda *_: [])  # there are none, nor is Pulumi
+    no_stack = SimpleNamespace(exists=lambda: False)  # this workstation has no Pulumi
+    monkeypatch.setattr("proxmox_swarm.operations.doctor.open_stack", lambda *_: no_stack)
     (tmp_path / "system.pem").write_text("# The system's own take a seventh of a second to load, for each connection.")
     monkeypatch.setattr("proxmox_swarm.setup.credentials._BUNDLES", [tmp_path / "system.pem"])
     return partial(workstation.run, tmp_path)

@@ -18,8 +18,9 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.proxmox.api.first_login import FirstLogin
+from proxmox_swarm.runner.environment import environment_file
 from proxmox_swarm.runner.stack_settings import top_level
-from proxmox_swarm.setup import cloud_image, credentials, ssh_access
+from proxmox_swarm.setup import cloud_image, ssh_access
 from proxmox_swarm.setup.cloud_image import newest
 from proxmox_swarm.setup.login import endpoint_of
 from tests import golden
@@ -45,11 +46,11 @@ def test_from_an_address_to_settings_and_a_token_that_may_do_what_they_need(besi
 
         kept = machine.kept()
         assert await machine.findings(kept["PROXMOX_VE_API_TOKEN"]) == {}
-        assert [mode(credentials.environment_file("prod")), mode(kept["PROXMOX_SWARM_SSH_KEY"])] == [0o600, 0o600]
+        assert [mode(environment_file("prod")), mode(kept["PROXMOX_SWARM_SSH_KEY"])] == [0o600, 0o600]
         assert ssl.create_default_context(cafile=kept["SSL_CERT_FILE"]).get_ca_certs()
         secret = kept["PROXMOX_VE_API_TOKEN"].partition("=")[2]
         assert PASSWORD not in done.output and secret not in done.output
-        assert PASSWORD not in credentials.environment_file("prod").read_text()
+        assert PASSWORD not in environment_file("prod").read_text()
 
     beside(scenario)
 
@@ -130,7 +131,7 @@ def test_another_machine_gets_a_token_of_its_own(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         first = machine.kept()["PROXMOX_VE_API_TOKEN"]
-        credentials.environment_file("prod").unlink()
+        environment_file("prod").unlink()
         printed = await machine.setup("--print")
         assert "pveum user token add swarm@pve pulumi-2 --privsep 0" in printed.output
         await machine.setup()

@@ -18,7 +18,8 @@ from proxmox_swarm.lab.pve.rights import totp
 from proxmox_swarm.project import new_project
 from proxmox_swarm.proxmox.api.connection import LoginRefused
 from proxmox_swarm.proxmox.shell import Shell
-from proxmox_swarm.setup import credentials, ssh_access
+from proxmox_swarm.runner.environment import environment_file
+from proxmox_swarm.setup import ssh_access
 from tests.unit.setup.workstation import IMAGE, PASSWORD, Machine
 
 VLAN = {"vlan": 4, "subnet": "192.168.4.0/24", "gateway": "192.168.4.1"}
@@ -194,7 +195,7 @@ def test_a_host_that_is_off_is_reported_once(beside: Any) -> None:
 def test_without_backend_or_api_ssh_is_still_checked(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
-        file = credentials.environment_file("prod")
+        file = environment_file("prod")
         file.write_text("".join(line for line in file.read_text().splitlines(True) if "PULUMI_" not in line))
         machine.api.pve.faults.add(Fault("api-down"))
         done = await machine.doctor()
