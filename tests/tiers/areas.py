@@ -127,6 +127,8 @@ AREAS = {
     "notices/": ["contract/test_alertmanager"],
     "plan/": [TRANSITIONS, "lab/up/test_plan_*", "lab/hosts/test_plan_on_hosts", TUTORIAL],
     **dict.fromkeys(["runner/", "runner/operations/", "runner/scope/"], RUNNER),
+    "state/": [*RUNNER, "lab/recovery/*", "lab/hosts/test_recovery_on_hosts", "lab/hosts/test_changing_addresses"],
+    "components/checks/": [*RUNS, DATA_LOSS, TUTORIAL, UPGRADE],
     "selftest/": ["lab/up/test_selftest*"],
     "components/": [*RUNS, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE],
     "components/node_command": ["contract/test_other_providers"],
@@ -179,14 +181,14 @@ AREAS = {
     "host/remote/system_update": PACKAGES,
     "host/remote/features/virtual_ip": VIRTUAL_IP,
     "host/remote/volume_data": ["lab/stacks/test_volume_*"],
-    **dict.fromkeys(["host/presence", "components/internal/offline", "providers/support/offline"], HOSTS),
+    **dict.fromkeys(
+        ["host/presence", "components/internal/offline", "components/offline_node", "providers/support/offline"], HOSTS
+    ),
     "host/ssh/": ["lab/nodes/test_node_unreachable", "lab/up/test_first_up"],
     "host/system_update": PACKAGES,
     "lab/": [*LAB, *JOURNEYS],
     **dict.fromkeys(["host/claim", "host/remote/host_claim", "swarm/membership/admission"], HOSTS),
-    **dict.fromkeys(
-        ["components/internal/host_admission", "providers/nodes/host_claim", "providers/swarm/departure"], HOSTS
-    ),
+    **dict.fromkeys(["components/checks/host_", "providers/nodes/host_claim", "providers/swarm/departure"], HOSTS),
     **dict.fromkeys(["setup/hosts", "setup/host_stack", "cli/commands/hosts", "cli/host_keys", "host/ssh/scan"], HOSTS),
     **dict.fromkeys(["host/prerequisites", "operations/host_checks", "runner/project_file"], HOSTS),
     **dict.fromkeys(["lab/bare_hosts", "lab/host_cli", "components/machines/existing_host"], HOSTS),
@@ -274,7 +276,7 @@ AREAS = {
     },
     **{
         path: [DATA_LOSS, TRANSITIONS]
-        for path in ("swarm/services/node_data", "providers/support/node_data", "components/internal/node_events")
+        for path in ("swarm/services/node_data", "providers/support/node_data", "components/checks/node_events")
     },
     **{path: [WAITING] for path in ("swarm/services/local_data", "swarm/services/rollout/data_health")},
     "swarm/status/": [WAITING, "lab/recovery/test_status*", "lab/up/test_first_up"],

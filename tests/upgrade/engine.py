@@ -75,6 +75,8 @@ class _Answers(mocks.Mocks):
         self._last_outputs = last_outputs
 
     def call(self, args: mocks.MockCallArgs) -> Any:
+        if args.token.endswith("readStackResourceOutputs"):
+            return {"outputs": {}}
         return {"name": args.args.get("name"), "outputs": dict(self._last_outputs)}
 
     def new_resource(self, args: mocks.MockResourceArgs) -> tuple[str | None, dict[Any, Any]]:

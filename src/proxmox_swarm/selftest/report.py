@@ -141,9 +141,7 @@ def write_doctor_report(stack: str, project: Path, found: Sequence[Finding], err
 
 def checks(found: Sequence[Finding]) -> list[str]:
     """Format findings as lines of a report."""
-    return [
-        f"{'WRONG' if f.blocks else 'warning'} {f.what}: {f.problem}" if f.problem else f"ok {f.what}" for f in found
-    ]
+    return [f"{'WRONG' if f.blocks else 'warning'} {f.summary}" if f.problem else f"ok {f.what}" for f in found]
 
 
 def _is_file(value: str) -> bool:

@@ -53,7 +53,7 @@ class Step:
 def require(findings: Iterable[Finding]) -> int:
     """Return the number of checks. Raises CommandError that lists the failed ones."""
     found = list(findings)
-    if failed := [f"{f.what}: {f.problem}{f' → {f.fix}' if f.fix else ''}" for f in found if f.blocks]:
+    if failed := [f"{f.summary}{f' → {f.fix}' if f.fix else ''}" for f in found if f.blocks]:
         raise CommandError(f"{len(failed)} of {counted(found, 'check')} failed", "\n".join(failed))
     return len(found)
 

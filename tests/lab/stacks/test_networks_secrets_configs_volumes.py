@@ -47,7 +47,7 @@ from proxmox_swarm.swarm.engine.errors import SwarmError
 nodes = [Target(**entry) for entry in json.loads(sys.argv[1])]
 try:
     if sys.argv[2] == "check":
-        away = volumes.check({"data": volumes.Volume("local", json.loads(sys.argv[3]))}, nodes)
+        away = volumes.check({"data": volumes.Driver("local", json.loads(sys.argv[3]))}, nodes)
     else:
         away = volumes.remove(json.loads(sys.argv[3]), nodes)
     print([node.node for node in away])

@@ -73,7 +73,9 @@ def test_the_plan_names_a_bind_mount_that_a_node_does_not_have(reader: Reader) -
         file.write_text(original)
     print(shown := done.stdout + done.stderr)
     warnings = [line for line in shown.splitlines() if "warning" in line and "manager-1" in line]
-    assert ["/mnt/media" in line and ".profile" not in line for line in warnings] == [True]
+    missing, not_shared = warnings
+    assert "/mnt/media" in missing and ".profile" not in missing
+    assert "/mnt/media" in not_shared and "replicas" in not_shared
 
 
 def test_destroy_deletes_the_vms(reader: Reader) -> None:
