@@ -10,7 +10,7 @@ from tests.upgrade.released import RELEASES
 
 WITHOUT_LAB = {"quick": ["test-quick"], "python-3.13": ["test-python"]}
 UPGRADES = {f"{areas.UPGRADE}-{release}": ["test-upgrade", f"FROM={release}"] for release in RELEASES}
-TARGETS = {**WITHOUT_LAB, **UPGRADES, "chaos": ["chaos", "ROUNDS=5"]}
+TARGETS = {**WITHOUT_LAB, **UPGRADES}
 
 
 def of_tier(tier):

@@ -91,7 +91,7 @@ def test_no_slow_module_skips_a_test():
 
 def test_only_the_vms_tier_has_emulated_nodes():
     assert parts.of_tier("vms") == areas.vm_modules() | {"tests/lab/stacks/test_full_kernel.py"}
-    assert parts.of_tier("lab") >= {"quick", "chaos", "upgrade-eb5a9b3", "tests/lab/nodes/test_hooks.py"}
+    assert parts.of_tier("lab") >= {"quick", "upgrade-eb5a9b3", "tests/lab/lab/test_chaos.py"}
     assert parts.of_tier("lab") & parts.of_tier("vms") == set()
 
 
@@ -107,9 +107,9 @@ def test_parts_are_selected_by_words_and_a_typo_is_an_error():
 
 def test_the_longest_lab_starts_first():
     hooks, emulated = "tests/lab/nodes/test_hooks.py", "tests/lab/stacks/test_full_kernel.py"
-    timings = {"quick": 1, hooks: 30, "chaos": 20, emulated: 99}
+    timings = {"quick": 1, hooks: 30, "upgrade-7ecccf1": 20, emulated: 99}
     order = parts.in_order({*timings, "upgrade-eb5a9b3"}, timings)
-    assert order == ["quick", "upgrade-eb5a9b3", hooks, "chaos", emulated]
+    assert order == ["quick", "upgrade-eb5a9b3", hooks, "upgrade-7ecccf1", emulated]
 
 
 def test_the_queue_continues_after_a_failure_and_records_only_passes(tmp_path):

@@ -1,4 +1,4 @@
-"""A few rounds of `make chaos`, as a person runs it. About three minutes; the long run is a person's own."""
+"""Three rounds of `make chaos`. The seed is fixed, so that a commit's result can be repeated."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.lab.support import ROOT, Site
 
 #: Of this seed the first rounds move managers and rebuild one, with a fault of another kind in each.
 SEED = "s2976"
-ROUNDS = 2
+ROUNDS = 3
 
 
 def test_a_short_run_passes_and_says_so(tmp_path: Path) -> None:

@@ -1,7 +1,7 @@
 """`pulumi preview --refresh` lists the steps of the following `pulumi up --refresh`: nodes and the swarm.
 
 One swarm, changed one way after the other; each change starts from where the one before it ended, so its expected steps
-also show that the one before left nothing to do.
+also show that the one before left nothing to do. Edits that change different resources share a run.
 """
 
 from __future__ import annotations
@@ -56,15 +56,11 @@ def machine(name: str, operation: str, *, data: bool) -> Steps:
 
 
 def edited_by_hand(swarm: Project) -> None:
-    """Labels and availability of two nodes are not what was declared."""
+    """Change a label and the availability of two nodes, and make a third leave the swarm."""
     swarm.ssh(
         ADDRESS["docker-app-2"],
         "docker node update --label-add storage=tape docker-infra-2; docker node update --availability pause docker-infra-3",
     )
-
-
-def left_by_hand(swarm: Project) -> None:
-    """A worker is out of the swarm; its object is still there."""
     swarm.ssh(ADDRESS["swarmpit-mgmt"], "docker swarm leave")
 
 
@@ -106,39 +102,32 @@ def the_gateway_is_another_and_day_two_is_kept(swarm: Project) -> None:
 KNOWN_TO_ALL: Steps = {"Cluster managers": "update", "ClusterSettings managers": "update"}
 
 CHANGES = {
-    "a label, a drain, and settings of the swarm": Change(
+    "a label, a drain, settings of the swarm, and name servers": Change(
         {
             "nodes": {"docker-infra-1": {"labels": {"rack": "1"}}, "docker-app-3": {"availability": "drain"}},
             "cluster": {"taskHistory": 3, "certificateExpiry": "30d", "labels": {"environment": "lab"}},
+            "os": {"dns": {"servers": ["192.168.4.5", "192.168.2.4"]}},
         },
-        {**every("Member", ["docker-infra-1", "docker-app-3"]), "ClusterSettings managers": "update"},
+        {
+            **every("Member", ["docker-infra-1", "docker-app-3"]),
+            "ClusterSettings managers": "update",
+            **every("HostState", SEVEN),
+        },
     ),
-    "a label of a pool, and a node that keeps its tasks and gets no others": Change(
-        {"pools": {"infra": {"labels": {"tier": "data"}}}, "nodes": {"docker-app-3": {"availability": "pause"}}},
-        {**every("Member", SEVEN[3:6]), "Member docker-app-3": "update"},
+    "a label of a pool, a paused node, a new token for workers, and a key of daemon.json": Change(
+        {
+            "pools": {"infra": {"labels": {"tier": "data"}}},
+            "nodes": {"docker-app-3": {"availability": "pause"}},
+            "cluster": {"rotate": {"worker": 2}},
+            "docker": {"daemon": {"max-concurrent-downloads": 2}},
+        },
+        {**every("Member", SEVEN[2:6]), "TokenRotation worker-token": "update", **every("HostState", SEVEN)},
         seen=app_3_is_paused,
     ),
-    "a new token for workers": Change(
-        {"cluster": {"rotate": {"worker": 2}}},
-        {"TokenRotation worker-token": "update"},
-    ),
-    "name servers": Change(
-        {"os": {"dns": {"servers": ["192.168.4.5", "192.168.2.4"]}}},
-        every("HostState", SEVEN),
-    ),
-    "a key of daemon.json": Change(
-        {"docker": {"daemon": {"max-concurrent-downloads": 2}}},
-        every("HostState", SEVEN),
-    ),
-    "how long is waited, and how many machines at once": Change(
+    "manual changes, and a timeout and a limit that change no resource": Change(
         {"deadlines": {"role": "150s"}, "proxmox": {"parallel": 1}},
-    ),
-    "edits by hand": Change(
-        steps={"Member docker-infra-2": "update", "Member docker-infra-3": "update"}, by_hand=edited_by_hand
-    ),
-    "a node that left": Change(
-        steps={"Member swarmpit-mgmt": "update"},
-        by_hand=left_by_hand,
+        every("Member", ["docker-infra-2", "docker-infra-3", "swarmpit-mgmt"]),
+        by_hand=edited_by_hand,
     ),
     "two promotions": Change(
         {"nodes": {"docker-infra-1": {"role": "manager"}, "docker-infra-2": {"role": "manager"}}},
@@ -152,43 +141,40 @@ CHANGES = {
         {"nodes": {"docker-infra-1": {"role": "worker"}, "swarmpit-mgmt": {"role": "manager"}}},
         {**KNOWN_TO_ALL, **every("Member", SEVEN), "WorkerPool mgmt": "delete"},
     ),
-    "a node that moves into a new pool": Change(
-        {"pools": {"edge": {"labels": {"edge": "true"}}}, "nodes": {"docker-infra-3": {"pool": "edge"}}},
-        {"WorkerPool edge": "create", "Member docker-infra-3": "update"},
-    ),
-    "a data disk more": Change(
-        {"nodes": {"docker-app-1": {"data": 5}}},
+    "a node in a new pool, a new worker, and a new data disk": Change(
         {
+            "pools": {"edge": {"labels": {"edge": "true"}}},
+            "nodes": {
+                "docker-infra-3": {"pool": "edge"},
+                WORKER: {"pool": "infra", "host": "pve02", "id": 4203, "ip": 43, "data": 10},
+                "docker-app-1": {"data": 5},
+            },
+        },
+        {
+            "WorkerPool edge": "create",
+            "Member docker-infra-3": "update",
+            **machine(WORKER, "create", data=True),
+            "Undeclared undeclared": "update",
             "Claim docker-app-1": "update",
             "VmLegacy docker-app-1-data": "create",
             **{f"{kind} docker-app-1": "update" for kind in ("VmLegacy", "HostState")},
         },
     ),
-    "a data disk less": Change(
-        {"nodes": {"docker-app-1": {"data": 0}}},
+    "a removed data disk, and a larger one": Change(
+        {"nodes": {"docker-app-1": {"data": 0}, WORKER: {"data": 12}}},
         {
-            "Claim docker-app-1": "update",
+            **every("Claim", ["docker-app-1", WORKER]),
             "VmLegacy docker-app-1-data": "delete",
             **{f"{kind} docker-app-1": REBUILT for kind in ("VmLegacy", "HostState", "Member")},
+            f"VmLegacy {WORKER}-data": "update",
+            f"HostState {WORKER}": "update",
         },
-    ),
-    "a worker more": Change(
-        {"nodes": {WORKER: {"pool": "infra", "host": "pve02", "id": 4203, "ip": 43, "data": 10}}},
-        {**machine(WORKER, "create", data=True), "Undeclared undeclared": "update"},
-    ),
-    "a larger data disk": Change(
-        {"nodes": {WORKER: {"data": 12}}},
-        {f"Claim {WORKER}": "update", f"VmLegacy {WORKER}-data": "update", f"HostState {WORKER}": "update"},
         by_hand=formatted_as_xfs_by_hand,
         seen=all_of_the_disk_is_in_use,
     ),
-    "processors": Change(
-        {"nodes": {WORKER: {"cpu": 2}}},
-        {f"VmLegacy {WORKER}": "update", f"Member {WORKER}": "update"},
-    ),
-    "a larger boot disk": Change(
-        {"nodes": {WORKER: {"boot": 32}}},
-        {f"VmLegacy {WORKER}": "update", f"Member {WORKER}": "update"},
+    "more CPUs on one node, and a larger boot disk on another": Change(
+        {"nodes": {"docker-infra-2": {"cpu": 2}, WORKER: {"boot": 32}}},
+        {**every("VmLegacy", ["docker-infra-2", WORKER]), **every("Member", ["docker-infra-2", WORKER])},
     ),
     "a gateway": Change(
         {"networks": {"main": {"gateway": "192.168.4.5"}}},
@@ -226,14 +212,11 @@ CHANGES = {
             **{f"{kind} {WORKER}": REBUILT for kind in ("VmLegacy", "HostState", "Member")},
         },
     ),
-    "a worker less": Change(
-        {"nodes": {WORKER: None}},
-        {**machine(WORKER, "delete", data=True), "Undeclared undeclared": "update"},
-    ),
-    "a manager goes, another node takes its place": Change(
-        {"nodes": {"swarmpit-mgmt": None, "docker-app-1": {"role": "manager"}}},
+    "a removed worker, and a removed manager whose role another node takes": Change(
+        {"nodes": {WORKER: None, "swarmpit-mgmt": None, "docker-app-1": {"role": "manager"}}},
         {
             **KNOWN_TO_ALL,
+            **machine(WORKER, "delete", data=True),
             **machine("swarmpit-mgmt", "delete", data=False),
             **every("Member", SEVEN[:6]),
             "Undeclared undeclared": "update",
