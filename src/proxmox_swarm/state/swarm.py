@@ -35,8 +35,11 @@ class Membership(NamedTuple):
     @classmethod
     def of(cls, values: Json) -> Membership:
         """Return the fields among a member's values."""
+        labels = values.get("labels")  # Pulumi stores a string for an output that is unknown.
         return cls(
-            values.get("role") or "worker", values.get("availability") or "active", dict(values.get("labels") or {})
+            values.get("role") or "worker",
+            values.get("availability") or "active",
+            dict(labels) if isinstance(labels, dict) else {},
         )
 
 

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from proxmox_swarm.common.fields import UNKNOWN
 from proxmox_swarm.state import Kind, State, UnreadableState, Urn
 from proxmox_swarm.state.deployed import Deployed
 from tests.unit.plan.record import state as released_export
@@ -83,3 +84,8 @@ def test_a_new_stack_has_an_empty_state():
 def test_values_do_not_appear_in_tracebacks():
     state = state_of(record(Kind.ROOT, "root", {"unlockKey": "SWMKEY"}))
     assert "SWMKEY" not in repr((state, state.resources, state.outputs))
+
+
+def test_labels_that_a_targeted_run_left_unknown_count_as_none():
+    state = state_of(record(Kind.ROOT, "swarm-prod", {"nodes": [{"name": NODE, "labels": UNKNOWN}]}))
+    assert state.outputs.nodes[NODE].membership.labels == {}
