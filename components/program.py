@@ -2,11 +2,6 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.providers.workarounds import early_start
-
-early_start.provider_process()  # The process starts while the imports below run. Both take about the same time.
-
-# ruff: noqa: E402
 from proxmox_swarm.common.gc_tuning import tune_gc
 from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster

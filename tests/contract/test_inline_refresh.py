@@ -18,10 +18,7 @@ PROGRAM = """
 import os, pathlib, pulumi
 from pulumi.dynamic import *
 from proxmox_swarm.components.internal import recorded, refresh_verdict
-from proxmox_swarm.providers.workarounds import early_start
 from proxmox_swarm.settings.run_options import RunOptions
-
-early_start.provider_process()
 
 class Provider(ResourceProvider):
     def create(self, props):
@@ -67,10 +64,9 @@ def test_a_drift_stops_the_program_and_only_up_stores_it(project):
 
     (project / "nothing").touch()
     assert engine.run(stack, record, UP, DEAF).code == 0
-    assert len(stored("pulumi:providers:pulumi-python")) == 1, "the provider starts before any resource asks for it"
     (project / "nothing").unlink()
     assert run(*UP).code == 0
-    assert len(stored("pulumi:providers:pulumi-python")) == 1, "and the resources use the same one"
+    assert len(stored("pulumi:providers:pulumi-python")) == 1
 
     (project / "thing").write_text("by hand")
     for words, is_stored, text in ((["preview", "--json"], False, "declared"), (UP, True, "by hand")):

@@ -118,30 +118,6 @@ def test_file_backend_no_command_lists_locks(project: Path) -> None:
     assert not re.search(r"\blocks?\b", sh(PROD, "pulumi --help", "pulumi stack --help", "pulumi state --help"))
 
 
-#: Creates the file ``started`` when Python starts as the provider process.
-START_MARKER = "import sys\nif 'pulumi.dynamic' in sys.orig_argv: open('started', 'w').close()"
-EARLY_START = """
-import os, time
-from proxmox_swarm.providers.workarounds import early_start
-
-time.sleep(1)
-assert not os.path.exists("started"), "Pulumi starts the provider process by itself"
-early_start.provider_process()
-while not os.path.exists("started"):
-    time.sleep(0.05)
-"""
-
-
-@pytest.mark.end_to_end
-def test_early_start_pulumi_starts_the_provider_only_on_request(project: Path) -> None:
-    sh(PROD, "pulumi up --yes --skip-preview")
-    (project / "sitecustomize.py").write_text(START_MARKER)
-    program = project / "__main__.py"
-    program.write_text(EARLY_START + program.read_text())
-    sh(PROD, "PYTHONPATH=$PWD pulumi preview --refresh=false")
-    assert (project / "started").exists()
-
-
 def told(call: Callable[[], object]) -> dict[str, Any]:
     """The detail of the error that a call ends with."""
     with pytest.raises(grpc.RpcError) as raised:

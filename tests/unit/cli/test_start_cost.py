@@ -16,12 +16,6 @@ def test_up_and_preview_do_not_load_pulumis_sdk(module):
     assert "pulumi" not in loaded(f"import proxmox_swarm.{module}")
 
 
-def test_the_program_asks_for_the_provider_process_before_its_slow_imports():
-    modules = loaded(
-        "import sys, types\n"
-        "from proxmox_swarm.providers.workarounds import early_start\n"
-        "early_start.provider_process = lambda: sys.modules.setdefault('asked', types.ModuleType('asked'))\n"
-        "import proxmox_swarm.components.program"
-    )
-    assert modules.index("asked") < modules.index("pydantic")
+def test_the_program_does_not_load_the_proxmox_sdk():
+    modules = loaded("import proxmox_swarm.components.program")
     assert "pulumi_proxmoxve" not in modules, "a stack without VMs does not need it"
