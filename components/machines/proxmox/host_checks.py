@@ -138,7 +138,7 @@ def _id_conflicts(settings: Settings, recorded: State, client: Client) -> Iterat
         try:
             ownership.check_free(ownership.inventory(client), marker, ids, addresses, held=held)
         except ownership.TakenError as error:
-            yield Finding.refusal(str(error).replace(" Nothing was changed.", "").removesuffix("."))
+            yield error.finding
 
 
 def is_unchanged(settings: Settings, node: Node, recorded: State) -> bool:

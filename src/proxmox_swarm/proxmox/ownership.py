@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from proxmox_swarm.common import manual
+from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.proxmox import hosts
 from proxmox_swarm.proxmox.api.client import Client, Guest, ProxmoxError, tags_of
 
@@ -26,6 +27,10 @@ SNAPSHOT_SECONDS = 5.0
 
 class TakenError(ProxmoxError):
     """A VM id or an address is in use by a machine that this stack does not manage."""
+
+    def __init__(self, problem: str, fix: str) -> None:
+        super().__init__(f"{problem}. Nothing was changed. {fix}")
+        self.finding = Finding.refusal(f"{problem}. {fix.removesuffix('.')}")
 
 
 @dataclass(frozen=True)
@@ -118,13 +123,13 @@ def check_free(
         other = found.marker(guest)
         if other is None or other.claim != marker.claim:
             if other is None and found.configs.get(vm_id, {}).get("lock") == "create":
-                raise TakenError(_unfinished_message(marker, guest))
+                raise _unfinished_error(marker, guest)
             if other is None and vm_id in found.configs and held and guest.name in (marker.node, f"{marker.node}-data"):
                 raise TakenError(
-                    f"{guest} belonged to {marker.node}, but the ownership marker is missing from its notes. "
-                    f"Nothing was changed. Add this line to its notes again: {marker}"
+                    f"{guest} belonged to {marker.node}, but the ownership marker is missing from its notes",
+                    f"Add this line to its notes again: {marker}",
                 )
-            raise TakenError(_taken_message(f"VM id {vm_id}", marker, guest, other, found.unavailable.get(guest.host)))
+            raise _taken_error(f"VM id {vm_id}", marker, guest, other, found.unavailable.get(guest.host))
         owned = True
     unassigned: list[str] = []
     for address in addresses:
@@ -134,7 +139,7 @@ def check_free(
             continue
         other = found.marker(guest)
         if guest.vm_id not in vm_ids and (other is None or other.claim != marker.claim):
-            raise TakenError(_taken_message(f"address {address}", marker, guest, other, None))
+            raise _taken_error(f"address {address}", marker, guest, other, None)
     _require_no_response(marker, [address for address in unassigned if address not in held])
     return "ours" if owned else "free"
 
@@ -154,8 +159,8 @@ def _require_no_response(marker: Marker, addresses: Sequence[str]) -> None:
     for address in responding_addresses(addresses):
         raise TakenError(
             f"address {address} of {marker.node} is already in use: a machine responds on port {PROBE_PORT}. No guest in "
-            "Proxmox VE is configured with this address, so that machine is outside Proxmox VE or sets its own address. "
-            f"Change the address of {marker.node}, or of the other machine."
+            "Proxmox VE is configured with this address, so that machine is outside Proxmox VE or sets its own address",
+            f"Change the address of {marker.node}, or of the other machine.",
         )
 
 
@@ -175,19 +180,22 @@ def _answers(address: str) -> bool:
         return False
 
 
-def _unfinished_message(marker: Marker, guest: Guest) -> str:
+def _unfinished_error(marker: Marker, guest: Guest) -> TakenError:
     """Return the error for a VM with a ``create`` lock. It has no name or notes until its disks have been created."""
     # Delete the unreferenced disks too: the next VM's cloud-init drive would have the same name.
     remove = f"qm unlock {guest.vm_id} && qm destroy {guest.vm_id} --purge 1 --destroy-unreferenced-disks 1"
-    return (
+    return TakenError(
         f"VM id {guest.vm_id} of {marker.node} is already in use by {guest}: it is being created, or its creation was "
-        f"interrupted by a host failure. Nothing was changed. If no task on {guest.host} is working on it, run "
+        "interrupted by a host failure",
+        f"If no task on {guest.host} is working on it, run "
         f"`{remove}` as root on that host, then retry. That command requires all storages of the host to be online "
-        "(`pvesm status`). Otherwise choose another id."
+        "(`pvesm status`). Otherwise choose another id.",
     )
 
 
-def _taken_message(subject: str, marker: Marker, guest: Guest, other: Marker | None, offline_reason: str | None) -> str:
+def _taken_error(
+    subject: str, marker: Marker, guest: Guest, other: Marker | None, offline_reason: str | None
+) -> TakenError:
     choose = f"choose another {subject.rpartition(' ')[0]}"  # the subject is "VM id N" or "address A"
     if offline_reason:
         owner = f"{guest.host} {offline_reason}, so its owner cannot be read"
@@ -209,9 +217,8 @@ def _taken_message(subject: str, marker: Marker, guest: Guest, other: Marker | N
     else:
         owner = f"it belongs to node {other.node} of stack {other.project}/{other.stack}"
         fix = choose
-    return (
-        f"{subject} of {marker.node} is already in use by {guest}: {owner}. Nothing was changed. "
-        f"{fix[0].upper()}{fix[1:]}."
+    return TakenError(
+        f"{subject} of {marker.node} is already in use by {guest}: {owner}", f"{fix[0].upper()}{fix[1:]}."
     )
 
 
