@@ -11,6 +11,7 @@ from proxmox_swarm.providers.nodes.firewall import Firewall
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import AnyNode
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.view import Json
 
 
 def before_join(node: FeatureNode, after: Resources) -> Resources:
@@ -41,10 +42,12 @@ def open_on(wanted: schema.Firewall, node: AnyNode) -> dict[str, list[str]]:
     return ports
 
 
-def closed_ports(wanted: schema.Firewall, services: Mapping[str, ServiceSpec]) -> Iterator[str]:
+def closed_ports(wanted: schema.Firewall, services: Mapping[str, ServiceSpec | Json]) -> Iterator[str]:
     """Yield a warning for each service that publishes a port which the firewall blocks."""
     for name, spec in services.items():
-        if closed := sorted({port.number for port in spec.fixed_ports if port.number not in wanted.open}):
+        if closed := sorted(
+            {port.number for port in ServiceSpec.of(spec).fixed_ports if port.number not in wanted.open}
+        ):
             ports = ", ".join(closed)
             yield (
                 f"{name} publishes {ports}, which the firewall blocks. Add the {form(closed, 'port')} to os.firewall.allow"

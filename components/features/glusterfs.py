@@ -13,6 +13,7 @@ from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
 from proxmox_swarm.providers.nodes.gluster_volume import GlusterVolume
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.view import Json
 from proxmox_swarm.swarm.objects import mounts
 
 
@@ -33,10 +34,10 @@ def before_join(node: FeatureNode, after: Resources) -> Resources:
     return [server]
 
 
-def folders(settings: Settings, services: Iterable[ServiceSpec]) -> dict[str, list[str]]:
+def folders(settings: Settings, services: Iterable[ServiceSpec | Json]) -> dict[str, list[str]]:
     """Return the directories that services bind-mount on each volume. Docker does not create a missing directory."""
     found: dict[str, set[str]] = {name: set() for name in settings.glusterfs}
-    for service in services:
+    for service in map(ServiceSpec.of, services):
         for mount in mounts.of_template(service.template):
             source = PurePosixPath(mount.source)
             for name, volume in settings.glusterfs.items():

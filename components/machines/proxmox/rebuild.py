@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 
 from proxmox_swarm.settings.model import Node, Settings
-from proxmox_swarm.state import State
-from proxmox_swarm.state.machines import Build, RecordedVm
+from proxmox_swarm.state import Kind, State, rebuilds
+from proxmox_swarm.state.machines import Build, RecordedFirstBoot, RecordedSnippet, RecordedVm
 from proxmox_swarm.state.rebuilds import ENDING as ENDING
 from proxmox_swarm.state.rebuilds import OTHER_ENDING, boots_with
 from proxmox_swarm.state.rebuilds import digest_in as digest_in
-from proxmox_swarm.state.rebuilds import needs_other_file as needs_other_file
 from proxmox_swarm.state.resource import Json
 
 #: The trigger of an imported VM. It names no image, because a new image rebuilds only the VMs created from an image.
@@ -37,6 +36,12 @@ def built_generation(node: str, recorded: State) -> int | None:
 def file_of(vm: Json) -> str:
     """Return the ID of the first-boot file in a VM's outputs, or "" if it uses none. Kept for existing programs."""
     return RecordedVm({"outputs": vm}).first_boot_file
+
+
+def needs_other_file(settings: Settings, node: Node, first_boot: Json, snippet: Json) -> bool:
+    """Return whether the settings require another first-boot file than these outputs. Kept for existing programs."""
+    file = RecordedSnippet({"type": Kind.SNIPPET, "outputs": snippet})
+    return rebuilds.needs_other_file(settings, node, RecordedFirstBoot({"outputs": first_boot}), file)
 
 
 def file_stem(settings: Settings, node: str, recorded: State) -> str:

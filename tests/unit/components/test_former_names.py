@@ -9,6 +9,8 @@ from unittest.mock import Mock
 import pulumi
 import pytest
 
+from proxmox_swarm.components.features import firewall, glusterfs
+from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.components.node import SwarmNode
 from proxmox_swarm.components.swarm_ref import Named, SwarmRef, VersionedObject
 from proxmox_swarm.components.virtual_machine import VirtualMachineArgs
@@ -46,3 +48,17 @@ def test_a_node_has_its_feature_inputs_under_both_names():
     node = SwarmNode(Mock(id="4101", address={"node": "app-1"}), PARENT, [], established=True)
     node.host = SimpleNamespace(recreated="never")
     assert node.feature_inputs == node.at == {"node": "app-1", "machine": "4101", "recreated": "never"}
+
+
+def test_functions_that_took_dictionaries_still_take_them():
+    spec = {
+        "EndpointSpec": {"Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080}]},
+        "TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": "bind", "Source": "/mnt/files/a", "Target": "/a"}]}},
+    }
+    [warning] = firewall.closed_ports(Mock(open=[]), {"web": spec})
+    assert "8080" in warning
+    assert glusterfs.folders(Mock(glusterfs={"files": Mock(path="/mnt/files")}), [spec]) == {"files": ["a"]}
+
+    settings, node = Mock(proxmox=Mock(hosts={"pve01": Mock(snippets="local")})), Mock(generation=2, host="pve01")
+    snippet = {"nodeName": "pve01", "datastoreId": "local"}
+    assert [rebuild.needs_other_file(settings, node, {"generation": n}, snippet) for n in (1, 2)] == [True, False]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Self
 
 Json = dict[str, Any]
 
@@ -19,6 +19,11 @@ class View:
     """
 
     raw: Json = field(repr=False)
+
+    @classmethod
+    def of(cls, value: Self | Json) -> Self:
+        """Return a view of the argument of a public function, which accepts a dictionary too."""
+        return cls(value) if isinstance(value, dict) else value
 
     def _at(self, *path: str) -> Any:
         """Return the value at a path of keys, or None. The engine omits some empty fields and sends null for others."""
