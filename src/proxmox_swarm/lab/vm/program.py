@@ -7,7 +7,7 @@ from pathlib import Path
 
 LAB = Path(__file__).parent.parent
 #: These ``__init__`` files are empty in the archive, because the program does not need their imports.
-EMPTY = ("proxmox_swarm/__init__.py", "proxmox_swarm/lab/__init__.py", "proxmox_swarm/lab/vm/__init__.py")
+EMPTY = tuple(f"proxmox_swarm/{package}__init__.py" for package in ("", "common/", "lab/", "lab/vm/"))
 
 
 def packed() -> bytes:
@@ -18,4 +18,5 @@ def packed() -> bytes:
             files.writestr(name, "")
         for path in [*sorted((LAB / "machines").glob("*.py")), LAB / "network.py", *(LAB / "vm").glob("[!_]*.py")]:
             files.write(path, Path("proxmox_swarm/lab") / path.relative_to(LAB))
+        files.write(LAB.parent / "common/atomic.py", "proxmox_swarm/common/atomic.py")
     return base64.b64encode(archive.getvalue()) + b"\n"
