@@ -48,10 +48,10 @@ def test_every_kind_of_change_and_fault_is_drawn() -> None:
     assert any(this.moment.step is None for this in drawn) and any(this.moment.step for this in drawn)
 
 
-def test_the_short_run_has_two_hard_changes_with_a_fault_of_another_kind_each() -> None:
+def test_the_short_run_has_three_hard_changes_with_different_faults() -> None:
     """A rebuild, and managers that move: where the draws change, another seed has to be found."""
     drawn = list(rounds.plan(test_chaos.SEED, test_chaos.ROUNDS))
-    assert {this.change.what.split()[0] for this in drawn} == {"promote", "rebuild"}
+    assert {this.change.what.split()[0] for this in drawn} == {"promote", "rebuild", "memory"}
     assert len({this.fault.kind for this in drawn}) == test_chaos.ROUNDS
 
 

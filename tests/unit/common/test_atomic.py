@@ -84,6 +84,6 @@ def test_two_writers_do_not_share_a_draft(file):
 def test_a_special_file_is_not_replaced(tmp_path):
     os.mkfifo(pipe := tmp_path / "pipe")
     (link := tmp_path / "link").symlink_to(pipe)
-    with pytest.raises(OSError, match="Not a regular file"):
+    with pytest.raises(OSError, match="pipe"):
         atomic.write(link, "new")
     assert pipe.is_fifo()

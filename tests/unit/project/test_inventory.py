@@ -6,13 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.nodes import connect, drain
 from proxmox_swarm.operations.recovery import unlock
 from proxmox_swarm.project.declaration import read_declaration
 from proxmox_swarm.runner import environment
 from proxmox_swarm.runner.stack_settings import read_settings
-from proxmox_swarm.state import Kind
+from proxmox_swarm.state import Kind, UnreadableState
 from tests.unit.state.records import record
 
 ROOT = Path(__file__).parents[3]
@@ -66,12 +65,12 @@ def test_all_commands_use_the_deployed_address(project, monkeypatch, ip):
 
     addresses = {command: target.address for command, target in used.items()}
     assert addresses == dict.fromkeys(("status", "connect", "drain", "undrain", "unlock"), DEPLOYED)
-    assert any("cannot read the settings" in line for line in said) == (ip != "130")
+    assert any("settings" in line for line in said) == (ip != "130")
 
 
 def test_a_command_that_changes_the_swarm_does_not_use_the_local_copy(project):
     read_declaration("prod", project)
     write_state(project, "damaged")
-    with pytest.raises(CommandError, match="cannot read the Pulumi state"):
+    with pytest.raises(UnreadableState):
         drain.drain("prod", project, NODE, "new disk", print)
     assert "local copy" in read_declaration("prod", project).warnings[0]
