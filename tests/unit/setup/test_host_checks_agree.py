@@ -87,4 +87,4 @@ def test_a_host_may_be_only_in_the_recorded_swarm(refusals, own, expected):
 def test_hosts_add_warns_of_a_swarm_that_the_stack_may_yet_adopt(site, monkeypatch):
     monkeypatch.setattr(claim, "inspect", lambda _: MEMBER)
     result = site.add(site.host("a"), "--accept-new")
-    assert result.exit_code == 0 and "cluster.adopt" in result.output
+    assert result.exit_code == 0 and "warning" in result.output and "docs hosts" in result.output
