@@ -74,7 +74,7 @@ def update(
 
 def _update_order(nodes: Inventory, names: Sequence[str]) -> list[Target]:
     """Return the nodes in update order: workers, then managers, with the leader last to avoid extra elections."""
-    chosen = [nodes.target(name) for name in names or nodes.settings.nodes]
+    chosen = [nodes.target(nodes.declared(name).name) for name in names or nodes.settings.nodes]
     managers = {manager.node for manager in nodes.managers}
     leader = leadership.address_of_leader(nodes.swarm)
     return sorted(chosen, key=lambda target: (target.node in managers, target.address == leader))

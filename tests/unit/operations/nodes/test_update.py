@@ -34,6 +34,7 @@ def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         managers=[TARGETS[name] for name in MANAGERS],
         cluster_id="c1",
         target=TARGETS.__getitem__,
+        declared=lambda name: SimpleNamespace(name=name),
     )
 
     def look(conn: Target, *, install: bool, security: bool) -> Updated:
