@@ -78,7 +78,7 @@ def down(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, 
         raise CommandError(f"still deployed after the removal: {', '.join(sorted(remaining))}. No volume was removed")
     if to_delete:
         nodes = read_inventory(stack.name, stack.project)
-        hosts = list(nodes.targets.values())
+        hosts = [target for name, target in nodes.targets.items() if name in settings.nodes]
         for host in own_volumes.remove(nodes.swarm, to_delete, kept, hosts):
             say(f"{host} is unreachable, so its volumes were not removed. Run this again when it is online")
     say(f"down: {', '.join(chosen) or 'there are no stacks'}")

@@ -98,7 +98,8 @@ def removed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         return hosts
 
     monkeypatch.setattr(stacks.own_volumes, "remove", remove)
-    nodes = SimpleNamespace(swarm=None, targets={"d": "d"})
+    # A host that was removed from the settings keeps its data.
+    nodes = SimpleNamespace(swarm=None, targets={"docker-app-1": "d", "removed": "r"})
     monkeypatch.setattr(stacks, "read_inventory", lambda *_: nodes)
     return found
 
