@@ -4,9 +4,9 @@ PYTHON ?= $(shell /usr/bin/python3 -c 'import sys; sys.exit(sys.version_info < (
 VENV := .venv
 BIN := $(VENV)/bin
 STACK ?= lab
-# The number of labs that run in parallel: one per CPU, plus one because labs spend time waiting for Raft elections.
+# The number of labs that run in parallel: one per CPU, plus three because labs spend time waiting for Raft elections.
 # More would slow each other down, because engines, health checks and polling use CPU for as long as a test runs.
-LABS ?= $(shell expr $$(nproc) + 1)
+LABS ?= $(shell expr $$(nproc) + 3)
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo --preserve-env=PATH,MAKELEVEL,XDG_CACHE_HOME,PROXMOX_SWARM_LAB,PROXMOX_SWARM_DEBUG,PROXMOX_SWARM_DOCKER_CLI,PROXMOX_SWARM_LAB_ENGINE)
 ifneq ($(shell uname -s),Linux)
 SUDO = $(error The lab and the tests need Linux: use a Linux VM. Here, `make setup` connects to your own Proxmox VE)
