@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from proxmox_swarm.plan import read
+from proxmox_swarm.state import State
 from tests.contract.test_plain_pulumi import PROD, project, sh
 
 pytestmark = pytest.mark.end_to_end
@@ -48,6 +49,6 @@ def test_a_service_that_is_renamed_while_its_network_is_replaced_is_listed_as_re
     (project / "version").write_text("2")
     preview = json.loads(sh(PROD, f"pulumi preview --refresh=false {' '.join(read.OPTIONS)}"))
     print([(step["op"], step["urn"].rpartition("::")[2]) for step in preview["steps"]])
-    changes = read.read("prod", preview, {}).changes
+    changes = read.read("prod", preview, State()).changes
     found = sorted((name, change.words.split()[0].rstrip(":;")) for change in changes for name in change.names)
     assert found == [("net", "recreated"), ("stays", "recreated"), ("web1", "removed"), ("web2", "created")]
