@@ -89,7 +89,7 @@ class Task(SwarmObject):
 
     @property
     def is_wanted(self) -> bool:
-        """Whether the managers have not told the task to stop."""
+        """Whether the task should run: the managers have not requested its shutdown or removal."""
         return self.desired_state not in ("shutdown", "remove")
 
     @property
