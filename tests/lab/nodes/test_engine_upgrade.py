@@ -19,7 +19,7 @@ pytestmark = pytest.mark.long
 
 WORKER = "swarmpit-mgmt"
 NODES = (*MANAGERS, WORKER)
-#: The lab's own engine is the first; the third does not start.
+#: The versions of the packages that this module builds. The third does not start.
 FIRST, SECOND, BROKEN, THIRD = "29.8.1", "29.9.0", "29.9.1", "29.9.2"
 PACKAGES = (Path(__file__).parent / "docker_packages.py").read_text()
 FULL = "5:{}-1~debian.13~trixie"
@@ -110,12 +110,14 @@ def declare(swarm: Project, version: str) -> None:
 
 
 def test_an_engine_of_the_distribution_stays_and_the_way_out_is_told(swarm: Project) -> None:
-    before = order(swarm)
+    before, installed = order(swarm), versions(swarm)
     declare(swarm, SECOND)
     said = swarm.make("up").stdout
-    told = re.findall(rf"warning: (.*): engine {FIRST} is from docker\.io .* rebuild .* without Docker", said)
+    told = re.findall(
+        rf"warning: (.*): engine {installed[WORKER]} is from docker\.io .* rebuild .* without Docker", said
+    )
     assert [sorted(names.split(", ")) for names in told] == [sorted(NODES)], said
-    assert versions(swarm) == dict.fromkeys(NODES, FIRST) and order(swarm) == before
+    assert versions(swarm) == installed and order(swarm) == before
     swarm.up("--expect-no-changes")
 
 
