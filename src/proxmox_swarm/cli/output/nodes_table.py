@@ -72,7 +72,7 @@ def _only_starting(status: Status) -> bool:
 
 def console() -> Console:
     """Return the console for tables. Lines wrap only if the output is a terminal."""
-    result = Console(highlight=False, soft_wrap=True, markup=False)
+    result = Console(highlight=False, soft_wrap=True, markup=False, emoji=False)
     if not result.is_terminal:
         result.width = UNLIMITED_WIDTH
     return result
