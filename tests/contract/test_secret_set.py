@@ -13,6 +13,7 @@ import yaml
 
 from proxmox_swarm import toolchain
 from proxmox_swarm.project import new_project
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings import edit
 
 pytestmark = pytest.mark.end_to_end
@@ -131,3 +132,12 @@ def test_the_lab_need_not_have_run(project: Project) -> None:
     }
     read = project.run("pulumi", "config", "get", "--path", "swarm:secrets.token", "--stack", "lab", **variables)
     assert read.stdout == b"hunter2\n", read.stderr
+
+
+def test_creating_a_stack_adds_only_the_salt_to_a_handwritten_file(project: Project) -> None:
+    text = b"config:\r\n    swarm:hosts:\r\n        a: &c {user: pi}\r\n\r\n        b:\r\n            <<: *c # same\r\n"
+    project.file.write_bytes(text)
+    Stack("prod", project.folder, project.environment).create()
+    salt, _, rest = project.file.read_bytes().partition(b"\r\n")
+    assert (salt.partition(b":")[0], rest) == (b"encryptionsalt", text)
+    assert project.run("pulumi", "config", "set", "--secret", "a", "b", "--stack", "prod").returncode == 0

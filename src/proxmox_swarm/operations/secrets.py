@@ -17,7 +17,7 @@ from proxmox_swarm.runner.backend import require_backend
 from proxmox_swarm.runner.environment import environment_file, use_tools
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack, move_salt_up
-from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, top_level
+from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, key_fields, top_level
 from proxmox_swarm.settings import edit, includes, limits, stackfile
 from proxmox_swarm.settings.errors import listed
 from proxmox_swarm.swarm.objects import secret_text
@@ -120,7 +120,7 @@ def _require_stack(stack: Stack, file: Path) -> None:
     """Create the Pulumi stack if it does not exist yet, because Pulumi encrypts values only for an existing stack."""
     if stack.exists():
         return
-    fields = encryption.key_fields(file)
+    fields = key_fields(file)
     if stack.name != hints.LAB and {"encryptionsalt", "encryptedkey"} & fields.keys():
         # A new, empty stack would hide the missing state: every preview would look like a first deployment.
         raise CommandError(

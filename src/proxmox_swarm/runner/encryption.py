@@ -10,24 +10,17 @@ from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import top_level
+from proxmox_swarm.runner.stack_settings import key_fields, top_level
 
-#: The top-level keys of a stack file that describe how its values are encrypted.
-KEY_FIELDS = ("secretsprovider", "encryptedkey", "encryptionsalt")
 _NAME = "temporary:value"
 
 
 @dataclass(frozen=True)
 class Encrypted:
-    """An encrypted value in stack file format, and the ``KEY_FIELDS`` that must be added to the file to decrypt it."""
+    """An encrypted value in stack file format, and the top-level keys that must be added to the file to decrypt it."""
 
     value: dict[str, str]
     key_fields: dict[str, str]
-
-
-def key_fields(file: Path) -> dict[str, str]:
-    """Return the ``KEY_FIELDS`` of a stack file. The result is empty until the first value is encrypted."""
-    return {name: value for name, value in top_level(file).items() if name in KEY_FIELDS}
 
 
 def encrypt(stack: Stack, file: Path, text: str) -> Encrypted:

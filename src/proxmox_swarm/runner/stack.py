@@ -9,7 +9,8 @@ import re
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ from proxmox_swarm.providers.workarounds import file_backend
 from proxmox_swarm.runner import lock, sessions
 from proxmox_swarm.runner.backend_url import without_password
 from proxmox_swarm.runner.lock import Lock
-from proxmox_swarm.runner.stack_settings import project_name
+from proxmox_swarm.runner.stack_settings import key_fields, project_name
 from proxmox_swarm.settings import edit
 from proxmox_swarm.settings.run_options import RunOptions, with_lenient_rules
 from proxmox_swarm.state import State
@@ -114,7 +115,8 @@ class Stack:
         ):
             self.create_without_salt()
             return
-        result = self._run_unscoped("stack", "init", self.name)
+        with _keeping_text(file):
+            result = self._run_unscoped("stack", "init", self.name)
         if result.returncode != 0:
             raise CommandError(f"could not create stack {self.name}", result.stderr + result.stdout)
         move_salt_up(file)
@@ -244,6 +246,20 @@ def _errors(output: str) -> str:
     errors = list(dict.fromkeys(line for line in lines if line.startswith(("error:", "* "))))
     errors += dict.fromkeys(f"→ {hint}" for line in errors if (hint := advice(line)))
     return output if os.environ.get("PROXMOX_SWARM_DEBUG") or not errors else "\n".join(errors)
+
+
+@contextmanager
+def _keeping_text(file: Path) -> Iterator[None]:
+    """Keep only the encryption keys of the CLI's changes to a stack file. It also drops comments and expands anchors."""
+    before = key_fields(file) if file.exists() else None
+    text = "" if before is None else edit.read(file)
+    try:
+        yield
+    finally:
+        if before is not None and edit.read(file) != text:
+            for field, value in key_fields(file).items():
+                text = text if before.get(field) == value else edit.with_value(text, (field,), value)
+            edit.write(file, text)
 
 
 def move_salt_up(file: Path) -> None:

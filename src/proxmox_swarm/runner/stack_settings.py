@@ -42,6 +42,13 @@ def top_level(file: Path) -> dict[str, Any]:
     return content if isinstance(content, dict) else {}
 
 
+def key_fields(file: Path) -> dict[str, str]:
+    """Return the top-level keys of a stack file that describe how its values are encrypted. A new file has none."""
+    return {
+        k: value for k, value in top_level(file).items() if k in ("secretsprovider", "encryptedkey", "encryptionsalt")
+    }
+
+
 def project_name(project: Path) -> str:
     """Return the name of the Pulumi project in the folder ``project``. Raises CommandError."""
     file = project / "Pulumi.yaml"
