@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PROXMOX_SWARM_STACK
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up down preview test test-quick test-changed test-lab test-vms test-all test-python coverage golden test-long test-transitions test-upgrade lint format bench chaos toolchain venv lock clean
+.PHONY: help setup up down preview test test-quick test-changed test-lab test-vms test-all test-python coverage golden test-long test-transitions test-compose test-upgrade lint format bench chaos toolchain venv lock clean
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /@/' | tr @ '\t' | expand -t 18
@@ -86,6 +86,9 @@ test-long: $(READY) ## Run the lab tests that take many minutes: recovery, rebui
 test-transitions: $(READY) ## Apply generated changes to Docker stacks and nodes, and check them against a model (SEED=1 STEPS=3 FIRST=1 EDITS=4 ONLY=node_events)
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
 	@$(SUDO) env SEED="$(SEED)" STEPS="$(STEPS)" FIRST="$(FIRST)" EDITS="$(EDITS)" $(PYTEST) -s --about "$(ONLY)" tests/lab/stacks/transitions
+
+test-compose: toolchain ## Compare generated Compose projects with Docker Compose (SEED=1 CASES=2000; FOLDER=path: the projects below it instead)
+	@$(RUN) tests.oracle $(SEED:%=--seed %) $(CASES:%=--cases %) --folder "$(FOLDER)"
 
 test-python: $(READY) ## Run the unit and contract tests on Python 3.13, from PATH or from conda-forge
 	@$(SUDO) $(BIN)/proxmox-swarm prepare

@@ -27,6 +27,7 @@ from proxmox_swarm.providers.workloads import service as deployed
 from proxmox_swarm.providers.workloads.external import External
 from proxmox_swarm.providers.workloads.service_data import HOMES
 from proxmox_swarm.providers.workloads.volumes import Volumes
+from proxmox_swarm.settings.schema import ReadAs
 from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
@@ -76,6 +77,10 @@ class StackArgs:
     remove_volumes: bool = False
     #: The stacks or other resources that the services wait for. ``depends_on`` of a component does not reach its children.
     after: Sequence[pulumi.Resource] = ()
+    #: "compose" or "stack": whose rules apply where Docker's two tools differ. None is "stack" with warnings.
+    read_as: ReadAs | None = None
+    #: The mounted relative folders that are stored on a node, even if the project has files in them.
+    data_folders: Sequence[str] = ()
 
 
 class Stack(pulumi.ComponentResource):
@@ -302,7 +307,9 @@ def _read(name: str, args: StackArgs) -> StackSpec:
     if args.file is None:
         return StackSpec(name)
     try:
-        return read_stack(name, args.file, args.env, docker_cli.program())
+        return read_stack(
+            name, args.file, args.env, docker_cli.program(), read_as=args.read_as, data_folders=args.data_folders
+        )
     except StackUnreadable as error:
         raise pulumi.RunError(str(error)) from None
 

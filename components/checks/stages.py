@@ -19,7 +19,8 @@ from proxmox_swarm.components.checks import (
     workload_checks,
 )
 from proxmox_swarm.components.internal.findings import enforce
-from proxmox_swarm.components.internal.workloads import handover
+from proxmox_swarm.components.internal.own_swarm import takes_over_swarm
+from proxmox_swarm.components.internal.workloads import compose_files, handover
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.proxmox import preflight as vms
 from proxmox_swarm.settings.model import Settings
@@ -74,6 +75,9 @@ def _workloads(change: Change) -> Iterator[Finding]:
     if planned is not None:
         yield from workload_checks.examine(settings, planned, recorded, only)
         yield from bind_sources.examine(settings, planned, recorded, only)
+        stacks = [spec for name, spec in planned.specs.items() if only is None or name in only]
+        importing = recorded.cluster is None and takes_over_swarm(settings)
+        yield from (found.blocking_if(not importing) for found in compose_files.examine(stacks, recorded, change.run))
     if change.taken_over is not None:
         yield from handover.obstacles(change.taken_over, recorded)
         if planned is not None:

@@ -155,7 +155,7 @@ def _fields(props: Props) -> dict[str, Any]:
     return {key: value for key, value in plain(props).items() if service_spec.is_field(key)}
 
 
-def recorded_spec(props: Props) -> ServiceSpec:
-    """Return the part of a service's spec that determines what it mounts, and on which nodes."""
-    fields = {key: value for key in _PLACING if (value := plain(props.get(key))) is not None}
+def recorded_spec(props: Props, *more: str) -> ServiceSpec:
+    """Return the part of a service's spec that determines what it mounts and on which nodes, and ``more`` fields."""
+    fields = {key: value for key in (*_PLACING, *more) if (value := plain(props.get(key))) is not None}
     return ServiceSpec(service_spec.spec_of(fields))

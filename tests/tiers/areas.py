@@ -11,7 +11,13 @@ PACKAGE = "src/proxmox_swarm/"
 JOURNEYS = ["lab/journeys/*"]
 MEMBERS = ["lab/nodes/test_node_*", "lab/quorum/test_promotion_demotion", "lab/quorum/test_robots"]
 QUORUM = ["lab/quorum/*", "lab/nodes/test_node_*", "lab/nodes/test_engine_upgrade", "lab/lab/test_chaos"]
-COMPOSE = ["lab/stacks/test_same_as_docker", "lab/stacks/test_stack_deployment", "lab/stacks/shipped/test_lemp"]
+FROM_COMPOSE = "lab/stacks/test_from_compose"
+COMPOSE = [
+    FROM_COMPOSE,
+    "lab/stacks/test_same_as_docker",
+    "lab/stacks/test_stack_deployment",
+    "lab/stacks/shipped/test_lemp",
+]
 TRANSITIONS = "lab/stacks/transitions/*"
 HOMES = "lab/stacks/test_data_homes"
 DATA_LOSS = "lab/nodes/test_data_loss"
@@ -123,7 +129,7 @@ AREAS = {
     "project/": ["lab/up/test_first_up", "lab/recovery/test_status*"],
     "operations/import_settings": ["lab/nodes/test_import_running_swarm"],
     "project/new_project/": ["contract/test_wheel", "contract/test_tool_install", *CI, *SETUP, TUTORIAL],
-    **{path: [TUTORIAL] for path in ("project/catalog/", "operations/stacks/add", "cli/stacks_add")},
+    **{path: [TUTORIAL, FROM_COMPOSE] for path in ("project/catalog/", "operations/stacks/add", "cli/stacks_add")},
     "notices/": ["contract/test_alertmanager"],
     "plan/": [TRANSITIONS, "lab/up/test_plan_*", "lab/hosts/test_plan_on_hosts", TUTORIAL],
     **dict.fromkeys(["runner/", "runner/operations/", "runner/scope/"], RUNNER),
@@ -267,7 +273,9 @@ AREAS = {
     "swarm/quorum/": QUORUM,
     "swarm/recovery/": ["lab/recovery/*", SINGLE_MANAGER, "lab/nodes/test_proxmox_host_offline"],
     "swarm/services/": [*SERVICES, "lab/stacks/test_stack_commands", SERVICE_COMMANDS],
-    **dict.fromkeys(["compose/", "compose/capacity/", "compose/policy/"], COMPOSE),
+    **dict.fromkeys(
+        ["compose/", "compose/capacity/", "compose/policy/", "compose/resolve/", "compose/translate/"], COMPOSE
+    ),
     "compose/export/": ["lab/stacks/test_stack_import"],
     "swarm/services/move/": ["lab/stacks/test_volume_move", WAITING],
     **{

@@ -15,6 +15,9 @@ services:
   db:
     image: mariadb:11.8.10
     environment: {MARIADB_ALLOW_EMPTY_ROOT_PASSWORD: "1", MARIADB_DATABASE: shop}
+    env_file: shop.env
+    container_name: shop-db
+    shm_size: 128m
     volumes: ["data:/var/lib/mysql"]
     healthcheck: {test: [CMD, healthcheck.sh, --connect, --innodb_initialized], interval: 10s, start_period: 5m}
     deploy: {endpoint_mode: dnsrr}
@@ -28,6 +31,7 @@ VOLUMES = {SERVICE: VOLUME, "storage_db": "storage_data", "storage_dump": "stora
 def declare(project):
     """Add the database to a project's lab settings."""
     (project / "shop.yaml").write_text(COMPOSE)
+    (project / "shop.env").write_text('NOTE="quoted" # Docker Compose would remove the quotes and this comment\n')
     file = project / "Pulumi.lab.yaml"
     settings = yaml.safe_load(file.read_text())
     settings["config"]["swarm:stacks"]["shop"] = {"file": "shop.yaml"}

@@ -11,6 +11,8 @@ import pulumi
 
 from proxmox_swarm.common.fields import UNKNOWN
 from proxmox_swarm.components.internal import recorded
+from proxmox_swarm.components.internal.findings import enforce
+from proxmox_swarm.components.internal.workloads import compose_files
 from proxmox_swarm.components.internal.workloads.data_plan import DataPlan, Proposals
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity.constraints import allowed_nodes
@@ -54,7 +56,15 @@ def plan(stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: Swa
         found.report(stack.without_hidden, refuse=RunOptions.of(os.environ).rules_refuse)
         return found.proposals
 
-    return pulumi.Output.unsecret(pulumi.Output.all(swarm.managers, swarm.nodes, swarm.cluster_id).apply(make))
+    access = pulumi.Output.all(swarm.managers, swarm.nodes, swarm.cluster_id)
+    if stack.exposures or stack.folders:  # This check also runs while the swarm is still unknown.
+        access = pulumi.Output.all(access, _check_files(stack)).apply(lambda both: both[0])
+    return pulumi.Output.unsecret(access.apply(make))
+
+
+async def _check_files(stack: StackSpec) -> None:
+    run = RunOptions.of(os.environ)
+    enforce(compose_files.examine([stack], await recorded.read(), run), refuse=run.rules_refuse)
 
 
 def _known_spec(fields: Mapping[str, Any]) -> ServiceSpec:

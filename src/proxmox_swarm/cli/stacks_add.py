@@ -32,7 +32,7 @@ def add_command(
         list[str] | None,
         typer.Argument(
             metavar="[NAME]...",
-            help="A ready-made stack, or your own stack in stacks/NAME/compose.yaml.",
+            help="A ready-made stack, or your own Docker Compose project in stacks/NAME/.",
             autocompletion=lambda: list(_shipped()),
         ),
     ] = None,
@@ -43,6 +43,14 @@ def add_command(
         list[str] | None,
         typer.Option(
             "--secret", metavar="NAME=FILE", help="Read a secret from a file, or - for standard input. Repeatable."
+        ),
+    ] = None,
+    data: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--data",
+            metavar="FOLDER",
+            help="Store a mounted folder, such as ./data, on a node although it has files here. Repeatable.",
         ),
     ] = None,
     stack: NamedStackOption = DEFAULT_STACK,
@@ -66,7 +74,7 @@ def add_command(
     if list(sources.values()).count("-") > 1:
         raise typer.BadParameter("only one secret can come from standard input", param_hint="--secret")
     secrets = {name: _text(read_secret(name, Path(source))) for name, source in sources.items()}
-    answers = Answers(_pairs(env or [], "--env", "VALUE"), secrets, _ask if sys.stdin.isatty() else None)
+    answers = Answers(_pairs(env or [], "--env", "VALUE"), secrets, _ask if sys.stdin.isatty() else None, data or ())
     add(stack, Path.cwd(), stack_names, answers, say)
 
 

@@ -1,8 +1,7 @@
 """Convert a Docker stack's Compose files to engine specs with the real Docker CLI, without contacting an engine.
 
-``docker stack deploy`` works on the client side: it reads the files, interpolates variables and sends finished specs. Here
-it sends them to a local socket that records them (:mod:`recorder`). As a result, proxmox-swarm deploys what the CLI would
-deploy, a preview needs no node, and the Compose format is not implemented a second time.
+The files are resolved into one (:mod:`resolve`) and translated for a swarm (:mod:`translate`). ``docker stack deploy`` then
+validates that file and sends finished specs to a local socket that records them (:mod:`recorder`), so no node is needed.
 """
 
 from __future__ import annotations
@@ -18,22 +17,22 @@ from types import MappingProxyType
 from typing import Any
 
 from proxmox_swarm.compose import (
-    dialect,
     env_files,
     fault_search,
-    layers,
     manual_services,
     networks,
     project_files,
     stack_deploy,
     start_order,
-    variables,
     volume_prefix,
 )
-from proxmox_swarm.compose.document import Items, Place, Scalar, Table
-from proxmox_swarm.compose.limits import Budget
+from proxmox_swarm.compose.document import Place, Table, listed
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.compose.report import Report, Stop, redact_values
+from proxmox_swarm.compose.resolve.readings import resolve
+from proxmox_swarm.compose.sources import Sources, default_files
+from proxmox_swarm.compose.translate import dialect
+from proxmox_swarm.compose.translate.translation import Exposure, Folder
 from proxmox_swarm.settings import schema
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
@@ -41,6 +40,7 @@ from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import network_spec
+from proxmox_swarm.swarm.services.labels import BY_HAND
 
 #: Networks that every engine has.
 BUILT_IN = frozenset({"host", "bridge", "none", "ingress"})
@@ -70,8 +70,13 @@ class StackSpec:
     secret_drivers: Mapping[str, Json] = field(default_factory=dict)
     #: warnings from the reader and the CLI, for example about keys that Swarm ignores
     warnings: tuple[str, ...] = ()
-    #: the parsed Compose files before translation; later files override earlier ones
-    written: tuple[Table, ...] = field(default=(), compare=False, repr=False)
+    #: what was translated without needing the user's attention
+    translations: tuple[str, ...] = field(default=(), compare=False)
+    #: the inputs of :mod:`deployed`, which needs the state to judge them
+    exposures: tuple[Exposure, ...] = ()
+    folders: tuple[Folder, ...] = ()
+    #: the resolved and translated Compose file
+    written: Table | None = field(default=None, compare=False, repr=False)
     #: the values of secret variables, which must not appear in the state, in logs or in errors
     hidden: frozenset[str] = field(default=frozenset(), repr=False)
 
@@ -103,10 +108,10 @@ class StackSpec:
 
         ``service`` is the full name. Return None if no file defines the service.
         """
-        name = service.removeprefix(f"{self.name}_")
-        found = [table for tree in self.written if (table := tree.table("services").entries.get(name))]
-        lines = [table.entries[key].place for table in found if isinstance(table, Table) and key in table.entries]
-        return next(reversed(lines or [table.place for table in found]), None)
+        found = (
+            self.written.table("services").entries.get(service.removeprefix(f"{self.name}_")) if self.written else None
+        )
+        return found.entries.get(key, found).place if isinstance(found, Table) else None
 
 
 class Faults(StackUnreadable):
@@ -128,69 +133,64 @@ def read_stack(
     *,
     over: Sequence[Path] = (),
     profiles: Collection[str] = (),
+    read_as: schema.ReadAs | None = None,
+    data_folders: Collection[str] = (),
 ) -> StackSpec:
     """Return the specs that ``docker stack deploy`` creates from a Compose file.
 
     ``docker`` is the path of a Docker CLI, version 26.1 or newer. Variables come from ``env`` only, not from the environment
     of this process. Files and folders that are mounted by a relative path become configs; see :mod:`project_files`. The
-    files in ``over`` are merged on top, as with several ``--compose-file`` options. A service that has profiles is included
-    only if one of them is in ``profiles``. Raises StackUnreadable with all errors.
+    files in ``over`` are merged on top. For the other arguments, see :class:`Sources`.
+    Raises StackUnreadable with all errors.
     """
-    return _read_or_raise(Report(name), [file, *over], env, docker, profiles, Path.cwd())
+    return _read_or_raise(
+        Report(name), Sources([file, *over], env, profiles, read_as, data_folders), docker, Path.cwd()
+    )
 
 
 def _read_or_raise(
-    report: Report,
-    files: Sequence[Path],
-    env: Mapping[str, str],
-    docker: Path,
-    profiles: Collection[str],
-    project: Path,
-    env_file: Sequence[Path] = (),
+    report: Report, sources: Sources, docker: Path, project: Path, env_file: Sequence[Path] = ()
 ) -> StackSpec:
     spec = StackSpec(report.stack)
     with suppress(Stop), report.collecting():
-        env = {**env_files.read(env_file, env, report), **env}
-        files = [Path(os.path.abspath(path)) for path in files]  # noqa: PTH100 - keeps links, as the CLI does
-        spec = _read(report, files, env, docker, profiles, project)
+        env = {**env_files.read(env_file, sources.env, report), **sources.env}
+        files = [Path(os.path.abspath(path)) for path in sources.files]  # noqa: PTH100 - keeps links, as Docker does
+        spec = _read(report, replace(sources, files=files, env=env), docker, project)
     if report.failed:
         raise Faults(report.text(), {spec.name: spec})
     return spec
 
 
-def _read(
-    report: Report, files: list[Path], env: Mapping[str, str], docker: Path, profiles: Collection[str], project: Path
-) -> StackSpec:
-    name, base, budget = report.stack, files[0].parent, Budget(report)
-    written = layers.read(files, report, budget)
-    documents = dialect.translate(written, profiles, env, base, report)
-    variables.check(documents, env, base, report, budget)
-    documents = [variables.without_messages(document, report) for document in documents]
-    run = partial(stack_deploy.run, name, env=env, docker=docker, base=base)
-    outcome, incomplete = fault_search.search(documents, run, report)
+def _read(report: Report, sources: Sources, docker: Path, project: Path) -> StackSpec:
+    name = report.stack
+    resolved = resolve(sources, report)
+    written, translation = dialect.translate(resolved, sources, report)
+    outcome, incomplete = fault_search.search(written, partial(stack_deploy.run, name, docker=docker), report)
     recorded = outcome.recorded
     sent = {service: ServiceSpec(body) for service, body in recorded.made["services"].items()}
-    after = start_order.order(name, start_order.waits_of(written), sent, report)
+    after = start_order.order(name, start_order.waits_of(resolved), sent, report)
     # The CLI sends the objects in a different order each time.
     made = {kind: dict(sorted(bodies.items())) for kind, bodies in recorded.made.items()}
-    dialect.warn_dropped_subpaths(documents, sent, report)
-    networks.check({network: Network(body) for network, body in made["networks"].items()}, documents, report)
+    dialect.warn_dropped_subpaths(written, sent, report)
+    networks.check({network: Network(body) for network, body in made["networks"].items()}, written, report)
     secrets = {secret: _content(body) for secret, body in made["secrets"].items()}
     configs = {config: _content(body) for config, body in made["configs"].items()}
     for service, spec in made["services"].items():
         (spec.get("Labels") or {}).pop(IMAGE_LABEL, None)
+        translation.options[service.removeprefix(f"{name}_")].add_to(spec)
+        definition = written.table("services").table(service.removeprefix(f"{name}_"))
         configs |= project_files.convert_mounts(
             name,
             service,
             spec,
-            root=outcome.root,
-            base=base,
+            base=sources.base,
             project=project,
-            warn=partial(report.warn, None),
-            refuse=partial(_refuse_mount, report, written, service.removeprefix(f"{name}_")),
+            warn=partial(_warn_mount, report, definition),
+            refuse=partial(_refuse_mount, report, definition),
         )
     services = {key: spec for key, spec in made["services"].items() if key.removeprefix(f"{name}_") not in incomplete}
     services = manual_services.keep_manual_specs(name, services)
+    deployed_as = {key: spec.labels.get(BY_HAND) or key for key, spec in sent.items()}
     named = recorded.named(services)
     return StackSpec(
         name=name,
@@ -204,7 +204,12 @@ def _read(
         after=after,
         secret_drivers={secret: body["Driver"] for secret, body in made["secrets"].items() if body.get("Driver")},
         warnings=(*report.warnings, *outcome.warnings),
-        written=tuple(written),
+        translations=tuple(report.notes),
+        exposures=tuple(
+            replace(one, service=deployed_as.get(one.service, one.service)) for one in translation.exposures
+        ),
+        folders=tuple(replace(one, service=deployed_as.get(one.service, one.service)) for one in translation.folders),
+        written=written,
     )
 
 
@@ -221,19 +226,22 @@ def read_declared(
     """
 
     def hidden_in(name: str) -> frozenset[str]:
-        return frozenset(stacks[name].env[variable] for variable in encrypted.get(name, ()))
+        values = [stacks[name].env[variable] for variable in encrypted.get(name, ())]
+        return frozenset([*values, *map(dialect.as_literal, values)])
 
     def read(name: str) -> StackSpec | Faults:
         declared = stacks[name]
         files = [project / file for file in declared.files or [declared.file]]
         env_file = [project / file for file in declared.env_file]
+        report = Report(name, hidden_in(name))
+        if not declared.files and declared.read_as != "stack":
+            _warn_unread_override(files[0], report)
+        sources = Sources(files, declared.env, declared.profiles, declared.read_as, declared.data_folders)
         try:
-            spec = _read_or_raise(
-                Report(name, hidden_in(name)), files, declared.env, docker, declared.profiles, project, env_file
-            )
+            spec = _read_or_raise(report, sources, docker, project, env_file)
         except Faults as error:
             return error
-        if first := declared.renamed_from:
+        if (first := declared.renamed_from) and spec.written:
             return replace(spec, services=volume_prefix.with_prefix(name, first, spec.services, spec.written))
         return spec
 
@@ -258,16 +266,30 @@ def images_of(specs: Iterable[StackSpec]) -> list[str]:
     return sorted({service.image for spec in specs for service in spec.service_specs.values()})
 
 
-def _refuse_mount(report: Report, written: Sequence[Table], service: str, target: str, error: StackUnreadable) -> None:
-    """Report an invalid mount at the line that names its target, or else at the first line of the service."""
-    definitions = [found for tree in written if isinstance(found := tree.table("services").entries.get(service), Table)]
-    place = definitions[-1].place if definitions else written[0].place
-    for mounts in (definition.entries.get("volumes") for definition in definitions):
-        for mount in mounts.items if isinstance(mounts, Items) else ():
-            text = mount.entries.get("target") if isinstance(mount, Table) else mount
-            if isinstance(text, Scalar) and PurePosixPath(target) in map(PurePosixPath, text.text.split(":")):
-                place = mount.place
-    report.refuse(place, f"{error.action}: {error.cause}", error.hint)
+def _warn_unread_override(file: Path, report: Report) -> None:
+    found = default_files(file.parent)
+    if len(found) > 1 and found[0] == file:
+        report.warn(
+            Place(found[1], 1),
+            f"docker compose would merge this file, but it is not read. List the files to read in "
+            f"stacks.{report.stack}.files, with or without this one",
+        )
+
+
+def _warn_mount(report: Report, service: Table, target: str, text: str) -> None:
+    report.warn(_mount_place(service, target), text)
+
+
+def _refuse_mount(report: Report, service: Table, target: str, error: StackUnreadable) -> None:
+    report.refuse(_mount_place(service, target), f"{error.action}: {error.cause}", error.hint)
+
+
+def _mount_place(service: Table, target: str) -> Place:
+    """Return the line that mounts something at a target, or else the first line of the service."""
+    for mount in listed(service.entries.get("volumes")):
+        if isinstance(mount, Table) and PurePosixPath(mount.text("target")) == PurePosixPath(target):
+            return mount.place
+    return service.place
 
 
 def _content(body: Json) -> Content:

@@ -1,4 +1,4 @@
-"""Read the files in a Docker stack's ``envFile``, following Docker Compose's rules for ``.env`` files.
+"""Read env files, following Docker Compose's rules.
 
 Source: compose-spec/compose-go, dotenv/parser.go and dotenv/env.go. The stack's ``env`` is used instead of the shell's
 environment. Errors never quote a value, because it may be a password.
@@ -40,13 +40,22 @@ _ESCAPES: dict[str, dict[str, str]] = {
 
 
 @dataclass(frozen=True)
-class _Entry:
+class Entry:
     """A variable definition. ``value`` is None for a name without ``=``. A ``literal`` value is not interpolated."""
 
     name: str
     value: str | None
     place: Place
     literal: bool = False
+    #: The number of lines that the definition spans.
+    lines: int = 1
+
+    def resolve(self, available: Mapping[str, str]) -> str:
+        """Return the interpolated value. Raises InterpolationError."""
+        text = self.value or ""
+        if "\0" in text:
+            raise InterpolationError("contains a NUL byte", "Remove the NUL byte.")
+        return substitute(text.replace("$", "$$") if self.literal else text, available)
 
 
 def read(
@@ -61,10 +70,10 @@ def read(
     available = ChainMap(dict(given), found)
     refuse = report.refuse if report else document.refuse_now
     size = 0
-    for count, entry in enumerate((entry for file in files for entry in _entries(file, refuse)), start=1):
+    for count, entry in enumerate((entry for file in files for entry in _entries(file, report)), start=1):
         if entry.value is not None:
             try:
-                found[entry.name] = _value(entry.value, available, literal=entry.literal)
+                found[entry.name] = entry.resolve(available)
                 size += len(entry.name) + len(found[entry.name])
             except InterpolationError as error:
                 refuse(entry.place, f"the value of {entry.name} {error.why}", error.hint)
@@ -82,19 +91,49 @@ def read(
 def names_in(file: Path) -> set[str]:
     """Return the names of the variables that a file defines, or an empty set if it cannot be read."""
     try:
-        return {entry.name for entry in _entries(file, document.refuse_now)} if file.is_file() else set()
+        return {entry.name for entry in _entries(file, None)} if file.is_file() else set()
     except (OSError, Refused):
         return set()
 
 
-def _value(text: str, available: Mapping[str, str], *, literal: bool) -> str:
-    if "\0" in text:
-        raise InterpolationError("contains a NUL byte", "Remove the NUL byte.")
-    return substitute(text.replace("$", "$$") if literal else text, available)
+def check_line_endings(text: str, file: Path, report: Report) -> None:
+    """Warn about a file whose lines end with a carriage return only, which Docker reads as one line."""
+    if "\r" in text.strip() and "\n" not in text.strip():
+        report.warn(Place(file, 1), "the lines end with CR, so Docker reads them as one line; save the file with LF")
 
 
-def _entries(file: Path, refuse: document.Refuse) -> Iterator[_Entry]:
+def _entries(file: Path, report: Report | None) -> Iterator[Entry]:
     text = document.text_of(file)
+    if report:
+        check_line_endings(text, file, report)
+    return parse(text, file, report.refuse if report else document.refuse_now)
+
+
+def parse_raw(text: str, file: Path, refuse: document.Refuse) -> Iterator[Entry]:
+    """Yield the definitions as the Docker CLI reads them (docker/cli pkg/kvfile): a value is the rest of its line.
+
+    A definition that the CLI would reject, such as ``export A=1``, is read by Compose's rules.
+    """
+    definitions = {entry.place.line: entry for entry in parse(text, file, lambda *_: None)}
+    lines, index = [line.removesuffix("\r").lstrip() for line in text.split("\n")], 0
+    while index < len(lines):
+        whole = definitions.get(index + 1)
+        start, index = index, index + (whole.lines if whole else 1)
+        found = [(n, *lines[n].partition("=")) for n in range(start, index) if lines[n][:1] not in ("", "#")]
+        if all(re.fullmatch(r"[^ \t]+", name) for _, name, _, _ in found):
+            for number, name, assigned, value in found:
+                if assigned or (
+                    whole and whole.value is None
+                ):  # Any other line may be part of a key, and is not printed.
+                    yield Entry(name, value if assigned else None, Place(file, number + 1), literal=True)
+        elif whole:
+            yield whole
+        else:
+            refuse(Place(file, start + 1), "expected NAME=value", "Start a comment with #.")
+
+
+def parse(text: str, file: Path, refuse: document.Refuse) -> Iterator[Entry]:
+    """Yield the definitions in a file's text."""
     at = counted = 0
     line = 1
     while (at := _end(_BETWEEN, text, at)) < len(text):
@@ -110,13 +149,13 @@ def _entries(file: Path, refuse: document.Refuse) -> Iterator[_Entry]:
         name, at = start["name"], start.end()
         quote = text[at : at + 1]
         if not start["assigned"]:
-            yield _Entry(name, None, place)
+            yield Entry(name, None, place)
         elif quote not in _QUOTED:
             value_start, at = at, _end(_LINE, text, at)
-            yield _Entry(name, text[value_start:at].partition(" #")[0].rstrip(), place)
+            yield Entry(name, text[value_start:at].partition(" #")[0].rstrip(), place)
         elif quoted := _QUOTED[quote].match(text, at):
             at = quoted.end()
-            yield _Entry(name, _unescaped(quoted[1], quote), place, literal=quote == "'")
+            yield Entry(name, _unescaped(quoted[1], quote), place, quote == "'", quoted[0].count("\n") + 1)
         else:
             refuse(place, f"the value of {name} has no closing quote", f"Close it with {quote}.")
             at = _end(_LINE, text, at)

@@ -1,6 +1,6 @@
 """Find every error that the Docker CLI reports for a stack's files, with its line.
 
-The CLI stops at the first error, and often does not report its location. This module therefore splits the files into parts,
+The CLI stops at the first error, and often does not report its location. This module therefore splits the file into parts,
 finds the invalid part by bisection, removes it, and runs the CLI again on the rest.
 """
 
@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from proxmox_swarm.compose import document, unsupported_keys
-from proxmox_swarm.compose.document import Items, Node, Place, Scalar, Table, scalars
+from proxmox_swarm.compose.document import OBJECT_KINDS, Items, Node, Place, Scalar, Table, scalars
 from proxmox_swarm.compose.report import Report, Stop
 from proxmox_swarm.compose.stack_deploy import Outcome
 
@@ -21,7 +21,6 @@ MAX_PARTS = 50_000
 #: The placeholder for an image that is missing or was removed during the search.
 NO_IMAGE = "none"
 
-_KINDS = ("networks", "volumes", "secrets", "configs")
 # The format in which the CLI's schema errors name a path in a file.
 _PATH = re.compile(r"(?P<path>\S+) (?:Additional property (?P<key>\S+) is not allowed|must be |Does not match )")
 
@@ -30,7 +29,6 @@ _PATH = re.compile(r"(?P<path>\S+) (?:Additional property (?P<key>\S+) is not al
 class _Part:
     """A piece of a file that can be removed on its own: a top-level object, a service or deploy key, or a list entry."""
 
-    file: int
     path: tuple[str, ...]
     node: Node
     listed: bool = False
@@ -40,25 +38,23 @@ class _Part:
         return self.path[1] if self.path[0] == "services" and len(self.path) > 1 else None
 
 
-def search(
-    documents: Sequence[Table], run: Callable[[Sequence[Table]], Outcome], report: Report
-) -> tuple[Outcome, set[str]]:
+def search(tree: Table, run: Callable[[Table], Outcome], report: Report) -> tuple[Outcome, set[str]]:
     """Run the CLI without the invalid parts. Return its result, and the services with an error in ``deploy`` or ``ports``.
 
     The errors are added to the report. Raises Stop if the search exceeds its limits.
     """
-    outcome = None if report.rejected else run(documents)
+    outcome = None if report.rejected else run(tree)
     if outcome and not outcome.error:
         return outcome, set()
-    return _Search(documents, run, report).all(outcome)
+    return _Search(tree, run, report).all(outcome)
 
 
 class _Search:
-    def __init__(self, documents: Sequence[Table], run: Callable[[Sequence[Table]], Outcome], report: Report) -> None:
-        self._place = documents[0].place
+    def __init__(self, tree: Table, run: Callable[[Table], Outcome], report: Report) -> None:
+        self._place = tree.place
         self._run = run
         self._report = report
-        all_parts = [part for file, tree in enumerate(documents) for part in _parts(file, (), tree)]
+        all_parts = list(_parts((), tree))
         # Top-level objects come first, so that every prefix of the list is valid without the remaining parts.
         self._kept: list[_Part] = []
         self._dropped: list[_Part] = []
@@ -103,19 +99,19 @@ class _Search:
         if not self._runs:
             raise self._give_up(pending)
         self._runs -= 1
-        return self._run([self._placeholder_file(parts), *_assembled(parts, self._place)])
+        return self._run(_assembled([*self._placeholders(parts), *parts], self._place))
 
-    def _placeholder_file(self, parts: Sequence[_Part]) -> Table:
-        """Return a base file with placeholders that the parts may need: images, and removed top-level objects."""
+    def _placeholders(self, parts: Sequence[_Part]) -> list[_Part]:
+        """Return the placeholders that the parts may need: images, and removed top-level objects."""
         image, true = Scalar(NO_IMAGE, self._place), Scalar("true", self._place, plain=True)
         services = dict.fromkeys(part.service for part in parts if part.service and len(part.path) > 2)
-        needed = [_Part(0, ("services", name, "image"), image) for name in services if _is_name(name)]
+        needed = [_Part(("services", name, "image"), image) for name in services if _is_name(name)]
         needed += [
-            _Part(0, (*part.path, "external"), true)
+            _Part((*part.path, "external"), true)
             for part in self._dropped
-            if part.path[0] in _KINDS and len(part.path) == 2 and _is_name(part.path[1])
+            if part.path[0] in OBJECT_KINDS and len(part.path) == 2 and _is_name(part.path[1])
         ]
-        return next(iter(_assembled(needed, self._place)), Table({}, self._place))
+        return needed
 
     def _give_up(self, error: str) -> Stop:
         if error:
@@ -128,30 +124,31 @@ class _Search:
         self._report.refuse(place, error, unsupported_keys.hint(key) if key else "Fix the file and run again.")
 
 
-def _parts(file: int, path: tuple[str, ...], node: Node) -> Iterator[_Part]:
+def _parts(path: tuple[str, ...], node: Node) -> Iterator[_Part]:
     match path, node:
         case ("services", name), _ if not _is_name(name):
-            yield _Part(file, path, node)
+            yield _Part(path, node)
         case (
             ()
             | ("services" | "networks" | "volumes" | "secrets" | "configs",)
             | ("services", _)
+            | ("services", _, "networks")
             | ("services", _, "deploy", *_),
             Table(entries=entries),
         ) if entries:
             for key, value in entries.items():
-                yield from _parts(file, (*path, key), value)
+                yield from _parts((*path, key), value)
         case ("services", _, "ports" | "volumes" | "secrets" | "configs" | "networks" | "env_file"), Items(items=items):
-            yield from (_Part(file, path, item, listed=True) for item in items)
+            yield from (_Part(path, item, listed=True) for item in items)
         case (_, *_), _:
             if path[0] != "services" or len(path) != 2 or not isinstance(node, Table):
-                yield _Part(file, path, node)
+                yield _Part(path, node)
 
 
-def _assembled(parts: Sequence[_Part], place: Place) -> list[Table]:
-    files: dict[int, Table] = {}
+def _assembled(parts: Sequence[_Part], place: Place) -> Table:
+    tree = Table({}, place)
     for part in parts:
-        table = files.setdefault(part.file, Table({}, place))
+        table = tree
         for key in part.path[:-1]:
             table.entries[key] = table.table(key)
             table = table.table(key)
@@ -159,7 +156,7 @@ def _assembled(parts: Sequence[_Part], place: Place) -> list[Table]:
             entries.items.append(part.node)
         else:
             table.entries[part.path[-1]] = part.node
-    return [files[number] for number in sorted(files)]
+    return tree
 
 
 def _is_name(name: str) -> bool:

@@ -7,7 +7,7 @@ empty string and warns. Here it is an error, because it would truncate a passwor
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from proxmox_swarm.settings.errors import did_you_mean
 
@@ -20,6 +20,9 @@ _NAME = "[_a-zA-Z][_a-zA-Z0-9]*"
 _START = re.compile(rf"\$(?:\$|(?P<named>{_NAME})|\{{(?:(?P<braced>{_NAME})(?P<operator>\}}|:?[-+?]))?)")
 # Compose skips the character that follows an opening brace.
 _BRACES = re.compile(r"\{.?|\}|\n")
+_USE = re.compile(rf"\$(?:\$|\{{?({_NAME}))")
+_STACK_EXPRESSION = rf"({_NAME})(:?[-?][^}}]*+|)"
+_STACK_START = re.compile(rf"\$(?:\$|{_STACK_EXPRESSION}|\{{{_STACK_EXPRESSION}\}}|)")
 _LITERAL = "For a literal dollar sign write $$, or put the whole value in single quotes."
 
 
@@ -32,57 +35,93 @@ class InterpolationError(ValueError):
         self.hint = hint
 
 
-def substitute(text: str, variables: Mapping[str, str], depth: int = 0) -> str:
-    """Return the text with its variables interpolated. Raises InterpolationError."""
+def names_in(text: str) -> list[str]:
+    """Return the name in each use of a variable."""
+    return [name for name in _USE.findall(text) if name]
+
+
+def substitute(
+    text: str,
+    variables: Mapping[str, str],
+    depth: int = 0,
+    *,
+    missing: Callable[[str, str], None] | None = None,
+    limit: int = MAX_LENGTH,
+) -> str:
+    """Return the text with its variables interpolated. Raises InterpolationError.
+
+    If ``missing`` is given, it receives each variable without a value, and the message of ``${NAME:?message}``.
+    """
     if depth > MAX_DEPTH:
         raise InterpolationError(f"has more than {MAX_DEPTH} nested defaults", "Reduce the nesting.")
     parts, at, length = [], 0, 0
-    while length <= MAX_LENGTH and (found := _START.search(text, at)):
+    while length <= limit and (found := _START.search(text, at)):
         parts.append(text[at : found.start()])
-        at = found.end()
-        if found[0] == "$$":
-            value = "$"
-        elif name := found["named"]:
-            if name not in variables:
-                raise InterpolationError(
-                    "has a $ followed by the name of an unset variable", f"Set it on an earlier line. {_LITERAL}"
-                )
-            value = variables[name]
-        elif found["operator"] == "}":
-            value = _value(found["braced"], variables)
-        else:
-            end = _closing_brace(text, at) if found["operator"] else None
+        at, name, operator, operand = found.end(), found["named"] or found["braced"], found["operator"] or "", ""
+        if found[0].startswith("${") and operator != "}":
+            end = _closing_brace(text, at) if operator else None
             if end is None:
                 raise InterpolationError("has an incomplete or invalid ${ expression", f"Write ${{NAME}}. {_LITERAL}")
-            value = _apply_operator(found["braced"], found["operator"], text[at:end], variables, depth)
-            at = end + 1
+            operand, at = text[at:end], end + 1
+        is_set = bool(variables.get(name)) if operator.startswith(":") else name in variables
+        value = variables.get(name, "") if name else "$"
+        if operator.endswith("+" if is_set else "-"):
+            value = substitute(operand, variables, depth + 1, missing=missing, limit=limit)
+        elif name and not is_set and not operator.endswith("+"):
+            if missing is None:
+                raise _unset(name, operator, variables)
+            missing(name, operand)
         parts.append(value)
         length += len(value)
     filled = "".join(parts) + text[at:]
-    if len(filled) > MAX_LENGTH:
-        raise InterpolationError(f"is longer than {MAX_LENGTH >> 10} KiB", "Put it in a config or a secret.")
+    if len(filled) > limit:
+        raise InterpolationError(f"is longer than {limit >> 10} KiB", "Put it in a config or a secret.")
     return filled
 
 
-def _value(name: str, variables: Mapping[str, str]) -> str:
-    if name not in variables:
-        advice = f"Set it on an earlier line, or give it a default: ${{{name}:-}}."
-        hint = f"{did_you_mean(name, variables)} {advice} {_LITERAL}"
-        raise InterpolationError(f"uses {name}, which has no value", hint.strip())
-    return variables[name]
+def substitute_as_stack(text: str, variables: Mapping[str, str]) -> str | None:
+    """Return the text as ``docker stack deploy`` interpolates it, or None if no stack can have been deployed with it.
+
+    Source: docker/cli cli/compose/template. A default is literal and needs no braces, and only the last error counts.
+    """
+    # The pattern would search the rest of the text again for each unclosed expression.
+    if "${" in text.replace("$$", "").rpartition("}")[2]:
+        return None
+    parts, at, failed = [], 0, False
+    for found in _STACK_START.finditer(text):
+        name, rest, braced = found[1] or found[3], found[2] or found[4] or "", bool(found[3])
+        has_default = braced and rest.lstrip(":").startswith("-")
+        if (name and name not in variables and not has_default) or (braced and "${" in rest):
+            return None
+        value: str | None = "$"
+        if found[0] != "$$":
+            # The CLI would take the text after a hyphen in ${NAME:?a-b} as a default.
+            rest = "".join(rest.partition("?")[:2]) if braced and not has_default else rest
+            value = _stack_value(name + rest, variables) if name else None
+            failed = value is None
+        parts += [text[at : found.start()], value or ""]
+        at = found.end()
+    return None if failed else "".join(parts) + text[at:]
 
 
-def _apply_operator(name: str, operator: str, operand: str, variables: Mapping[str, str], depth: int) -> str:
-    is_set = bool(variables.get(name)) if operator.startswith(":") else name in variables
-    if operator.endswith("+"):
-        return substitute(operand, variables, depth + 1) if is_set else ""
-    if is_set:
+def _stack_value(expression: str, variables: Mapping[str, str]) -> str | None:
+    operator = next((operator for operator in (":-", "-", ":?") if operator in expression), "?")
+    name, _, operand = expression.partition(operator)
+    if variables.get(name) or (name in variables and not operator.startswith(":")):
         return variables[name]
+    return operand if operator.endswith("-") else None
+
+
+def _unset(name: str, operator: str, variables: Mapping[str, str]) -> InterpolationError:
+    if not operator:  # The name may be the rest of a password.
+        why = "has a $ followed by the name of an unset variable"
+        return InterpolationError(why, f"Set it on an earlier line. {_LITERAL}")
     if operator.endswith("?"):
-        raise InterpolationError(
-            f"requires {name}, which has no value", "Set it on an earlier line, or in the stack's env."
-        )
-    return substitute(operand, variables, depth + 1)
+        hint = "Set it on an earlier line, or in the stack's env."
+        return InterpolationError(f"requires {name}, which has no value", hint)
+    advice = f"Set it on an earlier line, or give it a default: ${{{name}:-}}."
+    hint = f"{did_you_mean(name, variables)} {advice} {_LITERAL}"
+    return InterpolationError(f"uses {name}, which has no value", hint.strip())
 
 
 def _closing_brace(text: str, start: int) -> int | None:

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from proxmox_swarm.compose import dialect, unsupported_keys
+from proxmox_swarm.compose import unsupported_keys
 
 
 class Result(StrEnum):
@@ -54,6 +54,8 @@ This page lists the keys of the [Compose Specification](https://github.com/compo
 | ignored silently | The key has no effect, and there is no warning. |
 | refused | The preview and `up` fail. The note says what to use instead. If there is no note, remove the key. |
 
+The tables describe a stack with `readAs: compose`. [Two readings](compose.md#two-readings) lists what differs without that setting.
+
 An unknown key, such as a misspelled one, is refused in most places. Extension keys (`x-…`) are allowed. A Docker CLI version in a note refers to the machine that runs `up`, not to the nodes. In the tables, `[]` stands for any list entry and `*` for any name.
 """  # noqa: E501 - Markdown paragraphs are not wrapped
 
@@ -61,7 +63,7 @@ _SUPPORTED, _TRANSLATED, _WARNED, _IGNORED, _REFUSED = Result
 _DEVICES = "See [GPU and USB devices](devices.md#use-a-device-in-a-service)."
 _UPDATE_KEYS = "parallelism delay failure_action monitor max_failure_ratio order"
 _EXTERNAL_NAME = _row("external.name", _TRANSLATED, "Becomes `external: true` and `name`.")
-#: Keys in ``dialect.DROPPED`` that take effect before they are dropped.
+#: Keys in ``DROPPED`` that take effect before they are dropped.
 _PROFILES = _row("profiles", _TRANSLATED, "The service is deployed only if the stack's `profiles` setting lists one.")
 
 _TOP_LEVEL = (
@@ -69,8 +71,13 @@ _TOP_LEVEL = (
     _row("include include[].path", _TRANSLATED, "The included files are merged into the stack. Use local paths."),
     _row("name", _IGNORED, "The stack's name is its key in `swarm:stacks`."),
     _row("version", _IGNORED),
-    _row("include[].env_file", _REFUSED, "Use the stack's [`envFile`](compose.md#variables)."),
-    _row("include[].project_directory models", _REFUSED),
+    _row(
+        "env_file project_directory",
+        _TRANSLATED,
+        "By default, the included file's folder and its `.env`.",
+        under="include[]",
+    ),
+    _row("models", _REFUSED),
 )
 _SERVICE = (
     _row("image", _SUPPORTED, "Required. The tag is resolved to a digest, so that all nodes run the same image."),
@@ -81,20 +88,37 @@ _SERVICE = (
     ),
     _row("configs credential_spec deploy healthcheck logging networks ports secrets", _SUPPORTED),
     _row("environment env_file", _SUPPORTED, "See [Variables](compose.md#variables)."),
-    _row("volumes", _SUPPORTED, "Relative paths are [copied into the container](compose.md#mounted-files)."),
+    _row(
+        "volumes",
+        _SUPPORTED,
+        "A relative path is [copied into the container, or becomes a volume](compose.md#mounted-files).",
+    ),
     _row("oom_score_adj", _WARNED, "The Docker CLI does not pass it on. Versions before 27.1 refuse it."),
-    _row("extends", _TRANSLATED, "The service is merged over its base, as with several `--compose-file` options."),
+    _row("extends", _TRANSLATED, "The service is [merged](compose.md#several-files) over its base."),
     _PROFILES,
     _row("restart", _TRANSLATED, "Becomes `deploy.restart_policy`; see [Restart policy](compose.md#restart-policy)."),
     _row("depends_on", _IGNORED, "As a plain list. To wait for a service, set a [`condition`](#nested-service-keys)."),
     _row("pull_refresh_after", _REFUSED, "Run `proxmox-swarm stacks update` to deploy a tag's new image."),
-    _row("tmpfs", _WARNED, "Use `volumes: [{type: tmpfs, target: /path}]`."),
+    _row(
+        "tmpfs", _TRANSLATED, "Becomes a tmpfs mount with its `size`, `mode` and `ro`. Other options cause a warning."
+    ),
+    _row("shm_size", _TRANSLATED, "Becomes a tmpfs mount at `/dev/shm`."),
+    _row("container_name links", _TRANSLATED, "The name becomes a network alias. Swarm names the containers itself."),
+    _row(
+        "network_mode",
+        _TRANSLATED,
+        "`host` becomes the node's network, and `bridge` the stack's default network. `none`, `service:` and "
+        "`container:` are [refused for a new service](compose.md#network-access).",
+    ),
+    _row("platform", _TRANSLATED, "`linux/amd64` and `linux/arm64` become a placement constraint. Others are refused."),
+    _row("dns_opt group_add", _TRANSLATED, "Sent to the engine directly."),
+    _row("security_opt", _TRANSLATED, "`no-new-privileges` requires Docker Engine 25. Other entries cause a warning."),
     _row("annotations label_file", _REFUSED, "Use `labels`."),
     _row("device_cgroup_rules", _REFUSED, _DEVICES),
     _row("post_start pre_stop", _REFUSED, "Run the commands in the image's entrypoint."),
     _row("use_api_socket", _REFUSED, "Mount `/var/run/docker.sock`. That gives the service root on its node."),
     _row(
-        "blkio_config cgroup cpu_rt_period cpu_rt_runtime dns_opt models oom_kill_disable provider storage_opt uts",
+        "blkio_config cgroup cpu_rt_period cpu_rt_runtime models oom_kill_disable provider storage_opt uts",
         _REFUSED,
     ),
 )
@@ -121,17 +145,26 @@ _NESTED = (
         "With `service_healthy` or `service_completed_successfully`, `up` deploys the service after its dependency. "
         "Swarm itself ignores the order when it restarts tasks.",
     ),
-    _row("path required", _TRANSLATED, "Becomes a plain path. A missing optional file is skipped.", under="env_file[]"),
+    _row(
+        "format path required",
+        _TRANSLATED,
+        "A missing optional file is skipped. `raw` keeps quotes and `$`.",
+        under="env_file[]",
+    ),
     _row("file service", _TRANSLATED, "See `extends`. The file must be a local path.", under="extends"),
     _row("required restart", _IGNORED, under="depends_on.*"),
-    _row("env_file[].format", _IGNORED, "The Docker CLI always keeps quotes and `$` as they are."),
+    _row("volumes[].tmpfs.mode", _TRANSLATED, "Sent to the engine directly."),
     _row("ipv4_address ipv6_address", _WARNED, "Swarm assigns addresses. Use the service's name.", under="networks.*"),
     _row("gw_priority interface_name link_local_ips mac_address priority", _REFUSED, under="networks.*"),
-    _row("ports[].host_ip", _REFUSED, "Swarm publishes a port on all addresses of a node."),
-    _row("app_protocol name", _REFUSED, under="ports[]"),
+    _row(
+        "ports[].host_ip",
+        _REFUSED,
+        "Swarm publishes a port on all addresses; see [Network access](compose.md#network-access).",
+    ),
+    _row("app_protocol name", _IGNORED, under="ports[]"),
     _row("volumes[].bind.create_host_path", _WARNED, "Create the path on the nodes, or use a named volume."),
     _row("volumes[].volume.labels", _WARNED, "Use `labels` in the volume's top-level entry."),
-    _row("bind.recursive bind.selinux tmpfs.mode", _WARNED, under="volumes[]"),
+    _row("bind.recursive bind.selinux", _WARNED, under="volumes[]"),
     _row("volumes[].image", _REFUSED, "Put the files in the service's own image, or in a volume."),
 )
 _DEPLOY = (
@@ -148,11 +181,13 @@ _DEPLOY = (
     _row("resources.reservations.devices", _REFUSED, _DEVICES),
 )
 _NETWORK = (
-    _row("attachable driver driver_opts external internal labels name", _SUPPORTED),
+    _row("driver", _SUPPORTED, "`bridge` becomes `overlay`."),
+    _row("enable_ipv4 enable_ipv6", _REFUSED, "Only the default value is accepted."),
+    _row("attachable driver_opts external internal labels name", _SUPPORTED),
     _row("driver config[].subnet", _SUPPORTED, under="ipam"),
     _EXTERNAL_NAME,
     _row("ipam.config[].gateway", _REFUSED, "Declare the network in `swarm:overlays`, and use it as `external`."),
-    _row("enable_ipv4 enable_ipv6 ipam.options ipam.config[].aux_addresses ipam.config[].ip_range", _REFUSED),
+    _row("ipam.options ipam.config[].aux_addresses ipam.config[].ip_range", _REFUSED),
 )
 _VOLUME = (
     _row("external labels name", _SUPPORTED),
@@ -205,9 +240,9 @@ def page() -> str:
 
 def _reader_rows() -> Iterator[Row]:
     """Yield the rows for the service keys in the reader's own tables."""
-    for key, path in dialect.MOVED.items():
+    for key, path in unsupported_keys.MOVED.items():
         yield _row(key, _TRANSLATED, f"Becomes `{'.'.join(path)}`, unless that is set.")
-    yield Row(tuple(sorted(dialect.DROPPED - {*_PROFILES.keys})), _IGNORED)
+    yield Row(tuple(sorted(unsupported_keys.DROPPED - {*_PROFILES.keys})), _IGNORED)
     for result, table in ((_WARNED, unsupported_keys.IGNORED), (_REFUSED, unsupported_keys.REFUSED)):
         for advice in dict.fromkeys(table.values()):
             keys = tuple(sorted(key for key in table if table[key] == advice))

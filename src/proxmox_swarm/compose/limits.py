@@ -5,9 +5,8 @@
 
 from __future__ import annotations
 
-import re
-
-from proxmox_swarm.compose.document import Items, Node, Place, Scalar, Table
+from proxmox_swarm.compose.document import Items, Node, Place, Scalar, Table, listed
+from proxmox_swarm.compose.ports import PortEntry
 from proxmox_swarm.compose.report import Report, Stop
 from proxmox_swarm.settings.yaml_file import MAX_TEXT, MAX_VALUES
 
@@ -15,8 +14,6 @@ MAX_SERVICES = 5000
 MAX_FILES = 200
 #: The maximum nesting depth of ``include``, and of ``extends``.
 MAX_CHAIN = 20
-
-_RANGE = re.compile(r"(?<!\d)(\d{1,5})-(\d{1,5})(?:/\w+)?$", re.ASCII)
 
 
 class Budget:
@@ -45,7 +42,7 @@ class Budget:
             self._exceeded(place, f"{MAX_FILES} Compose files")
         self.spend(place, 0, size)
 
-    def tree(self, place: Place, node: Node, counted: int = 0) -> None:
+    def tree(self, place: Place, node: Node, counted: int = 0, *, ports: bool = True) -> None:
         """Count the expanded size of a tree. ``counted`` is the number of its characters already in the total."""
         values = text = 0
         pending = [node]
@@ -56,10 +53,15 @@ class Budget:
             elif isinstance(node, Items):
                 pending += node.items
             else:
-                values += len(node.entries) + _ports_in_ranges(node)
+                values += len(node.entries) + (_ports_in_ranges(node) if ports else 0)
                 text += sum(map(len, node.entries))
                 pending += node.entries.values()
         self.spend(place, values, max(0, text - counted))
+
+    def ports(self, services: Table) -> None:
+        """Count the port ranges of a file's services, which are known only after interpolation."""
+        for name, service in services.entries.items():
+            self.spend(service.place, _ports_in_ranges(services.table(name)), 0)
 
     def services(self, services: Table) -> None:
         """Count the services of a file."""
@@ -74,8 +76,5 @@ class Budget:
 
 
 def _ports_in_ranges(service: Table) -> int:
-    ports = service.entries.get("ports")
-    if not isinstance(ports, Items):
-        return 0
-    ranges = (_RANGE.search(port.text) for port in ports.items if isinstance(port, Scalar))
-    return sum(max(0, int(found[2]) - int(found[1])) for found in ranges if found)
+    entries = map(PortEntry.parse, listed(service.entries.get("ports")))
+    return sum(entry.count - 1 for entry in entries if entry)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from ipaddress import ip_network
 
-from proxmox_swarm.compose.document import Scalar, Table
+from proxmox_swarm.compose.document import Table
 from proxmox_swarm.compose.report import Report
 from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.objects.network_spec import MTU
@@ -15,18 +15,14 @@ from proxmox_swarm.swarm.objects.network_spec import MTU
 _MAX_MTU = 65535
 
 
-def check(networks: Mapping[str, Network], documents: Sequence[Table], report: Report) -> None:
+def check(networks: Mapping[str, Network], tree: Table, report: Report) -> None:
     """Report invalid MTUs and subnets. ``networks`` contains the interpolated network specs, by full name."""
-    declared: dict[str, list[Table]] = {}
-    for document in documents:
-        for key in document.table("networks").entries:
-            network = document.table("networks").table(key)
-            name = network.entries.get("name")
-            declared.setdefault(name.text if isinstance(name, Scalar) else f"{report.stack}_{key}", []).append(network)
+    declared = {network.text("name") or f"{report.stack}_{key}": network for key, network in tree.tables("networks")}
     for full_name, body in networks.items():
         for key, why, hint in _errors(body):
-            places = [table.entries[key].place for table in declared.get(full_name, ()) if key in table.entries]
-            report.refuse(places[-1] if places else documents[-1].place, f"network {full_name}: {why}", hint)
+            report.refuse(
+                declared.get(full_name, tree).entries.get(key, tree).place, f"network {full_name}: {why}", hint
+            )
 
 
 def _errors(network: Network) -> Iterator[tuple[str, str, str]]:

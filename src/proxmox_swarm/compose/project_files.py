@@ -11,6 +11,7 @@ import os
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path, PurePosixPath
 
 from proxmox_swarm.compose import project_folders
@@ -25,6 +26,8 @@ from proxmox_swarm.swarm.services.labels import STACK
 MAX_SIZE = 1000 * 1024
 #: The maximum length of a config's name without its version suffix.
 MAX_NAME = 51
+#: The prefix that marks a path of the project on its way through the Docker CLI, as opposed to a path on the nodes.
+PROJECT_ROOT = Path("/.proxmox-swarm-project")
 
 
 @dataclass(frozen=True)
@@ -45,16 +48,17 @@ def convert_mounts(
     service: str,
     spec: Json,
     *,
-    root: Path,
+    root: Path = PROJECT_ROOT,
     base: Path,
     project: Path | None = None,
-    warn: Callable[[str], object] = lambda _: None,
+    warn: Callable[[str, str], object] = lambda *_: None,
     refuse: Callable[[str, StackUnreadable], None] = _raise,
 ) -> dict[str, Content]:
     """Replace a service's bind mounts below ``root`` with configs, in place. Return the configs by name.
 
     ``root`` replaces ``/`` in paths that are relative in the Compose file, and ``base`` is the file's folder. Symbolic links
-    may point into ``base`` and ``project``. ``warn`` receives each difference from a real bind mount. ``refuse`` receives
+    may point into ``base`` and ``project``. ``warn`` receives the target and each difference from a bind mount.
+    ``refuse`` receives
     the target and the error of each mount that cannot be copied; by default it raises the error.
     """
     container = spec["TaskTemplate"]["ContainerSpec"]
@@ -63,9 +67,6 @@ def convert_mounts(
         source = Path(mount.source)
         if mount.type == "bind" and source.is_relative_to(root):
             mounted.append(_mounted(service, mount, Path("/") / source.relative_to(root), base, project or base))
-        elif source.is_relative_to(root.parent):
-            why, hint = "~ is not expanded on the nodes", "Use an absolute path."
-            refuse(mount.target, project_folders.refused(service, mount.target, why, hint))
         else:
             kept.append(mount)
     if not mounted:
@@ -81,7 +82,7 @@ def convert_mounts(
     placed |= {entry.target for entry in mounted}
     for entry in mounted:
         try:
-            files = entry.files(warn)
+            files = entry.files(partial(warn, str(entry.target)))
             exact = choice == "exact" and entry.real.is_dir()
             hiding = placed | {PurePosixPath(mount.target) for mount in kept} if exact else placed
             for file, target in files:
@@ -99,7 +100,7 @@ def convert_mounts(
         if exact and str(entry.target) not in {mount.target for mount in kept}:
             kept.append(mounts.MountEntry(project_folders.hiding_mount(entry)))
         for difference in project_folders.differences(entry, choice):
-            warn(difference)
+            warn(str(entry.target), difference)
     container["Configs"] = configs
     container["Mounts"] = [mount.raw for mount in kept]
     return contents

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
@@ -97,7 +98,14 @@ class ProjectMount:
 
     def refused(self, path: Path, why: str, hint: str) -> StackUnreadable:
         """Return the error for a file that cannot be copied."""
+        if not self.read_only and os.path.isdir(self.real):  # noqa: PTH112 - never raises
+            hint += f" If {self.written} is the service's data, {self.as_data}."
         return refused(self.service, str(path), why, hint)
+
+    @property
+    def as_data(self) -> str:
+        """The instruction to store this folder on a node."""
+        return f"list it in the stack's dataFolders setting (`stacks add` takes --data {shlex.quote(self.written)})"
 
     @property
     def as_volume(self) -> str:
@@ -109,7 +117,25 @@ class ProjectMount:
 
     def _missing(self, why: str) -> StackUnreadable:
         data = "" if self.read_only else f" For data that the service writes, declare a volume: {self.as_volume}."
-        return self.refused(self.real, why, f"If you mean a path on the nodes, use an absolute path.{data}")
+        return refused(
+            self.service, str(self.real), why, f"If you mean a path on the nodes, use an absolute path.{data}"
+        )
+
+
+def has_files(path: Path) -> bool:
+    """Return False if a path is missing, or is a folder with nothing but folders and placeholders for Git."""
+    try:
+        path.lstat()
+        found = (entry for entry in path.rglob("*") if entry.is_symlink() or not _is_readable_folder(entry))
+        return not _is_readable_folder(path) or any(
+            entry.name != ".gitignore" and not _is_git_placeholder(entry) for entry in found
+        )
+    except (OSError, ValueError) as error:
+        return not isinstance(error, FileNotFoundError)
+
+
+def _is_readable_folder(path: Path) -> bool:
+    return path.is_dir() and os.access(path, os.R_OK)
 
 
 def refused(service: str, path: str, why: str, hint: str) -> StackUnreadable:
@@ -156,8 +182,8 @@ def differences(folder: ProjectMount, choice: Choice | None) -> Iterator[str]:
     if not folder.read_only:
         yield (
             f"{about} is copied, so anything that the service writes to {folder.target} is lost with its container. For "
-            f"project files, add :ro, which restarts no tasks. For data, declare a volume ({folder.as_volume}) or use the "
-            "absolute path of a folder on the nodes"
+            f"project files, add :ro, which restarts no tasks. For data, declare a volume ({folder.as_volume}) or "
+            + folder.as_data
         )
     # Leftover files from the image matter mainly in configuration folders, which programs read as a whole.
     if choice is None and "etc" in folder.target.parts:

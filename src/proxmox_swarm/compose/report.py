@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
 from proxmox_swarm.common.text import printable
-from proxmox_swarm.compose.document import Place, Refused, Scalar
+from proxmox_swarm.compose.document import Invalid, Node, Place, Refused, Scalar, scalars
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 
 #: The number of errors at which reading stops.
@@ -35,6 +35,13 @@ class Report:
         self.incomplete = False
         self._faults: dict[str, Place | None] = {}
         self._warnings: dict[str, None] = {}
+        #: What was translated. These need no action, so only `stacks add` prints them.
+        self.notes: dict[str, None] = {}
+
+    @property
+    def places(self) -> list[Place]:
+        """The locations of the errors."""
+        return [place for place in self._faults.values() if place]
 
     @property
     def failed(self) -> bool:
@@ -46,10 +53,14 @@ class Report:
         """The warnings, in the order in which they were added."""
         return tuple(self._warnings)
 
-    def warn(self, place: Place | None, text: str) -> None:
+    def warn(self, place: Place, text: str) -> None:
         """Add a warning."""
         text = redact_values(self._hidden, text)
-        self._warnings[_one_line(f"{place.file}, line {place.line}: {text}" if place else text)] = None
+        self._warnings[_one_line(f"{place}: {text}")] = None
+
+    def note(self, place: Place, text: str) -> None:
+        """Record a translation."""
+        self.notes[_one_line(f"{redact_values(self._hidden, text)} ({place.file.name}, line {place.line})")] = None
 
     def refuse(self, place: Place, why: str, hint: str) -> None:
         """Add an error at a file and line. Raises Stop at MAX_FAULTS errors."""
@@ -61,8 +72,18 @@ class Report:
 
     def reject(self, value: Scalar, why: str, hint: str) -> None:
         """Add an error for a value, and withhold the value from the Docker CLI."""
-        self.rejected.add(value)
-        self.refuse(value.place, why, hint)
+        if value not in self.rejected:
+            self.rejected.add(value)
+            self.refuse(value.place, why, hint)
+
+    def reject_invalid(self, tree: Node) -> None:
+        """Reject each value of a tree that could not be resolved."""
+        for value in (value for value in scalars(tree) if isinstance(value, Invalid)):
+            self.rejected.add(value)
+            for why, hint, variable in value.problems:
+                if not variable or variable not in self.broken_variables:
+                    self.broken_variables.add(variable)
+                    self.refuse(value.place, why, hint)
 
     def add(self, error: StackUnreadable, place: Place | None = None) -> None:
         """Add an error. Raises Stop at MAX_FAULTS errors."""
@@ -91,7 +112,7 @@ class Report:
 
     def text(self) -> str:
         """Return all errors, one per line, sorted by file and line number."""
-        files = list(dict.fromkeys(place.file for place in self._faults.values() if place))
+        files = list(dict.fromkeys(place.file for place in self.places))
 
         def order(fault: str) -> tuple[int, int]:
             place = self._faults[fault]

@@ -5,7 +5,7 @@ Swarm itself starts all services at once. ``up`` keeps the order by waiting for 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from graphlib import CycleError, TopologicalSorter
 
 from proxmox_swarm.compose.document import Scalar, Table
@@ -16,19 +16,15 @@ from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 HEALTHY, ENDED = "service_healthy", "service_completed_successfully"
 
 
-def waits_of(documents: Iterable[Table]) -> dict[str, dict[str, Scalar]]:
-    """Return the services that each service waits for, with the condition. The last file that sets a condition wins."""
-    found: dict[str, dict[str, Scalar]] = {}
-    for services in (document.table("services") for document in documents):
-        for service in services.entries:
-            waits = services.table(service).table("depends_on")
-            for other in waits.entries:
-                condition = waits.table(other).entries.get("condition")
-                if isinstance(condition, Scalar):
-                    found.setdefault(service, {})[other] = condition
+def waits_of(tree: Table) -> dict[str, dict[str, Scalar]]:
+    """Return the services that each service waits for, with the condition."""
     return {
-        service: {other: condition for other, condition in others.items() if condition.text in (HEALTHY, ENDED)}
-        for service, others in found.items()
+        name: {
+            other: condition
+            for other, entry in service.tables("depends_on")
+            if isinstance(condition := entry.entries.get("condition"), Scalar) and condition.text in (HEALTHY, ENDED)
+        }
+        for name, service in tree.tables("services")
     }
 
 

@@ -1,4 +1,4 @@
-"""Hints for keys that Swarm does not support, and for misspelled keys."""
+"""The keys that ``docker stack deploy`` does not support, with their hints, and hints for misspelled keys."""
 
 from __future__ import annotations
 
@@ -11,38 +11,50 @@ _CPUS = "deploy: {resources: {limits: {cpus: '0.5'}}}"
 _MEMORY = "deploy: {resources: {limits: {memory: 512m}}}"
 _DEVICE = f"a service that starts the container with its device, as in {manual.page('devices')}"
 
+#: Service keys that Swarm expects under ``deploy``, each with its new path.
+MOVED = {
+    "scale": ("deploy", "replicas"),
+    "cpus": ("deploy", "resources", "limits", "cpus"),
+    "mem_limit": ("deploy", "resources", "limits", "memory"),
+    "pids_limit": ("deploy", "resources", "limits", "pids"),
+    "mem_reservation": ("deploy", "resources", "reservations", "memory"),
+}
+#: Service keys that are removed without a warning: they were handled earlier, or do not affect a running container.
+DROPPED = frozenset({"develop", "profiles", "pull_policy", "attach", "expose"})
+#: Service keys that the CLI ignores, and that are translated with ``readAs: compose``, each with an alternative or "".
+NEEDS_COMPOSE = {
+    **dict.fromkeys(("container_name", "links"), "an alias under networks:"),
+    "network_mode": "networks: [host], with a top-level networks: {host: {external: true}}",
+    "shm_size": "volumes: [{type: tmpfs, target: /dev/shm, tmpfs: {size: 256m}}]",
+    "tmpfs": "volumes: [{type: tmpfs, target: /path}]",
+    "security_opt": "",
+}
 #: Service keys that the CLI rejects, each with what to use instead.
 REFUSED = {
     **dict.fromkeys(("cpu_count", "cpu_percent", "cpu_period", "cpu_quota", "cpu_shares", "cpuset"), _CPUS),
     **dict.fromkeys(("memswap_limit", "mem_swappiness"), _MEMORY),
     **dict.fromkeys(("gpus", "runtime"), _DEVICE),
-    "platform": "deploy: {placement: {constraints: [node.platform.arch == x86_64]}}",
     "volume_driver": "driver: in the volume's entry under the top-level volumes:",
     "volumes_from": "a named volume that both services mount",
-    "group_add": "user: 'USER:GROUP'",
 }
 _BY_NAME = "the other service's name as the host name, on a network that both services are attached to"
 #: Keys of a service that the CLI accepts and ignores (UnsupportedProperties and DeprecatedProperties in docker/cli
 #: cli/compose/types/types.go), each with what to use instead, or "" if Swarm has no equivalent.
 IGNORED = {
-    **dict.fromkeys(("cgroup_parent", "cgroupns_mode", "domainname", "expose", "ipc", "mac_address", "pid"), ""),
-    **dict.fromkeys(("security_opt", "userns_mode"), ""),
-    **dict.fromkeys(("links", "external_links"), _BY_NAME),
+    **dict.fromkeys(("cgroup_parent", "cgroupns_mode", "domainname", "ipc", "mac_address", "pid"), ""),
+    "userns_mode": "",
+    "external_links": _BY_NAME,
     "build": "an image that you build and push yourself",
-    "container_name": "an alias under networks:, if other services use that name",
     "devices": _DEVICE,
     "privileged": "cap_add: with the capabilities that the service needs",
-    "network_mode": "networks: [host] for host networking, with a top-level networks: {host: {external: true}}",
-    "shm_size": "volumes: [{type: tmpfs, target: /dev/shm, tmpfs: {size: BYTES}}]",
 }
 _NO_ADDRESS = "the service's name instead of a fixed address"
 #: Keys that the CLI accepts and leaves out of the spec, by their path in a service, each with what to use instead, or "".
 #: ``*`` is any entry of a list or mapping. They are still passed to the CLI, which validates them.
 NOT_IN_SPEC = {
-    "tmpfs": "volumes: [{type: tmpfs, target: /path}]",
     "oom_score_adj": "",
     **dict.fromkeys(("networks.*.ipv4_address", "networks.*.ipv6_address"), _NO_ADDRESS),
-    **dict.fromkeys(("volumes.*.bind.recursive", "volumes.*.bind.selinux", "volumes.*.tmpfs.mode"), ""),
+    **dict.fromkeys(("volumes.*.bind.recursive", "volumes.*.bind.selinux"), ""),
     "volumes.*.bind.create_host_path": "a path that exists on the nodes, or a named volume",
     "volumes.*.volume.labels": "labels: in the volume's entry under the top-level volumes:",
 }
@@ -64,4 +76,8 @@ _SPELLING_CANDIDATES = re.findall(
 
 def hint(key: str) -> str:
     """Return the hint for a key that the CLI does not recognize: a spelling suggestion, or to remove the key."""
+    if key in ("devices", "device_cgroup_rules"):
+        return f"Use {_DEVICE}."
+    if key in _SPELLING_CANDIDATES:
+        return "The key is not valid at this level. Check its indentation, or remove it."
     return did_you_mean(key, _SPELLING_CANDIDATES) or "Remove the key and run again."

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from proxmox_swarm.compose.document import Table
 from proxmox_swarm.swarm.engine.api import Json
@@ -11,14 +11,13 @@ from proxmox_swarm.swarm.engine.service_view import STACK, ServiceSpec
 from proxmox_swarm.swarm.objects import mounts
 
 
-def with_prefix(stack: str, prefix: str, services: Mapping[str, Json], written: Sequence[Table]) -> dict[str, Json]:
+def with_prefix(stack: str, prefix: str, services: Mapping[str, Json], written: Table) -> dict[str, Json]:
     """Return the services of ``stack`` with the volume names that they would have in a stack named ``prefix``.
 
-    External volumes and those with a ``name:`` in the ``written`` files keep their names.
+    External volumes and those with a ``name:`` in the ``written`` file keep their names.
     """
-    tables = [tree.table("volumes") for tree in written]
-    fixed = {key for table in tables for key in table.entries if "name" in table.table(key).entries}
-    names = {f"{stack}_{key}": f"{prefix}_{key}" for table in tables for key in table.entries if key not in fixed}
+    volumes = written.table("volumes")
+    names = {f"{stack}_{key}": f"{prefix}_{key}" for key in volumes.entries if "name" not in volumes.table(key).entries}
     found = copy.deepcopy(dict(services))
     for entry in (entry for body in found.values() for entry in mounts.entries(ServiceSpec(body).template)):
         if entry.stack == stack:

@@ -51,7 +51,7 @@ def preview_without_state(
         (folder / "state").mkdir()
         shutil.copy(stack.project / "Pulumi.yaml", folder)
         # In an empty state Pulumi would import every adopted VM, and the Proxmox VE API may be unreachable.
-        run = replace(RunOptions.of(stack.environment), import_machines=False)
+        run = replace(RunOptions.of(stack.environment), import_machines=False, has_state=False)
         environment = {
             **run.added_to(stack.environment),
             "PULUMI_HOME": str(home),

@@ -28,6 +28,8 @@ class RunOptions:
     established: bool | None = None
     #: Whether manually created VMs are imported into the state. Otherwise they are shown as new VMs.
     import_machines: bool = True
+    #: False in a preview against an empty state, in which deployed services look new.
+    has_state: bool = True
     #: Whether ``policy`` rules can refuse the run. They only warn in checks and removals, which deploy nothing new.
     rules_refuse: bool = True
     #: The nodes that this run does not change.

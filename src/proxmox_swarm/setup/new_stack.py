@@ -60,6 +60,6 @@ def closing_lines(address_pool: str, stacks: Sequence[str]) -> list[str]:
         "    keepOldVersions: 1 # old versions to keep of each secret and config, for `stacks rollback`",
         f"  swarm:stacks:{'' if stacks else ' {}'} # Docker stacks to deploy; see `proxmox-swarm stacks add` and "
         + manual.page("stacks"),
-        *(f"    {edit.flow(name)}: {{}}" for name in stacks),
+        *(f"    {edit.flow(name)}: {{readAs: compose}}" for name in stacks),
         "",
     ]

@@ -26,8 +26,15 @@ class Project:
         path.write_bytes(text if isinstance(text, bytes) else text.encode())
         return path
 
-    def read(self, compose: str | bytes, **env: str) -> StackSpec:
-        return read_stack("shop", self.put("stacks/shop/compose.yaml", compose), env, self.docker)
+    def read(self, compose: str | bytes, read_as=None, data_folders=(), **env: str) -> StackSpec:
+        return read_stack(
+            "shop",
+            self.put("stacks/shop/compose.yaml", compose),
+            env,
+            self.docker,
+            read_as=read_as,
+            data_folders=data_folders,
+        )
 
 
 @pytest.fixture

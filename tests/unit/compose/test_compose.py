@@ -128,7 +128,7 @@ def test_two_services_share_the_config_of_a_file(project: Project) -> None:
 @pytest.mark.parametrize(
     ("compose", "told"),
     [
-        ("services: {web: {image: nginx, volumes: ['./gone:/a']}}", ["gone", "shop_web"]),
+        ("services: {web: {image: nginx, volumes: ['./gone:/a:ro']}}", ["gone", "shop_web"]),
         ("services: {web: {image: nginx, volumes: ['~/a:/a']}}", ["~"]),
         ("services: {web: {image: nginx, volums: []}}", ["volums"]),
         ("services: {web: {}}", ["shop"]),

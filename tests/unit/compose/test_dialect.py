@@ -73,7 +73,7 @@ def test_an_unset_variable_of_a_container_is_deployed_as_unset(project: Project)
 
 
 @pytest.mark.parametrize(
-    "key", ["devices: ['/dev/dri:/dev/dri']", "privileged: true", "container_name: web", "pid: host", "build: ."]
+    "key", ["devices: ['/dev/dri:/dev/dri']", "privileged: true", "tmpfs: /run", "pid: host", "build: ."]
 )
 def test_a_key_that_a_swarm_ignores_gets_one_warning_with_its_line(project: Project, key: str) -> None:
     plain = project.read("services:\n  web:\n    image: a")
@@ -92,7 +92,7 @@ def test_a_variable_that_is_set_nowhere_is_named_with_its_line(project: Project)
     text = refused(project, "services:\n  web:\n    image: nginx:${TAG}\n    user: $OWNER\n    tty: true", TGA="1")
     golden.check(text, "compose.yaml", "line 3", "TAG", "line 4", "OWNER", "TGA")
     text = refused(project, "services: {web: {image: 'nginx:${A:-${B}}'}}")
-    golden.check(text, "line 1", "A")
+    golden.check(text, "line 1", "B")
 
 
 def test_the_message_of_a_required_variable_is_never_its_value(project: Project) -> None:
@@ -212,7 +212,7 @@ def test_services_with_a_profile_run_where_it_is_named(project: Project) -> None
     assert with_it.services.keys() == {"shop_web", "shop_b", "shop_debug"}
 
 
-def test_several_files_are_merged_by_the_cli_s_rules(project: Project) -> None:
+def test_several_files_are_merged(project: Project) -> None:
     """Relative paths begin at the folder of the first; a comma in a path is none between paths."""
     project.put("a, b/site/index.html", "hello")
     first = project.put(
@@ -250,7 +250,7 @@ def test_the_cli_is_understood_whatever_the_locale(project: Project, monkeypatch
 
     def in_latin(*arguments: Any, **options: Any) -> Any:
         assert options["encoding"] == "utf-8"
-        assert all(isinstance(word, bytes) for word in options["env"].values())
+        assert options["env"] == {}
         return run(*arguments, **options)
 
     monkeypatch.setattr(subprocess, "run", in_latin)
@@ -266,12 +266,11 @@ def test_a_missing_file_of_several_is_named(project: Project, tmp_path: Path) ->
 
 def test_what_is_told_to_write_instead_is_taken(project: Project) -> None:
     """Each of the texts that is YAML, as it stands there."""
-    told = [*unsupported_keys.REFUSED.values(), *unsupported_keys.IGNORED.values()]
+    told = [*unsupported_keys.REFUSED.values(), *unsupported_keys.NEEDS_COMPOSE.values()]
     for text in {text for text in told if text.startswith(("deploy:", "user:", "volumes: ["))}:
-        project.read(f"services:\n  web:\n    image: a\n    {text.replace('BYTES', '1000')}\n")
+        project.read(f"services:\n  web:\n    image: a\n    {text}\n")
     spec = project.read(
         "services: {web: {image: a, networks: [host], network_mode: host}}\nnetworks: {host: {external: true}}"
     )
     assert task(spec)["Networks"][0]["Target"] == "host"
-    assert len(spec.warnings) == 1
-    golden.check(spec.warnings[0], "line 1", "network_mode", "networks: [host]")
+    assert spec.warnings == ()

@@ -134,7 +134,7 @@ def test_a_missing_file_with_values_is_named(project: Project) -> None:
 
 
 def test_an_error_does_not_show_encrypted_values(project: Project) -> None:
-    project.put("compose.yaml", "services: {web: {image: nginx, deploy: {replicas: '${TOKEN}'}}}")
+    project.put("compose.yaml", "services: {web: {image: nginx, deploy: {mode: '${TOKEN}'}}}")
     declared = Stack.model_validate({"file": "compose.yaml", "env": {"TOKEN": "very-hidden"}})
     with pytest.raises(StackUnreadable) as plain:
         read_declared({"shop": declared}, project.folder, project.docker)

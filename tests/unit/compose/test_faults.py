@@ -33,8 +33,8 @@ services:
     cpuset: '1'
     volums: []
     volumes:
-      - ./config:/config
-      - ./gone:/gone
+      - ./config:/config:ro
+      - ./gone:/gone:ro
       - ~/media:/media
       - undeclared:/data
   db:
@@ -146,5 +146,5 @@ def test_what_could_be_read_is_kept_for_further_checks(project: Project) -> None
 
 
 def test_a_line_break_in_a_value_does_not_split_its_fault(project: Project) -> None:
-    compose = 'services: {web: {image: a, volumes: ["./a\\n# b:/a"],\n "c\\n- d": 1}}'
+    compose = 'services: {web: {image: a, volumes: ["./a\\n# b:/a:ro"],\n "c\\n- d": 1}}'
     assert list(faults(project, compose)) == [1, 2]

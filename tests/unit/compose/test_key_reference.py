@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.compose import dialect, fault_search, key_reference
+from proxmox_swarm.compose import deployed, fault_search, key_reference, unsupported_keys
 from proxmox_swarm.compose.compose import Faults
 from proxmox_swarm.compose.key_reference import Result
 from proxmox_swarm.providers.workloads.secret import SecretProvider
@@ -41,6 +41,7 @@ CLAIMS = [
 KINDS = ("services", "networks", "volumes", "secrets", "configs")
 #: The reader passes these on. The secret's provider then refuses the secret.
 SECRET_DRIVER = ("secrets.*.driver", "secrets.*.driver_opts")
+HOST_IP = "services.*.ports[].host_ip"
 #: The rows of these keys apply from this version of the CLI on, as their notes say.
 SINCE = {
     "services.*.oom_score_adj": (27, 1),
@@ -63,7 +64,7 @@ def each(keys: str, value: object) -> dict:
 #: A value that is valid by the Compose Specification and not the default, by the longest matching end of a key's path.
 SAMPLES = {
     **each("init privileged read_only stdin_open tty oom_kill_disable use_api_socket disable nocopy", True),
-    **each("attach create_host_path attachable internal enable_ipv4 enable_ipv6 depends_on.*.restart", True),
+    **each("attach create_host_path attachable internal enable_ipv6 depends_on.*.restart", True),
     **each("cpu_count cpu_percent cpu_shares mem_swappiness oom_score_adj scale replicas retries parallelism", 2),
     **each("max_attempts max_replicas_per_node priority gw_priority soft", 2),
     **each("cpu_period cpu_quota cpu_rt_period cpu_rt_runtime pids_limit pids hard size published", 5000),
@@ -73,8 +74,8 @@ SAMPLES = {
     **each("cgroup cgroupns_mode ipc pid uts userns_mode network_mode ports[].mode", "host"),
     **each("cgroup_parent container_name domainname hostname name runtime user volume_driver driver subpath", "@-x"),
     **each("interface_name app_protocol registry credential_spec.file", "x"),
-    **each("command entrypoint dns_search dns_opt aliases group_add profiles security_opt models", ["x"]),
-    **each("links external_links volumes_from depends_on", ["other"]),
+    **each("command entrypoint dns_search dns_opt aliases group_add profiles models", ["x"]),
+    **each("external_links volumes_from depends_on", ["other"]),
     **each("cap_add cap_drop", ["NET_ADMIN"]),
     **each("dns link_local_ips", ["192.0.2.1"]),
     **each("ipv4_address host_ip gateway", "192.0.2.1"),
@@ -104,6 +105,9 @@ SAMPLES = {
     "develop": {"watch": []},
     "device_cgroup_rules": ["c 1:3 mr"],
     "devices": ["/dev/null:/dev/x"],
+    "enable_ipv4": False,
+    "links": ["@:alias"],
+    "security_opt": ["no-new-privileges"],
     "endpoint_mode": "dnsrr",
     "env_file[].required": Parent({"path": "missing.env", "required": False}),
     "expose": [80],
@@ -246,10 +250,10 @@ def too_new(docker) -> set[str]:
 
 @pytest.fixture
 def read(project):
-    project.put("stacks/shop/a.env", "A=1\n")
+    project.put("stacks/shop/a.env", "A='1'\n")
     project.put("stacks/shop/b.env", "B=2\n")
     project.put("stacks/shop/base.yaml", "services: {base: {image: nginx, user: '2'}}")
-    return lambda text: project.read(text, TEXT="text")
+    return lambda text: project.read(text, "compose", TEXT="text")
 
 
 def test_the_page_is_current() -> None:
@@ -272,7 +276,7 @@ def test_supported_and_translated_keys_change_the_specs(read, too_new) -> None:
         name = name_of(f"services.*.{key}")
         return json.dumps(sampled.services[f"shop_{name}"]).replace(name, "")
 
-    for key, target in dialect.MOVED.items():
+    for key, target in unsupported_keys.MOVED.items():
         assert service(key) == service(".".join(target)), key
     assert service("restart") == service("deploy.restart_policy.condition")
 
@@ -294,11 +298,18 @@ def test_refused_keys_are_reported_with_their_line(read, group: str) -> None:
             return "service"
         return "list entry" if re.match(r"services.*\[\]", path) else "nested"
 
-    paths = [path for path in claimed(Result.REFUSED) if group_of(path) == group and path not in SECRET_DRIVER]
+    paths = [
+        path for path in claimed(Result.REFUSED) if group_of(path) == group and path not in (*SECRET_DRIVER, HOST_IP)
+    ]
     text = compose(paths)
     with pytest.raises(Faults) as caught:
         read(text)
     assert reported(text, str(caught.value).splitlines(), paths) == set(paths)
+
+
+def test_a_host_address_is_refused_for_a_new_service(read) -> None:
+    assert HOST_IP in claimed(Result.REFUSED)
+    assert [finding.blocks for finding in deployed.examine(read(compose([HOST_IP])), {})] == [True]
 
 
 def test_a_secret_with_a_driver_is_refused_as_empty(read) -> None:

@@ -75,7 +75,7 @@ def test_what_is_not_there_is_refused(project: Project, compose: str, told: list
     golden.check(caught.value, *told)
 
 
-def test_a_path_that_only_a_variable_tells_is_refused_in_an_included_file(project: Project) -> None:
-    project.put("common/a.yaml", "services:\n  web:\n    image: a\n    volumes: ['${DATA:-./data}:/data']")
-    with golden.raises(StackUnreadable, "common/a.yaml", "line 4"):
-        project.read("include: [../../common/a.yaml]")
+def test_a_default_path_in_an_included_file_starts_at_its_folder(project: Project) -> None:
+    project.put("common/a.yaml", "services:\n  web:\n    image: a\n    volumes: ['${DATA:-./data}:/data:ro']")
+    project.put("common/data/a", "included")
+    assert [one.data for one in project.read("include: [../../common/a.yaml]").configs.values()] == [b"included"]

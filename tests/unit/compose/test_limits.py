@@ -69,6 +69,20 @@ BEYOND: dict[str, tuple[Callable[[], dict[str, str]], str]] = {
         str(MAX_FILES),
     ),
     "port ranges": (lambda: {"compose.yaml": services(100, lambda _: "image: a, ports: [1-65535]")}, "200,000"),
+    **{
+        f"port range {ports}": (
+            lambda ports=ports: {
+                "compose.yaml": services(30, lambda _: f"image: a, ports: [{ports}]"),
+                "vars.env": "R=1-65000",
+            },
+            "200,000",
+        )
+        for ports in ("'1-65000:80'", "'${R}:${R}'", "'[::1]:01-065000:80/udp'", "{target: 80, published: $R}")
+    },
+    "extended port range": (
+        lambda: {"compose.yaml": extending(30), "base.yaml": services(1, lambda _: "image: a, ports: ['1-65000:80']")},
+        "200,000",
+    ),
     "env_file": (
         lambda: {"compose.yaml": services(1000, lambda _: "image: a, env_file: a.env"), "a.env": "A=" + "x" * 60_000},
         "8 MiB",

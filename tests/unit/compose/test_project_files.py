@@ -46,7 +46,7 @@ class Project:
         spec = {"Labels": {FOLDERS: folders} if folders else {}, "TaskTemplate": {"ContainerSpec": container}}
         self.warnings = []
         self.configs = convert_mounts(
-            "shop", "shop_web", spec, root=self.root, base=self.base, warn=self.warnings.append
+            "shop", "shop_web", spec, root=self.root, base=self.base, warn=lambda _, text: self.warnings.append(text)
         )
         return container
 

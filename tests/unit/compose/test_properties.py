@@ -14,12 +14,14 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from proxmox_swarm.compose import capacity, dialect, document, env_files, layers, variables
+from proxmox_swarm.compose import capacity, document, env_files
 from proxmox_swarm.compose.capacity import DeclaredNode, constraints
 from proxmox_swarm.compose.compose import StackSpec, read_stack
 from proxmox_swarm.compose.document import Refused
-from proxmox_swarm.compose.limits import Budget
-from proxmox_swarm.compose.report import Report, Stop
+from proxmox_swarm.compose.report import MAX_FAULTS, Report, Stop
+from proxmox_swarm.compose.resolve.readings import resolve
+from proxmox_swarm.compose.sources import Sources
+from proxmox_swarm.compose.translate import dialect
 from proxmox_swarm.swarm.engine.constraint import Constraint
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
@@ -54,6 +56,13 @@ services:
     depends_on: {base: {condition: service_healthy}}
     profiles: []
     mem_limit: 64m
+    command: a 'b c'
+    container_name: a
+    links: ['base:b']
+    tmpfs: ['/run:size=1m']
+    shm_size: 1m
+    extra_hosts: {a: 192.0.2.1}
+    platform: linux/amd64
     deploy:
       mode: replicated
       replicas: 2
@@ -100,17 +109,15 @@ def test_the_file_that_is_changed_is_good(tmp_path: Path, docker: Path) -> None:
 
 
 @examples(150)
-@given(st.lists(changes, min_size=1, max_size=3))
-def test_any_tree_becomes_yaml_for_the_cli_or_faults_with_lines(changed: list[Any]) -> None:
+@given(st.lists(changes, min_size=1, max_size=3), st.sampled_from([None, "compose"]))
+def test_any_tree_becomes_yaml_for_the_cli_or_faults_with_lines(changed: list[Any], read_as) -> None:
     with tempfile.TemporaryDirectory() as folder:
         file, report = write_changed(Path(folder), changed), Report("shop")
         with suppress(Stop):
-            budget = Budget(report)
-            documents = dialect.translate(layers.read([file], report, budget), (), {}, file.parent, report)
-            variables.check(documents, {}, file.parent, report, budget)
-            for each in documents:
-                assert isinstance(yaml.compose(document.write(each), yaml.CSafeLoader), yaml.MappingNode)
-    assert all(re.search(r": line \d+: ", fault) for fault in report.text().splitlines())
+            sources = Sources([file], read_as=read_as)
+            tree, _ = dialect.translate(resolve(sources, report), sources, report)
+            assert isinstance(yaml.compose(document.write(tree), yaml.CSafeLoader), yaml.MappingNode)
+    assert all(re.search(r": line \d+: ", fault) for fault in report.text().splitlines()[:MAX_FAULTS])
 
 
 @examples(15)

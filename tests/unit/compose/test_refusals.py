@@ -67,8 +67,8 @@ MISTAKES = {
         ["HELLO", "{{ name }}", "{{`{{ name }}`}}"],
     ),
 }
-#: Words that come from a variable have no line of their own in the file.
-ENV = {"MODE": "dns", "CONDITION": "always", "ACTION": "restart", "ROLLBACK": "stop"}
+#: The reader refuses an invalid word itself. A service in Python can have one, so these are replaced in the specs.
+ENV = {"MODE": "dnsrr", "CONDITION": "on-failure", "ACTION": "continue", "ROLLBACK": "continue"}
 #: Services that look like one of these and are taken.
 RIGHT = {
     "address": "{ports: ['8081:80']}",
@@ -97,7 +97,12 @@ def services(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Json]:
             ]
         )
     )
-    return dict(read_stack("shop", file, ENV, docker_cli.program()).services)
+    found = dict(read_stack("shop", file, ENV, docker_cli.program()).services)
+    found["shop_mode"]["EndpointSpec"]["Mode"] = "dns"
+    found["shop_restart"]["TaskTemplate"]["RestartPolicy"]["Condition"] = "always"
+    found["shop_failure"]["UpdateConfig"]["FailureAction"] = "restart"
+    found["shop_rollback"]["RollbackConfig"]["FailureAction"] = "stop"
+    return found
 
 
 @pytest.mark.parametrize("name", MISTAKES)

@@ -37,7 +37,7 @@ def _of_services(settings: Settings, specs: Iterable[StackSpec]) -> Iterator[Bre
         for service, body in spec.service_specs.items():
             for rule, key, text in services.breaches(body, proxy_ports):
                 place = spec.place(service, key)
-                where = f"stack {spec.name}" + (f", {place.file}, line {place.line}" if place else "")
+                where = f"stack {spec.name}" + (f", {place}" if place else "")
                 yield Breach(rule, spec.without_hidden(text), service=service, place=where)
 
 

@@ -5,15 +5,16 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.common.finding import refusals_in
+from proxmox_swarm.common.finding import refusals_in, warnings_in
 from proxmox_swarm.components.machines.kinds import declared_nodes
-from proxmox_swarm.compose import checks
+from proxmox_swarm.compose import checks, deployed
+from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.operations.secrets import set_secret
 from proxmox_swarm.project.catalog import files
 from proxmox_swarm.project.catalog.addition import Addition, Answers, addition
@@ -22,6 +23,8 @@ from proxmox_swarm.runner.environment import use_environment
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
 from proxmox_swarm.settings import Settings, edit, stackfile
+
+_DATA = "dataFolders"
 
 
 class Invalid(CommandError):
@@ -38,17 +41,33 @@ def add(stack: str, project: Path, names: Sequence[str], answers: Answers, say: 
         file = stack_file(project)
     settings = read_settings(project, stack, file)
     found = addition(project, settings, names, answers)
+    new = {
+        keys[1]: body for keys, body in found.settings.items() if keys[:-1] == ("stacks",) and isinstance(body, dict)
+    }
+    added: list[StackSpec] = []
+    if answers.data_folders and not new:
+        raise CommandError(
+            f"--data applies only to a new stack. Add the folder to stacks.NAME.dataFolders in {file.name}"
+        )
     if found.stacks:
         with files.copied(project, found.files):
+            for entry in new.values():
+                entry[_DATA] = list(answers.data_folders)
             try:
-                _check(project, _settings_with(found, file, stack))
+                added = _check(project, _settings_with(found, file, stack), new)
             except CommandError as error:
                 raise Invalid(
                     f"nothing was added: with {', '.join(found.stacks)}, `up` would reject the project", str(error)
                 ) from None
+            _record_data_folders(added, new, answers.data_folders)
             _write(found, file, stack, say)
     for name in sorted(answers.secrets.keys() & settings.secrets.keys()):
         say(f"kept      secret {name}; `{hints.command(stack, 'secret', 'set', name)}` changes it")
+    for spec in added:
+        for translation in spec.translations:
+            say(f"note      {translation}")
+        for warning in (*spec.warnings, *warnings_in(deployed.examine(spec, {}))):
+            say(f"warning   {warning}")
     _report(found, names, file, stack, say)
 
 
@@ -71,11 +90,28 @@ def _settings_with(found: Addition, file: Path, stack: str) -> Settings:
         return read_settings(file.parent, stack, copy)
 
 
-def _check(project: Path, settings: Settings) -> None:
-    """Run the preview's checks that need no cluster: Compose files, ports, placement and policy."""
+def _check(project: Path, settings: Settings, new: Collection[str]) -> list[StackSpec]:
+    """Run the preview's checks that need no cluster: Compose files, ports, placement and policy. Return the new stacks."""
     specs = read_compose_files(project, settings)
-    if objections := refusals_in(checks.examine(settings, specs, declared_nodes(settings))):
+    findings = [finding for name in new for finding in deployed.examine(specs[name], {})]
+    if objections := refusals_in([*findings, *checks.examine(settings, specs, declared_nodes(settings))]):
         raise CommandError("\n".join(objections))
+    return [specs[name] for name in new]
+
+
+def _record_data_folders(
+    specs: Sequence[StackSpec], entries: Mapping[str, dict[str, object]], given: Sequence[str]
+) -> None:
+    """List each stack's data folders in its entry, so that files which appear in them later change nothing."""
+    mounted = {os.path.normpath(folder.path) for spec in specs for folder in spec.folders}
+    if unknown := [folder for folder in given if os.path.normpath(folder) not in mounted]:
+        raise CommandError(
+            f"nothing was added: no service mounts {', '.join(unknown)}. Give --data the path as the Compose file has it"
+        )
+    for spec in specs:
+        del entries[spec.name][_DATA]
+        if folders := sorted({folder.path for folder in spec.folders if folder.is_data}):
+            entries[spec.name][_DATA] = folders
 
 
 def _write(found: Addition, file: Path, stack: str, say: Say) -> None:

@@ -12,7 +12,7 @@ from proxmox_swarm.common import hints, shipped
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.compose import env_files
-from proxmox_swarm.project.catalog import files
+from proxmox_swarm.project.catalog import files, own_folder
 from proxmox_swarm.project.catalog.needs import Needs, Node, Secret, shipped_stacks
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.settings.derive import STORAGE
@@ -20,6 +20,7 @@ from proxmox_swarm.settings.edit import Keys
 from proxmox_swarm.settings.errors import did_you_mean
 
 _VARIABLE = re.compile(r"(?<!\$)\$\{?(\w+)")
+_MORE = re.compile(r"\b(include|extends|env_file):")
 
 
 @dataclass(frozen=True)
@@ -52,6 +53,7 @@ class Answers:
     env: Mapping[str, str] = field(default_factory=dict)
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
     ask: Callable[[Question], str] | None = None
+    data_folders: Sequence[str] = ()
 
 
 class Incomplete(CommandError):
@@ -103,7 +105,7 @@ class _Planner:
         stacks: dict[str, Needs] = {}
         for name in names:
             self._collect(name, stacks)
-        variables = {name: set(_VARIABLE.findall(self._text(name))) for name in stacks}
+        variables = {name: self._variables(name, needs) for name, needs in stacks.items()}
         self._check_options(stacks, variables)
         for name, needs in stacks.items():
             if not self._is_complete(name):
@@ -117,7 +119,15 @@ class _Planner:
 
     def _compose_file(self, name: str) -> Path:
         declared = self._settings.stacks.get(name)
-        return self._project / (declared.file if declared else f"stacks/{name}/{files.COMPOSE}")
+        return (
+            self._project / declared.file if declared else own_folder.compose_files(self._project / "stacks" / name)[0]
+        )
+
+    def _variables(self, name: str, needs: Needs) -> set[str]:
+        """Return the variables that a stack may use. With further files, which are not read here, that is any."""
+        text = self._text(name)
+        has_more = own_folder.settings_for(self._project, name).keys() & {"files", "envFile"} or _MORE.search(text)
+        return {*_VARIABLE.findall(text), *(self._env if has_more and not needs.summary else ())}
 
     def _is_complete(self, name: str) -> bool:
         """Return whether a stack is declared and has its Compose file. It is not changed: a new value could move its data."""
@@ -127,7 +137,8 @@ class _Planner:
         file = self._compose_file(name)
         if not re.fullmatch(r"\w[\w.-]*", name) or not (name in self._shipped or file.exists()):
             raise CommandError(
-                f"{name!r} is not a shipped stack, and stacks/{name}/{files.COMPOSE} does not exist. "
+                f"{name!r} is not a shipped stack, and neither stacks/{name}/{files.COMPOSE} nor a docker-compose.yml "
+                "in that folder exists. "
                 + (did_you_mean(name, self._shipped) or "`proxmox-swarm stacks add` lists the shipped stacks")
             )
         if not file.exists() and file != self._project / "stacks" / name / files.COMPOSE:
@@ -208,7 +219,8 @@ class _Planner:
         for secret, need in needs.secrets.items():
             self._add_secret(secret, need)
         if declared is None:
-            changes["stacks", name] = {key: value for key, value in (("after", needs.after), ("env", env)) if value}
+            given = {key: value for key, value in (("after", needs.after), ("env", env)) if value}
+            changes["stacks", name] = given | own_folder.settings_for(self._project, name)
             return
         if missing := [other for other in needs.after if other not in declared.after]:
             changes["stacks", name, "after"] = [*declared.after, *missing]

@@ -36,7 +36,7 @@ from proxmox_swarm.settings.schema.swarm import (
     Rolling,
     Rotate,
 )
-from proxmox_swarm.settings.schema.workloads import Generate, Overlay, Registry, Stack
+from proxmox_swarm.settings.schema.workloads import Generate, Overlay, ReadAs, Registry, Stack
 
 __all__ = [
     "Access",
@@ -67,6 +67,7 @@ __all__ = [
     "Pool",
     "Proxmox",
     "ProxmoxHost",
+    "ReadAs",
     "Registry",
     "Repository",
     "Rolling",

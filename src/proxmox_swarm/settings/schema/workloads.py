@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
@@ -22,6 +22,7 @@ from proxmox_swarm.settings.schema.types import (
     key,
 )
 
+ReadAs = Literal["compose", "stack"]
 FilePath = Annotated[str, Field(min_length=1)]
 #: A list of paths. A single path may be written without the list.
 FilePaths = Annotated[list[FilePath], BeforeValidator(lambda value: [value] if isinstance(value, str) else value)]
@@ -146,7 +147,7 @@ class Stack(Keys):
         min_length=1,
     )
     files: list[FilePath] = key(
-        "Several Compose files to use instead of `file`, merged as `docker stack deploy` merges them. Relative paths "
+        "Several Compose files to use instead of `file`, each merged over the earlier ones. Relative paths "
         "in all files start from the folder of the first file.",
         "a list of paths relative to the project, instead of `file`",
         default=list,
@@ -176,6 +177,21 @@ class Stack(Keys):
         "a list of profiles in the Compose file",
         default=list,
         example="[debug]",
+    )
+    read_as: Maybe[ReadAs] = key(
+        "Whether the files are read like `docker compose` or like `docker stack deploy`, [where the two "
+        "differ](compose.md#two-readings). Changing it can change the passwords of a running application.",
+        "`compose` or `stack`",
+        default=None,
+        example="compose",
+        otherwise="`stack`, with a warning for each difference",
+    )
+    data_folders: FilePaths = key(
+        "The mounted relative folders that are [stored on a node](compose.md#data-folders), even if the project has "
+        "files in them.",
+        "a list of paths relative to the first Compose file",
+        default=list,
+        example="[./data]",
     )
     timeout: Deadline = key(
         "The timeout for each service of the stack to converge to its declared state.",

@@ -254,3 +254,41 @@ def test_the_command_reads_options_a_file_and_standard_input(project):
     assert CliRunner().invoke(app, words, input="[default]\n", catch_exceptions=False).exit_code == 0
     assert project.encrypted == {"backup_password": b"from a file", "backup_s3": b"[default]\n"}
     assert read_settings(project.folder, "lab").stacks["backup"].env == {"BACKUP_REPOSITORY": "s3:https://a/b?c=d"}
+
+
+def test_a_docker_compose_folder_is_added_unedited(project):
+    service = "{image: 'a:${TAG}', container_name: mine-db, volumes: ['./data:/data']}"
+    project.write("stacks/mine/docker-compose.yml", f"services: {{db: {service}}}")
+    project.write("stacks/mine/docker-compose.override.yml", "services: {db: {user: $OWNER}}")
+    project.write("stacks/mine/.env", "TAG=2")
+    settings = project.add("mine", env={"OWNER": "7"})
+    assert (settings.stacks["mine"].read_as, settings.stacks["mine"].data_folders) == ("compose", ["./data"])
+    stack = read_compose_files(project.folder, settings)["mine"]
+    container = stack.services["mine_db"]["TaskTemplate"]["ContainerSpec"]
+    assert (container["Image"], container["User"], stack.warnings) == ("a:2", "7", ())
+    project.add("mine")
+    assert [sum(name in line for line in project.said) for name in ("mine-db", "mine_dir.data")] == [1, 1]
+
+
+def test_compose_file_in_the_env_file_selects_the_files(project):
+    project.write("stacks/mine/.env", "COMPOSE_FILE=a.yml:b.yml")
+    for name in "ab":
+        project.write(f"stacks/mine/{name}.yml", f"services: {{{name}: {{image: a}}}}")
+    assert project.add("mine").stacks["mine"].files == ["stacks/mine/a.yml", "stacks/mine/b.yml"]
+
+
+def test_a_folder_with_existing_data_is_added_with_the_advised_option(project, monkeypatch):
+    project.write("stacks/mine/compose.yml", "services: {db: {image: a, volumes: ['./data:/data']}}")
+    project.write("stacks/mine/data/large", "x" * 2_000_000)
+    error = project.refused(operation.Invalid, "mine")
+    advised = re.search(r"--data [^\s)]+", f"{error} {vars(error)}")[0].split()
+    project.refused(CommandError, "mine", data_folders=["./data", "./typo"])
+    monkeypatch.chdir(project.folder)
+    done = CliRunner().invoke(app, ["stacks", "add", "mine", "--stack", "lab", *advised])
+    assert done.exit_code == 0 and manual.page("from-compose#bring-your-data") in done.output
+    assert read_settings(project.folder, "lab").stacks["mine"].data_folders == ["./data"]
+
+
+def test_a_loopback_port_is_refused(project):
+    project.write("stacks/mine/compose.yml", "services: {db: {image: a, ports: ['127.0.0.1:5432:5432']}}")
+    project.refused(operation.Invalid, "mine")

@@ -29,6 +29,7 @@ SPEC_BUILDERS = (
     "compose/manual_services.py",
     "compose/project_files.py",
     "compose/recorder.py",
+    "compose/translate/translation.py",
     "compose/volume_prefix.py",
 )
 #: These modules write a request body or a part of one, and look nothing up.

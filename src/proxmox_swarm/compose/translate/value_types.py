@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from proxmox_swarm.compose.document import WORDS, Node, Scalar, map_scalars, pattern
+from proxmox_swarm.compose.document import TRUE_WORDS, WORDS, Scalar, Table, map_scalars, pattern
 from proxmox_swarm.compose.report import Report
 
 _SERVICE = "services.*."
@@ -65,19 +65,19 @@ _UNCHANGED = re.compile(r"-?(0|[1-9]\d{0,17})|-?(0\.(?!0000)|[1-9]\d{0,5}\.)\d{0
 _NUMBER = re.compile(r"[-+]?(0[xob]?[\da-f_]+|([\d_]*\.)?[\d_]+(e[-+]?\d+)?|[\d_]+\.)", re.ASCII | re.IGNORECASE)
 
 
-def typed(tree: Node, report: Report) -> Node:
+def typed(tree: Table, report: Report) -> Table:
     """Return the tree with each value converted to the type of its key.
 
     Warn about numbers whose spelling the CLI will change.
     """
 
     def change(value: Scalar, place: str) -> Scalar:
-        if value.text and "$" not in value.text:
+        if value.text:
             value = _check_choice(value, place, report)
         found = _KIND.fullmatch(place)
         return _convert(value, found.lastgroup or "", report) if found else value
 
-    return map_scalars(tree, change)
+    return Table({key: map_scalars(node, change, key) for key, node in tree.entries.items()}, tree.place)
 
 
 def _check_choice(value: Scalar, place: str, report: Report) -> Scalar:
@@ -99,13 +99,15 @@ def _convert(value: Scalar, kind: str, report: Report) -> Scalar:
     number = value.plain and _NUMBER.fullmatch(text) is not None
     match kind:
         case "boolean" if word in {"true", "false", *WORDS}:
-            return Scalar("true" if word in ("true", "yes", "y", "on") else "false", value.place, plain=True)
-        case "number" if re.fullmatch(r"0|[1-9]\d*|0\.\d+", text, re.ASCII):
+            return Scalar("true" if word in TRUE_WORDS else "false", value.place, plain=True)
+        case "number" if not value.plain and (digits := re.fullmatch(r"([-+]?)0*(\d{1,19}|\d{0,19}\.\d{1,19})", text)):
+            return Scalar(digits[1] + digits[2], value.place, plain=True)
+        case "mode" if re.fullmatch("0o?[0-7]{3}", text):
             return Scalar(text, value.place, plain=True)
-        case "mode" if re.fullmatch("0[0-7]{3}", text):
-            return Scalar(text, value.place, plain=True)
-        case "mode" if number and re.fullmatch("[1-7][0-7]{2}", text):
-            report.warn(value.place, f"the file mode {text} is read as a decimal number; for octal, write 0{text}")
+        case "mode" if re.fullmatch("[1-9][0-9]{0,3}", text):
+            if re.fullmatch("[1-7][0-7]{2}", text):
+                report.warn(value.place, f"the file mode {text} is read as a decimal number; for octal, write 0{text}")
+            value = Scalar(text, value.place, plain=True)
         case "text" if number:
             return Scalar(text, value.place)
         case "entry" if value.plain and word in ("true", "false"):

@@ -8,36 +8,32 @@ CLI's "any" and matches already deployed services. ``no`` produces "none"; the C
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
 
-from proxmox_swarm.compose.document import Scalar, Table, is_null
-from proxmox_swarm.compose.interpolation import InterpolationError, substitute
+from proxmox_swarm.compose.document import Invalid, Scalar, Table, is_null
 from proxmox_swarm.compose.report import Report
 
 _ON_FAILURE = re.compile(r"on-failure(?::(?P<attempts>[0-9]{1,9})?)?")
 
 
-def policy(layers: Sequence[Table], env: Mapping[str, str], report: Report) -> dict[str, Scalar]:
-    """Return the ``restart_policy`` keys for a service's ``restart``. The last definition that sets it wins."""
-    restart = next((layer.entries["restart"] for layer in reversed(layers) if "restart" in layer.entries), None)
+def policy(service: Table, report: Report) -> dict[str, Scalar]:
+    """Return the ``restart_policy`` keys for a service's ``restart``."""
+    restart = service.entries.get("restart")
     if not isinstance(restart, Scalar) or is_null(restart):
         return {}
-    place = restart.place
-    try:
-        value = substitute(restart.text, env)
-    except InterpolationError as error:
-        report.warn(place, f"restart {error.why}, so the service always restarts; set it in stacks.{report.stack}.env")
+    place, value, deploy = restart.place, restart.text, service.table("deploy")
+    if isinstance(restart, Invalid):
+        problem = "restart uses a variable without a value, so the service always restarts"
+        report.warn(place, f"{problem}; set it in stacks.{report.stack}.env")
         return {}
-    deploys = [layer.table("deploy") for layer in layers]
     if value.lower() in ("no", "false"):
-        if not any("condition" in deploy.table("restart_policy").entries for deploy in deploys):
+        if "condition" not in deploy.table("restart_policy").entries:
             report.warn(
                 place,
                 'with restart: "no" the service stays down after a crash or a reboot of its node, unlike with docker stack '
                 "deploy. If that is intended, add deploy: {restart_policy: {condition: none}}, which restarts no tasks",
             )
         return {"condition": Scalar("none", place)}
-    if value in ("always", "unless-stopped", "") or any("restart_policy" in deploy.entries for deploy in deploys):
+    if value in ("always", "unless-stopped", "") or "restart_policy" in deploy.entries:
         return {}
     found = _ON_FAILURE.fullmatch(value)
     if found is None:

@@ -1,0 +1,1 @@
+"""Resolve variables, env files, ``include``, ``extends`` and override files into one Compose file."""

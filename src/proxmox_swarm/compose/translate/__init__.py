@@ -1,0 +1,1 @@
+"""Translate a resolved Compose file into the keys that a swarm supports."""
