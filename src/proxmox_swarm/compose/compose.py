@@ -79,6 +79,7 @@ class StackSpec:
     written: Table | None = field(default=None, compare=False, repr=False)
     #: the values of secret variables, which must not appear in the state, in logs or in errors
     hidden: frozenset[str] = field(default=frozenset(), repr=False)
+    hidden_commands: tuple[tuple[str, ...], ...] = field(default=(), repr=False)
 
     @property
     def service_specs(self) -> dict[str, ServiceSpec]:
@@ -95,8 +96,8 @@ class StackSpec:
         if isinstance(value, Mapping):
             return any(map(self.hides, (*value, *value.values())))
         if isinstance(value, list | tuple):
-            return any(map(self.hides, value))
-        # The CLI splits a command into words, so a single word of a secret value counts too.
+            return tuple(value) in self.hidden_commands or any(map(self.hides, value))
+        # A command is split into words, so a single word of a secret value counts too.
         return any(text and (text in str(value) or value in text.split()) for text in self.hidden)
 
     def without_hidden(self, text: str) -> str:
@@ -210,6 +211,7 @@ def _read(report: Report, sources: Sources, docker: Path, project: Path) -> Stac
         ),
         folders=tuple(replace(one, service=deployed_as.get(one.service, one.service)) for one in translation.folders),
         written=written,
+        hidden_commands=tuple(sorted(report.hidden_commands)),
     )
 
 

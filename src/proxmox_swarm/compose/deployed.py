@@ -16,7 +16,10 @@ from proxmox_swarm.swarm.objects import mounts
 def examine(stack: StackSpec, deployed: Mapping[str, ServiceSpec]) -> list[Finding]:
     """Refuse to expose a service more than its file says, or to swap its data for the project's files."""
     found = [_exposure(exposure, deployed.get(exposure.service)) for exposure in stack.exposures]
-    found += [finding for one in stack.folders for finding in _folder(stack.name, one, deployed)]
+    own = (entry for spec in deployed.values() if spec.stack == stack.name for entry in mounts.entries(spec.template))
+    volumes = {entry.source.removeprefix(f"{entry.stack}_"): entry.source for entry in own}
+    for folder in stack.folders:
+        found += _folder(stack.name, folder, deployed.get(folder.service), volumes.get(folder.volume, ""))
     return [finding.masked(stack.without_hidden).masked(printable) for finding in found]
 
 
@@ -27,12 +30,9 @@ def _exposure(exposure: Exposure, old: ServiceSpec | None) -> Finding:
     return Finding.refusal(message).blocking_if(not is_old)
 
 
-def _folder(stack: str, folder: Folder, deployed: Mapping[str, ServiceSpec]) -> Iterator[Finding]:
-    """Check a folder whose content on this computer may have changed, as after a local ``docker compose up``."""
+def _folder(stack: str, folder: Folder, old: ServiceSpec | None, volume: str) -> Iterator[Finding]:
+    """Check a folder whose content on this computer may have changed. ``volume`` is its deployed volume, or ""."""
     about, setting = f"{folder.service}: {folder.place}: {folder.path}", f"stacks.{stack}.dataFolders"
-    mounted = (entry for spec in deployed.values() if spec.stack == stack for entry in mounts.entries(spec.template))
-    volume = next((entry.source for entry in mounted if entry.source.endswith(f"_{folder.volume}")), "")
-    old = deployed.get(folder.service)
     was_copied = old is not None and any(mounts.is_within(one.file, folder.target) for one in old.template.references)
     if volume and not folder.is_data:
         yield Finding.refusal(

@@ -175,12 +175,14 @@ def text_of(file: Path) -> str:
         raise Refused(Place(file, error.line), error.why, error.hint) from None
 
 
-def read(file: Path, refuse: Refuse = refuse_now) -> Table:
+def read(file: Path, refuse: Refuse = refuse_now, may_be_empty: bool = False) -> Table:
     """Parse a Compose file into a tree. ``refuse`` receives errors in individual keys. Raises OSError and Refused."""
     try:
         node = parse_document(text_of(file))
     except Unreadable as error:
         raise Refused(Place(file, error.line), error.why, error.hint) from None
+    if node is None and may_be_empty:
+        return Table({}, Place(file, 1))
     tree = _Reader(file, refuse).node(node, Place(file, 1)) if node is not None else None
     if not isinstance(tree, Table):
         raise Refused(

@@ -21,6 +21,8 @@ from proxmox_swarm.compose.report import Report
 #: The limits for all env files of a stack together: the number of definitions, and of characters after interpolation.
 MAX_VARIABLES = 10_000
 MAX_TEXT = 1 << 20
+#: The name is not printed, because the line may be the rest of a password.
+NO_VALUE = "a name without = has no effect; write NAME=value, or set it in the stack's env"
 
 _BLANKS = "\t\v\f\r \x85\xa0"
 _BETWEEN = re.compile(r"(?:\s++|#[^\n]*+)*+")
@@ -81,7 +83,7 @@ def read(
                 if report:
                     report.broken_variables.add(entry.name)
         elif report and entry.name not in available:
-            report.warn(entry.place, "a name without = has no effect; write NAME=value, or set it in the stack's env")
+            report.warn(entry.place, NO_VALUE)
         if count > MAX_VARIABLES or size > MAX_TEXT:
             why = f"the env files contain more than {MAX_VARIABLES:,} variables or {MAX_TEXT >> 20} MiB of values"
             raise Refused(entry.place, why, "Put large values in a config or a secret.")

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Literal
@@ -116,19 +116,23 @@ class ProjectMount:
         return f"{name if len(name) > 1 else 'data'}:{self.target}"
 
     def _missing(self, why: str) -> StackUnreadable:
-        data = "" if self.read_only else f" For data that the service writes, declare a volume: {self.as_volume}."
+        data = (
+            ""
+            if self.read_only
+            else f" For a folder that the service writes, declare a volume ({self.as_volume}) or {self.as_data}."
+        )
         return refused(
             self.service, str(self.real), why, f"If you mean a path on the nodes, use an absolute path.{data}"
         )
 
 
-def has_files(path: Path) -> bool:
-    """Return False if a path is missing, or is a folder with nothing but folders and placeholders for Git."""
+def has_files(path: Path, ignored: Collection[str] = ()) -> bool:
+    """Return False if a path is missing, or is a folder with nothing but folders, placeholders and ``ignored`` names."""
     try:
         path.lstat()
         found = (entry for entry in path.rglob("*") if entry.is_symlink() or not _is_readable_folder(entry))
         return not _is_readable_folder(path) or any(
-            entry.name != ".gitignore" and not _is_git_placeholder(entry) for entry in found
+            entry.name not in ignored and not _is_git_placeholder(entry) for entry in found
         )
     except (OSError, ValueError) as error:
         return not isinstance(error, FileNotFoundError)

@@ -35,6 +35,8 @@ class Report:
         self.incomplete = False
         self._faults: dict[str, Place | None] = {}
         self._warnings: dict[str, None] = {}
+        #: The words of each command that contains a secret. Splitting may have cut or unescaped its value.
+        self.hidden_commands: set[tuple[str, ...]] = set()
         #: What was translated. These need no action, so only `stacks add` prints them.
         self.notes: dict[str, None] = {}
 
@@ -57,6 +59,10 @@ class Report:
         """Add a warning."""
         text = redact_values(self._hidden, text)
         self._warnings[_one_line(f"{place}: {text}")] = None
+
+    def hides(self, text: str) -> bool:
+        """Return whether a text contains a secret value."""
+        return any(value and value in text for value in self._hidden)
 
     def note(self, place: Place, text: str) -> None:
         """Record a translation."""

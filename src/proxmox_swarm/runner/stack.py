@@ -160,7 +160,7 @@ class Stack:
         return State.from_export(self.run("stack", "export", *["--show-secrets"] * secrets))
 
     def _state_in_file(self) -> dict[str, Any] | None:
-        """Read the state from a file backend, which saves two seconds. Returns None if the CLI must export it."""
+        """Read the state from a file backend without starting the CLI. Returns None if the CLI must export it."""
         if "PULUMI_BACKEND_URL" not in self.environment or (folder := self.state_folder()) is None:
             return None
         try:

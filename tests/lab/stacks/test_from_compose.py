@@ -102,6 +102,7 @@ def page(swarm, query=""):
 
 def bring_uploads(swarm):
     """Run the manual's commands. New data would go to the worker, which has a data disk."""
+    swarm.run("lab", "images", "busybox:1.37.0")
     with tarfile.open(swarm.project / "data.tar", "w") as archive:
         entry = tarfile.TarInfo("./old")
         entry.size, entry.uid, entry.mode = len(PAGE[1]), 33, 0o600
@@ -115,10 +116,10 @@ def test_the_folder_runs_unedited_with_the_data_that_was_brought(swarm):
     folder.mkdir()
     for name, text in FILES.items():
         (folder / name).write_text(text)
-    added = swarm.run(str(ROOT / ".venv/bin/proxmox-swarm"), "stacks", "add", "notes", "--stack", "lab").stdout
+    added = swarm.run("proxmox-swarm", "stacks", "add", "notes", "--stack", "lab").stdout
     assert "notes_dir.data" in added and "warning" not in added
     bring_uploads(swarm)
-    assert re.search(f"notes_dir.uploads.*{MANAGER}", swarm.exec("proxmox-swarm", "plan").stdout)
+    assert re.search(f"{MANAGER}.*notes_dir.uploads", swarm.exec("proxmox-swarm", "plan").stdout)
     swarm.make("up")
     assert page(swarm, "?add=kept") == PAGE
     swarm.up("--refresh", "--expect-no-changes")

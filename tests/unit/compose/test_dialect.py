@@ -62,7 +62,7 @@ def test_a_variable_of_a_container_without_a_value_comes_from_the_stack_s(projec
     unset = project.read(compose, TOKN="x", FROM_FILE="f")
     assert "TOKEN" in task(unset)["ContainerSpec"]["Env"]  # without "=", as `docker stack deploy` sends it
     golden.check(unset.warnings, "compose.yaml", "line 7", "TOKEN", "TOKN", "stacks.shop.env")
-    golden.check(project.read(compose, TOKEN="x").warnings, "web.env", "line 1", "FROM_FILE")
+    golden.check(project.read(compose, TOKEN="x").warnings, "web.env", "line 1")
     golden.check(project.read("services: {web: {image: nginx, environment: {A: }}}").warnings, "line 1", "A")
 
 

@@ -160,3 +160,31 @@ def test_the_comparison_finds_each_difference(project, monkeypatch):
     monkeypatch.setattr(compare, "read", lambda *_, **__: stack)
     result = compare.compare(project.folder, project.folder)
     assert (result.outcome, {detail.partition(".")[0] for detail in result.details}) == ("misread", {*DIFFERENT})
+
+
+def test_a_path_from_a_variable_and_empty_nested_values_keep_their_meaning(project):
+    for folder in ("", "part/"):
+        project.put(f"{folder}a.env", f"A=/{folder}")
+    keys = (
+        "image: a, env_file: '${E:-./a.env}', healthcheck: {test: [CMD, a]}, deploy: {resources: {limits: {cpus: '1'}}}"
+    )
+    project.put("part/compose.yaml", f"services: {{web: {{{keys}}}}}")
+    emptied = "healthcheck: {test: []}, deploy: {resources: {limits: {cpus: ''}}}"
+    project.put("compose.yaml", f"include: [part/compose.yaml]\nservices: {{web: {{{emptied}}}}}")
+    stack = compare.read(project.folder, readAs=None)
+    web = fields(stack, "web")
+    assert (web["env"], web["healthcheck"], web["limits"]) == ({"A": "/"}, {"test": ["CMD", "a"]}, {"cpus": 1})
+    assert golden.mentions(stack.warnings, "environment.A", "healthcheck.test", "limits.cpus")
+
+
+@pytest.mark.parametrize(("override", "name"), [("# nothing", "one"), ("name: two", "two")])
+def test_the_project_name_an_empty_override_and_the_secret_of_a_disabled_service(project, override, name):
+    services = "{web: {image: a, user: $COMPOSE_PROJECT_NAME}, b: {image: a, profiles: [p], secrets: [q]}}"
+    project.put("compose.yaml", f"name: one\nservices: {services}\nsecrets: {{q: {{file: missing}}}}")
+    project.put("compose.override.yaml", override)
+    assert fields(compare.read(project.folder), "web")["user"] == name
+
+
+def test_a_stray_line_of_an_env_file_is_not_printed(project):
+    project.put("stacks/shop/a.env", "KEY=first\nhunter2\n")
+    golden.check(project.read("services: {web: {image: a, env_file: a.env}}").warnings, "line 2", without=["hunter2"])

@@ -102,7 +102,9 @@ def test_missing_and_empty_folders_become_volumes_with_stable_names(project):
     assert (stack.warnings, deployed.examine(stack, {})) == ((), [])
 
 
-@pytest.mark.parametrize("mount", ["./app.conf:/etc/app.conf", "./.env:/app/.env", "./site:/site:ro"])
+@pytest.mark.parametrize(
+    "mount", ["./app.conf:/etc/app.conf", "./.env:/app/.env", "./Caddyfile:/a", "./a.conf:/config", "./site:/site:ro"]
+)
 def test_a_missing_file_or_read_only_folder_is_refused(project, mount):
     with golden.raises(Faults, "line 4"):
         project.read(web(f"volumes: ['{mount}']"), "compose")
@@ -154,3 +156,36 @@ def test_a_remaining_difference_gets_one_warning(project, keys, name):
 def test_a_gpu_reservation_points_to_the_devices_page(project):
     with golden.raises(Faults, manual.page("devices")):
         project.read(web("deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}"))
+
+
+@pytest.mark.parametrize("password", ["hunter2&x", "hunter\\2", "hunter'2'"])
+def test_a_secret_that_splitting_changes_stays_hidden(project, password):
+    project.put("a.yaml", web("command: run --password=$PW"))
+    declared = Stack.model_validate({"file": "a.yaml", "readAs": "compose", "env": {"PW": password}})
+    stack = read_declared({"shop": declared}, project.folder, project.docker, {"shop": ["PW"]})["shop"]
+    assert stack.hides(fields(stack)["command"]) and not stack.hides(["run"])
+
+
+@pytest.mark.parametrize(("data", "copied"), [("./a/b", "./a"), ("./a", "./a/b")])
+def test_a_copied_folder_that_overlaps_a_data_folder_causes_a_warning(project, data, copied):
+    project.put("stacks/shop/a/b/README", "a")
+    text = web(f"volumes: ['{data}:/data']") + f"  backup: {{image: a, volumes: ['{copied}:/in:ro']}}"
+    golden.check(project.read(text, data_folders=[data, "./typo"]).warnings, "line 5", data, "./typo")
+
+
+def test_a_folder_with_only_a_gitignore_stays_copied_until_the_stack_chooses(project):
+    project.put("stacks/shop/logs/.gitignore", "*")
+    text = web("volumes: ['./logs:/logs', './example.com:/www/example.com']")
+    assert [len(sources(project.read(text, read_as))) for read_as in (None, "compose")] == [1, 2]
+
+
+def test_a_file_or_a_relative_device_cannot_be_a_data_folder(project):
+    project.put("stacks/shop/db.sqlite", "a")
+    volume = "volumes: {data: {driver_opts: {type: none, o: bind, device: ./data}}}"
+    with golden.raises(Faults, "line 4", "line 5"):
+        project.read(web("volumes: ['./db.sqlite:/db', 'data:/data']") + volume, "compose", ["./db.sqlite"])
+
+
+def test_a_host_name_becomes_an_alias_and_an_open_port_is_no_exposure(project):
+    stack = project.read(web("hostname: database\n    ports: ['127.0.0.1:80:80', '80:80']"), "compose")
+    assert (fields(stack)["networks"], stack.exposures) == ({"shop_default": {"aliases": ["database", "web"]}}, ())

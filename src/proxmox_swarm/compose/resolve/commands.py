@@ -72,4 +72,7 @@ def _split(key: str, value: Scalar, syntax: _Syntax, report: Report) -> Node:
             words[-1].append(_ESCAPE.sub(lambda escape: syntax.escapes.get(escape[1], escape[1]), found[kind]))
         else:
             words[-1].append(found[kind])
-    return Items([Scalar("".join(parts), value.place) for parts in words if parts], value.place)
+    split = tuple("".join(parts) for parts in words if parts)
+    if split and report.hides(text):
+        report.hidden_commands.add(split)
+    return Items([Scalar(word, value.place) for word in split], value.place)

@@ -49,18 +49,13 @@ def with_env_files(service: Table, variables: Variables) -> Table:
         elif entry.name in available:
             earlier[entry.name] = available[entry.name]
         else:
-            warn_unset(entry.name, entry.place, variables)
+            variables.report.warn(entry.place, env_files.NO_VALUE)
             continue
         variables.budget.spend(entry.place, 1, max(0, len(earlier[entry.name]) - len(entry.value or "")))
         found[entry.name] = Scalar(earlier[entry.name], entry.place)
     service = service.without("env_file").updated({"environment": Table(found | own.entries, own.place)})
     service = service.updated({"env_file": Items(errors, files.place)}) if errors else service
     return with_passed_variables(service, variables)
-
-
-def warn_unset(name: str, place: Place, variables: Variables) -> None:
-    """Warn about a variable that is listed without a value, and that the stack does not have."""
-    variables.report.warn(place, f"{name} has no value, so it is not set in the container. {variables.hint(name)}")
 
 
 def _entries(declared: Node, variables: Variables, errors: list[Node]) -> Iterator[Entry]:

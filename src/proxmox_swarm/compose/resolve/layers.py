@@ -20,6 +20,7 @@ from proxmox_swarm.compose.resolve import environment
 from proxmox_swarm.compose.resolve.long_form import LongForm, Pairs
 from proxmox_swarm.compose.resolve.merge import Merger
 from proxmox_swarm.compose.resolve.variables import Variables
+from proxmox_swarm.compose.sources import OVERRIDE_NAMES
 from proxmox_swarm.settings.errors import did_you_mean
 from proxmox_swarm.settings.yaml_file import MAX_BYTES
 
@@ -173,7 +174,7 @@ class _Reader:
             size = min(_size(path, named_at), MAX_BYTES)
             self._budget.file(named_at, size)
             if path not in self._parsed:
-                self._parsed[path] = document.read(path, self._report.refuse)
+                self._parsed[path] = document.read(path, self._report.refuse, path.name in OVERRIDE_NAMES)
             tagged = self._parsed[path]
             self._budget.tree(named_at, tagged, size, ports=False)
             # The CLI selects a schema by the version key. Without the key it uses its newest, which includes all others.

@@ -81,6 +81,8 @@ class LongForm:
         source = entry.entries.get("source") if isinstance(entry, Table) and entry.text("type") == "bind" else None
         if not isinstance(entry, Table) or not is_text(source) or re.match(r"[a-zA-Z]:|\\\\|$", source.text):
             return entry
+        if isinstance(source, FromVariable) and source.has_relative_default:  # No deployed mount has this form.
+            source = Scalar(source.text, source.place)
         if source.text.startswith("~"):
             if home := self._variables.values.get("HOME"):
                 source = Scalar(home + source.text[1:], source.place)

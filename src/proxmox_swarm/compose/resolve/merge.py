@@ -17,6 +17,8 @@ from proxmox_swarm.compose.resolve.long_form import Pairs
 from proxmox_swarm.compose.unsupported_keys import MOVED
 
 Keys = tuple[str, ...]
+#: The keys of a service in which the stack's rules let an empty value replace an earlier one.
+_MAY_BE_EMPTIED = frozenset({"restart", "environment", "labels", "sysctls", "options"})
 
 
 class Merger:
@@ -82,7 +84,7 @@ def _identity(key: str, item: Node) -> Hashable:
         case "volumes" if entry.text("target"):
             return posixpath.normpath(entry.text("target"))
         case "secrets" | "configs":
-            return posixpath.join("/run/secrets" if key == "secrets" else "/", entry.text("target") or _source(item))
+            return posixpath.join("/run/secrets" if key == "secrets" else "/", entry.text("target") or source_of(item))
         case "ports" if port := PortEntry.parse(item):
             return port.address, port.published, port.target, port.protocol
         case "env_file":
@@ -105,11 +107,11 @@ def _as_stack(base: Node, over: Node, path: Keys) -> Node | None:
             text and not is_null(base) and not content(over)
         ):
             kept = base
-        case ("services", _, key), _, Scalar(text="") | Items(items=[]) if key != "restart":
+        case ("services", _, *keys), _, Scalar(text="") | Items(items=[]) if _MAY_BE_EMPTIED.isdisjoint(keys):
             kept = base
         case ("services", _, "secrets" | "configs" as key), Items(items=old), Items(items=new):
-            sources = set(map(_source, new))
-            kept = Items(unique(key, [*(item for item in old if _source(item) not in sources), *new]), over.place)
+            sources = set(map(source_of, new))
+            kept = Items(unique(key, [*(item for item in old if source_of(item) not in sources), *new]), over.place)
         case ("services", _, "ports"), Items(items=old), Items(items=new):
             kept = Items([*_other_ports(old, new), *new], over.place)
     return kept
@@ -130,7 +132,8 @@ def _other_ports(old: Sequence[Node], new: Sequence[Node]) -> Iterator[Node]:
             )
 
 
-def _source(item: Node) -> str:
+def source_of(item: Node) -> str:
+    """Return the name in an entry of a service's ``secrets`` or ``configs``."""
     return item.text("source") if isinstance(item, Table) else item.text if isinstance(item, Scalar) else ""
 
 

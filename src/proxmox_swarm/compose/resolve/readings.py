@@ -14,7 +14,7 @@ from pathlib import Path
 from proxmox_swarm.common import manual
 from proxmox_swarm.compose import document
 from proxmox_swarm.compose.document import Items, Node, Place, Refused, Table, content, is_null, is_text, listed
-from proxmox_swarm.compose.limits import Budget
+from proxmox_swarm.compose.limits import MAX_FILES, Budget
 from proxmox_swarm.compose.report import Report, Stop
 from proxmox_swarm.compose.resolve import commands, environment, layers, merge
 from proxmox_swarm.compose.resolve.variables import Variables
@@ -23,6 +23,7 @@ from proxmox_swarm.compose.unsupported_keys import DROPPED, IGNORED
 
 #: The lists in which order and repetition matter.
 _WORDS = ("command", "entrypoint", "test")
+_NAME_KEY = re.compile(r"""\bname["']? *:""")
 _PROJECT_NAME = "COMPOSE_PROJECT_NAME"
 
 
@@ -59,18 +60,32 @@ def _resolve(sources: Sources, report: Report, parsed: dict[Path, Table]) -> Tab
         report.reject_invalid(Items(listed(service.entries.get("profiles")), service.place))
     if disabled := [name for name in services.entries if _is_disabled(services.table(name), profiles)]:
         tree = tree.updated({"services": services.without(*disabled)})
+        tree = _without_unused(tree, [services.table(name) for name in disabled]) if sources.as_compose else tree
     return tree.map_tables("services", lambda service: _finish(service, variables))
 
 
 def _project_name(sources: Sources, variables: Variables, parsed: dict[Path, Table]) -> str:
-    """Return the first file's top-level ``name``, or else the stack's name."""
-    file = sources.files[0]
-    with suppress(OSError, Refused):  # The reader reports these.
-        if file not in parsed and file.is_file():
-            parsed[file] = document.read(file)
-    name = parsed[file].entries.get("name") if file in parsed else None
+    """Return the last top-level ``name`` in the stack's files, or else the stack's name."""
+    name: Node | None = None
+    for file in sources.files[:MAX_FILES]:
+        with suppress(OSError, Refused):  # The reader reports these.
+            if file not in parsed and file.is_file() and _NAME_KEY.search(document.text_of(file)):
+                parsed[file] = document.read(file)
+        name = parsed[file].entries.get("name", name) if file in parsed else name
     name = variables.value(name) if is_text(name) else None
     return re.sub(r"[^a-z0-9_-]", "", name.text.lower() if is_text(name) else "") or variables.report.stack
+
+
+def _without_unused(tree: Table, disabled: Collection[Table]) -> Table:
+    """Remove the secrets and configs that only disabled services use. Their files may not exist."""
+    enabled = [service for _, service in tree.tables("services")]
+    for kind in ("secrets", "configs"):
+        unused, used = (
+            {merge.source_of(item) for service in services for item in listed(service.entries.get(kind))}
+            for services in (disabled, enabled)
+        )
+        tree = tree.updated({kind: tree.table(kind).without(*unused - used)}) if unused - used else tree
+    return tree
 
 
 def _is_disabled(service: Table, profiles: Collection[str]) -> bool:
@@ -89,7 +104,8 @@ def _finish(service: Table, variables: Variables) -> Table:
         service = environment.with_env_files(service, variables)
     for name, value in service.table("environment").entries.items():
         if is_null(value):
-            environment.warn_unset(name, value.place, variables)
+            problem = f"{name} has no value, so it is not set in the container"
+            variables.report.warn(value.place, f"{problem}. {variables.hint(name)}")
     return commands.with_words(service, variables.as_compose, variables.report)
 
 

@@ -15,12 +15,14 @@ from proxmox_swarm.compose.report import MAX_FAULTS, Report
 from proxmox_swarm.settings.errors import did_you_mean
 from proxmox_swarm.settings.yaml_file import MAX_TEXT
 
-_LEADING_VARIABLE = re.compile(r"\$(?!\{\w+:?-\.)")
+_RELATIVE_DEFAULT = re.compile(r"\$\{\w+:?-\.")
 
 
 @dataclass(frozen=True)
 class FromVariable(Scalar):
     """A value that starts with a variable. By the stack's rules, such a path starts at the stack's folder in any file."""
+
+    has_relative_default: bool = False
 
 
 class Variables:
@@ -69,9 +71,9 @@ class Variables:
         for name in names:
             if name not in self.values and name in self._unread:
                 self.report.warn(value.place, f"{name} uses its default value. {self.hint(name)}")
-        return (FromVariable if not self.as_compose and _LEADING_VARIABLE.match(value.text) else Scalar)(
-            text, value.place
-        )
+        if not self.as_compose and value.text.startswith("$"):
+            return FromVariable(text, value.place, has_relative_default=bool(_RELATIVE_DEFAULT.match(value.text)))
+        return Scalar(text, value.place)
 
     def hint(self, name: str) -> str:
         """Return the advice on how to set a missing variable."""

@@ -59,6 +59,8 @@ def _ports(name: str, service: Table, work: Translation) -> Table:
     if not isinstance(ports := service.entries.get("ports"), Items):
         return service
     found: dict[object, Node] = {}
+    entries = filter(None, map(PortEntry.parse, ports.items))
+    public = {(*pair, entry.protocol) for entry in entries if not entry.address for pair in entry.pairs()}
     for index, item in enumerate(ports.items):
         entry = PortEntry.parse(item.without("name", "app_protocol") if isinstance(item, Table) else item)
         if entry is None:
@@ -67,7 +69,7 @@ def _ports(name: str, service: Table, work: Translation) -> Table:
         singles = {(*pair, entry.protocol): entry.single(*pair) for pair in entry.pairs()}
         found.update(singles.items())
         numbers = "-".join(dict.fromkeys(str(entry.published[end] or entry.target[end]) for end in (0, -1)))
-        if entry.address:
+        if entry.address and not public.issuperset(singles):
             consequence = (
                 f"Swarm cannot limit port {numbers} to {entry.address}, so it is open on every address of the nodes"
             )
@@ -86,16 +88,18 @@ def _aliases(tree: Table, work: Translation) -> dict[str, list[Scalar]]:
     """Return the further names that Docker Compose gives to each service."""
     found: dict[str, list[Scalar]] = defaultdict(list)
     names = list(_names(tree))
-    mentioned = _words(tree) if names else set()
+    mentioned = _users_by_word(tree) if names and not work.sources.as_compose else {}
     for key, service, alias in names:
         networks = tree.table("services").table(service).tables("networks")
         declared = [item.text for _, body in networks for item in listed(body.entries.get("aliases")) if is_text(item)]
         if alias.text == service or (alias.text in declared and not work.sources.as_compose):
             continue
         if key == "hostname":
-            wanted = work.sources.as_compose and alias.text in mentioned
+            wanted = (
+                work.sources.as_compose and "{{" not in alias.text and alias.text not in tree.table("services").entries
+            )
         else:  # Another stack or a configuration file may use the name, but that is no reason for a warning.
-            is_used = work.sources.as_compose or key == "links" or alias.text in mentioned
+            is_used = work.sources.as_compose or key == "links" or bool(mentioned.get(alias.text, set()) - {service})
             wanted = is_used and work.may_translate(key, alias)
         found[service] += [alias] if wanted else []
     return found
@@ -112,11 +116,14 @@ def _names(tree: Table) -> Iterator[tuple[str, str, Scalar]]:
                 yield "links", other, Scalar(alias, link.place)
 
 
-def _words(tree: Table) -> set[str]:
-    """Return the words that may be host names in the services' variables and commands."""
-    keys = ("environment", "command", "entrypoint", "healthcheck")
-    values = [service.entries[key] for _, service in tree.tables("services") for key in keys if key in service.entries]
-    return {word for node in values for value in scalars(node) for word in re.findall(r"[\w.-]+", value.text)}
+def _users_by_word(tree: Table) -> dict[str, set[str]]:
+    """Return the services whose variables or commands contain each word that may be a host name."""
+    found = defaultdict(set)
+    for name, service in tree.tables("services"):
+        for key in service.entries.keys() & {"environment", "command", "entrypoint", "healthcheck"}:
+            for word in re.findall(r"[\w.-]+", " ".join(value.text for value in scalars(service.entries[key]))):
+                found[word].add(name)
+    return found
 
 
 def _with_alias(name: str, service: Table, alias: Scalar, declared: Table, work: Translation) -> Table:
