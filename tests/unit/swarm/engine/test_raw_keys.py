@@ -34,6 +34,7 @@ SPEC_BUILDERS = (
 )
 #: These modules write a request body or a part of one, and look nothing up.
 WRITERS = (
+    "components/internal/workloads/service_fields.py",
     "compose/project_folders.py",
     "swarm/cluster/bootstrap.py",
     "swarm/membership/join_request.py",
@@ -52,7 +53,7 @@ AMBIGUOUS = {"Name", "Cluster", "Config", "Network", "Secret", "Volumes"}
 
 
 def modules(patterns):
-    return {file for pattern in patterns for file in PACKAGE.glob(pattern)}
+    return {file for pattern in patterns for folder in (PACKAGE, ROOT) for file in folder.glob(pattern)}
 
 
 def strings(nodes):
