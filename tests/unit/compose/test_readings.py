@@ -39,6 +39,7 @@ DIFFERENT = {
     "comment": ("command: 'run #s3cret'", "", "command", ["run"], ["run", "#s3cret"]),
     "entrypoint": ("entrypoint: [], command: a", "", "entrypoint", None, [""]),
 }
+RETURNING = (("one", 1, ""), ("two", 2, "extends: one"), ("web", 1, "extends: two"))
 #: The same, for what every stack gets. Ports are listed by the container's port.
 CORRECTED = {
     "protocols": ("ports: ['53:53/tcp', '53:53/udp']", "user: a", "ports", ["53/tcp", "53/udp"]),
@@ -188,3 +189,18 @@ def test_the_project_name_an_empty_override_and_the_secret_of_a_disabled_service
 def test_a_stray_line_of_an_env_file_is_not_printed(project):
     project.put("stacks/shop/a.env", "KEY=first\nhunter2\n")
     golden.check(project.read("services: {web: {image: a, env_file: a.env}}").warnings, "line 2", without=["hunter2"])
+
+
+def test_a_value_that_returns_through_extends_is_reported(project):
+    services = [f"{name}: {{image: a, environment: [A={value}], {base}}}" for name, value, base in RETURNING]
+    project.put("compose.yaml", f"services: {{{', '.join(services)}}}")
+    result = compare.compare(project.folder, project.folder)
+    assert (result.outcome, fields(result.stack, "web")["env"]) == ("reported", {"A": "1"})
+
+
+def test_a_value_that_returns_in_an_override_file_is_not_reported(project):
+    for name, value, _ in RETURNING:
+        project.put(f"{name}.yaml", f"services: {{web: {{image: a, environment: [A={value}]}}}}")
+    project.put("compose.yaml", "services: {}")
+    stack = compare.read(project.folder, files=[f"{name}.yaml" for name, _, _ in RETURNING])
+    assert (stack.warnings, fields(stack, "web")["env"]) == ((), {"A": "1"})

@@ -69,7 +69,7 @@ class _Reader:
             if file := self._file(path, folder, variables, named_at or Place(path, 1)):
                 self._budget.services(file.tree.table("services"))
                 self._open.append(path)
-                merged = self._merger.merge(self._merger.reset(merged, file.tagged), self._expand(file))
+                merged = self._merger.merge_file(self._merger.reset(merged, file.tagged), self._expand(file))
                 self._open.pop()
         return merged
 

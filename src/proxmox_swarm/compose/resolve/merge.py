@@ -27,6 +27,14 @@ class Merger:
     def __init__(self, as_compose: bool, report: Report) -> None:
         self._as_compose = as_compose
         self._report = report
+        #: Since the last file was merged: each entry by its ID, as the last of the values that it has had.
+        self._history: dict[int, tuple[Node, ...]] = {}
+
+    def merge_file(self, base: Table, file: Table) -> Table:
+        """Return the earlier files with the next one merged into them."""
+        merged = self.merge(base, file)
+        self._history.clear()
+        return merged
 
     def merge(self, base: Table, over: Table, path: Keys = ()) -> Table:
         """Return two mappings as one. ``path`` is their position in a file."""
@@ -60,8 +68,10 @@ class Merger:
         key = path[2:] if path[0] == "services" else ()
         if not self._as_compose and (kept := _as_stack(base, over, path)) is not None:
             return kept
-        if key in (("command",), ("entrypoint",), ("healthcheck", "test")) or _has_pairs(path[:-1]):
+        if key in (("command",), ("entrypoint",), ("healthcheck", "test")):
             return over
+        if _has_pairs(path[:-1]):
+            return self._replacing(base, over, f"{path[-1]} in {path[-2]}")
         if isinstance(base, Table) and isinstance(over, Table):
             other_driver = key == ("logging",) and len({base.text("driver"), over.text("driver")} - {""}) > 1
             return over if other_driver else self.merge(base, over, path)
@@ -69,13 +79,54 @@ class Merger:
             items = [*base.items, *over.items]
             # Removing a harmless duplicate from another list would restart a running service.
             keyed = self._as_compose or key in (("volumes",), ("secrets",), ("configs",))
-            return Items(unique(path[-1], items) if keyed else items, over.place)
+            return Items(self._unique(path[-1], items) if keyed else items, over.place)
         return base if is_null(over) else over
+
+    def _unique(self, key: str, items: Sequence[Node]) -> list[Node]:
+        found: dict[Hashable, Node] = {}
+        for item in items:
+            identity = _identity(key, item)
+            name = f"{identity if isinstance(identity, str) else 'this entry'} in {key}"
+            if self._as_compose and key == "ports" and _changes_mode(found.get(identity), item):
+                self._report.warn(
+                    item.place,
+                    "ports also has this port without mode: host, which docker compose may prefer; remove one",
+                )
+            found[identity] = self._replacing(found[identity], item, name) if identity in found else item
+        return list(found.values())
+
+    def _replacing(self, earlier: Node, later: Node, name: str) -> Node:
+        """Return the later of two entries for one thing, and warn if it goes back to an even earlier value.
+
+        The specification lets the last entry win. Within one file's merge, Compose first drops those that it has seen
+        (``appendWithoutDuplicates``), but only if they are written in the same syntax.
+        """
+        if not self._as_compose:
+            return later
+        distinct: dict[Hashable, Node] = {}
+        for node in (*self._history.get(id(earlier), (earlier,)), *self._history.get(id(later), (later,))):
+            distinct.setdefault(content(node), node)
+        if (other := next(reversed(distinct))) != content(later):
+            place = distinct[other].place
+            self._report.warn(
+                later.place,
+                f"{name} returns to an earlier value, which is used. docker compose may keep the value from "
+                f"{place.file.name}, line {place.line}. For the same result in both, remove one of these entries",
+            )
+        later = replace(later)  # Other services may inherit the same entry.
+        self._history[id(later)] = (*distinct.values(), later)
+        return later
 
 
 def unique(key: str, items: Sequence[Node]) -> list[Node]:
     """Return a list in which a later entry has replaced an earlier one for the same thing, such as the same target."""
     return list({_identity(key, item): item for item in items}.values())
+
+
+def _changes_mode(earlier: Node | None, later: Node) -> bool:
+    """Return whether a host port follows the same port's short syntax in one file. Compose expands that syntax last."""
+    is_host = isinstance(later, Table) and later.text("mode") == "host"
+    return is_host and isinstance(earlier, Scalar) and earlier.place.file == later.place.file
 
 
 def _identity(key: str, item: Node) -> Hashable:
@@ -87,6 +138,8 @@ def _identity(key: str, item: Node) -> Hashable:
             return posixpath.join("/run/secrets" if key == "secrets" else "/", entry.text("target") or source_of(item))
         case "ports" if port := PortEntry.parse(item):
             return port.address, port.published, port.target, port.protocol
+        case "tmpfs" if source_of(item):
+            return posixpath.normpath(source_of(item).partition(":")[0])
         case "env_file":
             return entry.text("path")
     return content(item)
