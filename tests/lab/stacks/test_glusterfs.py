@@ -52,7 +52,7 @@ case "$*" in
 "is-enabled mnt-shared.automount") exit 0 ;;
 "enable mnt-shared.automount") exec /usr/bin/systemctl enable mounts-shared.service ;;
 "start mnt-shared.automount") exec /usr/bin/systemctl start mounts-shared.service ;;
-"stop mnt-shared.automount mnt-shared.mount") /usr/bin/systemctl disable --now mounts-shared.service ;;
+stop*mnt-shared.automount*) /usr/bin/systemctl disable --now mounts-shared.service ;;
 esac
 exec /usr/bin/systemctl "$@"
 SHIM
