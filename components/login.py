@@ -35,10 +35,14 @@ def registry_of(image: str) -> str:
     return first if slash and ("." in first or ":" in first or first == "localhost") else DOCKER_HUB
 
 
+def server(host: str) -> str:
+    """Return the address under which Docker looks up a registry's login."""
+    return _HUB_ADDRESS if host == DOCKER_HUB else host
+
+
 def encode(host: str, username: str, password: str) -> str:
     """Return the value of the ``X-Registry-Auth`` header for a registry."""
-    server = _HUB_ADDRESS if host == DOCKER_HUB else host
-    fields = {"username": username, "password": password, "serveraddress": server}
+    fields = {"username": username, "password": password, "serveraddress": server(host)}
     return base64.urlsafe_b64encode(json.dumps(fields).encode()).decode()
 
 

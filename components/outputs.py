@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 import pulumi
@@ -10,6 +11,13 @@ from proxmox_swarm.components.cluster_nodes import ClusterNodes
 from proxmox_swarm.components.workloads import Workloads
 from proxmox_swarm.host.target import SSH_PORT, known_hosts_name
 from proxmox_swarm.settings.model import AnyNode
+from proxmox_swarm.state.outputs import StackOutputs
+
+#: The outputs that ``deploy`` copies from the state. A program cannot see which outputs are secret, so it lists them.
+_OF_THE_CLUSTER = (
+    *("clusterId", "caDigest", "managerAddresses", "ingressAddresses", "nodes", "undeclared"),
+    *("sshUser", "sshHostKeys", "sshKnownHosts", "access", "dockerContext"),
+)
 
 
 def outputs(cluster: ClusterNodes, workloads: Workloads) -> dict[str, Any]:
@@ -40,6 +48,18 @@ def outputs(cluster: ClusterNodes, workloads: Workloads) -> dict[str, Any]:
         "previousUnlockKey": pulumi.Output.secret(cluster.autolock.previous_key),
         "dockerContext": f"docker context create {settings.marker} "
         f"--docker host=ssh://{first.user}@{first.address}{port}",
+    }
+
+
+def after_deploy(last: StackOutputs, stacks: Mapping[str, Any], resources: pulumi.Input[Any]) -> dict[str, Any]:
+    """Return the last outputs, with the services of these Docker stacks. A user's program exports its own again."""
+    values, down = last.values, sorted({*last.values.get("stacksDown", ())} - stacks.keys())
+    return {
+        **{key: values[key] for key in _OF_THE_CLUSTER if key in values},
+        **{key: pulumi.Output.secret(values.get(key)) for key in ("unlockKey", "previousUnlockKey")},
+        "stacks": {**values.get("stacks", {}), **stacks},
+        **({"stacksDown": down} if down else {}),
+        "resources": resources,
     }
 
 

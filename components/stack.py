@@ -14,7 +14,7 @@ from typing import Any
 import pulumi
 
 from proxmox_swarm.components import login
-from proxmox_swarm.components.internal.workloads import own_stack, service_fields
+from proxmox_swarm.components.internal.workloads import builds, own_stack, service_fields
 from proxmox_swarm.components.internal.workloads.contents import Value, make_configs, make_secrets
 from proxmox_swarm.components.internal.workloads.shared_objects import Shared, SharedNetwork
 from proxmox_swarm.components.service import Service
@@ -180,10 +180,19 @@ class Stack(pulumi.ComponentResource):
             service: [other for other in self._spec.after.get(service, ()) if other in self._services]
             for service in self._services
         }
-        resources = self.deployed
+        resources, args = self.deployed, self._args
+        images = builds.declare(
+            self._spec,
+            self._swarm,
+            self,
+            secrets={**self._shared.values, **args.secrets},
+            registries=args.registries,
+            timeout=args.timeout,
+            after=list(args.after),  # such as the registry of a base image
+        )
         for service in TopologicalSorter(after).static_order():
             resources[service] = self._service(
-                service, self._services[service], [resources[dependency] for dependency in after[service]]
+                service, self._services[service], [*images, *(resources[other] for other in after[service])]
             )
         self.services = pulumi.Output.all(
             *(_name_once_deployed(service, resources[service]) for service in self._services)
@@ -241,7 +250,7 @@ class Stack(pulumi.ComponentResource):
         self._shared.networks[name] = SharedNetwork(self.pulumi_resource_name, body, network.network_id)
         return network.network_id
 
-    def _service(self, name: str, fields: Mapping[str, Any], before: Sequence[deployed.Service]) -> deployed.Service:
+    def _service(self, name: str, fields: Mapping[str, Any], before: Sequence[pulumi.Resource]) -> deployed.Service:
         after = [
             objects[used].resource
             for kind, objects in self._contents.items()
@@ -277,6 +286,7 @@ class Stack(pulumi.ComponentResource):
             network_ids=[networks[network] for network in sorted(fields.get("networks", ())) if network in networks],
             timeout=self._args.timeout,
             accept=int(accept) if accept else None,
+            once=name in self._spec.run_once or None,
             auth=login.header(fields["image"], self._args.registries),
             nodes=self._swarm.nodes,
             predecessors=pulumi.Output.secret(predecessors)

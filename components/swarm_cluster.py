@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
-from typing import Any
+import os
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, cast
 
 import pulumi
 
 from proxmox_swarm.components import phases
 from proxmox_swarm.components.cluster_nodes import ClusterNodes
+from proxmox_swarm.components.deployment import Deployment
 from proxmox_swarm.components.internal.node_plan import NodePlan
+from proxmox_swarm.components.node_ref import NodeRef
 from proxmox_swarm.components.outputs import outputs
+from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.components.workloads import Workloads
+from proxmox_swarm.compose.capacity import DeclaredNode
+from proxmox_swarm.providers.swarm.cluster import Cluster
+from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.state import Kind
 
 
 class SwarmCluster(ClusterNodes):
@@ -19,6 +30,9 @@ class SwarmCluster(ClusterNodes):
 
     The constructor runs all checks before it declares a resource. It also exports the Pulumi stack's outputs, which the
     commands and the next run read, so a Pulumi stack can have only one cluster.
+
+    In a run of ``deploy``, the cluster comes from the state. It then has only ``settings``, ``cluster``, ``members``,
+    :meth:`ref` and :meth:`node`.
 
     Example::
 
@@ -40,10 +54,23 @@ class SwarmCluster(ClusterNodes):
     def __init__(
         self, name: str, settings: Settings, *, opts: pulumi.ResourceOptions | None = None, **own_plan: Any
     ) -> None:
+        run = RunOptions.of(os.environ)
+        self._recorded: SwarmRef | None = None
+        if own_plan and run.deploy_scope:
+            raise pulumi.RunError(
+                "`deploy` needs a program that calls declare() or SwarmCluster(name, settings). Use `up`"
+            )
         if own_plan:
             super().__init__(name, settings, NodePlan.of_arguments(**own_plan), opts)
             return
         _refuse_parent(opts)
+        if run.deploy_scope:
+            deployment = Deployment(settings, run)
+            pulumi.ComponentResource.__init__(self, Kind.SWARM_CLUSTER, name, None, opts)
+            self.settings, self._recorded = settings, deployment.declare(self)
+            self.members = cast(dict[str, Member], self._recorded.members)
+            self.cluster = cast(Cluster, self._recorded.deleted_with)
+            return
 
         facts = phases.gather_facts(settings)
         stacks = phases.plan_stacks(facts)
@@ -65,6 +92,12 @@ class SwarmCluster(ClusterNodes):
         )
         for key, value in outputs(self, workloads).items():
             pulumi.export(key, value)
+
+    def ref(self, declared: Sequence[DeclaredNode] = ()) -> SwarmRef:  # noqa: D102 - see the base class
+        return replace(self._recorded, declared=declared) if self._recorded else super().ref(declared)
+
+    def node(self, name: str) -> NodeRef:  # noqa: D102
+        return self._recorded.node(name) if self._recorded else super().node(name)
 
 
 def _refuse_parent(opts: pulumi.ResourceOptions | None) -> None:

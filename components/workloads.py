@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -18,9 +18,11 @@ from proxmox_swarm.components.internal.workloads.shared_objects import Shared
 from proxmox_swarm.components.internal.workloads.volumes import StackChange
 from proxmox_swarm.components.login import Login
 from proxmox_swarm.components.stack import Stack, StackArgs
+from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose import capacity
 from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.providers.workloads.generated import Generated
+from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.schema import Generate
 from proxmox_swarm.state import Kind, State
@@ -63,43 +65,21 @@ class Workloads(pulumi.ComponentResource):
         homes: Proposals | None = None,
     ) -> None:
         super().__init__(Kind.WORKLOADS, "workloads", None, opts)
-        self._settings = settings
-        planned = planned or plan(settings)
-        specs = planned.specs
-        for warning in planned.warnings:
-            pulumi.log.warn(warning, self)
+        planned, handover = planned or plan(settings), handover or Handover()
         #: The total capacity of the nodes, and the total that the services request.
         self.resources: pulumi.Input[dict[str, Any]] = _resources(planned, cluster)
-        base = cluster.ref(planned.nodes)
-        ready = base.child_options(self, cluster.autolock)
-        handover = handover or Handover()
-        networks = {
-            name: handover.network(name, {**overlay.plain(), "ingress": name == "ingress"}, base, ready)
-            for name, overlay in settings.overlays.items()
-        }
-        values = self._values()
-        used = {name for spec in specs.values() for name in spec.external_secrets if name in values}
-        secrets = make_secrets({name: Value(values[name]) for name in sorted(used)}, base, self)
-        swarm = replace(base, networks={name: net.network_id for name, net in networks.items()}, secrets=secrets)
-        logins = {host: Login(r.username, values[r.password]) for host, r in settings.registries.items()}
-        selected = [name for name in settings.stacks_in_order if only is None or name in only]
-        shared = replace(Shared.by(specs[name] for name in selected), handover=handover, homes=homes or {})
-        volumes = (change or StackChange.of(settings, planned, State(), only)).register(base, self)
-        self.stacks: dict[str, Stack] = {}
-        for name in selected:
-            declared = settings.stacks[name]
-            args = StackArgs(
-                swarm=swarm,
-                file=specs[name],
-                registries=logins,
-                timeout=declared.timeout,
-                after=[self.stacks[other] for other in declared.after],
-            )
-            self.stacks[name] = Stack(
-                name, args, pulumi.ResourceOptions(parent=self), shared=shared, volumes=volumes[name]
-            )
-        for stack in self.stacks.values():
-            stack.deploy()
+        swarm = cluster.ref(planned.nodes)
+        selected = (spec for name, spec in planned.specs.items() if only is None or name in only)
+        self.stacks = declare_stacks(
+            self,
+            settings,
+            planned,
+            swarm,
+            shared=replace(Shared.by(selected), handover=handover, homes=homes or {}),
+            volumes=(change or StackChange.of(settings, planned, State(), only)).register(swarm, self),
+            unlocked=[cluster.autolock],
+            only=only,
+        )
         cluster.run_after_up([service for stack in self.stacks.values() for service in stack.deployed.values()])
         # `proxmox-swarm up` reads these to remove undeclared services even after a failure, unless a successor failed.
         cleanup = (
@@ -107,16 +87,55 @@ class Workloads(pulumi.ComponentResource):
         )
         self.register_outputs({**cleanup, **command_secrets.outputs(settings)})
 
-    def _values(self) -> dict[str, pulumi.Input[str]]:
-        """Return the values of all declared secrets, and declare a resource for each generated secret."""
-        return {
-            name: Generated(
-                name, length=PASSWORD, number=secret.generate, opts=pulumi.ResourceOptions(parent=self)
-            ).value
-            if isinstance(secret, Generate)
-            else pulumi.Output.secret(self._settings.typed_secret(name) or "")
-            for name, secret in self._settings.secrets.items()
-        }
+
+def declare_stacks(
+    parent: pulumi.Resource,
+    settings: Settings,
+    planned: Planned,
+    base: SwarmRef,
+    *,
+    shared: Shared,
+    volumes: Mapping[str, Volumes],
+    unlocked: Sequence[pulumi.Resource],
+    only: Collection[str] | None = None,
+) -> dict[str, Stack]:
+    """Declare the settings' overlays, secrets and Docker stacks. The overlays wait for ``unlocked``."""
+    for warning in planned.warnings:
+        pulumi.log.warn(warning, parent)
+    ready = base.child_options(parent, *unlocked)
+    networks = {
+        name: shared.handover.network(name, {**overlay.plain(), "ingress": name == "ingress"}, base, ready)
+        for name, overlay in settings.overlays.items()
+    }
+    values = _values(settings, parent)
+    used = {name for spec in planned.specs.values() for name in spec.external_secrets if name in values}
+    secrets = make_secrets({name: Value(values[name]) for name in sorted(used)}, base, parent)
+    swarm = replace(base, networks={name: net.network_id for name, net in networks.items()}, secrets=secrets)
+    logins = {host: Login(r.username, values[r.password]) for host, r in settings.registries.items()}
+    shared, stacks = replace(shared, values=values), dict[str, Stack]()
+    for name in (name for name in settings.stacks_in_order if only is None or name in only):
+        declared = settings.stacks[name]
+        args = StackArgs(
+            swarm=swarm,
+            file=planned.specs[name],
+            registries=logins,
+            timeout=declared.timeout,
+            after=[stacks[other] for other in declared.after],
+        )
+        stacks[name] = Stack(name, args, pulumi.ResourceOptions(parent=parent), shared=shared, volumes=volumes[name])
+    for stack in stacks.values():
+        stack.deploy()
+    return stacks
+
+
+def _values(settings: Settings, parent: pulumi.Resource) -> dict[str, pulumi.Input[str]]:
+    """Return the values of all declared secrets, and declare a resource for each generated secret."""
+    return {
+        name: Generated(name, length=PASSWORD, number=secret.generate, opts=pulumi.ResourceOptions(parent=parent)).value
+        if isinstance(secret, Generate)
+        else pulumi.Output.secret(settings.typed_secret(name) or "")
+        for name, secret in settings.secrets.items()
+    }
 
 
 def _resources(planned: Planned, cluster: ClusterNodes) -> pulumi.Input[dict[str, Any]]:

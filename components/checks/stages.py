@@ -23,6 +23,9 @@ from proxmox_swarm.components.internal.own_swarm import takes_over_swarm
 from proxmox_swarm.components.internal.workloads import compose_files, handover
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.proxmox import preflight as vms
+from proxmox_swarm.compose import routes
+from proxmox_swarm.compose.compose import services_of
+from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
@@ -70,13 +73,17 @@ def _state_edits(change: Change) -> Iterator[Finding]:
         yield from vms.abandoned_rebuilds(change.settings, change.recorded)
 
 
-def _workloads(change: Change) -> Iterator[Finding]:
+def of_workloads(change: Change) -> Iterator[Finding]:
+    """Yield the findings of the Docker stacks and the overlays."""
     settings, recorded, planned, only = change.settings, change.recorded, change.planned, change.run.stacks
     if planned is not None:
         yield from workload_checks.examine(settings, planned, recorded, only)
         yield from bind_sources.examine(settings, planned, recorded, only)
         stacks = [spec for name, spec in planned.specs.items() if only is None or name in only]
         importing = recorded.cluster is None and takes_over_swarm(settings)
+        masks = [stack.without_hidden for stack in stacks]
+        deployed = {name: recorded_spec(service.outputs, "networks") for name, service in recorded.services.items()}
+        yield from (one.blocking_if(not importing) for one in routes.examine(services_of(stacks), deployed, masks))
         yield from (found.blocking_if(not importing) for found in compose_files.examine(stacks, recorded, change.run))
     if change.taken_over is not None:
         yield from handover.obstacles(change.taken_over, recorded)
@@ -102,7 +109,7 @@ def examine(change: Change) -> Iterator[Finding]:
         yield from found
         if any(finding.blocks for finding in found):
             break
-    yield from _workloads(change)
+    yield from of_workloads(change)
 
 
 def check(change: Change) -> None:

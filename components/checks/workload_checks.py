@@ -193,9 +193,16 @@ def _spec(outputs: Props) -> ServiceSpec:
 
 def _replaces_tasks(spec: Json, old: Props, stack: StackSpec, settings: Settings, recorded: State) -> bool:
     """Return whether an update would replace the service's tasks (swarmkit manager/orchestrator/task.go)."""
+    # A change of mode removes the service first.
+    same_mode = service_spec.fields_of(spec).get("mode") == old.get("mode")
+    return same_mode and differs(spec, old, stack, settings, recorded, service_spec.IN_PLACE)
+
+
+def differs(
+    spec: Json, old: Props, stack: StackSpec, settings: Settings, recorded: State, ignored: Collection[str]
+) -> bool:
+    """Return whether a declared service differs from its recorded outputs, other than in the ``ignored`` fields."""
     declared, before = service_spec.fields_of(spec), _fields(old)
-    if declared.get("mode") != before.get("mode"):
-        return False  # A change of mode removes the service first.
     for kind, key in (("secrets", "secret_name"), ("configs", "config_name")):
         for place, entry in (declared.get(kind) or {}).items():
             previous = (before.get(kind) or {}).get(place)
@@ -205,10 +212,7 @@ def _replaces_tasks(spec: Json, old: Props, stack: StackSpec, settings: Settings
             elif previous is not None:
                 declared[kind][place] = previous
     return not service_spec.is_same(
-        *(
-            {key: value for key, value in side.items() if key not in service_spec.IN_PLACE}
-            for side in (declared, before)
-        )
+        *({key: value for key, value in side.items() if key not in ignored} for side in (declared, before))
     )
 
 

@@ -19,6 +19,7 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.secret_commands import FromCommand
 from proxmox_swarm.settings.stackfile import ENCRYPTED
+from proxmox_swarm.state.deploy_scope import DeployScope
 from proxmox_swarm.swarm.objects import secret_text
 
 #: The encrypted output of ``Workloads`` that maps each command to its value.
@@ -32,15 +33,19 @@ def values(commands: Mapping[str, FromCommand], settings: Settings) -> dict[str,
     """
     printed = secret_commands.decode_values(os.environ)
     preview = pulumi.runtime.is_dry_run()
-    deploys = RunOptions.of(os.environ).rules_refuse  # False for `drift`, `refresh` and `destroy`.
+    run = RunOptions.of(os.environ)
+    deploys = run.rules_refuse  # False for `drift`, `refresh` and `destroy`.
+    unused = commands.keys() - DeployScope.read(run.deploy_scope).secrets if run.deploy_scope else ()
     keep = not deploys or secret_commands.keeps_values(os.environ) or (preview and not has_credentials(settings))
     unread = any(str(command) not in printed for command in commands.values())
-    last = _recorded_values() if unread and (keep or preview) else {}
+    last = _recorded_values() if unread and (keep or preview or unused) else {}
     found, kept, unknown = {}, [], []
     for name, command in commands.items():
         line = str(command)
         if line in printed:
             found[name] = secret_text.of_bytes(printed[line])
+        elif name in unused:
+            found[name] = last.get(line, ENCRYPTED)
         elif keep and line in last:
             found[name] = last[line]
             kept.append(name)
@@ -66,9 +71,10 @@ def values(commands: Mapping[str, FromCommand], settings: Settings) -> dict[str,
     return found
 
 
-def outputs(settings: Settings) -> dict[str, Any]:
+def outputs(settings: Settings, earlier: Mapping[str, str] | None = None) -> dict[str, Any]:
     """Return the outputs that store each command's value in the state, so that a later run can skip the commands."""
     by_command = {line: settings.typed_secret(name) for name, line in settings.secret_commands.items()}
+    by_command = {**(earlier or {}), **by_command}
     return {OUTPUT: pulumi.Output.secret(by_command)} if by_command else {}
 
 

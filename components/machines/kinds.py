@@ -11,6 +11,7 @@ from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.settings.model import AnyNode, HostNode, Settings
+from proxmox_swarm.settings.run_options import RunOptions
 
 
 def machine_for(settings: Settings, node: AnyNode) -> Machine:
@@ -49,6 +50,7 @@ def find_endpoint(settings: Settings) -> str:
 def has_credentials(settings: Settings) -> bool:
     """Return whether this run has credentials to contact the machines. A preview in a pull request has none.
 
-    For a stack without VMs, the credentials are an SSH key.
+    For a stack without VMs and for ``deploy``, the credentials are an SSH key.
     """
-    return endpoint.has_credentials() if settings.vms else has_key(os.environ)
+    needs_api = settings.vms and not RunOptions.of(os.environ).deploy_scope
+    return endpoint.has_credentials() if needs_api else has_key(os.environ)

@@ -5,6 +5,7 @@ The input describes one run, so it is neither compared nor recorded in the outpu
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from typing import Any
 
@@ -18,7 +19,10 @@ KEY = "predecessors"
 
 def objections(name: str, others: Mapping[str, object]) -> list[CheckFailure]:
     """Return a failure if a run with ``--target`` would change other resources, which that option promises not to do."""
-    if not others or provider_run.current.declared.is_whole_run():
+    from proxmox_swarm.settings.run_options import RunOptions
+
+    # `deploy` looks for predecessors only among its targets.
+    if not others or provider_run.current.declared.is_whole_run() or RunOptions.of(os.environ).deploy_scope:
         return []
     reason = f"{name} takes over from {', '.join(sorted(others))}, which --target cannot do. Run `up` without --target."
     return [CheckFailure("", reason)]

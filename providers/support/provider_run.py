@@ -7,7 +7,7 @@ arguments, so they find the run in :data:`current`, which is the only variable o
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.providers.workarounds.declared_now import Declarations
 from proxmox_swarm.providers.workarounds.unknown_outputs import ChangingOutputs
@@ -63,6 +63,10 @@ class ProviderRun:
     known_managers: list[Target] = field(default_factory=list)
     #: The managers that the last refresh found unreachable. Each is dropped at its member's diff. Used only for previews.
     offline_managers: set[str] = field(default_factory=set)
+    #: The services that were checked, each with whether it has been compared since.
+    checked_services: dict[str, bool] = field(default_factory=dict)
+    #: The recipes, build secrets and registry logins of each Docker stack that builds an image.
+    build_sources: dict[str, Any] = field(default_factory=dict, repr=False)
     #: The workers that went offline during this run. If one returns, it must not get a later step without the earlier steps.
     lost_workers: set[str] = field(default_factory=set)
 

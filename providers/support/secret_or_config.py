@@ -83,7 +83,7 @@ class SecretOrConfigProvider(Provider[State]):
         """Return the recorded outputs, unless the swarm reports that this version no longer exists."""
         from proxmox_swarm.swarm.objects import secrets_configs
 
-        exists = secrets_configs.exists(swarm_of(props), self.kind, id_)
+        exists = secrets_configs.exists(swarm_of(props).for_refresh(), self.kind, id_)
         return ReadResult(None if exists is False else id_, dict(props))
 
     def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:

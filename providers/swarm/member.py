@@ -226,6 +226,7 @@ class MemberProvider(Provider[State]):
             _state(olds),
             join_timeout=news["deadlines"]["join"],
             role_timeout=news["deadlines"]["role"],
+            drain_timeout=news["deadlines"]["drain"],
             retiring=leaving,
         )
         return UpdateResult(_outputs_with_declared(news, state) | member_facts.description(news, state.verdict, olds))

@@ -79,7 +79,7 @@ class NetworkProvider(Provider[State]):
         """Read the actual network, or keep the recorded outputs if no manager responds."""
         from proxmox_swarm.swarm.objects import networks
 
-        found = networks.observe(swarm_of(props), props["network_name"], _fields(props))
+        found = networks.observe(swarm_of(props).for_refresh(), props["network_name"], _fields(props))
         if found is None:
             return ReadResult(id_, dict(props))
         network_id, fields = found

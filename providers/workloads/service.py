@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, ClassVar, Generic, NotRequired, Unpack
@@ -25,7 +27,7 @@ from proxmox_swarm.swarm.engine import service_view
 from proxmox_swarm.swarm.services import labels, service_spec
 
 #: The inputs that are not fields of the service spec. Only older states have ``volumes``.
-NON_SPEC_INPUTS = ("managers", "cluster_id", "network_ids", "timeout", "accept", "auth", "volumes", "nodes")
+NON_SPEC_INPUTS = ("managers", "cluster_id", "network_ids", "timeout", "accept", "auth", "volumes", "nodes", "once")
 #: The output-only properties: see :data:`proxmox_swarm.swarm.services.deploy.Written`, and the convergence problems.
 OUTPUT_ONLY = ("written", "trouble", "warning", HOMES)
 #: The inputs that describe one run. They are neither compared nor recorded in the outputs.
@@ -47,6 +49,8 @@ class Inputs(Workload[S], Generic[S]):
     accept: NotRequired[int | None]
     #: The login for the image's registry, as an ``X-Registry-Auth`` value.
     auth: NotRequired[S | None]
+    #: Whether a failed job must not be retried. It is not a field of the spec, because setting it would rerun the job.
+    once: NotRequired[bool | None]
 
 
 class State(Inputs[str]):
@@ -70,6 +74,7 @@ class ServiceProvider(Provider[State]):
 
     def on_check(self, olds: State, news: State) -> CheckResult:
         """Refuse ``proxmox-swarm`` labels that would have no effect, and a changed image that no node can pull."""
+        provider_run.current.checked_services.setdefault(str(news.get("name")), False)
         inputs = self.load({key: value for key, value in news.items() if key != PREVIEW})
         failures = [CheckFailure("labels", reason) for reason in labels.objections(news.get("labels"))]
         takeover = plain(news.get(predecessors.KEY)) or {}
@@ -85,6 +90,8 @@ class ServiceProvider(Provider[State]):
 
     def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare, print the warning that the last refresh recorded, and announce lost data and a changed digest."""
+        if _is_probe(olds):
+            return super().on_diff(_id, olds, news)
         if warning := olds.get("warning"):
             say(_id, f"warning: {warning}")
         changed = self._changed(olds, news)
@@ -124,12 +131,13 @@ class ServiceProvider(Provider[State]):
         from proxmox_swarm.swarm.services import deploy
 
         found = deploy.observe(
-            swarm_of(props),
+            swarm_of(props).for_refresh(),
             _fields(props),
             plain(props["written"]),
             accept=props["accept"],
             long_running=_was_running(props),
             previous=plain(_last_deployment(props).get("previous")),
+            awaited=bool(props.get("once") or props.get("trouble")),
         )
         if found is None:
             return ReadResult(id_, dict(props))
@@ -151,6 +159,10 @@ class ServiceProvider(Provider[State]):
         if only_homes and (homes := service_data.apply_homes(news)) is not None:
             # This is no deployment, so nothing waits for the service and no hook runs.
             return UpdateResult({**_recorded_inputs(news), "written": olds["written"], **homes})
+        if (auth := news.get("auth")) and auth != olds.get("auth") and olds["image"] == news["image"]:
+            from proxmox_swarm.swarm.services import image_check
+
+            image_check.require_login(swarm_of(news), news["name"], news["image"], auth)
         renew = olds.get("image") != news.get("image")
         same = all(olds.get(key) == news.get(key) for key in ("entrypoint", "command"))
         long_running = same and not renew and _was_running(olds)
@@ -161,6 +173,19 @@ class ServiceProvider(Provider[State]):
         from proxmox_swarm.swarm.services import deploy
 
         deploy.remove(swarm_of(props), _id)
+
+
+def _is_probe(olds: State) -> bool:
+    """Return whether a diff has no effect. After its last step, ``deploy`` is asked what deleting each target would do."""
+    from proxmox_swarm.settings.run_options import RunOptions
+
+    run, checked = RunOptions.of(os.environ), provider_run.current.checked_services
+    if not run.deploy_scope:
+        return False
+    if (name := olds["name"]) not in checked:
+        return service_data.recorded_spec(olds).stack not in (run.stacks or ())
+    compared, checked[name] = checked[name], True
+    return compared
 
 
 def _fields(props: State) -> dict[str, Any]:
@@ -262,6 +287,7 @@ def _apply(
     props: State, olds: State | None = None, *, renew: bool, repair: bool = False, long_running: bool = False
 ) -> dict[str, Any]:
     """Deploy the service, and return its outputs. A service that fails to converge is reported, and also recorded."""
+    from proxmox_swarm.settings.run_options import RunOptions
     from proxmox_swarm.swarm.objects import homes
     from proxmox_swarm.swarm.services import deploy, digests
 
@@ -277,6 +303,7 @@ def _apply(
         hosts=targets(props["nodes"]),
         proposed=service_data.proposed(props),
         former_names=sorted((plain(props.get(predecessors.KEY)) or {}).get("removed") or ()),
+        once=bool(props.get("once")),
     )
     spec = waiting.deployed.spec
     held = homes.holding(spec, homes.read(waiting.engine, waiting.deadline)) if homes.is_constrained(spec) else []
@@ -284,7 +311,7 @@ def _apply(
     now = datetime.now(UTC).isoformat()
     deployed = {"at": now, "running": long_running, **_history(props, olds, waiting.deployed, now)}
     outputs = {**_recorded_inputs(props), "written": {**written, DEPLOYED: deployed}}
-    waiting.long_running = long_running
+    waiting.long_running, waiting.excluded = long_running, RunOptions.of(os.environ).excluded
     waiting.report = partial(say, props["name"])
     try:
         _, status = waiting.wait()
@@ -293,6 +320,9 @@ def _apply(
         reason, *output = str(error).splitlines()
         for line in output:
             say(props["name"], line.strip())
+        if props.get("once"):
+            with suppress(OperationError):
+                deploy.halt_failed_job(waiting.engine, props["name"], Deadline.after(service_data.TIMEOUT))
         # Without a home, the next run must look again: the service may have failed for a missing folder.
         outputs |= service_data.outputs(props, held) if held else {}
         init_failed.report(props["name"], {**outputs, "trouble": error.cause.partition("\n")[0]}, reason)

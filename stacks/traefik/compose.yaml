@@ -18,11 +18,16 @@ services:
       - --providers.swarm.endpoint=tcp://socket-proxy:2375
       - --providers.swarm.exposedbydefault=false
       - --providers.swarm.network=traefik
-      - --providers.swarm.refreshseconds=3s # until the next poll, requests go to the old tasks of an updated service
+      - --providers.swarm.refreshseconds=1s # Docker keeps a replaced task running for 2 s, so Traefik must notice sooner
+      - --providers.providersthrottleduration=100ms # the default would delay a change by up to 2 s
+      - --providers.file.filename=/retry.yaml
+      - --entrypoints.websecure.http.middlewares=retry@file
+      - --serverstransport.forwardingtimeouts.dialtimeout=3s # a removed task does not refuse connections, but ignores them
       - --providers.http.endpoint=https://issuer:8443/ # fetches the certificates from the issuer
       - --providers.http.pollinterval=15s
       - --providers.http.tls.insecureskipverify=true # the issuer uses a self-signed certificate on a dedicated overlay network
     user: "65534:65534"
+    volumes: ["./retry.yaml:/retry.yaml:ro"]
     networks: [traefik, engine, certificates]
     ports:
       - {target: 80, published: 80, protocol: tcp, mode: host} # host mode preserves the client's address

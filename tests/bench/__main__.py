@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import argparse
 
-from tests.bench import calls, hosts, joins, offline, peers, previews, rolling
+from tests.bench import calls, deployments, hosts, joins, offline, peers, previews, rolling
 
 BENCHES = {
     "peers": peers.main,
     "hosts": hosts.main,
+    "change": deployments.one_change,
+    "requests": deployments.failed_requests,
     "calls": calls.main,
     "previews": previews.main,
     "joins": joins.main,

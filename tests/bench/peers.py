@@ -25,7 +25,7 @@ ROWS = {
     "first": ("nothing to a labelled swarm", "Ansible, on machines that are simply started", 0.85),
     "unchanged": ("`up` without changes", "Ansible's run without changes", 0.7),
     "preview": ("`pulumi preview` without changes", "an empty Pulumi program", 2.0),
-    "deploy": ("a one-line change, with `stacks up NAME`", "`docker stack deploy --detach=false`", 1.5),
+    "deploy": ("a one-line change, with `deploy NAME`", "`docker stack deploy --detach=false`", 1.35),
     "help": ("`--help`, in CPU time", "`--version`", 1.5),
 }
 #: Short commands vary most, so each round repeats them.
@@ -130,7 +130,7 @@ def _deploy(project: Project, ours: Times, theirs: Times) -> None:
     project.exec(*UP)
     project.exec(*by_hand)
     for name, side, command in (
-        ("ours", ours, ("proxmox-swarm", "stacks", "up", "ours", "--yes", "--stack", "lab")),
+        ("ours", ours, ("proxmox-swarm", "deploy", "ours", "--yes", "--stack", "lab")),
         ("theirs", theirs, by_hand),
     ):
         _write_compose(files[name], "RELEASE=2")

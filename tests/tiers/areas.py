@@ -11,6 +11,7 @@ PACKAGE = "src/proxmox_swarm/"
 JOURNEYS = ["lab/journeys/*"]
 MEMBERS = ["lab/nodes/test_node_*", "lab/quorum/test_promotion_demotion", "lab/quorum/test_robots"]
 QUORUM = ["lab/quorum/*", "lab/nodes/test_node_*", "lab/nodes/test_engine_upgrade", "lab/lab/test_chaos"]
+DEPLOY, BUILD, REQUESTS = (f"lab/stacks/deploy/test_{name}" for name in ("deploy", "build", "requests"))
 FROM_COMPOSE = "lab/stacks/test_from_compose"
 COMPOSE = [
     FROM_COMPOSE,
@@ -23,6 +24,9 @@ HOMES = "lab/stacks/test_data_homes"
 DATA_LOSS = "lab/nodes/test_data_loss"
 WAITING = "lab/stacks/test_waiting_for_data"
 SERVICES = [
+    DEPLOY,
+    BUILD,
+    REQUESTS,
     HOMES,
     TRANSITIONS,
     "lab/stacks/test_service_convergence",
@@ -259,7 +263,7 @@ AREAS = {
     "stacks/seaweedfs/": ["lab/stacks/shipped/test_seaweedfs"],
     "stacks/storage/": ["lab/stacks/shipped/test_lemp"],
     "stacks/swarmpit/": [],  # the lab has no image for it
-    "stacks/traefik/": ["lab/stacks/shipped/test_traefik", TUTORIAL],
+    "stacks/traefik/": ["lab/stacks/shipped/test_traefik", TUTORIAL, REQUESTS],
     "swarm/": JOURNEYS,
     "swarm/cluster/": [
         "lab/quorum/test_autolock",
@@ -276,6 +280,20 @@ AREAS = {
     **dict.fromkeys(
         ["compose/", "compose/capacity/", "compose/policy/", "compose/resolve/", "compose/translate/"], COMPOSE
     ),
+    **{
+        path: [BUILD, TUTORIAL]
+        for path in ("compose/build/", "compose/translate/builds", "host/images", "host/remote/image_build")
+    },
+    **{path: [BUILD] for path in ("compose/translate/migrations", "operations/stacks/run")},
+    **{
+        f"{folder}/deploy": [DEPLOY, BUILD]
+        for folder in ("cli/commands", "operations/stacks", "runner/operations", "components")
+    },
+    **{
+        path: [DEPLOY] for path in ("state/deploy_scope", "components/internal/kept", "components/checks/other_changes")
+    },
+    "swarm/membership/drain": [*MEMBERS, REQUESTS, WAITING],
+    "tests/lab/stacks/deploy/": [DEPLOY, BUILD, REQUESTS, TUTORIAL],
     "compose/export/": ["lab/stacks/test_stack_import"],
     "swarm/services/move/": ["lab/stacks/test_volume_move", WAITING],
     **{

@@ -40,7 +40,7 @@ def test_the_table_names_nothing_that_is_gone():
     [
         ("docs/lab.md", set()),
         ("src/proxmox_swarm/host/remote/features/ldap_check.py", {"test_ldap"}),
-        ("stacks/traefik/compose.yaml", {"test_traefik", "test_tutorial"}),
+        ("stacks/traefik/compose.yaml", {"test_traefik", "test_tutorial", "test_requests"}),
         ("docs/tutorial.md", {"test_tutorial"}),
         ("tests/lab/nodes/test_hooks.py", {"test_hooks"}),
         ("tests/lab/nodes/test_deleted_meanwhile.py", set()),

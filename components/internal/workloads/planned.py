@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +24,7 @@ from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.schema import Stack
 from proxmox_swarm.settings.stackfile import encrypted_variables
 from proxmox_swarm.state import State
+from proxmox_swarm.state.swarm import RecordedMember
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.toolchain import docker_cli
 
@@ -50,11 +51,16 @@ class Planned:
 
 
 def plan(
-    settings: Settings, state: State | None = None, fact_labels: Mapping[str, Mapping[str, str]] | None = None
+    settings: Settings,
+    state: State | None = None,
+    fact_labels: Mapping[str, Mapping[str, str]] | None = None,
+    *,
+    nodes_as_recorded: bool = False,
 ) -> Planned:
     """Read and check the Docker stacks. Raises pulumi.RunError with every certain failure and policy violation.
 
-    See :mod:`proxmox_swarm.compose.capacity` and :mod:`proxmox_swarm.compose.policy`.
+    See :mod:`proxmox_swarm.compose.capacity` and :mod:`proxmox_swarm.compose.policy`. With ``nodes_as_recorded``, the
+    pending changes of nodes do not count.
     """
     state, labels = state or State(), fact_labels or {}
     descriptions = {name: member.description for name, member in state.members.items() if member.description}
@@ -62,6 +68,9 @@ def plan(
         node.with_findings(labels.get(node.name, {}), descriptions.get(node.name))
         for node in declared_nodes(settings, state.hostnames)
     ]
+    if nodes_as_recorded:
+        members = state.members
+        nodes = [_as_recorded(node, members[node.name]) for node in nodes if node.name in members]
     specs = _read(settings, nodes)
     found = checks.examine(settings, specs, nodes, enforce_policy=RunOptions.of(os.environ).rules_refuse)
     if refused := refusals_in(found):
@@ -70,6 +79,12 @@ def plan(
     if settings.os.firewall is not None:
         warnings += firewall.closed_ports(settings.os.firewall, services)
     return Planned(nodes, specs, warnings, capacity.totals(services, nodes))
+
+
+def _as_recorded(node: capacity.DeclaredNode, member: RecordedMember) -> capacity.DeclaredNode:
+    size = member.hardware or {}
+    node = replace(node, **member.declared._asdict())
+    return replace(node, cpu=int(size["cpu"]), memory=size["memory"]) if {"cpu", "memory"} <= {*size} else node
 
 
 def encrypted_env(stacks: Mapping[str, Stack]) -> Mapping[str, Collection[str]]:

@@ -37,6 +37,8 @@ class Shared:
     contents: Mapping[str, dict[str, VersionedObject]] = field(default_factory=lambda: {"secrets": {}, "configs": {}})
     handover: Handover = field(default_factory=Handover)
     homes: Proposals = field(default_factory=dict)
+    #: The values of the settings' secrets, for builds.
+    values: Mapping[str, pulumi.Input[str]] = field(default_factory=dict, repr=False)
 
     @staticmethod
     def by(specs: Iterable[StackSpec]) -> Shared:

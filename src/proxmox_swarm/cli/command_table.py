@@ -33,11 +33,13 @@ GROUPS = {
         "down": Entry("lab", "Destroy the lab's cluster and stop the lab."),
     },
     "Run services": {
+        "deploy": Entry("deploy", "Build and deploy one Docker stack, and change nothing else."),
         "status": Entry("status", "Show the cluster's health and what to do next."),
         "stacks": Entry("stacks", "List, add, deploy, roll back or remove Docker stacks."),
         "secret": Entry("secret", "Store an encrypted secret in the settings."),
         "logs": Entry("services", "Print or follow the logs of a stack or a service."),
         "shell": Entry("services", "Open a shell or run a command in a service."),
+        "run": Entry("services", "Run a command in a new container of a service."),
         "volumes": Entry("volumes", "List volumes and bind paths, or move one to another node."),
         "rebalance": Entry("stacks", "Restart tasks to spread them evenly over the nodes."),
     },

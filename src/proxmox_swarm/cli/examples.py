@@ -33,6 +33,13 @@ EXAMPLES = {
         "List what will be deleted, and ask": "proxmox-swarm destroy --stack staging",
         "Destroy a stack from a script, even if it is protected": "proxmox-swarm destroy --stack staging --confirm staging",
     },
+    "proxmox-swarm deploy": {
+        "Deploy the Docker stack shop": "proxmox-swarm deploy shop --stack prod",
+        "Deploy a new image tag from a script": "proxmox-swarm deploy shop --env TAG=1.4.2 --stack prod --yes",
+    },
+    "proxmox-swarm run": {
+        "Run a maintenance command": "proxmox-swarm run shop_web --stack prod -- ./manage.py clearsessions"
+    },
     "proxmox-swarm status": {"Watch the cluster during a change": "proxmox-swarm status --stack prod --watch"},
     "proxmox-swarm stacks add": {"Add the ready-made Traefik stack": "proxmox-swarm stacks add traefik --stack prod"},
     "proxmox-swarm stacks down": {"Remove the Docker stack shop": "proxmox-swarm stacks down shop --stack prod"},

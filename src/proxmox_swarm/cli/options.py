@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Callable, Sequence
 from typing import Annotated, Any
@@ -149,6 +150,13 @@ def pulumi_options(context: typer.Context) -> Sequence[str]:
     if context.args and not context.args[0].startswith("-"):
         raise typer.BadParameter(f"unexpected argument {context.args[0]}; put options for Pulumi after --")
     return context.args
+
+
+def pairs(given: Sequence[str], option: str, value: str) -> dict[str, str]:
+    """Parse NAME=VALUE arguments. The error does not quote an invalid argument, which may be a secret."""
+    if not all(re.match(r"\w[\w.-]*=", pair) for pair in given):
+        raise typer.BadParameter(f"expected NAME={value}", param_hint=option)
+    return dict(pair.split("=", 1) for pair in given)
 
 
 def key_from_stdin() -> str:

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import itertools
-import re
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from proxmox_swarm.cli import stack_choice
-from proxmox_swarm.cli.options import DEFAULT_STACK, NamedStackOption, is_stack_named, say, say_stderr
+from proxmox_swarm.cli.options import DEFAULT_STACK, NamedStackOption, is_stack_named, pairs, say, say_stderr
 from proxmox_swarm.cli.secret_input import read_secret, without_echo
 from proxmox_swarm.common.errors import CommandError
 
@@ -70,19 +68,12 @@ def add_command(
     from proxmox_swarm.project.catalog.addition import Answers
 
     stack = stack if is_stack_named(context) else stack_choice.choose()
-    sources = _pairs(secret or [], "--secret", "FILE")
+    sources = pairs(secret or [], "--secret", "FILE")
     if list(sources.values()).count("-") > 1:
         raise typer.BadParameter("only one secret can come from standard input", param_hint="--secret")
     secrets = {name: _text(read_secret(name, Path(source))) for name, source in sources.items()}
-    answers = Answers(_pairs(env or [], "--env", "VALUE"), secrets, _ask if sys.stdin.isatty() else None, data or ())
+    answers = Answers(pairs(env or [], "--env", "VALUE"), secrets, _ask if sys.stdin.isatty() else None, data or ())
     add(stack, Path.cwd(), stack_names, answers, say)
-
-
-def _pairs(pairs: Sequence[str], option: str, value: str) -> dict[str, str]:
-    """Parse NAME=VALUE arguments. The error does not quote an invalid argument, which may be a secret."""
-    if not all(re.match(r"\w[\w.-]*=", pair) for pair in pairs):
-        raise typer.BadParameter(f"expected NAME={value}", param_hint=option)
-    return dict(pair.split("=", 1) for pair in pairs)
 
 
 def _text(value: bytes) -> str:

@@ -18,6 +18,8 @@ LEAVING = "drain, leave"
 #: The tags of a service's progress lines that `up` always prints. The lines may quote a container, so they are not
 #: recorded as effects: Pulumi must mask the secrets in them.
 OUTPUT, RESTARTING, UPDATE_FAILED = "| ", "restarting: ", "update failed: "
+#: The subject of the progress lines about built images.
+BUILD = "build"
 
 
 @dataclass

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import form
@@ -24,11 +24,21 @@ def examine(
         for body in spec.services.values():
             accept_host_names(body, nodes)
     verdicts = [verdict.blocking_if(enforce_policy) for verdict in policy.judge(settings, specs)]
+    verdicts += [found for spec in specs.values() for found in missing_build_secrets(spec, settings.secrets)]
     refusals = [*capacity.objections(services_of(specs.values()), nodes), *(one for one in verdicts if one.blocks)]
     if refusals := refusals or list(_unsupported_encryption(settings, specs)):
         return refusals
     as_read, shared = [node.with_last_labels() for node in nodes], [mount.path for mount in settings.mounts]
     return [*capacity.risks(specs.values(), as_read, settings.docker.version, shared), *verdicts]
+
+
+def missing_build_secrets(stack: StackSpec, declared: Collection[str]) -> Iterator[Finding]:
+    """Refuse the external build secrets that have no declared value. A swarm does not reveal its own secrets."""
+    used = {name for recipe in stack.builds.values() for name in recipe.external_secrets.values()}
+    for name in sorted(used.difference(declared)):
+        yield Finding.refusal(
+            f"stack {stack.name}: build secret {name} has no value. Run `proxmox-swarm secret set {name}`"
+        )
 
 
 def _unsupported_encryption(settings: Settings, specs: Mapping[str, StackSpec]) -> Iterator[Finding]:

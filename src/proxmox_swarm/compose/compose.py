@@ -22,10 +22,12 @@ from proxmox_swarm.compose import (
     manual_services,
     networks,
     project_files,
+    routes,
     stack_deploy,
     start_order,
     volume_prefix,
 )
+from proxmox_swarm.compose.build.recipe import Recipe
 from proxmox_swarm.compose.document import Place, Table, listed
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.compose.report import Report, Stop, redact_values
@@ -75,6 +77,9 @@ class StackSpec:
     #: the inputs of :mod:`deployed`, which needs the state to judge them
     exposures: tuple[Exposure, ...] = ()
     folders: tuple[Folder, ...] = ()
+    #: the recipe of each image that is built, and the migrations that get no second attempt
+    builds: Mapping[str, Recipe] = field(default_factory=dict)
+    run_once: frozenset[str] = frozenset()
     #: the resolved and translated Compose file
     written: Table | None = field(default=None, compare=False, repr=False)
     #: the values of secret variables, which must not appear in the state, in logs or in errors
@@ -190,6 +195,8 @@ def _read(report: Report, sources: Sources, docker: Path, project: Path) -> Stac
             refuse=partial(_refuse_mount, report, definition),
         )
     services = {key: spec for key, spec in made["services"].items() if key.removeprefix(f"{name}_") not in incomplete}
+    if sources.as_compose:
+        services = {key: routes.with_start_first(ServiceSpec(body)).raw for key, body in services.items()}
     services = manual_services.keep_manual_specs(name, services)
     deployed_as = {key: spec.labels.get(BY_HAND) or key for key, spec in sent.items()}
     named = recorded.named(services)
@@ -210,6 +217,8 @@ def _read(report: Report, sources: Sources, docker: Path, project: Path) -> Stac
             replace(one, service=deployed_as.get(one.service, one.service)) for one in translation.exposures
         ),
         folders=tuple(replace(one, service=deployed_as.get(one.service, one.service)) for one in translation.folders),
+        builds=translation.builds,
+        run_once=frozenset(translation.run_once),
         written=written,
         hidden_commands=tuple(sorted(report.hidden_commands)),
     )
@@ -264,8 +273,12 @@ def services_of(stacks: Iterable[StackSpec]) -> dict[str, ServiceSpec]:
 
 
 def images_of(specs: Iterable[StackSpec]) -> list[str]:
-    """Return the images that the stacks use, sorted and without duplicates."""
-    return sorted({service.image for spec in specs for service in spec.service_specs.values()})
+    """Return the images that the stacks run or build from, sorted and without duplicates."""
+    found: set[str] = set()
+    for spec in specs:
+        found |= {service.image for service in spec.service_specs.values()} - spec.builds.keys()
+        found.update(image for recipe in spec.builds.values() for image in recipe.base_images)
+    return sorted(found)
 
 
 def _warn_unread_override(file: Path, report: Report) -> None:

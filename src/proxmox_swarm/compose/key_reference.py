@@ -97,6 +97,11 @@ _SERVICE = (
     _row("extends", _TRANSLATED, "The service is [merged](compose.md#several-files) over its base."),
     _PROFILES,
     _row("restart", _TRANSLATED, "Becomes `deploy.restart_policy`; see [Restart policy](compose.md#restart-policy)."),
+    _row(
+        "build",
+        _TRANSLATED,
+        "A node [builds the image](deploy.md#build-an-image). With `image`, add `pull_policy: build`.",
+    ),
     _row("depends_on", _IGNORED, "As a plain list. To wait for a service, set a [`condition`](#nested-service-keys)."),
     _row("pull_refresh_after", _REFUSED, "Run `proxmox-swarm stacks update` to deploy a tag's new image."),
     _row(
@@ -143,6 +148,7 @@ _NESTED = (
         "depends_on.*.condition",
         _TRANSLATED,
         "With `service_healthy` or `service_completed_successfully`, `up` deploys the service after its dependency. "
+        "The latter makes the dependency a [migration](deploy.md#run-a-migration). "
         "Swarm itself ignores the order when it restarts tasks.",
     ),
     _row(

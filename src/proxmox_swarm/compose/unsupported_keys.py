@@ -44,7 +44,6 @@ IGNORED = {
     **dict.fromkeys(("cgroup_parent", "cgroupns_mode", "domainname", "ipc", "mac_address", "pid"), ""),
     "userns_mode": "",
     "external_links": _BY_NAME,
-    "build": "an image that you build and push yourself",
     "devices": _DEVICE,
     "privileged": "cap_add: with the capabilities that the service needs",
 }

@@ -29,6 +29,8 @@ WRAPPER_TEXT = (
     'exec sudo -n -- /usr/bin/docker "$@"\n'
 )
 
+#: The label of the images that were built in the swarm. They cannot be pulled again, so pruning spares them.
+BUILT_LABEL = "proxmox-swarm.built"
 #: Keeps images that any container uses, running or not. The condition prevents the socket from starting a stopped dockerd.
 PRUNE_TEXT = f"""\
 {HEAD}[Unit]
@@ -37,10 +39,12 @@ Description=Remove images that no container uses
 [Service]
 Type=oneshot
 ExecCondition=/usr/bin/systemctl is-active --quiet docker.service
-ExecStart=/usr/bin/docker image prune --all --force --filter until=168h
+ExecStart=/usr/bin/docker image prune --all --force --filter until=168h --filter label!={BUILT_LABEL}
 NoNewPrivileges=yes
 CapabilityBoundingSet=
 """
+#: The unit of earlier releases. It is not drift, and is replaced before the node gets a built image.
+PRUNE_ALL_TEXT = PRUNE_TEXT.replace(f" --filter label!={BUILT_LABEL}", "")
 
 
 def is_foreign(text: str | None) -> bool:

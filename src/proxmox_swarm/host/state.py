@@ -203,7 +203,8 @@ def _actual_values(result: Mapping[str, Any], spec: HostSpec) -> dict[str, Any]:
     if texts[files.WRAPPER] != files.WRAPPER_TEXT and not wrapper_unmanaged:
         extra[files.WRAPPER] = texts[files.WRAPPER] or "(absent)"
     prune = files.read_timer(texts[files.PRUNE_TIMER])
-    for unit, text in ((files.PRUNE_TIMER, files.timer_text(prune)), (files.PRUNE_SERVICE, prune and files.PRUNE_TEXT)):
+    service = files.PRUNE_ALL_TEXT if texts[files.PRUNE_SERVICE] == files.PRUNE_ALL_TEXT else files.PRUNE_TEXT
+    for unit, text in ((files.PRUNE_TIMER, files.timer_text(prune)), (files.PRUNE_SERVICE, prune and service)):
         if texts[unit] != text:
             extra[unit] = texts[unit] or "(absent)"
     parameters = files.read_sysctl(texts[files.SYSCTL])

@@ -44,7 +44,7 @@ def of_node(
 ) -> Change | None:
     """Return the change to a node, or None if nothing changes. Its impact is the worst of its steps and ``effects``.
 
-    ``pinned`` lists the services that can run only on the node.
+    ``pinned`` returns the sentences about the services that the node's drain stops.
     """
     own = {step.kind: step for step in steps if step.name == name}
     machine, member = own.get(Kind.VM), own.get(Kind.MEMBER)
@@ -77,9 +77,8 @@ def of_node(
     if not effects and not fields:
         return None
     change = _combined(name, effects, fields)
-    if (change.impact <= Impact.RESTART or _about(effects, Topic.DRAIN)) and (services := pinned()):
-        note = f"Services that are down meanwhile, because they can run only here: {', '.join(services)}"
-        return replace(change, words=f"{change.words}. {note}")
+    if (change.impact <= Impact.RESTART or _about(effects, Topic.DRAIN)) and (notes := pinned()):
+        return replace(change, words=". ".join([change.words, *notes]))
     return change
 
 

@@ -1,16 +1,18 @@
-"""Find the services that can run on only one node, because of their constraints or the home of their data."""
+"""Find the services that are down while a node is drained: those that can run only there, and those that move late."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services import placement
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.services import interruption, placement
 
 #: The names of the services that can run only on each node.
 Pinned = Mapping[str, Sequence[str]]
@@ -18,7 +20,23 @@ Pinned = Mapping[str, Sequence[str]]
 TIMEOUT = 3.0
 
 
-def in_swarm(state: State) -> Pinned:
+@dataclass(frozen=True)
+class Outages:
+    """The services that each node's drain stops. An ``interrupted`` service is followed by the reason in parentheses."""
+
+    pinned: Pinned
+    interrupted: Mapping[str, Sequence[str]] = field(default_factory=dict)
+
+    def notes(self, node: str) -> list[str]:
+        """Return the sentences for the node's entry in a plan."""
+        headings = {
+            "Services that are down meanwhile, because they can run only here": self.pinned,
+            "Services that are interrupted": self.interrupted,
+        }
+        return [f"{text}: {', '.join(by_node[node])}" for text, by_node in headings.items() if by_node.get(node)]
+
+
+def in_swarm(state: State) -> Outages:
     """Ask the swarm, which also knows manual labels, platforms and other projects' services. Fall back to the state."""
     from proxmox_swarm.host.locate import locate_all
     from proxmox_swarm.host.ssh.own_keys import has_key
@@ -32,15 +50,22 @@ def in_swarm(state: State) -> Pinned:
         return in_state(state)
     try:
         engine = swarm.manager(swarm.deadline(TIMEOUT)).engine
-        listed, specs = engine.nodes(), [service.spec for service in engine.services()]
+        snapshot = Snapshot.read(engine)
     except OperationError:
         return in_state(state)
     names = {member.node_id: name for name, member in members.items()}
-    running = [spec for spec in specs if not spec.is_job and (spec.is_global or spec.replicas)]
-    return _pinned(running, {names.get(node.id) or node.id: node for node in listed})
+    specs, listed = (one.spec for one in snapshot.services), {names.get(n.id) or n.id: n for n in snapshot.nodes}
+    pinned = _pinned([spec for spec in specs if not spec.is_job and (spec.is_global or spec.replicas)], listed)
+    interrupted = {
+        name: [
+            f"{one} ({why})" for one, why in interruption.on(snapshot, node).items() if one not in pinned.get(name, ())
+        ]
+        for name, node in listed.items()
+    }
+    return Outages(pinned, interrupted)
 
 
-def in_state(state: State) -> Pinned:
+def in_state(state: State) -> Outages:
     """Evaluate the recorded constraints and homes against the recorded nodes."""
     listed = {name: member.as_listed() for name, member in state.members.items()}
     specs = []
@@ -52,7 +77,7 @@ def in_state(state: State) -> Pinned:
         # The state may lack what a constraint is about, such as an engine label. The other constraints then decide.
         known = [one for one in constraints if any(placement.may_run(_spec(name, [one]), n) for n in listed.values())]
         specs.append(_spec(name, known))
-    return _pinned(specs, listed)
+    return Outages(_pinned(specs, listed))
 
 
 def _pinned(specs: Sequence[ServiceSpec], listed: Mapping[str, Node]) -> Pinned:

@@ -14,7 +14,7 @@ from proxmox_swarm.plan.handover import with_handovers
 from proxmox_swarm.plan.model import Change, Impact, Plan, Step
 from proxmox_swarm.plan.nodes import of_node
 from proxmox_swarm.plan.others import of_others
-from proxmox_swarm.plan.pinned import Pinned, in_state
+from proxmox_swarm.plan.pinned import Outages, in_state
 from proxmox_swarm.plan.services import of_services
 from proxmox_swarm.plan.volumes import of_removed_stacks
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise
@@ -51,7 +51,7 @@ def read(
     preview: Json,
     state: State,
     renamed: Mapping[str, str] | None = None,
-    find_pinned: Callable[[State], Pinned] = in_state,
+    find_pinned: Callable[[State], Outages] = in_state,
 ) -> Plan:
     """Build the plan of a stack. ``renamed`` maps the old names of nodes, which ``state`` still has, to the new names.
 
@@ -76,7 +76,7 @@ def read(
     pinned = cache(partial(find_pinned, state))
 
     def pinned_to(node: str) -> Sequence[str]:
-        return pinned().get(former.get(node, node), ())
+        return pinned().notes(former.get(node, node))
 
     of_nodes = [e for e in effects if e.kind == "node" and e.name in by_node and e.topic is not Topic.UPDATE]
     changes = [

@@ -25,7 +25,7 @@ VERBS = {
     Impact.NEW: ("is new", "are new"),
 }
 #: The kinds that the headline counts by name. Other kinds count as resources, and a change without names as the swarm.
-COUNTED = {"node", "service", "volume", "path", "network", "secret", "config"}
+COUNTED = {"node", "service", "volume", "path", "network", "secret", "config", "image"}
 SWARM = "the swarm"
 #: The text for a value that is absent before or after the change.
 ABSENT = "(not set)"
@@ -43,7 +43,7 @@ NO_STATE = "made without the state, so changes and deletions are not shown"
 #: The start of a description that would read as if the change were already made.
 _PARTICIPLE = re.compile(
     r"(no longer )?((?:re)?created|removed|deleted|restarted|stopped|moved|changed|applied|renamed|protected|left behind"
-    r"|rebuilt|taken over)\b"
+    r"|(?:re)?built|restored|taken over)\b"
 )
 
 

@@ -23,6 +23,7 @@ PLUMBING_INPUTS = {
     "predecessors",
     "data",
     "homes",
+    "once",
 }
 #: Inputs that can change without restarting tasks.
 NO_RESTART_INPUTS = {
@@ -39,6 +40,8 @@ NO_RESTART_INPUTS = {
 def of_services(steps: Sequence[Step], effects: Sequence[Effect] = ()) -> Iterator[Change]:
     """Yield the changes to services, secrets, configs and networks, in the order of the preview."""
     for step in steps:
+        if step.kind == Kind.IMAGES and step.operation != "delete":
+            yield from _images(step)
         kind = "service" if step.kind == Kind.SERVICE else OBJECT_KINDS.get(step.kind)
         if kind is None:
             continue
@@ -79,6 +82,18 @@ def _with_subnets_listed(inputs: Mapping[str, Any]) -> Mapping[str, Any]:
         return inputs
     listed = (f"{subnet} (gateway {gateway})" if gateway else subnet for subnet, gateway in sorted(subnets.items()))
     return {**inputs, "subnets": ", ".join(listed) or None}
+
+
+def _images(step: Step) -> Iterator[Change]:
+    """Yield the builds and the repairs. A node that this run changes gets its images without an entry of their own."""
+    old, new = (
+        {name: fields["image"] for name, fields in found.items()} if isinstance(found, dict) else {}
+        for found in (step.old.get("services"), step.new.get("services"))
+    )
+    if built := tuple(name for name, image in new.items() if image not in old.values()):
+        yield Change(Impact.NEW, "image", built, "built on a node, unless one has it already")
+    elif missing := step.old.get("missing"):
+        yield Change(Impact.CHANGE, "image", tuple(new), f"restored on {', '.join(missing)}")
 
 
 def _service(step: Step, topics: Collection[Topic]) -> Change | None:
@@ -126,5 +141,5 @@ def _restart(name: str, service: Mapping[str, Any], reason: str, fields: tuple[F
     if update.get("order") == "start-first":
         words += "; the new task starts before the old one stops"
     elif all_at_once:
-        words += "; down for as long as it takes to stop and start"
+        words += "; down for as long as it takes to stop and start, because its update order is stop-first"
     return Change(Impact.RESTART, "service", (name,), words, fields)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.common.steps import OUTPUT, RESTARTING, UPDATE_FAILED, progress_line
+from proxmox_swarm.common.steps import BUILD, OUTPUT, RESTARTING, UPDATE_FAILED, progress_line
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise, reason
 from proxmox_swarm.runner.machines import advice
@@ -24,8 +24,8 @@ COLOUR = re.compile(r"<\{%.*?(?:%\}>|\Z)", re.DOTALL)
 QUIET = {"same", "read", "refresh"}
 #: Steps that do not complete a resource. A replacement emits delete-replaced, replace, and finally create-replacement.
 UNFINISHED = {"delete", "delete-replaced", "discard", "replace"}
-#: The subjects of provider messages that are printed as progress lines: the swarm as a whole, and hook output.
-SHOWN = ("swarm", "hook")
+#: The subjects of provider messages that are printed as progress lines: the swarm as a whole, hooks and builds.
+SHOWN = ("swarm", "hook", BUILD)
 WARNING = "warning: "
 #: The tags of provider messages that are always printed: container output, warnings, restarts and rollbacks.
 NOTABLE = (OUTPUT, WARNING, RESTARTING, UPDATE_FAILED)

@@ -8,7 +8,7 @@ Memory and disk sizes are in GiB, and durations are in seconds.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from graphlib import TopologicalSorter
 from typing import ClassVar
@@ -136,6 +136,11 @@ class Settings:
     stacks: Mapping[str, schema.Stack]
     #: The command line of each secret that comes from a command. In the Pulumi program, ``secrets`` has its output.
     secret_commands: Mapping[str, str] = field(default_factory=dict, kw_only=True)
+
+    def with_variables(self, variables: Mapping[str, Mapping[str, str]]) -> Settings:
+        """Return the settings with more values in the ``env`` of Docker stacks."""
+        stacks = {n: s.model_copy(update={"env": {**s.env, **variables.get(n, {})}}) for n, s in self.stacks.items()}
+        return replace(self, stacks=stacks)
 
     def typed_secret(self, name: str | None) -> str | None:
         """Return the value of a secret, or None if ``name`` is None or the secret is generated.

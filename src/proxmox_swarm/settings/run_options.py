@@ -40,6 +40,8 @@ class RunOptions:
     refresh_verdict: str | None = None
     #: The nodes whose rebuild may delete the data of services.
     allow_data_loss: tuple[str, ...] = ()
+    #: In a run of ``deploy``, the file with its ``DeployScope``.
+    deploy_scope: str | None = None
 
     @staticmethod
     def of(environment: Mapping[str, str]) -> RunOptions:
@@ -58,7 +60,8 @@ class RunOptions:
     def added_to(self, environment: Mapping[str, str]) -> dict[str, str]:
         """Return a copy of the environment in which these options replace any existing run options."""
         others = {name: value for name, value in environment.items() if name not in OPTION_VARIABLES}
-        return {**others, VARIABLE: json.dumps(asdict(self), separators=(",", ":"))}
+        values = {name: value for name, value in asdict(self).items() if name != "deploy_scope" or value}
+        return {**others, VARIABLE: json.dumps(values, separators=(",", ":"))}
 
 
 def with_lenient_rules(environment: Mapping[str, str]) -> dict[str, str]:

@@ -61,6 +61,7 @@ class Kind(StrEnum):
     CONFIG = f"{DYNAMIC}Config"
     GENERATED = f"{DYNAMIC}Generated"
     EXTERNAL = f"{DYNAMIC}External"
+    IMAGES = f"{DYNAMIC}Images"
     VOLUMES = f"{DYNAMIC}Volumes"
 
 
@@ -111,6 +112,10 @@ class Urn(str):
     def child_of(self, component: Kind) -> bool:
         """Return whether the parent has this type."""
         return self.types[-2:-1] == (component,)
+
+    def child(self, kind: Kind, name: str) -> Urn:
+        """Return the URN of a resource that has this one as its parent."""
+        return Urn(f"{self.removesuffix(f'::{self.name}')}${kind}::{name}")
 
     def renamed(self, name: str) -> Urn:
         """Return the URN of a resource that differs only in its name."""

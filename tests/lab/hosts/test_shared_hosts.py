@@ -43,7 +43,7 @@ printf '#!/bin/sh\\n[ "$2" = sh ] || exit 127\\nshift; exec "$@"\\n' >/tmp/sudo 
 WITHOUT_DOCKER = """
 docker network rm -f docker_gwbridge
 systemctl disable --now docker.socket docker containerd
-DEBIAN_FRONTEND=noninteractive dpkg --purge docker.io docker-cli containerd runc
+DEBIAN_FRONTEND=noninteractive dpkg --purge docker.io docker-buildx docker-cli containerd runc
 rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/* /etc/docker
 echo "deb [trusted=yes] file:/srv/offered ./" >/etc/apt/sources.list.d/offered.list
 echo 'Acquire::http::Proxy::127.0.0.1 "DIRECT";' >/etc/apt/apt.conf.d/99-direct

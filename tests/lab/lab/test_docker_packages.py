@@ -34,7 +34,7 @@ chroot root sh -ec "$1"
 #: Docker of the image away; the program finds no repository but ours, no systemd, and an engine that answers.
 BARE = """
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
-apt-get -q -y purge docker.io docker-cli containerd runc >/dev/null
+apt-get -q -y purge docker.io docker-buildx docker-cli containerd runc >/dev/null
 rm -f /etc/apt/sources.list /etc/apt/sources.list.d/*
 install() {
   python3 -I -S -c '

@@ -60,8 +60,10 @@ def _actions(before: str, language: str, body: str) -> list[Command] | list[Edit
         start, *commands = re.split(r"(?m)^\$ ", body)
         assert not start, body
         return [Command(*command.split("\n", 1)) for command in commands]
-    paths = re.findall(r"`\./(stacks/[\w/]+\.\w+)`", before.strip().rpartition("\n")[2])
-    assert language in ("python", "yaml", "diff") and len(paths) == 1, f"neither commands nor a file: {body}"
+    paths = re.findall(r"`\./(stacks/[\w/]+(?:\.\w+|/Dockerfile))`", before.strip().rpartition("\n")[2])
+    assert language in ("python", "yaml", "dockerfile", "diff") and len(paths) == 1, (
+        f"neither commands nor a file: {body}"
+    )
     if language != "diff":
         return [Edit(paths[0], None, body)]
     old, new = ("".join(line[1:] for line in body.splitlines(True) if line[0] != other) for other in "+-")

@@ -6,8 +6,9 @@ import json
 
 import pytest
 
+from tests.lab.stacks.deploy.traffic import requests
 from tests.lab.support import Site
-from tests.lab.tutorial.reader import PASSWORD, Reader
+from tests.lab.tutorial.reader import NODE, PASSWORD, Reader
 
 pytestmark = pytest.mark.scenario
 
@@ -53,8 +54,10 @@ def test_the_app_is_served_with_https_and_reads_its_secret(reader: Reader) -> No
     assert PASSWORD not in visible and "HTTPREQ_ENDPOINT" not in visible
 
 
-def test_the_update_replaces_both_containers(reader: Reader) -> None:
-    reader.follow(8)
+def test_the_update_replaces_both_containers_without_a_failed_request(reader: Reader) -> None:
+    with requests(reader.here, f"https://{NODE}/", "hello.example.org", f"admin:{PASSWORD}") as result:
+        reader.follow(8)
+    assert result.failures == [] and set(result.answers) == {f"Hello from version {number}\n" for number in (1, 2)}
     assert versions(reader) == ["VERSION = 2"] * 2
 
 
@@ -66,7 +69,9 @@ def test_the_rollback_restores_both_containers(reader: Reader) -> None:
 def test_the_plan_names_a_bind_mount_that_a_node_does_not_have(reader: Reader) -> None:
     file = reader.here.project / "stacks" / "hello" / "compose.yaml"
     original = file.read_text()
-    file.write_text(original.replace("volumes: [", "volumes: ['/mnt/media:/media', '/root/.profile:/profile', "))
+    file.write_text(
+        original.replace("deploy:", "volumes: ['/mnt/media:/media', '/root/.profile:/profile']\n    deploy:")
+    )
     try:
         done = reader.here.exec("proxmox-swarm", "plan")
     finally:

@@ -13,6 +13,8 @@ LAB_COMMANDS = {"down", "prepare"}
 ARGUMENTS = {
     "connect": ["node"],
     "logs": ["shop"],
+    "deploy": ["shop", "--yes"],
+    "run": ["shop", "--", "true"],
     "shell": ["shop"],
     "start": ["node"],
     "drain": ["node", "--reason", "test"],

@@ -167,7 +167,7 @@ def test_what_docker_compose_alone_knows_is_said_in_the_swarm_s_words(project: P
             "services:\n  web:\n    image: a\n    cpuset: '1'",
             ["line 4", "cpuset", "{resources: {limits: {cpus: '0.5'}}}"],
         ),
-        ("services:\n  web: {build: .}", ["line 2", "web"]),
+        ("services:\n  web: {build: .}", ["line 2", "Dockerfile"]),
         ("services:\n  web: {image: nginx, deploy: {mode: Global}}", ["line 2", "web", "Global"]),
         (
             "services:\n  web:\n    image: nginx\n    deploy: {endpoint_mode: dnsrr.}",

@@ -28,7 +28,7 @@ def test_each_fault_of_a_file_is_reported_once(project: Project) -> None:
     compose = """\
 services:
   app:
-    build: .
+    user: me
     environment: ['TZ=${TZ}']
     cpuset: '1'
     volums: []

@@ -56,7 +56,7 @@ def test_the_plan_finds_the_services_that_are_pinned_to_a_host():
         record(Kind.MEMBER, "otto"),
         record(Kind.SERVICE, "camera", {"constraints": ["node.hostname == raspberrypi"]}),
     )
-    assert in_state(state) == {"ida": ["camera"]}
+    assert in_state(state).pinned == {"ida": ["camera"]}
 
 
 def volume_notices(before, after, deleted=()):

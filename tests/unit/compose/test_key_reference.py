@@ -90,7 +90,7 @@ SAMPLES = {
     **each("configs[].source secrets[].source volumes[].source", "two"),
     "aux_addresses": {"a": "192.0.2.2"},
     "blkio_config": {"weight": 300},
-    "build": ".",
+    "build": Parent({"image": "own", "pull_policy": "build", "build": {"dockerfile_inline": "FROM nginx"}}),
     "condition": "on-failure",
     "consistency": "cached",
     "constraints": ["node.role == worker"],

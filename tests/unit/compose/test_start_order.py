@@ -28,9 +28,15 @@ def test_services_come_after_those_whose_health_or_end_they_wait_for(project: Pr
     assert spec.warnings == ()
 
 
-def test_a_service_that_never_ends_cannot_be_waited_for(project: Project) -> None:
-    [warning] = project.read(WEB.replace("replicated-job", "replicated")).warnings
-    golden.check(warning, "line 7", "shop_migrate", "{mode: replicated-job}")
+def test_a_service_whose_end_is_awaited_becomes_a_job_with_one_attempt(project: Project) -> None:
+    stack = project.read(WEB.replace("mode: replicated-job}", "update_config: {delay: 1s}}, restart: 'no'"))
+    job = stack.service_specs["shop_migrate"]
+    assert (job.mode, job.update_policy.raw, stack.run_once, stack.warnings) == ("replicated-job", {}, {job.name}, ())
+
+
+def test_a_migration_can_ask_for_retries_and_waits_for_plain_dependencies(project: Project) -> None:
+    stack = project.read(WEB.replace("{db: {condition: service_healthy}}", "[cache], restart: 'on-failure:3'"))
+    assert (stack.run_once, stack.after["shop_migrate"]) == (set(), ("shop_cache",))
 
 
 def test_a_circle_is_refused(project: Project) -> None:

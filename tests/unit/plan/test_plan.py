@@ -262,6 +262,7 @@ def test_nothing_that_changes_is_left_out() -> None:
             MOUNT,
             FILE_SERVER,
             Kind.GLUSTER_VOLUME,
+            Kind.IMAGES,
             *HOOKS,
         )
     }

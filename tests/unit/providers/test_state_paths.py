@@ -52,6 +52,7 @@ PINNED = {
     "Undeclared": "proxmox_swarm.providers.undeclared.UndeclaredProvider",
     "VirtualIp": "proxmox_swarm.providers.virtual_ip.VirtualIpProvider",
     "TokenRotation": "proxmox_swarm.providers.token_rotation.TokenRotationProvider",
+    "Images": "proxmox_swarm.providers.images.ImagesProvider",
     "Volumes": "proxmox_swarm.providers.volumes.VolumesProvider",
 }
 URNS = Path(__file__).with_name("urns_of_prod.txt")

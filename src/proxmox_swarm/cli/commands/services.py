@@ -1,4 +1,4 @@
-"""Commands that work on a running service: ``logs`` and ``shell``."""
+"""Commands that work on a running service: ``logs``, ``shell`` and ``run``."""
 
 from __future__ import annotations
 
@@ -9,11 +9,12 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.options import DEFAULT_STACK, SERVICE_HELP, StackOption, say_stderr
+from proxmox_swarm.cli.options import DEFAULT_STACK, SERVICE_HELP, ChangedStackOption, StackOption, say_stderr
 from proxmox_swarm.cli.output.log_lines import print_logs
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.nodes.connect import run_ssh
 from proxmox_swarm.operations.stacks.logs import find_sources, parse_since
+from proxmox_swarm.operations.stacks.run import run
 from proxmox_swarm.operations.stacks.shell import exec_command, find_container
 from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.swarm.services.logs import Query
@@ -80,6 +81,24 @@ def shell_command(
         terminal=terminal,
         options=("-o", "LogLevel=ERROR", *(() if terminal else ["-T"])),
     )
+
+
+@app.command("run")
+def run_command(
+    service: Annotated[
+        str, typer.Argument(metavar="SERVICE", help="A service, or a Docker stack that has only one service.")
+    ],
+    command: Annotated[list[str], typer.Argument(metavar="-- COMMAND...", help="Replaces the service's command.")],
+    write: Annotated[
+        bool, typer.Option("--write", help="Let the command write to the service's volumes, even while it runs.")
+    ] = False,
+    stack: ChangedStackOption = DEFAULT_STACK,
+) -> None:
+    """Run a command in a new container with a service's image, variables, secrets and networks.
+
+    Volumes are read-only, and there is no standard input. Exits with the command's exit status.
+    """
+    sys.exit(run(_declaration(stack), service, command, write=write))
 
 
 def _declaration(stack: str) -> Declaration:

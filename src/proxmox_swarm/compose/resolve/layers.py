@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from proxmox_swarm.compose import document, env_files
-from proxmox_swarm.compose.document import Invalid, Node, Place, Refused, Table, content, is_text, listed
+from proxmox_swarm.compose.document import Invalid, Node, Place, Refused, Scalar, Table, content, is_text, listed
 from proxmox_swarm.compose.fault_search import NO_IMAGE
 from proxmox_swarm.compose.limits import MAX_CHAIN
 from proxmox_swarm.compose.report import Stop
@@ -123,6 +123,8 @@ class _Reader:
         )
 
         def with_own_variables(service: Table) -> Table:
+            if service.table("build").entries:
+                service = service.with_default(("build", "context"), Scalar(str(folder), service.place))
             is_list = isinstance(service.entries.get("environment"), Pairs)  # Compose resolves only a list this early.
             return environment.with_passed_variables(service, variables) if is_list else service
 

@@ -55,6 +55,8 @@ class LongForm:
                 value = Items([value], value.place)
             case "networks" | "depends_on", Items(items=items) if all(map(is_text, items)):
                 value = Table({item.text: self._default(key, item) for item in items if is_text(item)}, value.place)
+            case "build", _ if is_text(value) or isinstance(value, Table):
+                value = self._build(value if isinstance(value, Table) else Table({"context": value}, value.place))
             case "extra_hosts", Table() as hosts:
                 value = _hosts(hosts)
             case "env_file", Scalar() | Items():
@@ -62,6 +64,14 @@ class LongForm:
             case "volumes", Items(items=items):
                 value = Items([self._mount(item) for item in items], value.place)
         return value
+
+    def _build(self, build: Table) -> Table:
+        changed = {key: _pairs(build.entries[key]) for key in build.entries.keys() & {"args", "labels"}}
+        if isinstance(hosts := build.entries.get("extra_hosts"), Table):
+            changed["extra_hosts"] = _hosts(hosts)
+        if is_text(context := build.entries.get("context")):
+            changed["context"] = self._absolute(context)
+        return build.updated(changed)
 
     def _default(self, key: str, name: Scalar) -> Node:
         if key == "depends_on" and self._variables.as_compose:

@@ -112,7 +112,7 @@ def _finish(service: Table, variables: Variables) -> Table:
 def _differences(kept: Node | None, other: Node | None, path: merge.Keys) -> Iterator[tuple[Place, str]]:
     """Yield the location and the key of each value that differs between the stack's reading and Compose's."""
     some = other or kept
-    if some is None or (len(path) == 3 and path[2] in {*DROPPED, *IGNORED, "depends_on"}):
+    if some is None or (len(path) == 3 and path[2] in {*DROPPED, *IGNORED, "depends_on", "build"}):
         return
     tables = [node.entries if isinstance(node, Table) else None for node in (kept, other)]
     if tables[0] is not None and tables[1] is not None:

@@ -17,7 +17,7 @@ from proxmox_swarm.compose.fault_search import NO_IMAGE
 from proxmox_swarm.compose.project_files import MAX_SIZE
 from proxmox_swarm.compose.report import Report
 from proxmox_swarm.compose.sources import Sources
-from proxmox_swarm.compose.translate import data_folders, networking, restart, tmpfs
+from proxmox_swarm.compose.translate import builds, data_folders, migrations, networking, restart, tmpfs
 from proxmox_swarm.compose.translate.translation import Translation
 from proxmox_swarm.compose.translate.value_types import typed
 from proxmox_swarm.compose.unsupported_keys import DROPPED, IGNORED, MOVED, NEEDS_COMPOSE, REFUSED
@@ -39,7 +39,9 @@ def translate(resolved: Table, sources: Sources, report: Report) -> tuple[Table,
     """Return the file for the Docker CLI, and the results of the translation that such a file cannot express."""
     work = Translation(sources, report)
     _reject_invalid(resolved, work)
-    tree = data_folders.translate(networking.translate(resolved, work), work)
+    tree = resolved
+    for step in (builds.translate, migrations.translate, networking.translate, data_folders.translate):
+        tree = step(tree, work)
     tree = tree.with_tables("services", {name: _service(name, body, work) for name, body in tree.tables("services")})
     for kind in OBJECT_KINDS:
         tree = tree.map_tables(kind, lambda declared: _object(declared, report))
@@ -64,15 +66,14 @@ def warn_dropped_subpaths(tree: Table, specs: Mapping[str, ServiceSpec], report:
 
 def _reject_invalid(tree: Table, work: Translation) -> None:
     """Report the values that could not be resolved, unless their key has no effect."""
-    unused = {*DROPPED, *IGNORED, *REFUSED, "restart", *(() if work.sources.as_compose else NEEDS_COMPOSE)}
+    unused = {*DROPPED, *IGNORED, *REFUSED, "restart", "build", *(() if work.sources.as_compose else NEEDS_COMPOSE)}
     work.report.reject_invalid(tree.map_tables("services", lambda body: _without_extensions(body.without(*unused))))
 
 
 def _service(name: str, service: Table, work: Translation) -> Table:
     report = work.report
     if "image" not in service.entries:  # Not every version of the CLI rejects this.
-        hint = "Add the image key: Swarm cannot build." if "build" in service.entries else "Add the image key."
-        report.refuse(service.place, f"service {name} has no image", hint)
+        report.refuse(service.place, f"service {name} has no image", "Add the image key, or build.")
         service = service.with_default(("image",), Scalar(NO_IMAGE, service.place))
     for key, value in restart.policy(service, report).items():
         service = service.with_default(("deploy", "restart_policy", key), value)
@@ -84,6 +85,7 @@ def _service(name: str, service: Table, work: Translation) -> Table:
             service = service.without(key).with_default(path, service.entries[key])
     service = _engine_options(name, _platform(name, tmpfs.translate(name, service, work), report), work)
     service = _without_repetitions(name, service, work)
+    _warn_variables_in_labels(service, report)
     if work.sources.as_compose:
         service = _with_literal_variables(service)
         _warn_traefik_labels(name, service, report)
@@ -144,6 +146,14 @@ def _without_repetitions(name: str, service: Table, work: Translation) -> Table:
             work.options[name].repeated[key] = [positions[content(item)] for item in items]
             service = service.updated({key: Items(list(distinct.values()), service.entries[key].place)})
     return service
+
+
+def _warn_variables_in_labels(service: Table, report: Report) -> None:
+    for labels in (service.table("labels"), service.table("deploy").table("labels")):
+        for key, value in labels.entries.items():
+            if "${" in key:
+                advice = "Write the labels as a list of NAME=value"
+                report.warn(value.place, f"variables are not replaced in a mapping's key, such as {key}. {advice}")
 
 
 def _warn_traefik_labels(name: str, service: Table, report: Report) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from dataclasses import dataclass, field
 
+from proxmox_swarm.compose.build.recipe import Recipe
 from proxmox_swarm.compose.document import Node, Place
 from proxmox_swarm.compose.report import Report
 from proxmox_swarm.compose.sources import Sources
@@ -84,6 +85,10 @@ class Translation:
     report: Report
     exposures: list[Exposure] = field(default_factory=list)
     folders: list[Folder] = field(default_factory=list)
+    #: The recipe of each image that is built.
+    builds: dict[str, Recipe] = field(default_factory=dict)
+    #: The full names of the migrations that ask for no retries.
+    run_once: set[str] = field(default_factory=set)
     #: By the service's key in the file.
     options: dict[str, EngineOptions] = field(default_factory=lambda: defaultdict(EngineOptions))
 

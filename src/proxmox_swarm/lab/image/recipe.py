@@ -24,6 +24,7 @@ PACKAGES = (
     "ca-certificates",
     "cloud-init",
     "dbus",
+    "docker-buildx",
     "docker-cli",
     "docker.io",
     "e2fsprogs",

@@ -13,6 +13,7 @@ from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import REPORT_TIMEOUT, retry_until
+from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 
 
@@ -55,6 +56,15 @@ def members(declared: Declaration, found: Snapshot) -> dict[str, Member]:
 def stacks_by_service(found: Snapshot) -> dict[str, str]:
     """Return the Docker stack of each service, or "" for a service that is in no stack."""
     return {service.name: service.spec.stack for service in found.services}
+
+
+def one_service(name: str, found: Snapshot, declared: Declaration) -> Service:
+    """Return the service that ``name`` selects, which may be the only one of a Docker stack. Raises UnknownName."""
+    stacks = stacks_by_service(found)
+    names = [name] if name in stacks else resolve(name, stacks, declared)
+    if len(names) > 1:
+        raise UnknownName(f"stack {name} has several services. Choose one: {', '.join(names)}", names)
+    return next(service for service in found.services if service.name == names[0])
 
 
 def resolve(name: str, stacks: Mapping[str, str], declared: Declaration) -> list[str]:

@@ -32,29 +32,25 @@ def find_container(declared: Declaration, name: str, *, replica: int | None = No
     """Return the matching running container with the lowest replica number. Raises CommandError, OperationError."""
     swarm = declared.inventory.swarm
     found = lookup.snapshot(swarm)
-    stacks = lookup.stacks_by_service(found)
-    names = [name] if name in stacks else lookup.resolve(name, stacks, declared)
-    if len(names) > 1:
-        raise lookup.UnknownName(f"stack {name} has several services. Choose one: {', '.join(names)}", names)
-    service = next(entry for entry in found.services if entry.name == names[0])
+    service = lookup.one_service(name, found, declared)
     members = lookup.members(declared, found)
     # A task is "starting" until its health check passes, and the user may want to debug that health check.
     tasks = [t for t in found.tasks_of(service) if t.state in ("running", "starting") and t.container_id]
     tasks.sort(key=lambda t: (t.desired_state != "running", not t.is_running, t.slot))
     placed = [(task, member) for task in tasks if (member := members.get(task.node_id)) and not member.down]
     running = [
-        Container(task.container_id, names[0], task.slot or None, member.target)
+        Container(task.container_id, service.name, task.slot or None, member.target)
         for task, member in placed
         if member.target is not None
     ]
     if placed and not running:
         foreign = ", ".join(sorted({member.name for _, member in placed}))
-        raise CommandError(f"{names[0]} runs only on {foreign}, which this stack does not manage")
+        raise CommandError(f"{service.name} runs only on {foreign}, which this stack does not manage")
     if not running:
         (status,) = health.compute_statuses([service], found.tasks, found.nodes)
         reason = ": ".join(filter(None, (status.progress, status.reason)))
         raise CommandError(
-            f"{names[0]} has no running container ({reason}). `logs` shows the output of earlier containers"
+            f"{service.name} has no running container ({reason}). `logs` shows the output of earlier containers"
         )
     matching = [
         container

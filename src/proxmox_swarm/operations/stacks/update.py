@@ -21,6 +21,7 @@ from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.services import image_update as domain
 from proxmox_swarm.swarm.services import local_data
+from proxmox_swarm.swarm.services.images import is_built
 from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
 from proxmox_swarm.swarm.services.of_stack import StackService, services_of
 from proxmox_swarm.swarm.services.rollout.rollback import is_rollback_enabled
@@ -107,6 +108,8 @@ def _skip_reason(service: StackService, image: str) -> str:
         return "a job, not run again"
     if not image:
         return "not deployed by `up`"
+    if is_built(image):
+        return "built from the project, so `deploy` updates it"
     return "declared by digest" if "@" in image else ""
 
 

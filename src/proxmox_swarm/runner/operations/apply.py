@@ -21,6 +21,7 @@ from proxmox_swarm.runner.scope import (
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Urn
 
 
@@ -89,7 +90,9 @@ def _pulumi_up(
 
 
 def _failure_message(stack: Stack, code: int, progress: Progress, excluded: Exclusions) -> str:
-    again = hints.up(stack.name, excluded.requested)
+    run = RunOptions.of(stack.environment)
+    deployed = run.stacks[-1] if run.deploy_scope and run.stacks else ""
+    again = hints.command(stack.name, "deploy", deployed) if deployed else hints.up(stack.name, excluded.requested)
     if code < 0:
         return f"pulumi was killed by signal {-code}. No manual cleanup is needed: run `{again}` again"
     where = f" at {', '.join(sorted(progress.failed))}" if progress.failed else ""

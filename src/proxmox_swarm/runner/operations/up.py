@@ -10,9 +10,11 @@ import os
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from proxmox_swarm.common import hints, manual
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.common.steps import progress_line
 from proxmox_swarm.runner import engine, machines, state_updates
@@ -189,16 +191,29 @@ def _apply(job: _Job, *, load_clients: bool) -> None:
 
 
 def _finish(job: _Job, report: Report | None) -> None:
-    """Pin the nodes' host keys, and print the result."""
+    """Pin the nodes' host keys, clean up after killed commands, and print the result."""
     result = job.run.stack.snapshot()
     try:
         write_known_hosts(result)
     except NotWritable as error:  # only the user's own ssh and docker read that file
         job.run.say(f"warning: {error}")
+    if job.run.state.cluster:
+        _remove_leftovers(result.state(), job.run.say)
     if report is not None:
         report(result, job.settings)
     if job.excluded:
         _report_excluded(result, job.excluded, job.run.say)
+
+
+def _remove_leftovers(state: State, say: Say) -> None:
+    from proxmox_swarm.host.locate import locate_all  # these load the Docker and SSH libraries
+    from proxmox_swarm.swarm.cluster import quick_look
+    from proxmox_swarm.swarm.services import leftovers
+
+    with suppress(OperationError):  # the report shows an unreachable swarm
+        if swarm := quick_look.find(locate_all(state.manager_targets), state.swarm_id):
+            for line in leftovers.remove(swarm):
+                say(progress_line("cleanup", line, 0))
 
 
 def _is_routine(settings: Settings, state: State) -> bool:

@@ -86,6 +86,12 @@ class EngineApi(Protocol):
     def has_image(self, image: str) -> bool:
         """Return whether the image exists on this node (``GET /images/{image}/json``)."""
 
+    def image_platform(self, image: str) -> tuple[str, str]:
+        """Return the operating system and architecture of an image on this node (``GET /images/{image}/json``)."""
+
+    def image_tags(self, pattern: str) -> list[str]:
+        """Return the names of this node's images whose repository matches a pattern (``GET /images/json``)."""
+
     def task_logs(self, task_id: str, *, lines: int) -> str:
         """Return the last lines of a task's output (``GET /tasks/{id}/logs``)."""
 
@@ -98,8 +104,8 @@ class EngineApi(Protocol):
     def network(self, name: str) -> Network:
         """Return one network (``GET /networks/{id or name}``)."""
 
-    def stored_files(self, kind: str) -> list[StoredFile]:
-        """Return all secrets or all configs (``GET /{kind}``)."""
+    def stored_files(self, kind: str, prefix: str = "") -> list[StoredFile]:
+        """Return the secrets or configs whose name starts with ``prefix`` (``GET /{kind}``)."""
 
     def stored_file(self, kind: str, name: str) -> StoredFile:
         """Return one of the secrets or configs (``GET /{kind}/{id or name}``)."""

@@ -142,6 +142,14 @@ class Engine:
             raise
         return True
 
+    def image_platform(self, image: str) -> tuple[str, str]:  # noqa: D102
+        found = self._get(f"/images/{image}/json")
+        return found["Os"], found["Architecture"]
+
+    def image_tags(self, pattern: str) -> list[str]:  # noqa: D102
+        found = self._list("/images/json", filters=json.dumps({"reference": [pattern]}))
+        return [tag for image in found for tag in image.get("RepoTags") or ()]
+
     def task_logs(self, task_id: str, *, lines: int) -> str:  # noqa: D102
         query = {"stdout": "true", "stderr": "true", "tail": str(lines)}
         return _decode_log(self._request("GET", f"/tasks/{task_id}/logs", query=query, timeout=LOG_TIMEOUT).content)
@@ -155,8 +163,9 @@ class Engine:
     def network(self, name: str) -> Network:  # noqa: D102
         return Network(self._get(f"/networks/{name}"))
 
-    def stored_files(self, kind: str) -> list[StoredFile]:  # noqa: D102
-        return [StoredFile(one) for one in self._list(f"/{kind}")]
+    def stored_files(self, kind: str, prefix: str = "") -> list[StoredFile]:  # noqa: D102
+        query = {"filters": json.dumps({"name": [prefix]})} if prefix else {}
+        return [StoredFile(one) for one in self._list(f"/{kind}", **query)]
 
     def stored_file(self, kind: str, name: str) -> StoredFile:  # noqa: D102
         return StoredFile(self._get(f"/{kind}/{name}"))

@@ -10,10 +10,12 @@ from typing import cast
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
 from proxmox_swarm.swarm.engine.local import LocalSwarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_as_completed
 from proxmox_swarm.swarm.engine.relay import Relay
 
@@ -21,6 +23,7 @@ from proxmox_swarm.swarm.engine.relay import Relay
 HEAD_START = 1.5
 #: Seconds for each search for a replacement when a manager fails during an operation.
 FAILOVER_TIMEOUT = 2.0
+REFRESH_AGE = 1.0
 INACTIVE = "not in a swarm"
 #: The reason given for the node that :meth:`Swarm.manager` was asked to avoid.
 AVOIDED = "skipped, because it is the node being changed"
@@ -50,6 +53,8 @@ class Swarm:
     managers: Sequence[Target]
     id: str
     access: Access = SSH
+    #: The seconds for which a manager and a snapshot that another thread found may be reused; see :meth:`for_refresh`.
+    max_age: float = 0.0
 
     @property
     def clock(self) -> Clock:
@@ -64,6 +69,14 @@ class Swarm:
         """Return a handle for the same swarm that contacts the given managers instead."""
         return replace(self, managers=managers)
 
+    def for_refresh(self) -> Swarm:
+        """Return a handle for one of the many reads of a refresh, which would otherwise all repeat the same requests."""
+        return replace(self, max_age=REFRESH_AGE)
+
+    def login_of(self, node: Node) -> Target | None:
+        """Return the SSH target of a manager, or of another node whose host key is pinned on this computer."""
+        return nodes.target_of(node, self.managers) or _from_known_hosts(node.address, self.managers)
+
     def manager(self, deadline: Deadline, *, avoid: str = "") -> Manager:
         """Return a working manager other than the node with id ``avoid``, trying the most recently used one first.
 
@@ -75,7 +88,11 @@ class Swarm:
         def next_engine() -> EngineApi:
             return _search(self.access, targets, self.id, self.deadline(FAILOVER_TIMEOUT), avoid).engine
 
-        found = _search(self.access, targets, self.id, deadline, avoid)
+        key = (self.access, self.id, avoid)
+        at, found = _recent.get(key, (0.0, None)) if self.max_age else (0.0, None)
+        if found is None or self.clock.now() - at > self.max_age:
+            found = _search(self.access, targets, self.id, deadline, avoid)
+            _recent.update({key: (self.clock.now(), found)} if self.max_age else {})
         return replace(found, engine=cast(EngineApi, Relay(found.engine, next_engine)))
 
 
@@ -87,6 +104,7 @@ class _Unavailable:
 
 
 _last: dict[str, Target] = {}
+_recent: dict[object, tuple[float, Manager]] = {}
 _last_lock = threading.Lock()
 
 

@@ -210,6 +210,24 @@ class ServiceSpec(View):
         """Return the spec with this value of the counter that restarts all tasks."""
         return self._with(count, "TaskTemplate", "ForceUpdate")
 
+    def without_restarts(self) -> ServiceSpec:
+        """Return the spec with a restart policy that never replaces a task."""
+        return self._with("none", "TaskTemplate", "RestartPolicy", "Condition")
+
+    def halted(self) -> ServiceSpec:
+        """Return the spec of a replicated job that starts no task."""
+        return self._with({"MaxConcurrent": 0, "TotalCompletions": self.total_completions}, "Mode", "ReplicatedJob")
+
+    def starting_first(self) -> ServiceSpec:
+        """Return the spec with the order start-first for updates and rollbacks, except where it declares another."""
+        if self._text("UpdateConfig", "Order") == "stop-first":
+            return self
+        policies = {
+            key: {"Parallelism": 1, **self._object(key), "Order": self._text(key, "Order") or "start-first"}
+            for key in ("UpdateConfig", "RollbackConfig")
+        }
+        return ServiceSpec({**self.raw, **policies})
+
     def without_ports(self, ports: Iterable[Port]) -> ServiceSpec:
         """Return the spec without these published ports."""
         removed = set(ports)
@@ -302,6 +320,19 @@ class Service(SwarmObject):
     def with_spec(self, spec: ServiceSpec) -> Service:
         """Return the service as it would be with another spec."""
         return Service({**self.raw, "Spec": spec.raw})
+
+    @property
+    def history(self) -> Json:
+        """What the next write overwrites: the previous spec, and the time and result of the last change."""
+        return {key: self.raw.get(key) for key in ("PreviousSpec", "UpdatedAt", "UpdateStatus")}
+
+    def with_history(self, history: Json) -> Service:
+        """Return the service with an earlier :attr:`history`."""
+        return Service({**self.raw, **history})
+
+    def with_previous_spec(self, spec: ServiceSpec) -> Service:
+        """Return the service as it would be with another previous spec."""
+        return Service({**self.raw, "PreviousSpec": spec.raw})
 
     def without_update(self) -> Service:
         """Return the service without the status of its last update, so that only its tasks decide its health."""

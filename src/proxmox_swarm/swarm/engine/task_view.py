@@ -77,6 +77,11 @@ class Task(SwarmObject):
         return attached or self._text("Status", "ContainerStatus", "ContainerID")
 
     @property
+    def exit_code(self) -> int:
+        """The exit status of the task's container, or 0 if it has none."""
+        return self._number("Status", "ContainerStatus", "ExitCode")
+
+    @property
     def network_ids(self) -> list[str]:
         """The ids of the networks in which the task has an address."""
         return [attachment["Network"]["ID"] for attachment in self._list("NetworksAttachments")]

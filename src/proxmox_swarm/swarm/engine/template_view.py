@@ -120,6 +120,11 @@ class TaskTemplate(View):
         return test is not None and test[:1] != ["NONE"]
 
     @property
+    def uses_slot(self) -> bool:
+        """Whether a template, such as that of the host name, gives each replica an identity by its number."""
+        return ".Task.Slot" in str(self._at("ContainerSpec"))
+
+    @property
     def stop_grace_period(self) -> float:
         """The declared seconds between the stop signal and SIGKILL, or 0."""
         return self._number("ContainerSpec", "StopGracePeriod") / SECOND

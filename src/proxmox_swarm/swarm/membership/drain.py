@@ -8,6 +8,7 @@ consists of such services.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
@@ -23,13 +24,15 @@ from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership.drain_forecast import Affected, forecast
-from proxmox_swarm.swarm.services import homing
+from proxmox_swarm.swarm.services import extra_task, homing, image_check
 from proxmox_swarm.swarm.services.rollout import health
+from proxmox_swarm.swarm.services.rollout.data_health import MANUAL_DRAIN
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
 #: Seconds for the scheduler to assign pending tasks to a node that has just come back.
 SCHEDULING_DELAY = 3.0
 PREPARE_TIMEOUT = 60.0
+UNDO_TIMEOUT = 120.0
 
 
 def _drained(node: Node) -> Node:
@@ -41,6 +44,9 @@ def prepare(
 ) -> None:
     """Make the node's services wait for their data during a drain, and ``report`` its effects. Raises SwarmError."""
     homing.hold(swarm, engine, node, target, swarm.deadline(PREPARE_TIMEOUT))
+    if node.is_ready:
+        snapshot = retry_until(lambda: Snapshot.read(engine), swarm.deadline(PREPARE_TIMEOUT))
+        image_check.require_movable(swarm, engine, snapshot, node, target)
     if report is not None:
         for affected in forecast(swarm.access, engine, node, target, swarm.deadline(PREPARE_TIMEOUT)):
             report(affected)
@@ -63,18 +69,42 @@ def drain(
     other node can run. Drains in one swarm run one at a time, so that two drains cannot stop both tasks of a service.
     With ``careful``, first wait up to another ``timeout`` for tasks that are starting on other nodes.
 
-    Raises DrainTimeout (which names the remaining services), LockBusy and EngineError. After an error the node is
-    either unchanged or still drained.
+    A service that would stop completely first gets an extra task on another node, if it may have one.
+
+    Raises DrainTimeout (which names the remaining services), LockBusy and EngineError. A drain that fails is undone.
     """
     with cluster_lock(f"drains of {cluster_id}", f"draining {where}", access.clock):
         if careful:
             _await_starts(engine, node.id, where, Deadline.after(timeout, access.clock))
         limit = Deadline.after(timeout, access.clock)
         healthy = healthy_services_on(engine, node.id, limit)
-        nodes.edit(engine, node.id, mark, limit)
-        _await_end_of_tasks(engine, node.id, where, limit)
-        if healthy:
-            await_services(engine, healthy, where, limit)
+        with extra_task.running(engine, node.id, where, limit):
+            limit = Deadline.after(timeout, access.clock)
+            nodes.edit(engine, node.id, mark, limit)
+            try:
+                _await_end_of_tasks(engine, node.id, where, limit)
+                if healthy:
+                    await_services(engine, healthy, where, limit)
+            except DrainTimeout as error:
+                if node.availability == "drain":
+                    raise
+                _undo(engine, node, mark(node), healthy, Deadline.after(min(timeout, UNDO_TIMEOUT), access.clock))
+                hint = f"The drain was undone. {error.hint}"
+                raise DrainTimeout(error.action, target=error.target, cause=error.cause, hint=hint) from None
+
+
+def _undo(engine: EngineApi, before: Node, marked: Node, healthy: set[str], limit: Deadline) -> None:
+    """Restore the node, and wait for its services. The next drain guards only the services that are healthy."""
+
+    def restored(node: Node) -> Node:
+        if node.labels.get(MANUAL_DRAIN) != marked.labels.get(MANUAL_DRAIN):  # A user has drained it meanwhile.
+            return node
+        labels = {key: value for key, value in node.labels.items() if key != MANUAL_DRAIN}
+        return node.changed(labels=labels, availability=before.availability)
+
+    nodes.edit(engine, before.id, restored, limit)
+    with suppress(DrainTimeout):
+        await_services(engine, healthy, before, limit)
 
 
 def _service_health(engine: EngineApi, limit: Deadline) -> tuple[tuple[ServiceStatus, ...], Snapshot]:

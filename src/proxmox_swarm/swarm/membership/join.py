@@ -11,11 +11,13 @@ from proxmox_swarm.swarm.engine.errors import JoinFailed
 from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
+from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership import join_request, labels
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.membership.removal import drop_node
 from proxmox_swarm.swarm.quorum import leadership
 from proxmox_swarm.swarm.quorum.roles import await_manager
+from proxmox_swarm.swarm.services import built_images
 
 
 def join(swarm: Swarm, spec: MemberSpec, *, former_id: str, join_timeout: float, role_timeout: float) -> MemberState:
@@ -36,6 +38,11 @@ def join(swarm: Swarm, spec: MemberSpec, *, former_id: str, join_timeout: float,
             if join_request.has_declared_address(spec, local):
                 limit = swarm.deadline(role_timeout)
                 _await_listed(spec, manager, local, limit)
+                if built_images.in_use(manager.engine, limit):
+                    await_ready(swarm.access, spec, manager, local, limit)  # until then, its platform is unknown
+                    node = retry_until(lambda: manager.engine.node(local.node_id), limit)
+                    labels.supply_images(swarm, manager.engine, node, spec)
+                    limit = swarm.deadline(role_timeout)
                 labels.apply(manager.engine, local.node_id, spec, limit)
                 return await_ready(swarm.access, spec, manager, local, limit)
         raise join_request.undo(swarm, spec, manager, local, role_timeout)

@@ -11,10 +11,12 @@ from collections.abc import Mapping
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine import nodes, offline_label
 from proxmox_swarm.swarm.engine.api import EngineApi
+from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import KEY_LABEL, Node
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.objects import homes
+from proxmox_swarm.swarm.services import built_images
 
 
 def apply(engine: EngineApi, node_id: str, spec: MemberSpec, limit: Deadline) -> None:
@@ -34,6 +36,12 @@ def apply(engine: EngineApi, node_id: str, spec: MemberSpec, limit: Deadline) ->
         return with_declared(node, {**homes.without_own_labels(kept), **spec.labels, **internal}, spec.availability)
 
     nodes.edit(engine, node_id, change, limit)
+
+
+def supply_images(swarm: Swarm, engine: EngineApi, node: Node, spec: MemberSpec) -> None:
+    """Give a node the built images that it may need once it has its declared role and labels. Raises OperationError."""
+    labels = {**node.labels, **spec.labels, nodes.NAME_LABEL: spec.target.node}
+    built_images.supply(swarm, engine, node.changed(role=spec.role, labels=labels), spec.target)
 
 
 def mark_may_be_offline(engine: EngineApi, node_id: str, limit: Deadline) -> None:

@@ -18,13 +18,15 @@ from proxmox_swarm.swarm.engine.local import LocalSwarm
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.membership import addresses, hostname, join_request, labels
+from proxmox_swarm.swarm.membership.drain import drain, prepare
 from proxmox_swarm.swarm.membership.join import await_ready, join
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.membership.removal import drop_node, remove
 from proxmox_swarm.swarm.membership.verdict import observe
 from proxmox_swarm.swarm.quorum.roles import demote, is_half_demoted, is_worker, promote
-from proxmox_swarm.swarm.services import homing
+from proxmox_swarm.swarm.services import extra_task
 
 __all__ = ["observe", "reconcile", "remove"]
 
@@ -39,6 +41,7 @@ def reconcile(
     *,
     join_timeout: float,
     role_timeout: float,
+    drain_timeout: float | None = None,
     retiring: Sequence[Target] = (),
 ) -> MemberState:
     """Join a node to the swarm if necessary, and apply its declared role, labels, availability and host name.
@@ -78,9 +81,11 @@ def reconcile(
                 join_request.require_declared_address(spec, local)
                 hostname.restore(swarm.access, spec, local)
                 manager = _reconcile_role(swarm, spec, manager, node, local, role_timeout, former_id, retiring)
-                limit = swarm.deadline(role_timeout)
                 if spec.availability == "drain":
-                    homing.hold(swarm, manager.engine, node, spec.target, limit)
+                    _prepare_declared_drain(swarm, manager.engine, node, spec.target, drain_timeout or role_timeout)
+                else:
+                    labels.supply_images(swarm, manager.engine, node, spec)
+                limit = swarm.deadline(role_timeout)
                 labels.apply(manager.engine, local.node_id, spec, limit)
                 if hostname.differs(spec, local.hostname) or hostname.differs(spec, node.hostname):
                     hostname.await_listed(swarm.access, spec, manager.engine, local.node_id)
@@ -93,6 +98,13 @@ def reconcile(
     hostname.restore(swarm.access, spec, local)
     state = join(swarm.through(others), spec, former_id=former_id, join_timeout=join_timeout, role_timeout=role_timeout)
     return replace(state, hostname=spec.hostname or local.hostname)
+
+
+def _prepare_declared_drain(swarm: Swarm, engine: EngineApi, node: Node, target: Target, timeout: float) -> None:
+    """Keep a node's services with their data, and drain it now if a service needs an extra task meanwhile."""
+    prepare(swarm, engine, node, target)
+    if extra_task.needed(retry_until(partial(Snapshot.read, engine), swarm.deadline(timeout)), node.id):
+        drain(swarm.access, engine, node, target, swarm.id, timeout, careful=False)
 
 
 def _is_stranded(swarm: Swarm, spec: MemberSpec, local: LocalSwarm) -> bool:

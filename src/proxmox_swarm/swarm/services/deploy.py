@@ -22,7 +22,7 @@ from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services import digests, homing, image_check, images, next_spec, shared_data
 from proxmox_swarm.swarm.services.drift import Fields, Observed, Written, differences, live_fields, observe
 from proxmox_swarm.swarm.services.images import ResolvedImage
-from proxmox_swarm.swarm.services.labels import BY_HAND, has_external_replicas
+from proxmox_swarm.swarm.services.labels import BY_HAND, ONE_OFF, has_external_replicas, without_extra_task
 from proxmox_swarm.swarm.services.placement import may_run
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, compute_statuses, error_of
@@ -45,6 +45,7 @@ def write(
     hosts: Sequence[Target] = (),
     proposed: Sequence[Home] = (),
     former_names: Sequence[str] = (),
+    once: bool = False,
 ) -> tuple[Written, Convergence]:
     """Create or update a service. Return the fields that the engine changed, and an object that waits for convergence.
 
@@ -52,14 +53,14 @@ def write(
     again even if the service already has that tag. With ``repair``, it is resolved again only if its digest has never run.
     It is never resolved again after a rollback. A recreated service gets the digest that it last ran, also under its
     ``former_names``. The volumes on ``hosts`` are checked against their declaration, and node-local data gets a home,
-    if possible the ``proposed`` one.
+    if possible the ``proposed`` one. A job that runs ``once`` gets no second attempt.
 
     Raises ImageUnavailable before an existing service is changed; SwarmError if the engine rejects the spec; NoManager,
     EngineError.
     """
     engine = swarm.manager(deadline).engine
     spec = ServiceSpec(spec_of(fields))
-    name = spec.name
+    name, spec = spec.name, spec.without_restarts() if once else spec
     live = retry_until(lambda: _find(engine, name), deadline)
     _check_volumes(engine, spec, hosts, deadline, swarm.access)
     registry_error = ""
@@ -105,9 +106,23 @@ def remove(swarm: Swarm, name: str) -> None:
     """Remove a service if it exists. Its volumes are kept. Raises NoManager, EngineError."""
     deadline = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(deadline).engine
-    if live := retry_until(lambda: _find(engine, name), deadline):
+    if (live := retry_until(lambda: _find(engine, name), deadline)) and ONE_OFF not in live.spec.labels:
         none_if_missing(lambda: digests.remember_if_ran(engine, live, deadline))
     retry_until(lambda: _remove(engine, name), deadline)
+
+
+def halt_failed_job(engine: EngineApi, name: str, deadline: Deadline) -> None:
+    """Keep a job whose tasks have all ended from running again until it is deployed. Raises NoManager, EngineError.
+
+    Whatever the restart policy, each new leader starts the missing tasks (swarmkit manager/orchestrator/jobs, init).
+    """
+
+    def attempt() -> None:
+        live = engine.service(name)
+        if live.spec.mode == "replicated-job" and all(task.has_ended for task in engine.tasks({"service": [live.id]})):
+            engine.service_update(live.id, live.version, live.spec.halted().raw)
+
+    retry_until(attempt, deadline)
 
 
 def next_image(
@@ -206,7 +221,8 @@ def _write(engine: EngineApi, spec: ServiceSpec, auth: str, *, scaled: bool) -> 
         live = None
     if live is None:
         return engine.service(engine.make("services", spec.raw, auth=auth))
-    merged = next_spec.merge_live(spec.with_replicas(live.spec.replicas) if scaled else spec, live.spec)
+    replicas = without_extra_task(live.spec).replicas
+    merged = next_spec.merge_live(spec.with_replicas(replicas) if scaled else spec, live.spec)
     if not _is_applied(engine, live, merged, auth):
         written = next_spec.reuse_live_parts(engine, merged, live.spec)
         engine.service_update(live.id, live.version, written.raw, auth=auth)

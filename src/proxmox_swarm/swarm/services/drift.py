@@ -53,12 +53,14 @@ def observe(
     accept: int | None = None,
     long_running: bool = False,
     previous: Written | None = None,
+    awaited: bool = False,
 ) -> Observed | None:
     """Compare a service with its last deployment. Return None if no manager responds.
 
     In the result, an unchanged field has its declared value and a changed field has its live value. A field that was
     rolled back has its previously declared value, if ``previous`` contains it. ``fields`` and ``written`` come from the
-    last deployment, and ``long_running`` is true if the tasks kept running after that deployment.
+    last deployment, and ``long_running`` is true if the tasks kept running after that deployment. An ``awaited`` job
+    has trouble until it ends, or the services that wait for it would be deployed at once.
     """
     deadline = swarm.deadline(MANAGER_TIMEOUT)
     try:
@@ -73,9 +75,11 @@ def observe(
         if found.get("networks") != fields.get("networks"):
             found["networks"] = retry_until(lambda: networks_by_name(engine, found["networks"]), deadline)
         held = tuple(homing.in_force(engine, service.spec, deadline))
+        tasks = engine.tasks({"service": [service.id]}) if awaited and status.is_job else []
     except OperationError:
         return None
-    trouble = ""
+    is_unfinished = status.completed < status.wanted and any(task.is_wanted and not task.has_ended for task in tasks)
+    trouble = f"{status.progress}: it is still running" if is_unfinished else ""
     if not warning and not has_converged(status, accept):
         trouble = f"{progress_of(status, count_serving(engine, service.id))}: {status.reason}"
     return Observed({field: value for field, value in found.items() if value is not None}, trouble, warning, held)
@@ -154,7 +158,7 @@ def _read_settled(
     """Return the service, its status and any warning, after waiting up to ``SETTLE_TIMEOUT`` for it to converge."""
     deadline = swarm.deadline(SETTLE_TIMEOUT)
     while True:
-        snapshot = watch_of(swarm.id).since(engine, swarm.clock.now(), swarm.clock)
+        snapshot = watch_of(swarm.id).since(engine, swarm.clock.now() - swarm.max_age, swarm.clock)
         service = snapshot.named(name)
         if service is None:
             return None, None, ""

@@ -17,8 +17,10 @@ from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.services import images
 from proxmox_swarm.swarm.services.placement import is_schedulable, wrong_architecture
 from proxmox_swarm.swarm.services.service_spec import spec_of
@@ -81,7 +83,7 @@ def require(
 ) -> None:
     """Raise ImageUnavailable if the spec's image differs from the ``live`` service's, and no node can get it."""
     image, current = spec.image, live.spec.image if live else ""
-    if not image or image == current or images.is_same_tag(image, current):
+    if not image or images.is_built(image) or image == current or images.is_same_tag(image, current):
         return
     refusal = _query_registry(engine, image, auth)
     if refusal is None:
@@ -100,6 +102,52 @@ def require(
     asked = [host for node in eligible if (host := nodes.target_of(node, hosts))]
     if len(asked) == len(eligible) and all(map_with_timeout(cannot_get_image, asked, NODE_TIMEOUT)):
         raise ImageUnavailable(spec.name, image, refusal.kind, refusal.answer, sorted(host.node for host in asked))
+
+
+def require_login(swarm: Swarm, service: str, image: str, auth: str) -> None:
+    """Raise SwarmError if the registry rejects a new login. A node would find that out only when a task moves."""
+    engine = swarm.manager(swarm.deadline(NODE_TIMEOUT)).engine
+    if (refusal := _query_registry(engine, image, auth)) and refusal.kind == "denied":
+        raise SwarmError(
+            f"changing the registry login of service {service}",
+            target=engine.where,
+            cause=f"the registry rejects it for {image}: {refusal.answer}",
+            hint="The service keeps its login. Correct the user or the password's secret in `swarm:registries`.",
+        )
+
+
+def require_movable(swarm: Swarm, engine: EngineApi, snapshot: Snapshot, node: Node, target: Target) -> None:
+    """Raise SwarmError if a task would move to nodes that lack its image, which the registry no longer has.
+
+    A service that has run on the node and runs nowhere now counts too, because a failed drain leaves it in that state.
+    """
+
+    def lacks(other: Node, image: str) -> bool:
+        host = swarm.login_of(other)
+        try:
+            return host is not None and not swarm.access.engine(host).has_image(image)
+        except OperationError:
+            return False
+
+    def problem(service: Service) -> str:
+        spec, tasks = service.spec, snapshot.serving(service) or snapshot.tasks_of(service)
+        others = [other for other in snapshot.nodes if other.id != node.id and is_schedulable(spec, other)]
+        ran_here = any(task.node_id == node.id and task.container_id and task.matches(spec) for task in tasks)
+        moves = ran_here and any(task.is_wanted for task in tasks)
+        if not (moves and others and all(lacks(other, spec.image) for other in others)):
+            return ""
+        refusal = _query_registry(engine, spec.image, "")
+        return f"{spec.name} ({spec.image}): {refusal.answer}" if refusal and refusal.kind == "missing" else ""
+
+    pinned = [one for one in snapshot.services if one.spec.mode == "replicated" and "@" in one.spec.image]
+    if problems := list(filter(None, map_with_timeout(problem, pinned, NODE_TIMEOUT))):
+        raise SwarmError(
+            "draining the node",
+            target=str(target),
+            cause=f"no other node has or can pull the image of {'; '.join(problems)}",
+            hint="Push that image again, or deploy the tag's current image with `proxmox-swarm stacks update`. "
+            "The node was not drained.",
+        )
 
 
 def require_architecture(engine: EngineApi, spec: ServiceSpec) -> None:

@@ -11,6 +11,8 @@ from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 
 #: The architectures reported by nodes that can run a 32-bit ARM image.
 _ARM = ("armv6l", "armv7l", "aarch64")
+#: The start of a built image's name. Nothing can listen on port 0, so a pull fails at once and needs no DNS.
+BUILT = "localhost:0/"
 
 
 @dataclass(frozen=True)
@@ -30,6 +32,11 @@ class ResolvedImage:
         return declared.with_image(self.image, () if declared.template.declares_platforms else self.platforms)
 
 
+def is_built(image: object) -> bool:
+    """Return whether an image is built in the swarm, rather than pulled."""
+    return isinstance(image, str) and image.startswith(BUILT)
+
+
 def is_same_tag(declared: str, live: str) -> bool:
     """Return whether a live image has the declared tag, with any digest. False if the declared image has a digest."""
     return bool(declared) and "@" not in declared and live.partition("@")[0] == _tagged(declared)
@@ -45,6 +52,8 @@ def resolve(engine: EngineApi, image: str, auth: str) -> ResolvedImage:
 
     A manager queries the registry, as it does for ``docker service create``.
     """
+    if is_built(image):
+        return ResolvedImage(image, _platforms([engine.image_platform(image)]))
     found = engine.distribution(image, auth=auth)
     pinned = image if "@" in image else f"{_tagged(image)}@{found.digest}"
     return ResolvedImage(pinned, _platforms(found.platforms))

@@ -24,6 +24,18 @@ ONE_SHOT = "one-shot"
 LONG_RUNNING = "long-running"
 #: The original name of a manually created service that keeps its spec; see :mod:`proxmox_swarm.compose.manual_services`.
 BY_HAND = "proxmox-swarm.made-by-hand"
+#: The number of replicas that a service had before a drain added one; see :mod:`extra_task`.
+EXTRA_TASK = "proxmox-swarm.replicas-before-drain"
+#: The service from which `run` made this temporary one.
+ONE_OFF = "proxmox-swarm.run"
+
+
+def without_extra_task(spec: ServiceSpec) -> ServiceSpec:
+    """Return a spec as it was before a drain added a task. If it was scaled since, it keeps that number."""
+    labels = dict(spec.labels)
+    if (before := labels.pop(EXTRA_TASK, None)) is None:
+        return spec
+    return (spec.with_replicas(int(before)) if before == str(spec.replicas - 1) else spec).with_labels(labels)
 
 
 def accepted_tasks(spec: ServiceSpec) -> int | None:

@@ -21,8 +21,9 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.services import last_deployment
+from proxmox_swarm.swarm.services import last_deployment, previous_version
 from proxmox_swarm.swarm.services.drift import live_fields
+from proxmox_swarm.swarm.services.images import is_built
 from proxmox_swarm.swarm.services.labels import accepted_tasks, has_external_replicas
 from proxmox_swarm.swarm.services.last_deployment import Change, Record
 from proxmox_swarm.swarm.services.rollout import health, lifetime, rollback
@@ -78,7 +79,7 @@ def plan(swarm: Swarm, names: Sequence[str], records: Mapping[str, Record]) -> P
     """Plan the rollback of the last deployment that changed any of these services. Raises SwarmError."""
     deadline = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(deadline).engine
-    services = retry_until(engine.services, deadline)
+    services = retry_until(partial(previous_version.services, engine), deadline)
     changes = [
         last_deployment.change_of(service, records.get(service.name)) for service in services if service.name in names
     ]
@@ -90,6 +91,8 @@ def plan(swarm: Swarm, names: Sequence[str], records: Mapping[str, Record]) -> P
         )
     last = last_deployment.newest(changes)
     existing = retry_until(partial(_object_ids, engine), deadline)
+    restored = [change.service.previous_spec.image for change in last if change.service.previous_spec]
+    existing |= {image for image in filter(is_built, restored) if engine.has_image(image)}
     steps = tuple(_step(change, existing, services) for change in last)
     others = sorted({change.name for change in changes} - {step.name for step in steps})
     return Plan(min(change.begun for change in last), steps, tuple(others))
@@ -110,6 +113,7 @@ def run(swarm: Swarm, steps: Sequence[Step], timeout: float, report: Callable[[s
             hint="Nothing was rolled back. Run this command again to see the new plan.",
         )
     for step in steps:
+        previous_version.prepare_rollback(engine, step.change.service.id, deadline)
         rollback.start(engine, step.change.service.id, deadline)
     waiting, reported = {step.change.service.id for step in steps}, swarm.clock.now()
     while waiting:
@@ -192,6 +196,8 @@ def _removed_references(spec: ServiceSpec, existing: set[str]) -> Iterator[str]:
     for used in spec.template.references:
         if used.id not in existing:
             yield f"{used.kind} {used.name} was removed"
+    if is_built(spec.image) and spec.image not in existing:
+        yield f"image {spec.image} was removed"
     for network in spec.networks:
         if network not in existing:
             yield f"network {network} was removed"

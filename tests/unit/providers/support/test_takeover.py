@@ -109,4 +109,4 @@ def test_a_service_of_another_project_is_pinned_by_a_manual_label(swarm):
         record(Kind.MEMBER, "m1", member(node="m1")),
         record(Kind.MEMBER, "w1", member(node="w1", role="worker", node_id=node_id)),
     )
-    assert pinned.in_swarm(state) == {"w1": ["db"]}
+    assert pinned.in_swarm(state).pinned == {"w1": ["db"]}

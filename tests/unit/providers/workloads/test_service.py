@@ -13,6 +13,8 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.providers.workarounds import init_failed
 from proxmox_swarm.providers.workloads import service as provider_module
 from proxmox_swarm.providers.workloads.service import ServiceProvider
+from proxmox_swarm.swarm.engine import managers
+from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.services import deploy, image_check
 from proxmox_swarm.swarm.services.rollout import watch
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
@@ -31,6 +33,8 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     for name in ("write", "observe", "remove"):
         monkeypatch.setattr(deploy, name, in_world(getattr(deploy, name), world))
     monkeypatch.setattr(image_check, "check", in_world(image_check.check, world))
+    monkeypatch.setattr(image_check, "require_login", in_world(image_check.require_login, world))
+    monkeypatch.setattr(managers, "REFRESH_AGE", 0)  # each read here stands for a refresh of its own
     monkeypatch.setattr(watch, "_watches", {})
     clocked = type("Clocked", (), {"after": staticmethod(lambda seconds: Deadline.after(seconds, world.clock))})
     monkeypatch.setattr(provider_module, "Deadline", clocked)
@@ -363,3 +367,19 @@ def test_a_service_records_the_run_that_changed_it_and_not_one_that_repaired_it(
     repaired = update("third", changed, "web:2")
     assert changed["written"]["deployed"]["change"]["run"] == "second"
     assert repaired["written"]["deployed"]["change"] == changed["written"]["deployed"]["change"]
+
+
+def test_a_rejected_login_does_not_replace_the_working_one(world, swarm):
+    outputs = SERVICE.create(service(swarm, auth="old")).outs
+    world.refusals = {"web:1": (401, "unauthorized")}
+    with pytest.raises(SwarmError, match="unauthorized"):
+        SERVICE.update("lemp_web", outputs, service(swarm, auth="typo"))
+    assert [*swarm.objects["logins"].values()] == ["old"]
+
+
+def test_the_reads_of_one_refresh_share_their_requests(world, swarm, monkeypatch):
+    outputs = SERVICE.create(service(swarm)).outs
+    monkeypatch.setattr(managers, "REFRESH_AGE", 1)
+    world.clock.sleep(2)
+    first, calls = SERVICE.read("lemp_web", outputs).outs, len(world.calls)
+    assert (SERVICE.read("lemp_web", outputs).outs, world.calls[calls:]) == (first, [])

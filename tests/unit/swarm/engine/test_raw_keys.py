@@ -23,6 +23,7 @@ VIEWS = (
 SPEC_BUILDERS = (
     "swarm/services/service_spec.py",
     "swarm/services/next_spec.py",
+    "swarm/services/one_off.py",
     "compose/capacity/constraints.py",
     "compose/capacity/demand.py",
     "compose/compose.py",
@@ -43,6 +44,7 @@ WRITERS = (
     "swarm/recovery/backup_record.py",
     "swarm/recovery/force_new_cluster.py",
     "swarm/services/images.py",
+    "swarm/services/previous_version.py",
 )
 #: Scripts that run on nodes have only the standard library. host/claim.py reads the output of one.
 ON_NODES = ("host/remote/**/*.py", "enroll/on_host/*.py", "host/claim.py")

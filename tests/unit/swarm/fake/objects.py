@@ -38,8 +38,8 @@ class ObjectsOfEngine:
     def network(self, name: str) -> Network:
         return Network(self._look("networks", name))
 
-    def stored_files(self, kind: str) -> list[StoredFile]:
-        return [StoredFile(one) for one in self._listing(kind)]
+    def stored_files(self, kind: str, prefix: str = "") -> list[StoredFile]:
+        return [one for one in map(StoredFile, self._listing(kind)) if one.name.startswith(prefix)]
 
     def stored_file(self, kind: str, name: str) -> StoredFile:
         return StoredFile(self._look(kind, name))

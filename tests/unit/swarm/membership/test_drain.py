@@ -7,8 +7,11 @@ from typing import Any
 
 import pytest
 
-from proxmox_swarm.swarm.engine.errors import DrainTimeout
-from proxmox_swarm.swarm.membership.drain import drain
+from proxmox_swarm.swarm.engine.errors import DrainTimeout, SwarmError
+from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.membership.drain import drain, prepare
+from proxmox_swarm.swarm.services import extra_task, interruption
 from tests import golden
 from tests.unit.swarm.fake.world import FakeSwarm, World
 
@@ -170,3 +173,44 @@ def test_a_task_that_does_not_end_is_reported_by_the_name_of_its_service(world: 
         drained(world, swarm, "d")
     assert "shop_db" in failed.value.cause
     assert made["ID"] not in failed.value.cause
+
+
+def test_a_drain_is_undone_if_a_service_does_not_recover(world, swarm):
+    service(world, swarm, "d")
+    with pytest.raises(DrainTimeout, match="undone"):
+        drained(world, swarm, "d")
+    assert world.node_of(world["d"]).spec["Availability"] == "active"
+
+
+@pytest.mark.parametrize(
+    ("replicas", "order", "container", "reason"),
+    [
+        (1, "start-first", {}, ""),
+        (2, "stop-first", {}, ""),
+        (1, "start-first", {"Mounts": [{"Source": "/srv", "Target": "/a", "ReadOnly": True}]}, ""),
+        (1, "stop-first", {}, "stop-first"),
+        (1, "start-first", {"Mounts": [{"Source": "/mnt/nfs", "Target": "/a"}]}, "its data"),
+        (2, "start-first", {"Hostname": "db-{{.Task.Slot}}"}, "slot"),
+    ],
+)
+def test_a_service_gets_an_extra_task_or_the_plan_gives_the_reason(world, swarm, replicas, order, container, reason):
+    made = world.add_service(swarm, "web", {"d": replicas}, ContainerSpec={"Image": "web", **container})
+    made["Spec"]["UpdateConfig"] = {"Order": order}
+    engine = world.engine(world.target("a"))
+    snapshot, node = Snapshot.read(engine), engine.node(world.node_of(world["d"]).id)
+    reasons = interruption.on(snapshot, node)
+    assert reason in reasons.get("web", "")
+    assert (len(reasons), len(extra_task.needed(snapshot, node.id))) == ((1, 0) if reason else (0, 1))
+
+
+@pytest.mark.parametrize("state", ["running", "shutdown"], ids=["first attempt", "after a failed drain"])
+def test_the_node_with_the_last_copy_of_an_image_is_not_drained(world, swarm, state):
+    image, node = "shop@sha256:1", world.node_of(world["d"])
+    world.add_service(swarm, "web", {"d": 1}, ContainerSpec={"Image": image})
+    node.tasks[0]["Status"].update(State=state, ContainerStatus={"ContainerID": "c"})
+    world.refusals = {image: (404, "manifest unknown")}
+    handle, engine = Swarm([*map(world.target, NAMES)], swarm.id, world), world.engine(world.target("a"))
+    with pytest.raises(SwarmError, match=r"web .*manifest unknown"):
+        prepare(handle, engine, engine.node(node.id), world.target("d"))
+    world.local_images = {"e": [image]}
+    prepare(handle, engine, engine.node(node.id), world.target("d"))

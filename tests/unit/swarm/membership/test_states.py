@@ -263,7 +263,7 @@ def test_joining_ends_in_the_declared_member_or_changes_nothing(scene: Scene, ca
     assert "SWMTKN" not in repr(state)
     again = len(scene.world.calls)
     assert run() == state
-    writes = {name for _, name, _ in scene.world.calls[again:]} - {"info", "nodes", "node", "swarm_inspect"}
+    writes = {name for _, name, _ in scene.world.calls[again:]} - {"info", "nodes", "node", "swarm_inspect", "services"}
     assert not writes, "a second run changes nothing"
 
 
@@ -336,7 +336,7 @@ def test_tasks_that_do_not_end_stop_a_removal_before_the_node_leaves(world: Worl
             node.id,
             drain_timeout=5,
         )
-    assert world["d"].state == "active" and node.spec["Availability"] == "drain"
+    assert world["d"].state == "active" and node.spec["Availability"] == "active"
     node.tasks[0]["ends"] = True
     node.spec["Availability"] = "active"
     lifecycle.remove(

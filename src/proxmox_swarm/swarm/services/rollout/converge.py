@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.steps import RESTARTING, UPDATE_FAILED
+from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.retry import retry_until
@@ -15,7 +16,7 @@ from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.services.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS
-from proxmox_swarm.swarm.services.placement import is_schedulable
+from proxmox_swarm.swarm.services.placement import is_schedulable, may_run
 from proxmox_swarm.swarm.services.rollout import blocked, failure, health, lifetime, rollback, stuck_update
 from proxmox_swarm.swarm.services.rollout.failure import NO_IMAGE, Ending, Failure, ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -100,6 +101,8 @@ class Convergence:
     roll_back: bool = False
     long_running: bool = False
     report: Callable[[str], None] = lambda _text: None
+    #: the nodes that this run leaves out
+    excluded: Collection[str] = ()
     _ignored: set[str] = field(default_factory=set)  # tasks whose failures do not count
     _lost: set[str] = field(default_factory=set)  # tasks on lost nodes for which the update was restarted
     _completed: set[str] = field(default_factory=set)  # tasks that exited with 0 and paused an update that was resumed
@@ -145,6 +148,9 @@ class Convergence:
         update = service.update
         if not update.is_rollback:
             self.deployed = service
+        if not status.healthy and not status.is_job and (awaited := self._excluded_nodes_of(snapshot, service)):
+            self.report(f"warning: {status.progress}; it can run only on {', '.join(awaited)}, which this run excludes")
+            return service, replace(status, awaits=awaited)
         if self._intervene(snapshot, service, status):
             self._after = clock.now()
             return None
@@ -174,6 +180,12 @@ class Convergence:
         if self._steady_since is None:
             self._steady_since = snapshot.at
         return (service, status) if snapshot.at - self._steady_since >= self._monitor_time(service) else None
+
+    def _excluded_nodes_of(self, snapshot: Snapshot, service: Service) -> tuple[str, ...]:
+        """Return the nodes that may run the service, if all of them are excluded and offline."""
+        allowed = {nodes.name_of(node) or node.hostname: node for node in snapshot.nodes if may_run(service.spec, node)}
+        is_absent = all(name in self.excluded and not node.is_ready for name, node in allowed.items())
+        return tuple(sorted(allowed)) if is_absent else ()
 
     def _intervene(self, snapshot: Snapshot, service: Service, status: ServiceStatus) -> bool:
         """Restart or resume an update that the engine will not continue. Return whether the service was changed."""

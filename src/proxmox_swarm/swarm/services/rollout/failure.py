@@ -30,6 +30,8 @@ NOT_PULLED = (
 )
 #: The number of lines of a task's output that an error quotes.
 LINES = 10
+#: The same for a job. A failed migration is halted, which removes its task and its log.
+JOB_LINES = 100
 _MAX_LINE_LENGTH = 200
 _ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
@@ -119,7 +121,8 @@ def find(
         unfinished = [task for task in new if task.is_starting]
         if last := max(failed or unfinished or new, key=lambda task: task.changed_at, default=None):
             node = node_names.by_id(engine.nodes()).get(last.node_id, "") if last.node_id else ""
-            where, output = f"{last.state}{f' on {node}' if node else ''}", _output(engine, last)
+            where = f"{last.state}{f' on {node}' if node else ''}"
+            output = _output(engine, last, JOB_LINES if status.is_job else LINES)
             if failed:
                 reason = f"{where}: {health.error_of(last) or 'its command exited with status 0'}"
             elif node:
@@ -133,6 +136,8 @@ def find(
             reason = f"{reason}; {network}" if failed else network
     except OperationError:
         pass
+    if status.is_job and ending == "crashing" and service.spec.template.restart.starts is None:
+        reason += "; the swarm keeps retrying it, because its restart_policy has no max_attempts"
     if registry_error and NO_IMAGE in reason:
         reason += f"; the registry responded: {registry_error}"
     return Failure(image, node, reason, output)
@@ -218,13 +223,13 @@ def _describe_serving(serving: Serving | None) -> str:
     )
 
 
-def _output(engine: EngineApi, task: Task) -> str:
+def _output(engine: EngineApi, task: Task, count: int) -> str:
     if not task.node_id or task.state in ("rejected", "pending", "assigned", "preparing"):
         return ""  # no container ran
     try:
-        text = engine.task_logs(task.id, lines=LINES)
+        text = engine.task_logs(task.id, lines=count)
     except OperationError:
         return ""
-    lines = [_ESCAPES.sub("", line).rstrip()[:_MAX_LINE_LENGTH] for line in text.splitlines()[-LINES:]]
+    lines = [_ESCAPES.sub("", line).rstrip()[:_MAX_LINE_LENGTH] for line in text.splitlines()[-count:]]
     shown = [printable(line, keep="\t", replacement="") for line in lines]
     return "".join(f"\n  {OUTPUT}{line}" for line in shown if line)

@@ -194,6 +194,8 @@ def _judge_job(service: Service, mode: Mode, slots: _Slots, down: set[str], by_i
     failing = [t for history in open_slots if any(error_of(task) for task in history) for t in history]
     healthy = completed >= wanted or not failing
     reason = "" if healthy else _reason(failing, down, by_id)
+    if wanted and not service.spec.max_concurrent:
+        healthy, reason = False, "it failed in the last deployment, and runs again in the next one"
     return ServiceStatus(service.id, service.name, mode, running, wanted, completed, healthy, reason)
 
 

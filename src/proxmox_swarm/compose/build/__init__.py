@@ -1,0 +1,1 @@
+"""The ``build`` key of a service: its recipe, and the files of its context."""

@@ -1,0 +1,109 @@
+"""List, hash and pack the files of a build context.
+
+The ``.dockerignore`` rules are those of moby/patternmatcher. docker-py's matcher ignores case, so it omits too much.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import os
+import posixpath
+import re
+import stat
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+#: The context is sent from memory, and is read in every preview.
+MAX_BYTES = 512 << 20
+_TOKEN = re.compile(r"\*\*/?|\\.|\[(?:\\.|[^]])+]|.", re.DOTALL)
+
+
+class InvalidContext(ValueError):
+    """The context is too large, or has an invalid pattern."""
+
+
+class _Rule(NamedTuple):
+    pattern: re.Pattern[str]
+    includes: bool
+    #: The text before the first wildcard.
+    prefix: str
+
+
+class Context:
+    """The files in a folder that the text of a ``.dockerignore`` file does not exclude. Raises InvalidContext, OSError."""
+
+    def __init__(self, folder: Path, ignore: str) -> None:
+        self._folder = folder
+        lines = (line.strip() for line in ignore.removeprefix("\ufeff").splitlines() if not line.startswith("#"))
+        self._rules = [_rule(line) for line in lines if line]
+        self.entries: list[tarfile.TarInfo] = []
+        size = 0
+        for entry in self._walk(""):
+            self.entries.append(entry)
+            if (size := size + entry.size) > MAX_BYTES:
+                raise InvalidContext(f"it has more than {MAX_BYTES >> 20} MiB")
+
+    def digest(self) -> str:
+        """Return a hash of the names, contents and executable bits, which is the same in every clone."""
+        total = hashlib.sha256()
+        for entry in self.entries:
+            total.update(os.fsencode(f"{entry.name}\0{entry.type!r}{entry.mode}{entry.linkname}\0"))
+            if entry.isfile():
+                with (self._folder / entry.name).open("rb") as file:
+                    total.update(hashlib.file_digest(file, "sha256").digest())
+        return total.hexdigest()
+
+    def archive(self) -> bytes:
+        """Return the files as a compressed tar archive."""
+        packed = io.BytesIO()
+        with tarfile.open(fileobj=packed, mode="w:gz", compresslevel=1) as archive:
+            for entry in self.entries:
+                with (self._folder / entry.name).open("rb") if entry.isfile() else io.BytesIO() as file:
+                    archive.addfile(entry, file)
+        return packed.getvalue()
+
+    def _walk(self, parent: str) -> Iterator[tarfile.TarInfo]:
+        for path in sorted((self._folder / parent).iterdir()):
+            entry, status = tarfile.TarInfo(parent + path.name), path.lstat()
+            entry.mode = 0o755 if status.st_mode & stat.S_IXUSR else 0o644  # Git records only this bit.
+            if stat.S_ISLNK(status.st_mode):
+                entry.type, entry.linkname = tarfile.SYMTYPE, str(path.readlink())
+            elif stat.S_ISDIR(status.st_mode):
+                entry.type = tarfile.DIRTYPE
+            elif stat.S_ISREG(status.st_mode):
+                entry.size = status.st_size
+            else:
+                continue
+            matching = (rule.includes for rule in reversed(self._rules) if rule.pattern.fullmatch(entry.name))
+            if included := next(matching, True):
+                yield entry
+            if entry.isdir() and (included or self._may_include_below(f"{entry.name}/")):
+                yield from self._walk(f"{entry.name}/")
+
+    def _may_include_below(self, folder: str) -> bool:
+        prefixes = (rule.prefix for rule in self._rules if rule.includes)
+        return any(prefix.startswith(folder) or folder.startswith(prefix) for prefix in prefixes)
+
+
+def _rule(line: str) -> _Rule:
+    """Parse a pattern, which also matches everything below a matching folder."""
+    text = posixpath.normpath(line.removeprefix("!").strip()).lstrip("/")
+
+    def translate(token: re.Match[str]) -> str:
+        if token[0].startswith("**"):
+            return ".*" if token.end() == len(text) or _is_suffix(text) else "(?:.*/)?"
+        return token[0] if token[0][0] == "[" else {"*": "[^/]*", "?": "[^/]"}.get(token[0], re.escape(token[0][-1]))
+
+    try:
+        pattern = re.compile(f"{_TOKEN.sub(translate, text)}(?:/.*)?", re.DOTALL)
+    except re.error:
+        raise InvalidContext(f"{line!r} is not a valid pattern") from None
+    return _Rule(pattern, line.startswith("!"), re.split(r"[*?[\\]", text)[0])
+
+
+def _is_suffix(pattern: str) -> bool:
+    """Return whether a pattern has the form ``**.log``, which Docker compares with the end of a path."""
+    return bool(re.fullmatch(r"\*\*[^/*?[\\][^*?[\\]*", pattern))

@@ -1,0 +1,97 @@
+"""``deploy``: save the given variables, and deploy one Docker stack with what it needs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from proxmox_swarm.common import hints
+from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.operations.context import prepare_run
+from proxmox_swarm.operations.plan import describe
+from proxmox_swarm.operations.stacks.selection import select_stacks
+from proxmox_swarm.project.compose_files import read_compose_files
+from proxmox_swarm.runner.environment import use_environment
+from proxmox_swarm.runner.operations import confirmation
+from proxmox_swarm.runner.operations.deploy import deploy as run_deploy
+from proxmox_swarm.runner.run import Confirm, Run, Say, lock_stack
+from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
+from proxmox_swarm.settings import Settings, edit, stackfile
+from proxmox_swarm.state import Kind
+from proxmox_swarm.state.resource import Json
+
+
+class _DryRun(Exception):
+    """The signal that the plan was shown, and the run ends."""
+
+
+def deploy(stack: str, name: str, env: Mapping[str, str], say: Say, confirm: Confirm | None, *, dry_run: bool) -> None:
+    """Deploy a Docker stack, and the stacks in its ``after`` that are down. Raises CommandError.
+
+    ``env`` is saved before the deployment starts, because a failed one may have applied part of it.
+    """
+    use_environment(stack, os.environ)  # `include` may use its variables
+    project, file = Path.cwd(), Path.cwd() / f"Pulumi.{stack}.yaml"
+    if stack == hints.LAB:
+        from proxmox_swarm.operations.lab.settings import stack_file  # other stacks do not import the lab
+
+        file = stack_file(project)
+    settings = read_settings(project, stack, file)
+    select_stacks([name], settings)
+    env = {key: value for key, value in env.items() if settings.stacks[name].env.get(key) != value}
+    _check_variables(settings, name, env)
+    settings = settings.with_variables({name: env})
+
+    def read(names: Iterable[str]) -> dict[str, StackSpec]:
+        return read_compose_files(project, replace(settings, stacks={one: settings.stacks[one] for one in names}))
+
+    def review(previewed: Run, preview: Json) -> None:
+        confirmation.review(previewed, preview, describe, confirm or (lambda _: None))
+        if dry_run:
+            raise _DryRun
+        _save(file, name, env, say)
+
+    own = read([name])
+    if not (shows_plan := dry_run or confirm is not None):
+        _save(file, name, env, say)  # The lab's file is read-only once this process has entered the lab.
+    if stack == hints.LAB and not hints.in_lab():
+        from proxmox_swarm.operations.lab.images import fill_running_registry
+
+        fill_running_registry(own.values(), say)
+    with lock_stack(prepare_run(stack, say), say) as run, suppress(_DryRun):
+        if run is None:
+            raise CommandError(hints.not_up_yet(stack))
+        deployed = run.state.named(Kind.STACK)
+        names = select_stacks([name], settings, {n: {*s.after} - deployed.keys() for n, s in settings.stacks.items()})
+        if others := [other for other in names if other != name]:
+            say(f"including {', '.join(others)}: required by {name}, and not deployed")
+        run_deploy(run, settings, read(others) | own, {name: env}, review if shows_plan else None)
+
+
+def _check_variables(settings: Settings, name: str, env: Mapping[str, str]) -> None:
+    for key in env:
+        if not (key.isascii() and key.isidentifier()):
+            raise CommandError(f"--env: {key} is not a variable's name. Use letters, digits and underscores")
+        if settings.stacks[name].env.get(key) == stackfile.ENCRYPTED:
+            command = hints.command(settings.stack, "secret", "set", key, "--env", name)
+            raise CommandError(f"{key} is a secret, and --env would store it unencrypted. Run `{command}`")
+
+
+def _save(file: Path, name: str, env: Mapping[str, str], say: Say) -> None:
+    if not env:
+        return
+    with file_errors(file):
+        edit.require_own_sections(stackfile.read(file, PROJECT), [("stacks",)])
+        text = edit.read(file)
+    for key, value in env.items():
+        text = edit.with_setting(text, PROJECT, ("stacks", name, "env", key), value)
+    try:
+        edit.write(file, text)
+    except OSError as error:
+        fix = "Run this without `lab exec`" if hints.in_lab() else "Check its permissions and those of its folder"
+        raise CommandError(f"{file.name} cannot be written: {error.strerror}. {fix}") from None
+    say(f"saved     {', '.join(env)} in stacks.{name}.env. Commit {file.name}, or an `up` elsewhere undoes this")

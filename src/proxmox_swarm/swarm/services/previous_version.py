@@ -1,0 +1,78 @@
+"""Keep a service's previous version through a drain.
+
+The engine keeps only the spec before the last write, and a drain writes twice (:mod:`extra_task`). The drain therefore
+first copies the previous spec to a Docker config, which has the same readers as the spec itself.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Sequence
+from functools import partial
+
+from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.swarm.engine.api import EngineApi
+from proxmox_swarm.swarm.engine.errors import none_if_missing
+from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
+from proxmox_swarm.swarm.services.labels import EXTRA_TASK, without_extra_task
+
+_PREFIX = "proxmox-swarm.previous."
+
+
+def save(engine: EngineApi, service: Service) -> None:
+    """Copy the previous spec, unless an earlier drain has. A version that was rolled back is not kept."""
+    if _is_overwritten(service):
+        return
+    none_if_missing(partial(engine.remove, "configs", _PREFIX + service.id))
+    if service.previous_spec and not service.update.is_rollback:
+        data = base64.b64encode(
+            json.dumps(service.with_previous_spec(without_extra_task(service.previous_spec)).history).encode()
+        ).decode()
+        engine.make("configs", {"Name": _PREFIX + service.id, "Data": data})
+
+
+def services(engine: EngineApi) -> list[Service]:
+    """Return all services, each with the previous spec and the time of its last change that it would have without drains."""
+    return [_restored(engine, service) for service in engine.services()]
+
+
+def prepare_rollback(engine: EngineApi, service_id: str, limit: Deadline) -> None:
+    """Give the saved version back to the engine. This starts replacing tasks, so the rollback must follow at once."""
+
+    def write(spec: ServiceSpec) -> None:
+        if (live := engine.service(service_id)).spec != spec:
+            engine.service_update(service_id, live.version, spec.raw)
+
+    service = retry_until(partial(engine.service, service_id), limit)
+    if (saved := _restored(engine, service).previous_spec) and saved != service.previous_spec:
+        for spec in (saved, without_extra_task(service.spec)):
+            retry_until(partial(write, spec), limit)
+
+
+def remove_outdated(engine: EngineApi, live: Sequence[Service]) -> None:
+    """Remove the copies of services that have since been deployed again or removed."""
+    needed = {_PREFIX + service.id for service in live if _is_overwritten(service)}
+    for config in engine.stored_files("configs", prefix=_PREFIX):
+        if config.name not in needed:
+            none_if_missing(partial(engine.remove, "configs", config.id))
+
+
+def _is_overwritten(service: Service) -> bool:
+    """Return whether the service's last write only added or removed the extra task."""
+    spec, previous = service.spec, service.previous_spec
+    if previous is None or EXTRA_TASK not in {*spec.labels, *previous.labels}:
+        return False
+    return previous.is_same_version(spec) and without_extra_task(previous).labels == without_extra_task(spec).labels
+
+
+def _restored(engine: EngineApi, service: Service) -> Service:
+    if not _is_overwritten(service):
+        return service
+    config = none_if_missing(partial(engine.stored_file, "configs", _PREFIX + service.id))
+    return (
+        service.with_history(json.loads(base64.b64decode(config.data)))
+        if config
+        else service.with_previous_spec(service.spec)
+    )

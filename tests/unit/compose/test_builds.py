@@ -1,0 +1,115 @@
+"""A built image is named by its inputs, and by nothing else."""
+
+import io
+import os
+import tarfile
+
+import pytest
+
+from proxmox_swarm.compose.build import context
+from proxmox_swarm.compose.compose import Faults, images_of, read_declared
+from proxmox_swarm.settings.schema import Stack
+
+FILES = ["a.log", "Build/x", "build/x", "docs/a.md", "docs/keep.md", "src/b.log", "src/node_modules/m"]
+
+
+@pytest.fixture
+def app(project):
+    project.put("stacks/shop/app/Dockerfile", "FROM busybox:1 AS base\nFROM base\n")
+    project.put("stacks/shop/app/.dockerignore", "*.log\n")
+    return project.put("stacks/shop/app/main.py", "1")
+
+
+def image(project, keys="build: app", **env):
+    return project.read(f"services: {{web: {{{keys}}}}}", **env).service_specs["shop_web"].image
+
+
+# The rules are those of docs.docker.com/build/concepts/context, ".dockerignore files".
+@pytest.mark.parametrize(
+    ("patterns", "excluded"),
+    [
+        ("*.log", ["a.log"]),
+        ("**/*.log\r\n# docs", ["a.log", "src/b.log"]),
+        ("/build/", ["build/x"]),
+        ("[Bb]uil?", ["Build/x", "build/x"]),
+        ("docs\n!docs/keep.md", ["docs/a.md"]),
+        ("!docs/keep.md\ndocs/**", ["docs/a.md", "docs/keep.md"]),
+        ("**/node_modules", ["src/node_modules/m"]),
+        ("*\n!**/*.md\n!src", ["a.log", "Build/x", "build/x"]),
+    ],
+)
+def test_dockerignore(project, patterns, excluded):
+    for name in FILES:
+        project.put(f"context/{name}", name)
+    with tarfile.open(fileobj=io.BytesIO(context.Context(project.folder / "context", patterns).archive())) as archive:
+        assert {entry.name for entry in archive if entry.isfile()} == set(FILES) - set(excluded)
+
+
+def test_times_group_permissions_and_ignored_files_keep_the_name(project, app):
+    before = image(project)
+    os.utime(app, (1, 1))
+    app.chmod(0o664)
+    app.with_name("debug.log").write_text("x")
+    assert image(project, "build: {context: ./app, cache_from: [a]}") == before
+
+
+def test_each_input_changes_the_name(project, app):
+    names = [image(project), *(image(project, "build: {context: app, args: [A]}", A=value) for value in "12")]
+    for change in (lambda: app.write_text("2"), lambda: app.chmod(0o755), lambda: app.rename(app.with_name("b.py"))):
+        change()
+        names.append(image(project))
+    assert len(set(names)) == len(names)
+
+
+def test_a_link_is_not_followed(project, app):
+    app.with_name("link").symlink_to(outside := project.put("outside", "1"))
+    before = image(project)
+    outside.write_text("2")
+    assert image(project) == before
+
+
+def test_an_image_is_pulled_unless_the_build_is_requested(project, app):
+    assert image(project, "image: shop, build: $UNSET") == "shop:latest"
+    stack = project.read("services: {web: {image: shop, build: app, pull_policy: build}, worker: {image: shop}}")
+    assert {spec.image for spec in stack.service_specs.values()} == stack.builds.keys()
+    assert images_of([stack]) == ["busybox:1"]
+
+
+def test_a_build_secret_does_not_become_a_secret_of_the_swarm(project, app):
+    stack = project.read(
+        "services: {web: {build: {context: app, secrets: [a]}}}\nsecrets: {a: {environment: A}}", A="v"
+    )
+    assert (stack.secrets, [recipe.secrets for recipe in stack.builds.values()]) == ({}, [{"a": "v"}])
+
+
+@pytest.mark.parametrize(
+    ("build", "reason"),
+    [
+        ("missing", "missing/Dockerfile"),
+        ("'https://example.org/app.git'", "local folder"),
+        ("{context: app, ssh: [default]}", "build.ssh"),
+        ("{context: app, secrets: [a]}", "secret a"),
+        ("{context: app, args: [TOKEN]}", "secret variable"),
+        ("{context: app, target: $UNSET}", "UNSET"),
+        ("[app]", "mapping"),
+    ],
+)
+def test_an_impossible_build_is_refused_with_its_line(project, app, build, reason):
+    file = project.put("stacks/shop/compose.yaml", f"services: {{web: {{build: {build}}}}}")
+    declared = Stack.model_validate({"file": str(file), "env": {"TOKEN": "hunter2"}})
+    with pytest.raises(Faults, match=f"line 1: .*{reason}") as error:
+        read_declared({"shop": declared}, project.folder, project.docker, {"shop": ["TOKEN"]})
+    assert "hunter2" not in str(error.value)
+
+
+def test_a_large_context_is_refused_before_it_is_read(project, app):
+    os.truncate(app, context.MAX_BYTES + 1)
+    with pytest.raises(Faults, match="dockerignore"):
+        image(project)
+
+
+def test_the_file_of_a_build_secret_is_not_part_of_the_context(project, app):
+    app.with_name("[token]").write_text("v")
+    stack = project.read("services: {web: {build: {context: app, secrets: [a]}}}\nsecrets: {a: {file: 'app/[token]'}}")
+    (recipe,) = stack.builds.values()
+    assert [entry.name for entry in recipe.context().entries] == [".dockerignore", "Dockerfile", "main.py"]
