@@ -98,6 +98,7 @@ def _users(props: State) -> Users:
 def _provide(props: State) -> dict[str, Any]:
     copies, declared = _copies(props), _users(props)
     copies.prune(props["stack"], declared)
+    missing = [image for image, users in declared.items() if copies.lacking(image, users)]
     for image, users in declared.items():
         names = ", ".join(spec.name for spec in users)
         if copied := copies.provide(image, users, partial(_build, props, image, names)):
@@ -107,6 +108,7 @@ def _provide(props: State) -> dict[str, Any]:
                 props["stack"], f"warning: the image of {names} was not copied to {offline}. Run `up` once it is online"
             )
     copies.restore_previous(props["stack"])
+    copies.await_users(missing)
     return {**props, "missing": []}
 
 

@@ -24,7 +24,7 @@ from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership.drain_forecast import Affected, forecast
-from proxmox_swarm.swarm.services import extra_task, homing, image_check
+from proxmox_swarm.swarm.services import built_images, extra_task, homing, image_check
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.data_health import MANUAL_DRAIN
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -47,6 +47,8 @@ def prepare(
     if node.is_ready:
         snapshot = retry_until(lambda: Snapshot.read(engine), swarm.deadline(PREPARE_TIMEOUT))
         image_check.require_movable(swarm, engine, snapshot, node, target)
+        with suppress(OperationError):  # A node with a broken disk must still be drained.
+            built_images.leave_with_managers(swarm, engine, target)
     if report is not None:
         for affected in forecast(swarm.access, engine, node, target, swarm.deadline(PREPARE_TIMEOUT)):
             report(affected)

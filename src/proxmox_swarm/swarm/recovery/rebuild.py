@@ -27,6 +27,7 @@ from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership import drain
 from proxmox_swarm.swarm.recovery.state_files import SSH_FILES, Packed, StateFiles
+from proxmox_swarm.swarm.services.images import is_built
 
 #: The largest archive in bytes. Pulumi encrypts and writes its whole state at every step, so a large secret is slow.
 MAX_SIZE = 32 << 20
@@ -186,7 +187,9 @@ def await_workload(target: Target, copy: Copy, *, timeout: float, access: Access
 
     if limit.poll(is_recovered, 0.5) is None:
         raise SwarmError("waiting for the swarm", target=str(target), cause="; ".join(missing))
-    drain.await_services(engine, set(copy.running.services), target, limit)
+    # The new machine gets its built images later in the run.
+    built = {service.id for service in retry_until(engine.services, limit) if is_built(service.spec.image)}
+    drain.await_services(engine, set(copy.running.services) - built, target, limit)
 
 
 def _hold_services(access: Access, target: Target) -> None:

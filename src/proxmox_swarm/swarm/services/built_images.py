@@ -20,13 +20,16 @@ from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.objects import homes, locations
 from proxmox_swarm.swarm.services import previous_version
 from proxmox_swarm.swarm.services.images import BUILT, is_built
 from proxmox_swarm.swarm.services.placement import may_run
+from proxmox_swarm.swarm.services.rollout.health import compute_statuses
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 ASK_TIMEOUT = 20.0
+RECOVERY_TIMEOUT = 120.0
 #: The services that run each image.
 Users = Mapping[str, Sequence[ServiceSpec]]
 
@@ -71,6 +74,17 @@ class Copies:
         lacking = self.lacking(image, users)
         map_parallel(copy, lacking)
         return [name for name in lacking if name in self._hosts]
+
+    def await_users(self, images: Collection[str]) -> None:
+        """Wait a while for the live services with these images. Their tasks were rejected while a node lacked one."""
+
+        def recovered() -> bool | None:
+            now = retry_until(lambda: Snapshot.read(self._engine), self._swarm.deadline(MANAGER_TIMEOUT))
+            users = [service for service in now.services if service.spec.image in images and not service.spec.is_job]
+            return all(s.healthy or s.unschedulable for s in compute_statuses(users, now.tasks, now.nodes)) or None
+
+        if images:
+            self._swarm.deadline(RECOVERY_TIMEOUT).poll(recovered, 0.5)
 
     def restore_previous(self, stack: str) -> None:
         """Copy a stack's images for rollbacks to the nodes that lack them. They cannot be built again."""
@@ -125,10 +139,22 @@ def supply(swarm: Swarm, engine: EngineApi, node: Node, target: Target) -> None:
     needed = [image for image, users in in_use(engine, swarm.deadline(MANAGER_TIMEOUT)).items() if _needs(node, users)]
     own = swarm.access.engine(target)
     if missing := [image for image in needed if not own.has_image(image)]:
-        present = _ask(swarm, swarm.managers)
-        for image in missing:  # An image that no manager has is built again, later in the same run.
-            if source := next((host for host in swarm.managers if image in present.get(host.node, ())), None):
+        others = (
+            swarm.login_of(one) for one in nodes.list_nodes(engine, swarm.deadline(MANAGER_TIMEOUT)) if one.is_ready
+        )
+        present = _ask(swarm, hosts := list(filter(None, others)))
+        for image in missing:  # An image that none of them has is built again, later in the same run.
+            if source := next((host for host in hosts if image in present.get(host.node, ())), None):
                 on_host.copy(image, source, target)
+
+
+def leave_with_managers(swarm: Swarm, engine: EngineApi, target: Target) -> None:
+    """Copy a node's images to the managers before its drain, in case a rebuild lost theirs. Raises OperationError."""
+    if used := in_use(engine, swarm.deadline(MANAGER_TIMEOUT)).keys():
+        present = _ask(swarm, [*swarm.managers, target])
+        for manager in (host for host in swarm.managers if host.node in present):
+            for image in (used & present.get(target.node, set())) - present[manager.node]:
+                on_host.copy(image, target, manager)
 
 
 def _needs(node: Node, users: Iterable[ServiceSpec]) -> bool:

@@ -10,6 +10,7 @@ from tests.lab.stacks.deploy.support import MANAGER, WORKERS, cli, docker, nodes
 from tests.lab.support import until
 
 NODES = [MANAGER, *WORKERS]
+REBUILT = {MANAGER: {"generation": 2}}
 TOKEN = "token-for-the-build"
 DOCKERFILE = """\
 FROM busybox:1.37.0
@@ -52,12 +53,12 @@ secrets: {token: {external: true}, password: {external: true}}
 }
 
 
-def declare(swarm, timeout="10m", **more):
+def declare(swarm, timeout="10m", nodes=REBUILT):
     swarm.declare(
         stacks={"shop": {"timeout": timeout}},
         secrets={"token": TOKEN, "password": "hunter2"},
         os={"aptCache": None},
-        **more,
+        nodes=nodes,
     )
 
 
@@ -68,6 +69,21 @@ def read(swarm, service, path):
 
 def images(swarm, node):
     return set(docker(swarm, "images -q localhost:0/shop", node).split())
+
+
+def test_the_only_copy_is_built_again_with_its_node_and_removed_with_its_stack(swarm):
+    deploy = {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role == manager"]}}
+    build = {"dockerfile_inline": "FROM busybox:1.37.0\nRUN echo built > /file"}
+    service = {"build": build, "command": "sleep 100000", "init": True, "deploy": deploy}
+    write(swarm, "tool", {"compose.yaml": json.dumps({"services": {"app": service}})})
+    swarm.declare(stacks={"tool": {}})
+    cli(swarm, "up")
+    swarm.declare(stacks={"tool": {}}, nodes=REBUILT)
+    assert "HEALTHY" in cli(swarm, "up").stdout
+    assert read(swarm, "tool_app", "/file") == ["built"]
+    swarm.declare(nodes=REBUILT)
+    cli(swarm, "up")
+    assert docker(swarm, "images -q localhost:0/tool") == ""
 
 
 def test_plain_pulumi_builds_once_and_a_preview_does_not(swarm, tmp_path):
@@ -148,8 +164,8 @@ def test_pruning_spares_the_images_and_up_restores_a_deleted_one(swarm):
 def test_the_app_moves_to_a_rebuilt_node_after_a_crash_and_rolls_back_there(swarm):
     (busy,) = nodes_of(swarm, "shop_web")
     (idle,) = set(WORKERS) - {busy}
-    declare(swarm, nodes={idle: {"generation": 2}})
-    assert "building" not in cli(swarm, "up").stdout
+    declare(swarm, nodes={MANAGER: {"generation": 3}, idle: {"generation": 2}})
+    assert "building on" not in cli(swarm, f"up --allow-data-loss {MANAGER}").stdout
     swarm.faults.crash(VM_ID[busy])
     until(lambda: nodes_of(swarm, "shop_web") == [idle], 180, "the app runs on the rebuilt node")
     assert read(swarm, "shop_web", "/app/version") == ["2"]

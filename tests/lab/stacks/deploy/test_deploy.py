@@ -21,6 +21,18 @@ SERVICE = {
     "deploy": {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role == manager"]}},
 }
 ON_WORKER = {**SERVICE, "deploy": {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role == worker"]}}}
+PROGRAM = """
+import pulumi
+from proxmox_swarm.components.program import declare
+from proxmox_swarm.components.stack import Stack, StackArgs
+
+async def main():
+    cluster = await declare()
+    Stack("own", StackArgs(swarm=cluster.ref(), configs={"a": "a", "b": "b"}))
+    pulumi.export("engine", cluster.node("docker-app-1").engine_id)
+
+pulumi.run(main)
+"""
 
 
 def compose(swarm, stack, **services):
@@ -29,9 +41,11 @@ def compose(swarm, stack, **services):
     write(swarm, stack, {"compose.yaml": json.dumps(file)})
 
 
-def declare(swarm, tag="1", shared="first", blog=None, stacks=None, **more):
+def declare(swarm, tag="1", shared="first", blog=None, stacks=None, secrets=None, **more):
     stacks = {"shop": {"env": {"TAG": tag}}, "blog": {"after": ["shop"], **(blog or {})}, **(stacks or {})}
-    swarm.declare(stacks=stacks, overlays={"front": {}}, secrets={"shared": shared, "added": "new"}, **more)
+    swarm.declare(
+        stacks=stacks, overlays={"front": {}}, secrets={"shared": shared, "added": "new", **(secrets or {})}, **more
+    )
 
 
 def inside(swarm, service, command):
@@ -99,6 +113,25 @@ def test_deploy_repairs_a_removed_service_and_a_killed_deploy(swarm):
     cli(swarm, "deploy shop")
     assert inside(swarm, "shop_web", TAG) == "2"
     swarm.up("--refresh", "--expect-no-changes")
+
+
+def test_deploy_replaces_a_network_beside_a_hook_and_the_users_own_resources(swarm):
+    (swarm.project / "__main__.py").unlink()
+    (swarm.project / "__main__.py").write_text(PROGRAM)
+    hooks = {"hooks": {"afterUp": "echo ran >> /root/hook"}}
+    declare(swarm, "2", shared="second", cluster=hooks)
+    swarm.make("up")
+    outputs = swarm.outputs()
+    compose(swarm, "shop", web={**SERVICE, "secrets": ["shared", "printed", "generated"]})
+    file = swarm.project / "stacks/shop/compose.yaml"
+    file.write_text(file.read_text().replace('"front": {', '"default": {"attachable": true}, "front": {'))
+    secrets = {"printed": {"command": ["echo", "text"]}, "generated": {"generate": 1}}
+    declare(swarm, "2", shared="second", cluster=hooks, secrets=secrets)
+    cli(swarm, "deploy shop")
+    assert inside(swarm, "shop_web", "cat /run/secrets/printed") == "text"
+    assert docker(swarm, "network inspect -f '{{.Attachable}}' shop_default") == "true"
+    assert (swarm.outputs(), swarm.steps()) == (outputs, {"AfterUp docker-app-1:cluster": "update"})
+    compose(swarm, "shop", web=SERVICE)
 
 
 def test_deploy_needs_no_other_node_no_other_file_and_no_proxmox(swarm):
