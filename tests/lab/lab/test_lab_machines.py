@@ -273,7 +273,8 @@ def run_container(lab: Lab) -> None:
     lab.wait_for_docker(4100)
     version = lab.sh(4100, "sudo docker version -f '{{.Server.Version}}'")
     assert (version == versions.pinned().docker_engine) == bool(docker_engine.cached()), version
-    assert lab.sh(4100, "sudo docker info -f '{{.Driver}}'") == "overlayfs"
+    version, driver = lab.sh(4100, "sudo docker info -f '{{.ServerVersion}} {{.Driver}}'").split()
+    assert driver == ("overlayfs" if int(version.partition(".")[0]) >= 29 else "overlay2")
     # an image of this machine's own shell: no registry needed
     files = "$(ldd /usr/bin/dash | grep -o '/[^ ]*') /usr/bin/dash"
     lab.sh(4100, f"tar -ch {files} | sudo docker import - shell >/dev/null")
