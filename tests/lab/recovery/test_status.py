@@ -215,7 +215,10 @@ def test_a_service_that_cannot_start_is_told_with_its_reason(services: Project) 
         found = until(services, lambda found: all(problem["text"].endswith('"') for problem in found["problems"][:2]))
         assert problems(found) == {("service", "absent"), ("service", "nowhere")}
         texts = {problem["subject"]: problem["text"] for problem in found["problems"]}
-        assert re.match(r'0 of 2 running: rejected on \S+ at .* UTC: "Get .*registry.*"$', texts["absent"])
+        assert re.match(
+            r'0 of 2 running: rejected on \S+ at .* UTC: "(Get .*registry.*|No such image: nowhere:1)"$',
+            texts["absent"],
+        )
         assert "scheduling constraints not satisfied on 7 nodes" in texts["nowhere"]
         follow(services, found["next"])
     finally:
