@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 #: The input with the ``recipes`` by image, and the registry ``logins``. It has secrets and local paths, so ``check``
 #: keeps it in memory and removes it, and it never reaches the state.
 SOURCES = "sources"
+#: Seconds for the containers of a removed stack to stop.
+STOP_TIMEOUT = 30.0
 
 
 class Inputs(Workload[S], Generic[S]):
@@ -79,7 +81,7 @@ class ImagesProvider(Provider[State]):
     def on_delete(self, _id: str, props: State) -> None:
         """Remove the unused images from the nodes that respond."""
         with suppress(OperationError):
-            _copies(props).prune(props["stack"], ())
+            _copies(props).prune(props["stack"], (), wait=STOP_TIMEOUT)
 
 
 def _copies(props: State) -> Copies:

@@ -6,7 +6,6 @@ Every manager has a copy too, because a joining node is given only the managers'
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 
 from proxmox_swarm.common.deadline import Deadline
@@ -14,7 +13,7 @@ from proxmox_swarm.host import images as on_host
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import EngineApi
-from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
+from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_parallel
@@ -92,14 +91,25 @@ class Copies:
             if users[0].stack == stack and any(image in self._present[name] for name in self._hosts):
                 self.provide(image, users, lambda _: None)
 
-    def prune(self, stack: str, declared: Collection[str]) -> None:
-        """Remove a stack's images, except those that are declared, deployed, or needed for a rollback."""
+    def prune(self, stack: str, declared: Collection[str], *, wait: float = 0) -> None:
+        """Remove a stack's images, except those that are declared, deployed, or needed for a rollback.
+
+        An image also stays if a container still uses it after ``wait`` seconds.
+        """
+
+        def remove(host: Target, image: str) -> bool | None:
+            try:
+                self._swarm.access.engine(host).remove("images", image)
+            except OperationError as error:
+                return None if isinstance(error, EngineError) and error.status == 409 else False
+            return True
+
+        limit = self._swarm.deadline(wait)
         kept = {*declared, *in_use(self._engine, self._swarm.deadline(MANAGER_TIMEOUT))}
         for name, host in self._hosts.items():
             for image in self._present[name] - kept:
                 if image.startswith(f"{BUILT}{stack.lower()}:"):
-                    with suppress(OperationError):  # A stopped task still uses it, until the swarm removes that task.
-                        self._swarm.access.engine(host).remove("images", image)
+                    limit.poll(partial(remove, host, image), 0.5)
 
     def _builder(self, users: Sequence[ServiceSpec]) -> str:
         """Choose the same node each time, for its cache. A worker comes first: a build could slow a manager down."""
