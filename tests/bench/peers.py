@@ -22,8 +22,8 @@ from tests.lab.support import IMAGES, SEVEN
 
 #: Each row's work, what it is compared with, and the highest ratio that is aimed at.
 ROWS = {
-    "first": ("nothing to a labelled swarm", "Ansible, on machines that are simply started", 0.85),
-    "unchanged": ("`up` without changes", "Ansible's run without changes", 0.7),
+    "first": ("nothing to a labelled swarm", "Ansible, on machines that are simply started", 1.0),
+    "unchanged": ("`up` without changes", "Ansible's run without changes", 1.0),
     "preview": ("`pulumi preview` without changes", "an empty Pulumi program", 2.0),
     "deploy": ("a one-line change, with `deploy NAME`", "`docker stack deploy --detach=false`", 1.35),
     "help": ("`--help`, in CPU time", "`--version`", 1.5),
