@@ -107,7 +107,8 @@ def _provide(props: State) -> dict[str, Any]:
             say(BUILD, f"{names}: copied to {', '.join(copied)}")
         if offline := ", ".join(copies.offline(users)):
             say(
-                props["stack"], f"warning: the image of {names} was not copied to {offline}. Run `up` once it is online"
+                props["stack"],
+                f"warning: the image of {names} was not copied to {offline}. Run `up` when all nodes respond",
             )
     copies.restore_previous(props["stack"])
     copies.await_users(missing)

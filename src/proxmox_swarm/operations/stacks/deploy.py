@@ -94,4 +94,4 @@ def _save(file: Path, name: str, env: Mapping[str, str], say: Say) -> None:
     except OSError as error:
         fix = "Run this without `lab exec`" if hints.in_lab() else "Check its permissions and those of its folder"
         raise CommandError(f"{file.name} cannot be written: {error.strerror}. {fix}") from None
-    say(f"saved     {', '.join(env)} in stacks.{name}.env. Commit {file.name}, or an `up` elsewhere undoes this")
+    say(f"saved     {', '.join(env)} in stacks.{name}.env. Commit {file.name}, or other clones deploy the old value")
