@@ -1,24 +1,42 @@
 #!/bin/sh
-# Backs up this node's volumes that match BACKUP_VOLUMES, and then removes its snapshots that BACKUP_KEEP does not keep.
+# Starts the agent in ./agent. The image has only restic, so the agent uses the node's Python and Docker CLI.
+#   backup.sh                    Backs up this node's data now, and removes the backups that BACKUP_KEEP does not keep.
+#   backup.sh now [NAME…]        Backs up these volumes and paths, or all.
+#   backup.sh serve              Makes the scheduled backups.
+#   backup.sh init               Creates the repository if it is missing.
+#   backup.sh attached COMMAND…  Runs a command until standard input closes. `docker exec` would leave it running.
 set -eu
-cd /volumes
-host="$NODE_HOSTNAME@$(hostname)" # the node's host name and its ID in the swarm
-restic unlock # removes only stale locks
 
-for volume in $BACKUP_VOLUMES; do # names, and patterns such as *_dumps
-  [ -d "$volume/_data" ] || continue
-  files=$(ls -A "$volume/_data")
-  if [ -z "$files" ]; then # as on a node that lost its disk, where the latest snapshot must stay the one with the data
-    echo "skipped the volume $volume: it is empty"
-  else
-    restic backup --retry-lock 1h --host "$host" --tag "$volume" "/volumes/$volume/_data"
-  fi
-done
+configure_sftp() {
+  case $RESTIC_REPOSITORY in sftp:*) ;; *) return ;; esac
+  mkdir -p /root/.ssh
+  { cat /run/secrets/backup_s3 && echo; } > /dev/shm/key # ssh refuses a key that others can read
+  echo "repository ${SFTP_SERVER:?set BACKUP_SFTP_HOST_KEY to the public host key of the SFTP server}" > /root/.ssh/known_hosts
+  printf '%s\n' 'HostKeyAlias repository' 'StrictHostKeyChecking yes' 'IdentityFile /dev/shm/key' 'BatchMode yes' \
+    'ConnectTimeout 15' 'ServerAliveInterval 30' > /root/.ssh/config
+}
 
-# A rebuild changes the node's ID, so BACKUP_KEEP also covers earlier snapshots with the same host name. But IDs that take
-# turns belong to different computers, and then each computer removes only its own snapshots.
-snapshots=$(restic snapshots --retry-lock 1h --json)
-hosts=$(echo "$snapshots" | grep -o '"hostname":"[^"]*' | cut -d '"' -f 4 | grep -E "^$NODE_HOSTNAME(@|$)" | uniq)
-[ -z "$(echo "$hosts" | sort | uniq -d)" ] || hosts=
-# shellcheck disable=SC2046,SC2086 # several options
-restic forget --retry-lock 1h --prune $(printf ' --host %s' "$host" $hosts) --group-by tags $BACKUP_KEEP
+umask 077
+export DOCKER_HOST=unix:///run/docker.sock
+folder=/run/proxmox-swarm-backup/$SERVICE
+case ${1:-} in
+attached)
+  shift
+  exec 3<&0
+  (read -r _ <&3 || kill 0) > /dev/null 2>&1 &
+  trap 'kill $!' EXIT
+  "$@" < /dev/null 3<&-
+  exit
+  ;;
+init)
+  configure_sftp
+  restic init || restic cat config --no-lock > /dev/null # init fails if the repository exists
+  exit
+  ;;
+serve)
+  configure_sftp
+  mkdir -p "/host$folder"
+  cp /agent/* "/host$folder/"
+  ;;
+esac
+exec chroot /host python3 -BSu "$folder/main.py" "$@"

@@ -1,4 +1,4 @@
-# Backs up named volumes to a restic repository every night. How to deploy it and how to restore: docs/shipped-stacks.md#backup
+# Backs up the services' volumes and bind-mounted paths every night. How to deploy it and how to restore: docs/backups.md
 x-restic: &restic
   image: restic/restic:0.20.0
   hostname: "{{.Node.Hostname}}"
@@ -9,6 +9,8 @@ x-environment: &environment
   RESTIC_PASSWORD_FILE: /run/secrets/backup_password
   RESTIC_CACHE_DIR: /tmp/cache
   AWS_SHARED_CREDENTIALS_FILE: /run/secrets/backup_s3
+  SFTP_SERVER: "${BACKUP_SFTP_HOST_KEY:-}"
+  SERVICE: "{{.Service.Name}}"
 
 x-resources: &resources
   limits: {cpus: "0.5", memory: 512M}
@@ -17,43 +19,56 @@ x-resources: &resources
 services:
   repository: # a job that creates the repository if it is missing. It has one task, because two would create two keys
     <<: *restic
-    entrypoint: [sh, -c, "restic init || restic cat config > /dev/null"] # init fails if the repository exists
+    entrypoint: [sh, /usr/local/bin/backup.sh, init]
     environment: *environment
-    volumes: ["repository:/repository"]
+    volumes: ["repository:/repository", "./backup.sh:/usr/local/bin/backup.sh:ro"]
     deploy:
       mode: replicated-job
       resources: *resources
       restart_policy: {condition: on-failure, delay: 10s, max_attempts: 3}
 
-  volumes: # runs on every node and backs up that node's volumes
+  volumes: # runs on every node and backs up that node's data
     <<: *restic
     hostname: "{{.Node.ID}}" # unique, because restic removes a lock with its own host name unless it sees the lock's process
-    entrypoint: [sh, /usr/local/bin/daily.sh, "${BACKUP_AT:-02:30}", sh, /usr/local/bin/backup.sh]
+    entrypoint: [sh, /usr/local/bin/backup.sh, serve]
+    init: true
+    depends_on: {repository: {condition: service_completed_successfully}}
     environment:
       <<: *environment
       NODE_HOSTNAME: "{{.Node.Hostname}}"
-      BACKUP_VOLUMES: "${BACKUP_VOLUMES:-*_dumps portainer_data}"
+      NODE_ID: "{{.Node.ID}}"
+      CONTAINER: "{{.Task.Name}}"
+      RESTIC_PROGRESS_FPS: "0.1"
+      BACKUP_AT: "${BACKUP_AT:-02:30}"
+      BACKUP_VOLUMES: "${BACKUP_VOLUMES:-}"
+      # The shipped servers mount a whole data disk and replicate their data, and the mirror is a cache.
+      BACKUP_EXCLUDE: "${BACKUP_EXCLUDE:-} postgres_server postgres_etcd-? seaweedfs_server mirror_mirror"
       # Without --keep-within, a backup after a data loss would replace the good backup of the same day.
       BACKUP_KEEP: "${BACKUP_KEEP:---keep-within 7d --keep-daily 7 --keep-weekly 5 --keep-monthly 12}"
     volumes:
       - repository:/repository
       - ./backup.sh:/usr/local/bin/backup.sh:ro
-      - ../common/daily.sh:/usr/local/bin/daily.sh:ro
+      - ./agent:/agent:ro
       - /var/lib/docker/volumes:/volumes:ro
-    healthcheck:
-      test: [CMD, sh, /usr/local/bin/daily.sh, check]
+      - /:/host:rslave # for bind-mounted paths, dumps and restores. It gives this service root on the node
+    healthcheck: # A failed backup does not count, because a restart would not repair it.
+      test: [CMD-SHELL, "test -e /host/run/proxmox-swarm-backup/$$SERVICE/lock"]
       interval: 1m
       timeout: 10s
       retries: 3
       start_period: 30s
+      start_interval: 1s
     deploy:
       mode: global
       endpoint_mode: dnsrr
-      resources: *resources
+      labels: {proxmox-swarm.backup-agent: "1"}
+      resources:
+        limits: {cpus: "${BACKUP_CPUS:-1}", memory: "${BACKUP_MEMORY:-1G}"}
+        reservations: {memory: 32M}
       update_config: {order: stop-first, parallelism: 0, failure_action: rollback}
       restart_policy: {condition: any, delay: 30s}
 
-  restore: # a job that runs when RESTORE is 1
+  restore: # a job that runs when RESTORE is 1. `volumes restore` does not need it
     <<: *restic
     entrypoint: [sh, /usr/local/bin/restore.sh]
     environment:

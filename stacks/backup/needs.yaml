@@ -1,7 +1,6 @@
-summary: Nightly backups of volumes to S3 or NFS, with restic
-files: [common/daily.sh]
+summary: Nightly backups of volumes, folders and databases to S3, NFS or SFTP, with restic
 env:
   BACKUP_REPOSITORY: The restic repository, such as s3:https://s3.example.com/swarm
 secrets:
   backup_password: {ask: The repository's password. Keep a copy outside the cluster}
-  backup_s3: {ask: 'The content of an AWS credentials file; if you do not use S3, enter [default]', lines: true}
+  backup_s3: {ask: 'An AWS credentials file for S3, or a private SSH key for SFTP; for NFS, enter [default]', lines: true}

@@ -124,3 +124,19 @@ groups:
         annotations:
           summary: 'Alerts do not arrive'
           action: 'docker service logs monitoring_alertmanager; then the secret alert_receiver.'
+
+  - name: backups
+    rules:
+      - alert: BackupFailing # waits for the first retry
+        expr: swarm_backup_failing == 1
+        for: 20m
+        labels: {severity: page}
+        annotations:
+          summary: 'Backups fail on {{ $labels.instance }}: {{ $labels.data }}'
+          action: '`proxmox-swarm status` shows the reason, and `proxmox-swarm volumes backup` tries again.'
+      - alert: BackupLate
+        expr: swarm_backup_deadline_seconds < time()
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.data }} on {{ $labels.instance }} has had no backup for more than a day'
+          action: '`proxmox-swarm volumes backup` makes one now.'

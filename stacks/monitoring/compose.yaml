@@ -58,7 +58,7 @@ services:
       restart_policy: {condition: any, delay: 5s}
 
   grafana:
-    image: grafana/grafana:13.2.0
+    image: grafana/grafana:13.2.2
     environment:
       GF_SECURITY_ADMIN_PASSWORD__FILE: /run/secrets/grafana_admin_password
       GF_ANALYTICS_REPORTING_ENABLED: "false"
@@ -88,7 +88,7 @@ services:
         traefik.http.routers.grafana.rule: "Host(`${GRAFANA_HOST:-grafana.localhost}`)"
         traefik.http.services.grafana.loadbalancer.server.port: "3000"
       resources:
-        limits: {cpus: "0.5", memory: 512M}
+        limits: {cpus: "0.5", memory: 1G}
         reservations: {memory: 128M}
       update_config: {order: stop-first, failure_action: rollback, monitor: 15s}
       rollback_config: {order: stop-first}
@@ -101,6 +101,7 @@ services:
       - --path.rootfs=/host
       - --path.procfs=/host/proc
       - --path.sysfs=/host/sys
+      - --collector.textfile.directory=/host/run # the stack `backup` writes its metrics there
       - --collector.filesystem.mount-points-exclude=^/(dev|proc|run|sys|var/lib/docker/.+)($$|/)
     volumes: ["/:/host:ro,rslave"]
     networks: [host]

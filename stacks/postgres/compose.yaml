@@ -110,6 +110,7 @@ services:
     entrypoint: [sh, /usr/local/bin/daily.sh, "${DUMP_AT:-01:45}", bash, /usr/local/bin/dump.sh]
     environment:
       RUN_AT_START: "false" # after a data loss, the dump of an empty database would overwrite the good dump
+    labels: {proxmox-swarm.backup.daily-file: /dumps/postgres.sql} # the backup fails if this file is outdated
     secrets: [postgres_password]
     volumes:
       - dumps:/dumps

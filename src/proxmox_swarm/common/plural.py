@@ -20,3 +20,11 @@ def counted(amount: int | Sized, singular: str, plural: str = "") -> str:
 
 def _number(amount: int | Sized) -> int:
     return len(amount) if isinstance(amount, Sized) else amount
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration approximately, in days, hours, minutes or seconds."""
+    for unit, size in (("days", 86400), ("hours", 3600), ("minutes", 60)):
+        if seconds >= 2 * size:
+            return f"{seconds / size:.0f} {unit}"
+    return counted(round(seconds), "second")

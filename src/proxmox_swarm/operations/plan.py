@@ -14,6 +14,7 @@ from proxmox_swarm.common import effects, hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.plan import pinned
+from proxmox_swarm.plan.backups import with_ages
 from proxmox_swarm.plan.model import Plan
 from proxmox_swarm.plan.read import OPTIONS, read
 from proxmox_swarm.plan.render import NO_STATE, as_text
@@ -61,7 +62,7 @@ def preview_stack(
 
 def describe(name: str, preview: Json, state: State) -> str:
     """Return the plan that `up` shows before it asks for confirmation."""
-    return as_text(read(name, preview, state, find_pinned=pinned.in_swarm))
+    return as_text(with_ages(read(name, preview, state, find_pinned=pinned.in_swarm), state))
 
 
 #: The option that makes a preview refresh the state first.
@@ -103,4 +104,4 @@ def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
         found = replace(
             found, not_refreshed=refresh.obstacle, warnings=(*found.warnings, *unfinished_update_warnings(state))
         )
-    return replace(found, without_state=not state_exists)
+    return replace(with_ages(found, state), without_state=not state_exists)

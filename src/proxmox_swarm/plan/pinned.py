@@ -36,24 +36,27 @@ class Outages:
         return [f"{text}: {', '.join(by_node[node])}" for text, by_node in headings.items() if by_node.get(node)]
 
 
-def in_swarm(state: State) -> Outages:
-    """Ask the swarm, which also knows manual labels, platforms and other projects' services. Fall back to the state."""
+def live_snapshot(state: State) -> Snapshot | None:
+    """Read the swarm within seconds, or return None."""
     from proxmox_swarm.host.locate import locate_all
     from proxmox_swarm.host.ssh.own_keys import has_key
     from proxmox_swarm.swarm.cluster import quick_look
 
     members, managers = state.members, state.manager_targets
     if not managers or not has_key(os.environ):
-        return in_state(state)
+        return None
     swarm = quick_look.find(locate_all(managers), members[managers[0].node].swarm_id)
-    if swarm is None:
-        return in_state(state)
     try:
-        engine = swarm.manager(swarm.deadline(TIMEOUT)).engine
-        snapshot = Snapshot.read(engine)
+        return Snapshot.read(swarm.manager(swarm.deadline(TIMEOUT)).engine) if swarm else None
     except OperationError:
+        return None
+
+
+def in_swarm(state: State) -> Outages:
+    """Ask the swarm, which also knows manual labels, platforms and other projects' services. Fall back to the state."""
+    if (snapshot := live_snapshot(state)) is None:
         return in_state(state)
-    names = {member.node_id: name for name, member in members.items()}
+    names = {member.node_id: name for name, member in state.members.items()}
     specs, listed = (one.spec for one in snapshot.services), {names.get(n.id) or n.id: n for n in snapshot.nodes}
     pinned = _pinned([spec for spec in specs if not spec.is_job and (spec.is_global or spec.replicas)], listed)
     interrupted = {

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.scenario
 
 #: Only the worker has a data disk.
 MANAGER, WORKER = NODES = ["docker-app-1", "docker-infra-2"]
-IMAGE, RESTORE = "busybox:1.37.0", "shipped-stacks#restore-a-volume"
+IMAGE, RESTORE = "busybox:1.37.0", "backups#restore-data"
 MOUNTS = ["data:/named", "/srv/db:/bind", "/anonymous", "/var/run/docker.sock:/docker.sock"]
 CLUSTER = {"hooks": {"beforeJoin": "mkdir -p /srv/db"}}
 FOLDERS = {"named", "bind", "anonymous"}

@@ -23,12 +23,14 @@ from proxmox_swarm.cli.options import (
 )
 from proxmox_swarm.cli.output.nodes_table import console
 from proxmox_swarm.cli.output.services_table import EXIT_UNKNOWN
+from proxmox_swarm.cli.volume_backups import backup_as_data, backup_command, restore_command
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import ReportedError
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.stacks.volumes import VolumeList, list_volumes
 from proxmox_swarm.project.declaration import read_declaration
+from proxmox_swarm.swarm.backups import catalog
 from proxmox_swarm.swarm.objects import mounts
 from proxmox_swarm.swarm.objects.volume_usage import VolumeUse
 from proxmox_swarm.swarm.services.move.request import START_TIMEOUT, Mode, Request
@@ -42,6 +44,8 @@ _PROBLEMS = {
 app = typer.Typer()
 group = typer.Typer(invoke_without_command=True)
 app.add_typer(group, name="volumes")
+group.command("backup")(backup_command)
+group.command("restore")(restore_command)
 
 
 @group.callback()
@@ -52,7 +56,7 @@ def volumes_command(
         bool, typer.Option("--json", help=f"Print JSON. {manual.page('volumes')} lists the keys.")
     ] = False,
 ) -> None:
-    """List the volumes and bind-mounted paths on all nodes, with their size, storage, home and services.
+    """List the volumes and bind-mounted paths on all nodes, with their size, home, last backup and services.
 
     Prints a warning for each unreachable node. Exits with status 3 if no node is reachable.
     """
@@ -108,7 +112,7 @@ def _print_list(stack: str, *, as_json: bool) -> None:
     if as_json:
         offline = [{"node": node, "error": error_text} for node, error_text in found.offline.items()]
         listed = {
-            key: [_as_data(volume) for volume in found.volumes if mounts.kind_of(volume.name) == kind]
+            key: [_as_data(volume, found) for volume in found.volumes if mounts.kind_of(volume.name) == kind]
             for key, kind in (("volumes", "volume"), ("paths", "path"))
         }
         homes = [
@@ -145,14 +149,23 @@ def _print_list(stack: str, *, as_json: bool) -> None:
 
 def _table(found: VolumeList) -> Table:
     table = Table(box=None, pad_edge=False, header_style="bold")
-    for column in ("VOLUME", "NODE", "SIZE", "STORAGE", "HOME", "USED BY"):
+    for column in ("VOLUME", "NODE", "SIZE", "STORAGE", "HOME", "BACKUP", "USED BY"):
         table.add_column(column, justify="right" if column == "SIZE" else "left", overflow="fold")
-    rows = [(home.key, home.node, "?", "unknown", home.node, _PROBLEMS[why]) for home, why in found.absent.items()]
+
+    def backup(key: str, node: str) -> str:
+        last = catalog.last(found.backups or (), key, node)
+        return "?" if found.backups is None else last.age if last else "none"
+
+    rows = [
+        (home.key, home.node, "?", "unknown", home.node, backup(home.key, home.node), _PROBLEMS[why])
+        for home, why in found.absent.items()
+    ]
     for volume in found.volumes:
         size = decimal(volume.size) if volume.size is not None else "?" if volume.local else "-"
         name = volume.name if volume.key == volume.name else f"{volume.name} ({volume.key})"
         storage = volume.location.place.replace("-", " ")
-        rows.append((name, volume.node, size, storage, volume.home or "-", _used_by(volume)))
+        last = backup(volume.key, volume.node) if volume.local else "-"
+        rows.append((name, volume.node, size, storage, volume.home or "-", last, _used_by(volume)))
     for row in sorted(rows):
         table.add_row(*(Text(printable(cell)) for cell in row))
     return table
@@ -171,7 +184,8 @@ def _used_by(volume: VolumeUse) -> str:
     }[volume.state]
 
 
-def _as_data(volume: VolumeUse) -> dict[str, Any]:
+def _as_data(volume: VolumeUse, found: VolumeList) -> dict[str, Any]:
+    last = catalog.last(found.backups or (), volume.key, volume.node)
     return {
         "name": volume.name,
         "node": volume.node,
@@ -186,4 +200,5 @@ def _as_data(volume: VolumeUse) -> dict[str, Any]:
         "storage": volume.location.place.value,
         "home": volume.home or None,
         "copies": list(volume.copies),
+        "lastBackup": last and backup_as_data(last),
     }

@@ -17,6 +17,7 @@ from proxmox_swarm.compose.capacity import placeholders
 from proxmox_swarm.compose.capacity.constraints import NANO, explain_invalid, names
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import mounts
+from proxmox_swarm.swarm.services.labels import backup_objections
 
 _MAX_NAME_LENGTH = 63
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_-]*[A-Za-z0-9])?")
@@ -63,7 +64,7 @@ _MINIMUMS = {
 
 def refusals(name: str, spec: ServiceSpec) -> list[str]:
     """Return the reasons why the engine would reject this service, each with a fix."""
-    return [*_name(name), *(reason for rule in _RULES for reason in rule(spec))]
+    return [*_name(name), *(reason for rule in _RULES for reason in rule(spec)), *backup_objections(spec)]
 
 
 def _name(name: str) -> Iterator[str]:

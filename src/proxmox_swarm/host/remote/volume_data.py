@@ -9,9 +9,11 @@
 - ``place``: install the staged copy, if it has the ``expected`` digest. Without a staged copy, the data itself is
   checked, as an earlier run may have installed it. ``labels`` apply if the volume is new. Result: ``placed``.
 - ``empty``: install an empty folder or file that has the mode, user and group in ``owner``.
+- ``stage``: only create that folder in the staging directory. Result: its ``path``.
+- ``install``: install the staged copy without a check. Result: ``kept``, whether there was previous data.
 - ``clear``: remove the staging directory.
 
-``place`` and ``empty`` keep the previous data under its name plus the suffix ``aside``, and delete it if that is "".
+The previous data is kept under its name plus the suffix ``aside``, and is deleted if that is "".
 
 A service starts with whatever its volume contains, and creates an empty volume if there is none. The staging directory is
 therefore renamed only when all data is on disk; an interrupted copy never appears under the volume's name.
@@ -235,6 +237,11 @@ def set_aside(data: Path, volume: str, suffix: str) -> None:
         register(kept, {})
 
 
+def has_content(data: Path) -> bool:
+    """Return whether a folder or file exists and is not empty."""
+    return data.exists() and (any(data.iterdir()) if data.is_dir() else data.stat().st_size > 0)
+
+
 def install(staged: Path, data: Path, volume: str, aside: str, labels: dict[str, str]) -> None:
     """Replace the data with the staged copy, if there is one."""
     for name in (signal.SIGHUP, signal.SIGTERM):
@@ -244,7 +251,7 @@ def install(staged: Path, data: Path, volume: str, aside: str, labels: dict[str,
     if (staged / DATA).exists():
         os.sync()
         data.parent.mkdir(mode=0o701, exist_ok=True)
-        if aside and data.exists() and (any(data.iterdir()) if data.is_dir() else data.stat().st_size):
+        if aside and has_content(data):
             set_aside(data, volume, aside)
         elif data.exists():
             move_away(data, staged / "replaced")
@@ -273,6 +280,15 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
         elif do == "empty":
             stage_empty(staged, args["owner"])
             install(staged, data, volume, args["aside"], {})
+        elif do == "stage":
+            stage_empty(staged, args["owner"])
+            return {"path": str((staged / DATA).resolve())}
+        elif do == "install":
+            if not (staged / DATA).exists():
+                raise SystemExit("another command has removed the prepared copy")
+            kept = has_content(data)
+            install(staged, data, volume, args["aside"], args["labels"])
+            return {"kept": kept}
         elif do == "place":
             copy = staged / DATA if (staged / DATA).exists() else data
             if placed := measure(copy, contents=True)["sha256"] == args["expected"]:

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Say, lock_stack
+from proxmox_swarm.swarm.backups import catalog
+from proxmox_swarm.swarm.backups.agents import REPORT_TIMEOUT, Agents
 from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services.move import procedure
-from proxmox_swarm.swarm.services.move.request import Request
+from proxmox_swarm.swarm.services.move import procedure, selection
+from proxmox_swarm.swarm.services.move.request import Cluster, Request
 from proxmox_swarm.toolchain.errors import ToolchainError
 
 
@@ -24,9 +27,11 @@ def move(project: Path, request: Request, say: Say) -> None:
     declared = read_declaration(request.stack, project)
     for warning in declared.warnings:
         say(f"warning: {warning}")
-    request = replace(request, declared_labels=_target_labels(declared, request), declared=_specs(declared, say))
+    request = replace(request, declared_labels=target_labels(declared, request), declared=declared_specs(declared, say))
     with lock_stack(open_stack(request.stack, project), say):
         procedure.move(declared.inventory.swarm, declared.inventory.joined, request, say)
+    if request.mode == "copy":
+        _continue_backups(declared, request, say)
     if request.manual:
         # An existing host's host name may differ from its node name, and may not be unique.
         is_host = declared.settings is not None and request.to in declared.settings.hosts
@@ -37,7 +42,19 @@ def move(project: Path, request: Request, say: Say) -> None:
         )
 
 
-def _target_labels(declared: Declaration, request: Request) -> dict[str, str]:
+def _continue_backups(declared: Declaration, request: Request, say: Say) -> None:
+    """Let the moved data continue its backups, which would otherwise be kept forever as those of lost data."""
+    with suppress(OperationError):
+        cluster = Cluster(declared.inventory.swarm, declared.inventory.joined, say)
+        agents, key = Agents(cluster.before, cluster.hosts), selection.key_of(cluster, request)
+        agent, backups = agents.require(request.to), agents.backups(REPORT_TIMEOUT)
+        for named in (home for home in cluster.homes if (home.key, home.node) == (key, request.to)):
+            for home in selection.together(cluster, request, named):
+                if own := [one for one in catalog.of_key(backups, home.key) if one.node in (home.node, *home.copies)]:
+                    agent.adopt(cluster.mount(home.key, home.node).key, own[-1])
+
+
+def target_labels(declared: Declaration, request: Request) -> dict[str, str]:
     """Return ``Request.declared_labels``. Raises CommandError if the target is not a deployed node."""
     deployed, wanted = (
         {node.name: node.labels for node in nodes} for nodes in (declared.deployed.nodes, declared.inventory.expected)
@@ -52,7 +69,8 @@ def _target_labels(declared: Declaration, request: Request) -> dict[str, str]:
     raise CommandError(f"stack {request.stack} has no node {request.to}. Its nodes are: {', '.join(deployed)}")
 
 
-def _specs(declared: Declaration, say: Say) -> dict[str, ServiceSpec]:
+def declared_specs(declared: Declaration, say: Say) -> dict[str, ServiceSpec]:
+    """Return ``Request.declared``."""
     try:
         stacks = read_compose_files(declared.project, declared.settings) if declared.settings else {}
     except (CommandError, ToolchainError, OSError) as error:

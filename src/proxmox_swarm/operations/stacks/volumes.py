@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.project.declaration import Declaration
+from proxmox_swarm.swarm.backups.agents import DEFAULT, REPORT_TIMEOUT, Agents
+from proxmox_swarm.swarm.backups.catalog import Backup
 from proxmox_swarm.swarm.engine.retry import READ_TIMEOUT, retry_until
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.objects import homes, volume_names, volume_usage
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.volume_usage import VolumeUse
@@ -25,6 +29,8 @@ class VolumeList:
     warnings: list[str]
     homes: list[Home]
     absent: dict[Home, Problem]
+    #: The backups in the repository, or None if it could not be read.
+    backups: Sequence[Backup] | None = ()
 
 
 def list_volumes(declared: Declaration) -> VolumeList:
@@ -33,9 +39,10 @@ def list_volumes(declared: Declaration) -> VolumeList:
     try:
         limit = swarm.deadline(READ_TIMEOUT)
         engine = swarm.manager(limit).engine
-        services, known = retry_until(engine.services, limit), homes.read(engine, limit)
+        snapshot, known = retry_until(lambda: Snapshot.read(engine), limit), homes.read(engine, limit)
+        services, backups = snapshot.services, _backups(snapshot, declared, warnings)
     except OperationError as error:
-        services, known = None, []
+        services, known, backups = None, [], None
         warnings.append(f"no manager is reachable, so it is unknown which services mount the volumes: {error.cause}")
     targets = declared.inventory.joined
     volumes, offline = volume_usage.collect(targets, services, declared.down, swarm.access, known)
@@ -50,4 +57,13 @@ def list_volumes(declared: Declaration) -> VolumeList:
             continue
         elif any(homes.holding(service.spec, [home]) for service in services or ()):  # Otherwise nothing needs it.
             absent[home] = "missing" if any(target.node == home.node for target in targets) else "removed"
-    return VolumeList(volumes, offline, warnings, known, absent)
+    return VolumeList(volumes, offline, warnings, known, absent, backups)
+
+
+def _backups(snapshot: Snapshot, declared: Declaration, warnings: list[str]) -> list[Backup] | None:
+    agents = Agents(snapshot, declared.inventory.joined)
+    try:
+        return agents.backups(REPORT_TIMEOUT) if agents.service or snapshot.named(DEFAULT) else []
+    except OperationError as error:
+        warnings.append(str(error))
+        return None

@@ -89,6 +89,11 @@ class TaskTemplate(View):
         return self._text("ContainerSpec", "Hostname")
 
     @property
+    def labels(self) -> Mapping[str, str]:
+        """The containers' labels."""
+        return self._object("ContainerSpec", "Labels")
+
+    @property
     def env(self) -> list[str]:
         """The environment, as ``NAME=value`` entries."""
         return self._list("ContainerSpec", "Env")

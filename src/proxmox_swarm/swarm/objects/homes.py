@@ -57,6 +57,10 @@ class Home:
         node, moving_to, *copies = (names.get(name, name) for name in (self.node, self.moving_to, *self.copies))
         return replace(self, node=node, moving_to=moving_to, copies=tuple(copies))
 
+    def arrived(self, node: str) -> Home:
+        """Return the home after its data has been put on a node."""
+        return replace(self, node=node, moving_to="", copies=tuple(sorted({*self.copies, self.node} - {node, ""})))
+
     @property
     def label(self) -> str:
         """The name of the home's labels. A constraint's key may contain only letters, digits and ``_.-``."""

@@ -90,6 +90,12 @@ class VolumeData(Protocol):
     def empty(self, to: DataPath, owner: Sequence[int], aside: str) -> None:
         """Install an empty folder or file that has this mode, user and group."""
 
+    def stage(self, to: DataPath, owner: Sequence[int]) -> str:
+        """Create an empty staged copy for the caller to fill, and return its path."""
+
+    def install(self, to: DataPath, labels: Mapping[str, str], aside: str) -> bool:
+        """Install the staged copy without a check, and return whether there was data to keep."""
+
     def clear(self, to: DataPath) -> None:
         """Remove a staged copy that was not installed."""
 
@@ -113,6 +119,12 @@ class SshVolumeData:
 
     def empty(self, to: DataPath, owner: Sequence[int], aside: str) -> None:  # noqa: D102
         _run(to, "empty", f"creating an empty {to}", owner=list(owner), aside=aside)
+
+    def stage(self, to: DataPath, owner: Sequence[int]) -> str:  # noqa: D102
+        return str(_run(to, "stage", f"preparing a copy of {to}", owner=list(owner))["path"])
+
+    def install(self, to: DataPath, labels: Mapping[str, str], aside: str) -> bool:  # noqa: D102
+        return bool(_run(to, "install", f"installing the copy of {to}", labels=dict(labels), aside=aside)["kept"])
 
     def clear(self, to: DataPath) -> None:  # noqa: D102
         _run(to, "clear", f"removing the unfinished copy of {to}")

@@ -22,7 +22,7 @@ from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services import digests, homing, image_check, images, next_spec, shared_data
 from proxmox_swarm.swarm.services.drift import Fields, Observed, Written, differences, live_fields, observe
 from proxmox_swarm.swarm.services.images import ResolvedImage
-from proxmox_swarm.swarm.services.labels import BY_HAND, ONE_OFF, has_external_replicas, without_extra_task
+from proxmox_swarm.swarm.services.labels import BY_HAND, ONE_OFF, has_external_replicas, without_temporary
 from proxmox_swarm.swarm.services.placement import may_run
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, compute_statuses, error_of
@@ -221,7 +221,7 @@ def _write(engine: EngineApi, spec: ServiceSpec, auth: str, *, scaled: bool) -> 
         live = None
     if live is None:
         return engine.service(engine.make("services", spec.raw, auth=auth))
-    replicas = without_extra_task(live.spec).replicas
+    replicas = without_temporary(live.spec).replicas
     merged = next_spec.merge_live(spec.with_replicas(replicas) if scaled else spec, live.spec)
     if not _is_applied(engine, live, merged, auth):
         written = next_spec.reuse_live_parts(engine, merged, live.spec)

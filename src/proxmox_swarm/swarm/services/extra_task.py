@@ -17,7 +17,7 @@ from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.services import interruption, previous_version
-from proxmox_swarm.swarm.services.labels import EXTRA_TASK, without_extra_task
+from proxmox_swarm.swarm.services.labels import EXTRA_TASK, without_temporary
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.converge import CRASH_LOOP_FAILURES
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
@@ -59,7 +59,7 @@ def remove(engine: EngineApi, service_id: str, limit: Deadline) -> None:
     def attempt() -> None:
         live = engine.service(service_id)
         if EXTRA_TASK in live.spec.labels:
-            engine.service_update(live.id, live.version, without_extra_task(live.spec).raw)
+            engine.service_update(live.id, live.version, without_temporary(live.spec).raw)
 
     none_if_missing(partial(retry_until, attempt, limit))
 
@@ -85,7 +85,7 @@ def _wait(engine: EngineApi, services: list[Service], before: Snapshot, where: o
             break
         for service in waiting:
             failed = [task for task in now.tasks_of(service) if task.has_failed and task.id not in earlier]
-            misplaced = len(now.serving(service)) > without_extra_task(service.spec).replicas
+            misplaced = len(now.serving(service)) > without_temporary(service.spec).replicas
             if limit.over or misplaced or len(failed) >= CRASH_LOOP_FAILURES:
                 reason = statuses[service.id].reason or next(
                     map(health.error_of, failed), "the scheduler chose the same node"

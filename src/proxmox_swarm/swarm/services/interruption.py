@@ -7,7 +7,7 @@ from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.objects import mounts
 from proxmox_swarm.swarm.objects.mounts import Place
-from proxmox_swarm.swarm.services.labels import without_extra_task
+from proxmox_swarm.swarm.services.labels import without_temporary
 from proxmox_swarm.swarm.services.placement import is_schedulable, room
 from proxmox_swarm.swarm.services.rollout import lifetime
 
@@ -36,7 +36,7 @@ def on(snapshot: Snapshot, node: Node) -> dict[str, str]:
 
 def in_drain(snapshot: Snapshot, service: Service, node_id: str) -> str:
     """Return why a replicated service stops if the node with all its tasks is drained, or "" if it keeps running."""
-    spec = without_extra_task(service.spec)
+    spec = without_temporary(service.spec)
     others = (node for node in snapshot.nodes if node.id != node_id and is_schedulable(spec, node))
     if not any(room(spec, node, snapshot.tasks_on(node)) for node in others):
         return "no other node can run it"

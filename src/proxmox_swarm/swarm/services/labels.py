@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from proxmox_swarm.swarm.engine.service_view import STACK as STACK
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects import mounts
 
 #: The number of running tasks that is sufficient when no node can run the remaining ones.
 ACCEPT = "proxmox-swarm.accept"
@@ -28,11 +29,33 @@ BY_HAND = "proxmox-swarm.made-by-hand"
 EXTRA_TASK = "proxmox-swarm.replicas-before-drain"
 #: The service from which `run` made this temporary one.
 ONE_OFF = "proxmox-swarm.run"
+#: The data whose dump this temporary service loads.
+LOADS_DUMP = "proxmox-swarm.loads-dump"
+#: The number of replicas that a service had before a restore stopped it.
+STOPPED = "proxmox-swarm.replicas-before-restore"
+#: A global service cannot be scaled, so a restore stops it with a constraint that no node meets.
+_NOWHERE = "node.labels.proxmox-swarm.restore==finished"
+#: Marks the service of the Docker stack `backup`.
+BACKUP_AGENT = "proxmox-swarm.backup-agent"
+#: How a service's data is backed up. This is a container label, because a worker cannot read a service's labels.
+BACKUP = "proxmox-swarm.backup"
+_BACKUP_METHODS = ("copy", "pause", "postgres", "mariadb", "skip")
+_BACKUP_KEYS = ("dump", "load", "path", "daily-file")
 
 
-def without_extra_task(spec: ServiceSpec) -> ServiceSpec:
-    """Return a spec as it was before a drain added a task. If it was scaled since, it keeps that number."""
+def stopped(spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec of a service while its data is restored."""
+    spec = spec.with_labels({**spec.labels, STOPPED: str(spec.replicas)})
+    return spec.with_constraints([*spec.constraints, _NOWHERE]) if spec.is_global else spec.with_replicas(0)
+
+
+def without_temporary(spec: ServiceSpec) -> ServiceSpec:
+    """Return a spec as it was before a drain or a restore scaled it. If it was scaled since, it keeps that number."""
     labels = dict(spec.labels)
+    if (before := labels.pop(STOPPED, None)) is not None:
+        if spec.is_global:
+            return spec.with_constraints(c for c in spec.constraints if c.text != _NOWHERE).with_labels(labels)
+        return spec.with_replicas(spec.replicas or int(before)).with_labels(labels)
     if (before := labels.pop(EXTRA_TASK, None)) is None:
         return spec
     return (spec.with_replicas(int(before)) if before == str(spec.replicas - 1) else spec).with_labels(labels)
@@ -66,3 +89,22 @@ def objections(labels: object) -> list[str]:
         for label, values in accepted.items()
         if label in labels and labels[label] not in values
     ]
+
+
+def backup_objections(spec: ServiceSpec) -> Iterator[str]:
+    """Yield an error for each backup label that would be ignored, or that would give a backup which cannot be restored."""
+    labels = spec.template.labels
+    for label in (one for one in (*spec.labels, *labels) if f"{one}.".startswith(f"{BACKUP}.")):
+        if label not in labels:
+            yield f"the label {label} is under `deploy`, where a node cannot read it. Move it to the service's `labels`"
+        elif label != BACKUP and label.removeprefix(f"{BACKUP}.") not in _BACKUP_KEYS:
+            yield f"the label {label} is unknown. Use {BACKUP}, or add one of .{', .'.join(_BACKUP_KEYS)}"
+    if labels.get(BACKUP, "copy") not in _BACKUP_METHODS:
+        yield f"the label {BACKUP} is {labels[BACKUP]!r}, but must be one of {', '.join(_BACKUP_METHODS)}"
+    has_dump, path = f"{BACKUP}.dump" in labels, labels.get(f"{BACKUP}.path", "").rstrip("/")
+    if has_dump and (f"{BACKUP}.load" not in labels or BACKUP in labels):
+        yield f"the label {BACKUP}.dump needs {BACKUP}.load, and cannot be combined with {BACKUP}"
+    if has_dump or path:
+        targets = [mount.target.rstrip("/") for mount in mounts.data_of(spec) if not mount.per_task]
+        if path not in targets and (path or len(targets) != 1):
+            yield f"set the label {BACKUP}.path to the mount that the dump replaces: {', '.join(targets) or 'add a volume'}"

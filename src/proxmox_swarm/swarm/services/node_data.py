@@ -125,7 +125,7 @@ class NodeData:
                 users = ", ".join(f"{user} at {target}" for user, target in sorted(item.users.items()))
                 text = outcome[1] + (f"; used by {users}" if users and not item.mount.per_task else "")
                 if item.location.place in event.missing and not item.mount.per_task:
-                    text += f". To restore the data, see {manual.page('shipped-stacks#restore-a-volume')}"
+                    text += f". To restore the data, see {manual.page('backups#restore-data')}"
                 found.append(Effect(mounts.kind_of(name), name, outcome[0], text))
         if self.deleted(event):
             found.append(Effect("node", self.node, Impact.DATA, "loses data with its disk"))

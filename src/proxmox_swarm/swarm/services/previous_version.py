@@ -1,4 +1,4 @@
-"""Keep a service's previous version through a drain.
+"""Keep a service's previous version through a drain or a restore.
 
 The engine keeps only the spec before the last write, and a drain writes twice (:mod:`extra_task`). The drain therefore
 first copies the previous spec to a Docker config, which has the same readers as the spec itself.
@@ -16,7 +16,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import none_if_missing
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.services.labels import EXTRA_TASK, without_extra_task
+from proxmox_swarm.swarm.services.labels import EXTRA_TASK, STOPPED, without_temporary
 
 _PREFIX = "proxmox-swarm.previous."
 
@@ -28,7 +28,7 @@ def save(engine: EngineApi, service: Service) -> None:
     none_if_missing(partial(engine.remove, "configs", _PREFIX + service.id))
     if service.previous_spec and not service.update.is_rollback:
         data = base64.b64encode(
-            json.dumps(service.with_previous_spec(without_extra_task(service.previous_spec)).history).encode()
+            json.dumps(service.with_previous_spec(without_temporary(service.previous_spec)).history).encode()
         ).decode()
         engine.make("configs", {"Name": _PREFIX + service.id, "Data": data})
 
@@ -47,7 +47,7 @@ def prepare_rollback(engine: EngineApi, service_id: str, limit: Deadline) -> Non
 
     service = retry_until(partial(engine.service, service_id), limit)
     if (saved := _restored(engine, service).previous_spec) and saved != service.previous_spec:
-        for spec in (saved, without_extra_task(service.spec)):
+        for spec in (saved, without_temporary(service.spec)):
             retry_until(partial(write, spec), limit)
 
 
@@ -60,11 +60,12 @@ def remove_outdated(engine: EngineApi, live: Sequence[Service]) -> None:
 
 
 def _is_overwritten(service: Service) -> bool:
-    """Return whether the service's last write only added or removed the extra task."""
+    """Return whether the service's last write was only a temporary change, or its undoing."""
     spec, previous = service.spec, service.previous_spec
-    if previous is None or EXTRA_TASK not in {*spec.labels, *previous.labels}:
+    if previous is None or {EXTRA_TASK, STOPPED}.isdisjoint({*spec.labels, *previous.labels}):
         return False
-    return previous.is_same_version(spec) and without_extra_task(previous).labels == without_extra_task(spec).labels
+    spec, previous = without_temporary(spec), without_temporary(previous)
+    return previous.is_same_version(spec) and previous.labels == spec.labels
 
 
 def _restored(engine: EngineApi, service: Service) -> Service:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from proxmox_swarm.common.plural import counted
+from proxmox_swarm.common.plural import counted, format_duration
 from proxmox_swarm.host.facts import Disk
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.node_view import Node
@@ -295,14 +295,6 @@ class Status:
             yield Problem("quorum", "", self.why)
         elif self.quorum.margin < 0:
             yield Problem("quorum", "", str(self.quorum))
-
-
-def format_duration(seconds: float) -> str:
-    """Format a duration approximately, in days, hours, minutes or seconds."""
-    for unit, size in (("days", 86400), ("hours", 3600), ("minutes", 60)):
-        if seconds >= 2 * size:
-            return f"{seconds / size:.0f} {unit}"
-    return counted(round(seconds), "second")
 
 
 def is_low_on_space(disk: Disk) -> bool:

@@ -118,7 +118,7 @@ class _Move:
         require_unused()
         for service in () if request.manual else self.held:
             retry_until(partial(self._remove_old_constraints, service), cluster.limit)
-        self._write([_arrived(home, request.to) for home in self.group])
+        self._write([home.arrived(request.to) for home in self.group])
 
     def _remove_old_constraints(self, service: Service) -> None:
         """Remove the constraints that exclude the target only until the next `up`. The home holds the service."""
@@ -225,7 +225,3 @@ class _Move:
 
     def _write(self, changed: Sequence[Home]) -> None:
         homes.write(self.cluster.engine, changed, self.cluster.hosts, self.cluster.limit)
-
-
-def _arrived(home: Home, node: str) -> Home:
-    return replace(home, node=node, moving_to="", copies=tuple(sorted({*home.copies, home.node} - {node, ""})))

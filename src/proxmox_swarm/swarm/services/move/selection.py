@@ -17,20 +17,34 @@ from proxmox_swarm.swarm.services.move.users import loose, nodes_of
 
 def select(cluster: Cluster, request: Request) -> list[Home]:
     """Return the homes that move, the named one first. Data without a home gets an unrecorded one. Raises SwarmError."""
-    key = _key(cluster, request)
+    key = key_of(cluster, request)
     if not request.manual:
         _give_homes(cluster, key)
+    return together(cluster, request, _named_home(cluster, request, key))
+
+
+def neighbors(cluster: Cluster, request: Request, key: str) -> list[Home]:
+    """Return the homes of the other data of the services that need this data."""
+    specs = [*(service.spec for service in cluster.before.services), *request.declared.values()]
+    used = [(spec.name, [mount.key for mount in needing_home(spec)]) for spec in specs]
+    return [
+        home for name, keys in used if key in keys for one in keys if (home := homes.find(one, name, cluster.homes))
+    ]
+
+
+def together(cluster: Cluster, request: Request, first: Home) -> list[Home]:
+    """Return a home, followed by the homes that must be on the same node."""
     # A job, or a service whose stack is down, also needs all of its data on one node when it is deployed next.
     specs = {**request.declared, **{service.name: service.spec for service in cluster.before.services}}
-    together = [
+    by_service = [
         homes.holding(spec, cluster.homes)
         or [home for mount in needing_home(spec) if (home := homes.find(mount.key, name, cluster.homes))]
         for name, spec in specs.items()
     ]
-    group = [_named_home(cluster, request, key)]
+    group = [first]
     for home in group:  # The list grows while it is read.
         nested = [other for other in cluster.homes if other.node == home.node and mounts.overlap(other.key, home.key)]
-        linked = [other for used in together if home in used for other in used]
+        linked = [other for used in by_service if home in used for other in used]
         for other in (*nested, *(other for other in linked if other.node in (home.node, request.to))):
             if all(other.label != known.label for known in group):
                 group.append(other)
@@ -78,7 +92,7 @@ def _named_home(cluster: Cluster, request: Request, key: str) -> Home:
     return known[0]
 
 
-def _key(cluster: Cluster, request: Request) -> str:
+def key_of(cluster: Cluster, request: Request) -> str:
     """Return the key of the named data. For a volume that binds a folder, this is the folder's path."""
     is_path = mounts.kind_of(request.name) == "path"
     name = Mount("bind", request.name).key if is_path else request.name

@@ -19,6 +19,7 @@ from proxmox_swarm.swarm.objects import homes, mounts, volume_names
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.home_choice import needing_home
+from proxmox_swarm.swarm.services.labels import ONE_OFF
 from proxmox_swarm.swarm.services.move.request import Cluster
 from proxmox_swarm.swarm.services.rollout import health, lifetime
 from proxmox_swarm.swarm.services.rollout.converge import CRASH_LOOP_FAILURES, MONITOR
@@ -48,6 +49,19 @@ def live_tasks(snapshot: Snapshot, service: Service) -> list[Task]:
 def held(snapshot: Snapshot, group: Sequence[Home]) -> list[Service]:
     """Return the services whose constraints make them follow these homes."""
     return [service for service in _unfinished(snapshot) if homes.holding(service.spec, group)]
+
+
+def using(snapshot: Snapshot, group: Sequence[Home]) -> list[Service]:
+    """Return the services that mount any of the data, whether or not they follow it."""
+
+    def mounts_it(mount: Mount) -> bool:
+        return uses(mount, group) or any(volume_names.may_expand_to(mount.key, home.key) for home in group)
+
+    return [
+        one
+        for one in _unfinished(snapshot)
+        if ONE_OFF not in one.spec.labels and any(map(mounts_it, mounts.of_service(one.spec)))
+    ]
 
 
 def loose(snapshot: Snapshot, known: Sequence[Home], keys: Collection[str]) -> list[Service]:
@@ -105,7 +119,7 @@ def stop(cluster: Cluster, services: Sequence[Service], group: Sequence[Home]) -
         placed = any(t.node_id and t.desired_state == "running" for s in services for t in live_tasks(now, s))
         return not (placed or containers(cluster, group, {home.node for home in group})) or None
 
-    _stop_deadline(cluster, services).poll(have_stopped, POLL)
+    stop_deadline(cluster, services).poll(have_stopped, POLL)
     create_tasks(cluster, services)
 
 
@@ -119,10 +133,11 @@ def finish_stopping(cluster: Cluster, services: Sequence[Service], group: Sequen
 
     cluster.swarm.clock.sleep(POLL)  # Swarm may not have noticed the missing label yet.
     with suppress(HostError):  # The services must start when their node is back.
-        _stop_deadline(cluster, services).poll(have_exited, POLL)
+        stop_deadline(cluster, services).poll(have_exited, POLL)
 
 
-def _stop_deadline(cluster: Cluster, services: Sequence[Service]) -> Deadline:
+def stop_deadline(cluster: Cluster, services: Sequence[Service]) -> Deadline:
+    """Return the deadline for the containers of these services to exit."""
     grace = [one.spec.template.stop_grace_period for one in services]
     return cluster.swarm.deadline(max(grace, default=0) + STOP_TIMEOUT)
 
@@ -149,7 +164,7 @@ def create_tasks(cluster: Cluster, services: Sequence[Service]) -> None:
 
 
 def wait(cluster: Cluster, services: Sequence[Service], node: str, timeout: float) -> list[ServiceStatus]:
-    """Wait until the services have run on the node for a moment, and return the status of those that have not.
+    """Wait until the services have run for a moment, on ``node`` if given. Return the status of those that have not.
 
     ``Convergence`` cannot be used here: it judges a service's last update, which may have been rolled back long ago.
     """
@@ -163,7 +178,7 @@ def wait(cluster: Cluster, services: Sequence[Service], node: str, timeout: floa
         for service in current:
             failures[service.id] |= {t.id for t in now.tasks_of(service) if health.has_failed(service, t)} - earlier
         # A service that was away from its home still runs there for a moment.
-        tasks = [t for t in now.tasks if not t.is_running or t.node_id == cluster.nodes[node].id]
+        tasks = [t for t in now.tasks if not (node and t.is_running) or t.node_id == cluster.nodes[node].id]
         down = [status for status in health.compute_statuses(current, tasks, now.nodes) if not status.healthy]
         have_failed = all(len(failures[one.service_id]) >= (1 if one.stopped else CRASH_LOOP_FAILURES) for one in down)
         if limit.over or (have_failed if down else steady.over):

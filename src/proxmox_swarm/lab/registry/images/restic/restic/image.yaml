@@ -1,2 +1,3 @@
-packages: [restic]
+# The official image also has an SSH client (restic, docker/Dockerfile.release).
+packages: [restic, openssh-client]
 entrypoint: [/usr/bin/restic]

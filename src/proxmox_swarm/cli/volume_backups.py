@@ -1,0 +1,97 @@
+"""The commands ``volumes backup`` and ``volumes restore``. :mod:`cli.commands.volumes` adds them to its group."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from proxmox_swarm.cli.options import (
+    DEFAULT_STACK,
+    ChangedStackOption,
+    StackOption,
+    YesOption,
+    confirmation,
+    say,
+    say_stderr,
+)
+from proxmox_swarm.common.text import printable
+from proxmox_swarm.operations.context import enter_stack
+from proxmox_swarm.swarm.backups.catalog import Backup
+from proxmox_swarm.swarm.services.move.request import START_TIMEOUT
+
+_NAME = "A volume, the absolute path of a bind mount, or a Docker stack."
+
+
+def backup_command(
+    names: Annotated[list[str] | None, typer.Argument(metavar="[NAME]...", help=f"{_NAME} Default: all data.")] = None,
+    verify: Annotated[
+        bool, typer.Option("--verify", help="Also restore the backups into scratch space, and check them.")
+    ] = False,
+    listing: Annotated[bool, typer.Option("--list", help="List the backups instead of making one.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the list as JSON.")] = False,
+    stack: StackOption = DEFAULT_STACK,
+) -> None:
+    """Back up the services' data now, in addition to the nightly backup.
+
+    The command needs the Docker stack `backup`.
+    """
+    from proxmox_swarm.operations.stacks import backups
+
+    if (verify and listing) or (as_json and not listing):
+        raise typer.BadParameter("use either --verify or --list, and --json only with --list")
+    enter_stack(stack)
+    if not listing:
+        backups.back_up(stack, Path.cwd(), names or [], say, verify=verify)
+        return
+    found = backups.list_backups(stack, Path.cwd(), names or [], say_stderr)
+    if as_json:
+        say(json.dumps({"backups": [backup_as_data(backup) for backup in found]}, indent=2))
+    else:
+        say("\n".join(printable(f"{backup.key}: {backup}") for backup in found) or "there are no backups")
+
+
+def restore_command(
+    name: Annotated[str, typer.Argument(help=_NAME)],
+    at: Annotated[
+        str,
+        typer.Option(
+            metavar="TIME",
+            help="Use the last backup up to this time, such as 2026-01-31, 2026-01-31T14:00 (UTC) or 2d, or a backup's ID.",
+        ),
+    ] = "",
+    to: Annotated[str, typer.Option("--to", metavar="NODE", help="The new home. Default: the present home.")] = "",
+    source: Annotated[
+        str,
+        typer.Option("--from", metavar="NODE", help="The node that made the backup, if several have their own copy."),
+    ] = "",
+    timeout: Annotated[
+        float, typer.Option(metavar="SECONDS", min=1, help="The timeout for starting the services.")
+    ] = START_TIMEOUT,
+    stack: ChangedStackOption = DEFAULT_STACK,
+    yes: YesOption = False,
+) -> None:
+    """Restore data from its backup, on its home or on another node.
+
+    The data's services RESTART once the restored copy is complete. The present data is kept under another name.
+    """
+    from proxmox_swarm.operations.stacks import backups
+    from proxmox_swarm.swarm.backups.selection import Restore
+
+    confirm = confirmation(stack, yes=yes)
+    enter_stack(stack)
+    backups.restore(Path.cwd(), Restore(stack, name, to, source, timeout=timeout, at=at), say, confirm)
+
+
+def backup_as_data(backup: Backup) -> dict[str, object]:
+    """Return a backup as JSON data."""
+    return {
+        "id": backup.id,
+        "key": backup.key,
+        "time": backup.when,
+        "node": backup.node,
+        "size": backup.size,
+        "dump": bool(backup.dump),
+    }

@@ -1,0 +1,183 @@
+"""Back up this node's data every day. Only the repository decides what is due, so a missed backup is caught up."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Collection
+from pathlib import Path
+
+import repository
+import save
+import sources
+from report import FOLDER, METRICS, Entry, Report, write
+from repository import Snapshot
+from sources import Failure, Source
+
+DAY = 86400
+#: The seconds between two readings of the repository, and after a reading that failed.
+INTERVAL, RETRY = 900, 60
+#: The seconds before new data or a failed backup is due. A new database first has to initialize itself.
+DELAY = 600
+ERRORS = (Failure, OSError, ValueError, subprocess.TimeoutExpired)
+
+
+def last_scheduled(now: float) -> float:
+    """Return the most recent occurrence of BACKUP_AT."""
+    if not (found := re.fullmatch(r"([01]?\d|2[0-3]):([0-5]\d)(:\d\d)?", os.environ["BACKUP_AT"])):
+        sys.exit("BACKUP_AT must be a time of day, such as 02:30")
+    return now - (now - int(found[1]) * 3600 - int(found[2]) * 60) % DAY
+
+
+def is_due(entry: Entry, now: float) -> bool:
+    """Return whether the schedule calls for a backup."""
+    scheduled = last_scheduled(now)
+    if entry.error or not entry.last:
+        waiting_since = max(entry.tried, entry.first_seen)
+        return now - waiting_since >= DELAY or waiting_since < scheduled
+    return max(entry.last, entry.unchanged) < int(scheduled)
+
+
+def run(names: Collection[str] = (), *, now: bool, retention: bool) -> Report:
+    """Read the repository, and back up the data that is due. With ``now``, back up the named data, or all."""
+    with (FOLDER / "lock").open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            print("waiting for the backup that is running")
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        report = Report.load()
+        try:
+            save.resume(report)
+            _back_up(report, names, now=now, retention=retention or bool(report.retention_error))
+        except ERRORS as error:
+            report.error = str(error)
+            print(f"cannot start the backups: {error}", file=sys.stderr)
+        finally:
+            report.busy_since = 0
+            report.save()
+    return report
+
+
+def _back_up(report: Report, names: Collection[str], *, now: bool, retention: bool) -> None:
+    snapshots = [one for one in repository.snapshots() if "key" in one.tags]
+    earlier = {one.tags["key"] for one in snapshots if one.tags.get("node") == os.environ["NODE_HOSTNAME"]}
+    found = sources.find({*earlier, *(key for key, entry in report.data.items() if not entry.skipped)})
+    report.error, report.data = "", {one.key: report.data[one.key] for one in found if one.key in report.data}
+    series = {source.key: _compare(source, snapshots, report) for source in found}
+    for source in found:
+        entry = report.data[source.key]
+        if (
+            entry.skipped == "excluded"
+            or (names and source.key not in names)
+            or not (now or is_due(entry, time.time()))
+        ):
+            continue
+        try:
+            entry.tried = time.time()
+            if not entry.skipped:
+                report.busy_since = report.busy_since or entry.tried
+                report.save()
+                print(f"{source.key}: {save.save(source, entry, series[source.key], report)}")
+            save.require_daily_file(source)
+            entry.error = ""
+        except ERRORS as error:
+            entry.error = str(error)
+            print(f"{source.key}: {error}", file=sys.stderr)
+    for key, entry in report.data.items():
+        if now and entry.skipped and (not names or key in names):
+            print(f"{key}: skipped, because it is {entry.skipped}")
+    own = {series[key] for key, entry in report.data.items() if entry.last and not (entry.error or entry.skipped)}
+    if retention and own and (report.busy_since or report.retention_error):
+        report.save()
+        try:
+            repository.forget(own)
+            report.retention_error = ""
+        except ERRORS as error:
+            report.retention_error = f"cannot remove expired backups: {error}"
+            print(report.retention_error, file=sys.stderr)
+
+
+def _compare(source: Source, snapshots: list[Snapshot], report: Report) -> str:
+    """Update the data's entry from the repository, and return its series."""
+    try:
+        identity, is_empty = source.identity(), source.is_empty()
+    except ERRORS:  # The backup of this data then fails with the reason, and the others continue.
+        identity, is_empty = "", False
+    if source.key not in report.data or report.data[source.key].identity != identity:
+        report.data[source.key] = Entry(identity)
+    entry, host = report.data[source.key], os.environ["NODE_HOSTNAME"]
+    # Nodes from one image may give their folders the same identity.
+    own = [
+        s for s in snapshots if (s.tags["key"], s.tags.get("copy"), s.tags.get("node")) == (source.key, identity, host)
+    ]
+    last = own[-1].time if own else 0
+    if last < entry.last:
+        entry.unchanged, entry.error = 0, "its last backup has disappeared from the repository"
+    entry.last, entry.live_database = last, bool(own) and "live" in own[-1].tags
+    if entry.skipped and not is_empty:
+        entry.first_seen = time.time()
+    if source.is_excluded:
+        entry.skipped, entry.error = "excluded", ""
+    else:
+        entry.skipped = "empty" if is_empty else ""
+    if (adopted := _adoption(source.key, identity)).exists():
+        return adopted.read_text()
+    readable = re.sub(r"[^\w.-]+", "-", source.key, flags=re.ASCII).strip("-")
+    return own[-1].series if own else f"{readable}@{_digest(source.key, identity, os.environ['NODE_ID'])}"
+
+
+def _digest(*parts: str) -> str:
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:8]
+
+
+def _adoption(key: str, identity: str) -> Path:
+    return FOLDER / f"series-{_digest(key, identity)}"
+
+
+def adopt(key: str, series: str) -> None:
+    """Let moved or restored data continue the series that it comes from."""
+    for source in sources.find([key]):
+        if source.key == key:
+            write(_adoption(key, source.identity()), series)
+
+
+def serve() -> None:
+    """Run the schedule until the container stops."""
+    announced = 0.0
+    try:
+        while True:
+            due = round(last_scheduled(time.time())) + DAY
+            report = run(now=False, retention=True)
+            if due != announced:
+                announced = due
+                print(f"next run at {os.environ['BACKUP_AT']} UTC")
+            time.sleep(max(0.0, min(RETRY if report.error else INTERVAL, due + 1 - time.time())))
+    finally:
+        METRICS.unlink(missing_ok=True)  # A stack that is removed must not fire alerts.
+
+
+def main(command: str = "", *names: str) -> bool:
+    """Run a command of backup.sh, and return whether it failed."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    if command == "serve":
+        serve()
+    elif command == "adopt":
+        adopt(*names)
+    elif command in ("", "now"):
+        report = run(names, now=True, retention=not command)
+        errors = (entry.error for key, entry in report.data.items() if not names or key in names)
+        return any((report.error, report.retention_error, *errors))
+    else:
+        sys.exit(f"unknown command {command}")
+    return False
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

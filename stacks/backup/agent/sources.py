@@ -1,0 +1,190 @@
+"""Find the services' data on this node. A worker cannot read services, so the containers of their tasks decide."""
+
+from __future__ import annotations
+
+import fnmatch
+import json
+import os
+import re
+import stat
+import subprocess
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+LABEL = "proxmox-swarm.backup"
+SERVICE = "com.docker.swarm.service.name"
+STACK = "com.docker.stack.namespace"
+#: The data folders of the images that get a recipe without a label.
+RECIPES = {"postgres": ("/var/lib/postgresql/data", "/var/lib/postgresql"), "mariadb": ("/var/lib/mysql",)}
+#: These three follow the model of proxmox-swarm, so that `volumes` and the backups mean the same data.
+SYSTEM_PATHS = {
+    *("/", "/etc", "/var/log", "/var/log/journal", "/var/lib/docker", "/var/lib/docker/volumes"),
+    *(f"/etc/{name}" for name in ("localtime", "timezone", "hostname", "hosts", "resolv.conf", "machine-id")),
+    *(f"/etc/{name}" for name in ("os-release", "passwd", "group", "ssl/certs")),
+}
+SYSTEM_TREES = ("/run", "/var/run", "/dev", "/proc", "/sys", "/lib/modules", "/var/lib/docker/containers")
+NOT_LOCAL = {
+    *("nfs", "nfs4", "cifs", "smb3", "ceph", "ceph-fuse", "glusterfs", "gfs2", "ocfs2", "lustre", "beegfs", "davfs"),
+    *("sshfs", "rclone", "s3fs", "juicefs", "seaweedfs", "mfs", "moosefs", "tmpfs", "ramfs"),
+}
+#: Anonymous volumes, and the copies that a move or a restore prepares or sets aside.
+TEMPORARY = re.compile(r"^[0-9a-f]{64}$|\.proxmox-swarm-arriving|\.before-(move|restore)-\d{8}-\d{6}$")
+DATABASE_FILE = re.compile(r"PG_VERSION|ibdata1|WiredTiger|.*\.(sqlite3?|db-wal)")
+
+
+class Failure(Exception):
+    """A step has failed. The message is the reason."""
+
+
+def output(*argv: str) -> str:
+    """Return the output of a command on the node. Raises Failure."""
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=120, check=False)
+    if done.returncode:
+        raise Failure(f"{' '.join(argv[:2])}: {done.stderr.strip()}")
+    return done.stdout.strip()
+
+
+@dataclass
+class User:
+    """A task's container that mounts the data at ``target``. ``method`` is copy, pause, skip, dump or a recipe."""
+
+    id: str
+    labels: dict[str, str]
+    running: bool
+    target: str
+    method: str
+
+
+@dataclass
+class Source:
+    """A volume or a bind-mounted path. ``key`` is its name in proxmox-swarm, and ``path`` has no symbolic links."""
+
+    key: str
+    path: Path
+    stack: str = ""
+    users: list[User] = field(default_factory=list)
+
+    @property
+    def running(self) -> list[User]:
+        """The containers that may write to the data now."""
+        return [user for user in self.users if user.running]
+
+    @property
+    def is_excluded(self) -> bool:
+        """Whether the variables or a label exclude the data."""
+        names = [self.key, *(user.labels[SERVICE] for user in self.users)]
+        only = not os.environ["BACKUP_VOLUMES"] or _matches([self.key], "BACKUP_VOLUMES")
+        skipped = any(user.method == "skip" for user in self.running or self.users[:1])
+        return not only or skipped or _matches(names, "BACKUP_EXCLUDE")
+
+    def is_empty(self) -> bool:
+        """Return whether there is nothing to back up."""
+        return not (any(self.path.iterdir()) if self.path.is_dir() else self.path.stat().st_size)
+
+    def identity(self) -> str:
+        """Return the time of creation and the inode. They change if the data is created again."""
+        return output("stat", "--format=%W-%i", str(self.path))
+
+    def measure(self) -> tuple[int, float, bool]:
+        """Return the disk usage, the time of the last change, and whether the data contains a database."""
+        used, changed, is_database, device, todo = 0, 0.0, False, self.path.stat().st_dev, [self.path]
+        while todo:
+            with suppress(FileNotFoundError, NotADirectoryError):
+                found = (path := todo.pop()).lstat()
+                is_folder = stat.S_ISDIR(found.st_mode)
+                if is_folder and (found.st_dev == device or is_local(str(path))):
+                    todo += path.iterdir()
+                used += found.st_blocks * 512 // (1 if is_folder else found.st_nlink or 1)
+                changed = max(changed, found.st_ctime)
+                is_database = is_database or bool(DATABASE_FILE.fullmatch(path.name))
+        return used, changed, is_database
+
+
+def file_systems() -> dict[Path, str]:
+    """Return the type of file system at each mount point."""
+    rows = (line.split(" ") for line in Path("/proc/self/mounts").read_text(errors="surrogateescape").splitlines())
+    return {Path(re.sub(r"\\([0-7]{3})", lambda c: chr(int(c[1], 8)), r[1])): r[2].removeprefix("fuse.") for r in rows}
+
+
+def is_local(path: str) -> bool:
+    """Return whether a path is on a disk. The path is not accessed, because a file server that is down would block."""
+    table = file_systems()
+    return next((table[one] for one in (Path(path), *Path(path).parents) if one in table), "") not in NOT_LOCAL
+
+
+def find(remembered: Iterable[str]) -> list[Source]:
+    """Return the data of Docker stacks and tasks. ``remembered`` are the keys of data that a task used earlier."""
+    volumes = {volume["Name"]: volume for volume in _inspect("volume")}
+    found: dict[str, Source] = {}
+
+    def add(name: str) -> Source | None:
+        source = _of_volume(volumes[name]) if name in volumes else _of_path(name)
+        return found.setdefault(source.key, source) if source and not TEMPORARY.search(source.key) else None
+
+    own = []
+    for container in _inspect("container", "--all", f"--filter=label={SERVICE}"):
+        labels = container["Config"]["Labels"]
+        mounts = [(mount, mount.get("Name") or mount["Source"]) for mount in container["Mounts"] if mount["RW"]]
+        data = {mount["Destination"]: source for mount, name in mounts if (source := add(name))}
+        if labels[SERVICE] == os.environ["SERVICE"]:  # its only data is the repository
+            own += data.values()
+        for target, source in data.items():
+            method = method_of(container, target, list(data))
+            source.users.append(User(container["Id"], labels, container["State"]["Running"], target, method))
+    in_stacks = [name for name, volume in volumes.items() if STACK in (volume["Labels"] or {})]
+    requested = [
+        name for name in (*volumes, *os.environ["BACKUP_VOLUMES"].split()) if _matches([name], "BACKUP_VOLUMES")
+    ]
+    for name in (*remembered, *in_stacks, *requested):
+        add(name)
+    return [source for _, source in sorted(found.items()) if source not in own]
+
+
+def method_of(container: dict[str, Any], target: str, targets: list[str]) -> str:
+    """Return how to back up one of a container's mounts. A dump replaces only the mount that has the database."""
+    config = container["Config"]
+    labels, image = config["Labels"], re.split("[:@]", config["Image"].partition("@")[0].rpartition("/")[2])[0]
+    method: str = labels.get(LABEL) or ("dump" if f"{LABEL}.dump" in labels else image if image in RECIPES else "copy")
+    if method not in (*RECIPES, "dump"):
+        return method
+    env = dict(entry.partition("=")[::2] for entry in config["Env"] or ())
+    usual = [env.get("PGDATA"), *RECIPES[method]] if method in RECIPES else targets
+    folder = labels.get(f"{LABEL}.path") or next((one for one in usual if one in targets), "")
+    declared = container["HostConfig"].get("Mounts") or ()
+    is_part = any(one["Target"] == target and one.get("VolumeOptions", {}).get("Subpath") for one in declared)
+    return method if target == os.path.normpath(folder) and not is_part else "copy"
+
+
+def _of_volume(volume: dict[str, Any]) -> Source | None:
+    options = volume["Options"] or {}
+    if volume["Driver"] != "local":
+        return None
+    if {"bind", "rbind"} & {*options.get("o", "").split(",")}:
+        return _of_path(options.get("device", ""))
+    if options.get("type") or options.get("device"):
+        return None
+    return Source(volume["Name"], Path(volume["Mountpoint"]).resolve(), (volume["Labels"] or {}).get(STACK, ""))
+
+
+def _of_path(name: str) -> Source | None:
+    path = Path(key := os.path.normpath(name))
+    in_tree = any(map(path.is_relative_to, SYSTEM_TREES)) and not path.is_relative_to("/run/media")
+    if not path.is_absolute() or key in SYSTEM_PATHS or in_tree or not is_local(key):
+        return None
+    path = path.resolve()
+    return Source(key, path) if is_local(str(path)) and (path.is_dir() or path.is_file()) else None
+
+
+def _inspect(kind: str, *filters: str) -> list[dict[str, Any]]:
+    if not (names := output("docker", kind, "ls", "--quiet", *filters).split()):
+        return []
+    # If an object was removed meanwhile, the command fails but prints the others.
+    done = subprocess.run(["docker", kind, "inspect", *names], capture_output=True, timeout=120, check=False)
+    return list(json.loads(done.stdout))
+
+
+def _matches(names: list[str], variable: str) -> bool:
+    return any(fnmatch.fnmatchcase(name, pattern) for name in names for pattern in os.environ[variable].split())
