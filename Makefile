@@ -110,6 +110,7 @@ lint: $(READY) ## Check style, types and import layers with ruff, mypy and impor
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
+	@$(BIN)/mypy stacks/backup/agent
 	@$(BIN)/lint-imports --no-logo
 
 format: $(READY) ## Format the code

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.checks import (
     bind_sources,
+    container_ports,
     early_checks,
     host_admission,
     host_logins,
@@ -80,6 +81,7 @@ def of_workloads(change: Change) -> Iterator[Finding]:
         yield from workload_checks.examine(settings, planned, recorded, only)
         yield from bind_sources.examine(settings, planned, recorded, only)
         stacks = [spec for name, spec in planned.specs.items() if only is None or name in only]
+        yield from container_ports.examine(settings, planned, recorded, services_of(stacks))
         importing = recorded.cluster is None and takes_over_swarm(settings)
         masks = [stack.without_hidden for stack in stacks]
         deployed = {name: recorded_spec(service.outputs, "networks") for name, service in recorded.services.items()}

@@ -4,3 +4,5 @@ env:
 secrets:
   backup_password: {ask: The repository's password. Keep a copy outside the cluster}
   backup_s3: {ask: 'An AWS credentials file for S3, or a private SSH key for SFTP; for NFS, enter [default]', lines: true}
+faults:
+  - {lacks: backup-agent, problem: "it leaves out most data, and looks healthy while its backups fail"}

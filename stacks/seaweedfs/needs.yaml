@@ -7,3 +7,5 @@ nodes:
   NODE_3: {ask: The third of three nodes with a data disk, labels: {storage: ssd}, address: ADDRESS_3, dataPath: DATA_PATH}
 secrets:
   seaweedfs_s3_key: {}
+faults:
+  - {lacks: node.sh, problem: "it identifies nodes by host name, which can be the wrong node"}

@@ -8,7 +8,7 @@ from ipaddress import IPv4Network
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import AuthenticationFailed, HostError
-from proxmox_swarm.host.ssh.connection import connect
+from proxmox_swarm.host.ssh.connection import PRINTS, SILENCE, connect
 from proxmox_swarm.host.target import Target
 
 TIMEOUT = 20.0
@@ -50,7 +50,7 @@ def check(target: Target) -> Host:
     output = ssh.run(["sh", "-c", _SCRIPT, "sh", target.user], timeout=TIMEOUT).stdout.decode(errors="replace")
     lines = [line.partition("=")[::2] for line in output.splitlines()]
     values = dict(lines)
-    rule = f"echo '{target.user} ALL=(ALL) NOPASSWD:ALL' > /etc/sudoers.d/{target.user}"
+    rule = f"echo '{target.user} ALL=(ALL) NOPASSWD:ALL' | sudo tee /etc/sudoers.d/{target.user}"
     see_manual = f"See {manual.page('hosts#what-a-host-needs')}."
     for satisfied, cause, hint in (
         ("system" in values, f"{target.user} cannot run commands", "Use an account with a shell."),
@@ -58,8 +58,9 @@ def check(target: Target) -> Host:
         (
             "root" in values,
             f"{target.user} cannot run sudo without a password",
-            f"Log in as root, or run this on the host as root: {rule}",
+            f"Log in as root, or run this on the host: {rule}",
         ),
+        (output.startswith("name="), f"the shell of {target.user} {PRINTS}", SILENCE),
         ("systemd" in values, "the host does not run systemd", see_manual),
         ("python" in values, "python3 is not installed", "Install the package python3 on the host."),
     ):

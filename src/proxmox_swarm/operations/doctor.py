@@ -1,4 +1,4 @@
-"""``doctor``: check the settings, the backend, Proxmox VE and the nodes."""
+"""``doctor``: check the settings, the backend, Proxmox VE, the nodes and their tasks."""
 
 from __future__ import annotations
 
@@ -6,10 +6,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.plural import counted
 from proxmox_swarm.components.checks import from_state
+from proxmox_swarm.host import engine_faults
+from proxmox_swarm.host.locate import locate_all
 from proxmox_swarm.operations import host_checks
+from proxmox_swarm.project.catalog import upgrade
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.runner.backend import require_backend
 from proxmox_swarm.runner.environment import open_stack
@@ -19,7 +23,12 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
 from proxmox_swarm.state.deployed import Deployed
 from proxmox_swarm.state.inventory import Inventory
+from proxmox_swarm.swarm.backups.agents import REPORT_TIMEOUT, Agents
+from proxmox_swarm.swarm.cluster import quick_look
+from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.objects.locations import ask_each
 from proxmox_swarm.swarm.status import checkup
+from proxmox_swarm.swarm.status.collect import look
 
 
 def findings(stack: str, project: Path) -> Iterator[Finding]:
@@ -30,6 +39,7 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
         require_optional(project, stack)
     except CommandError as error:
         yield Finding("Pulumi.yaml", str(error))
+    yield from upgrade.examine(project)
     yield (backend := _backend(stack, project))
     state = None
     try:
@@ -43,6 +53,34 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
         renew = hints.for_lab("up") if stack == hints.LAB else hints.command(stack, "setup")
         yield from preflight.checks(settings, renew, unchanged=from_state.with_unchanged_devices(settings, recorded))
     yield from _nodes(stack, settings, state)
+    if deployed := Deployed.of(recorded):
+        yield from _workloads(stack, Inventory.of(stack, deployed, settings))
+
+
+def _workloads(stack: str, inventory: Inventory) -> Iterator[Finding]:
+    """Run the probes of `status`, and those that are too slow for it. Without a manager, only `status` can help."""
+    if not (swarm := quick_look.find(locate_all(inventory.managers), inventory.deployed.cluster_id)):
+        return
+    status = look(inventory.expected, swarm.id, managers=inventory.managers, hosts=False, thorough=True)
+    hosts = [
+        host
+        for host in inventory.joined
+        if any(n.name == host.node and n.entry and n.entry.is_ready for n in status.nodes)
+    ]
+    for node, local in ask_each(hosts, lambda host: swarm.access.engine(host).info()).items():
+        yield from engine_faults.examine(node, local.version, limits_memory=local.limits_memory)
+    for problem in status.probed:
+        fix = status.advice(stack, problem.remedy) if problem.remedy else ""
+        yield Finding(f"{problem.kind} {problem.subject}", problem.text, fix)
+    if status.services and not status.probed:
+        yield Finding("secrets, storage, networks and names of the running tasks")
+    yield from map(Finding.note, status.probe_notes)
+    try:
+        agents = Agents(Snapshot.read(swarm.manager(swarm.deadline(REPORT_TIMEOUT)).engine), hosts)
+        if agents.service:
+            yield Finding(f"backup repository, with {counted(agents.backups(REPORT_TIMEOUT), 'backup')}")
+    except OperationError as error:
+        yield Finding("backup repository", f"{error.action}: {error.cause}", error.hint)
 
 
 def _nodes(stack: str, settings: Settings, state: State | None) -> Iterator[Finding]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 
 from proxmox_swarm.common.deadline import Clock
+from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.operations.recovery.backup_age import backup_warnings
 from proxmox_swarm.project.declaration import Declaration
 from proxmox_swarm.runner import machines
@@ -13,6 +16,7 @@ from proxmox_swarm.runner.run import Say
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
+from proxmox_swarm.swarm.services import local_data, restart
 from proxmox_swarm.swarm.services.expected import compare
 from proxmox_swarm.swarm.status.collect import look
 from proxmox_swarm.swarm.status.report import Status
@@ -67,7 +71,7 @@ PLACING_TIMEOUT = 20.0
 
 def settled_status(inventory: Inventory, say: Say, clock: Clock) -> Status:
     """Wait for the tasks that a drain or rebuild stopped, and return the status. No Pulumi resource waits for those tasks."""
-    deployed, started, reported = inventory.deployed, clock.now(), False
+    deployed, started, reported, repaired = inventory.deployed, clock.now(), False, False
     while True:
         found = look(
             inventory.expected,
@@ -84,8 +88,13 @@ def settled_status(inventory: Inventory, say: Say, clock: Clock) -> Status:
                 reported = True
             clock.sleep(1.0)
             continue
+        if found.lacking_files and not repaired:
+            _replace_tasks(inventory, found.lacking_files, say)
+            started, repaired = clock.now(), True
+            continue
         services = compare(found.services, deployed.services)
         pending = [s for s in services if not (s.healthy or s.stopped or s.stuck or s.needs_up or s.data)]
+        pending = [s for s in pending if all(problem.subject != s.name for problem in found.probed)]
         nodes_ok = all(node.verdict in ("ok", "offline") for node in found.nodes if node.declared is not None)
         timeout = (
             STARTING_TIMEOUT if any(s.starting for s in pending) else PLACING_TIMEOUT if pending and nodes_ok else 0.0
@@ -96,3 +105,16 @@ def settled_status(inventory: Inventory, say: Say, clock: Clock) -> Status:
             say(f"{'waiting':<10}for the tasks of {', '.join(s.name for s in pending)}")
             reported = True
         clock.sleep(1.0)
+
+
+def _replace_tasks(inventory: Inventory, names: Sequence[str], say: Say) -> None:
+    """Restart the project's services that lack their secrets, unless that loses data. The status shows a failure."""
+    own = [service.name for service in inventory.deployed.services if service.name in names]
+    with suppress(OperationError):
+        for name, at_risk in local_data.prepare_restart(inventory.swarm, own, inventory.joined).items() if own else ():
+            if at_risk:
+                own.remove(name)
+                say(f"warning: {name} is not restarted, because it would lose the data in {at_risk[0]}")
+        for name in own:
+            say(f"{'repair':<10}restarting {name}, because a task lacks its secrets or configs")
+            restart.restart(inventory.swarm, name, timeout=inventory.settings.deadlines.deploy)

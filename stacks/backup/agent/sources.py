@@ -124,7 +124,7 @@ def find(remembered: Iterable[str]) -> list[Source]:
         source = _of_volume(volumes[name]) if name in volumes else _of_path(name)
         return found.setdefault(source.key, source) if source and not TEMPORARY.search(source.key) else None
 
-    own = []
+    own: list[Source] = []
     for container in _inspect("container", "--all", f"--filter=label={SERVICE}"):
         labels = container["Config"]["Labels"]
         mounts = [(mount, mount.get("Name") or mount["Source"]) for mount in container["Mounts"] if mount["RW"]]

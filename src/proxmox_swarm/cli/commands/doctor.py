@@ -29,7 +29,8 @@ def doctor(
 ) -> None:
     """Check everything that `up` needs on Proxmox VE, on existing hosts and on the nodes.
 
-    Changes nothing. Exits with status 1 if a problem must be fixed.
+    Also runs the probes of the tasks and backups that are too slow for `status`. Changes nothing.
+    Exits with status 1 if a problem must be fixed.
     """
     enter_stack(stack)
     found: list[Finding] = []

@@ -182,6 +182,23 @@ def update_command(
     update(stack, Path.cwd(), names or [], say, services=service or [], auto=auto, dry_run=dry_run)
 
 
+@group.command("upgrade")
+def upgrade_command(
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="[NAME]...", help="The shipped stacks. Default: all.")
+    ] = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the difference, and change nothing.")] = False,
+    _stack: Annotated[str, typer.Option("--stack", "-s", hidden=True)] = "",  # All clusters share the files.
+) -> None:
+    """Update the files that `stacks add` copied to those of this release.
+
+    Shows the difference, and keeps your edits. Nothing is deployed until the next `up`.
+    """
+    from proxmox_swarm.operations.stacks.upgrade import upgrade
+
+    upgrade(Path.cwd(), names or [], say, dry_run=dry_run)
+
+
 @group.command("move")
 def move_command(
     volume: Annotated[str, typer.Argument(help="The volume's name on the node, such as storage_data.")],

@@ -11,7 +11,7 @@ from rich.table import Table
 
 from proxmox_swarm.cli.output.nodes_table import console
 from proxmox_swarm.project.inventory import read_inventory
-from proxmox_swarm.swarm.status import network
+from proxmox_swarm.swarm.status import checkup, network
 from proxmox_swarm.swarm.status.network import PathMeasurement
 
 
@@ -22,6 +22,8 @@ def print_network(stack: str, project: Path, *, as_json: bool) -> int:
     addresses = {target.node: nodes.data_path(target) or target.address for target in targets}
     found = network.measure(targets, addresses)
     problems = network.problems(found, [manager.node for manager in nodes.managers if manager in targets])
+    responding = [target for target in targets if target.node not in found.silent]
+    problems += [one.summary for one in checkup.examine(nodes.settings, responding, "", only_ports=True) if one.problem]
     if as_json:
         ways = [dataclasses.asdict(way) for way in found.ways]
         print(json.dumps({"ways": ways, "silent": dict(found.silent), "problems": problems}, indent=2))

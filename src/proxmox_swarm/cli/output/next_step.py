@@ -21,6 +21,8 @@ MANUAL_CHECKS = {
 }
 #: Errors of a task whose container ran (moby daemon/cluster/executor/container).
 _IN_CONTAINER = ("non-zero exit", "unhealthy container")
+#: The panic of a manager that lacks entries which it has confirmed (etcd-io/raft log.go, commitTo).
+_STALE_LOG = "tocommit("
 
 
 def next_step(status: Status, stack: str, *, undeclared: str = "report") -> str:
@@ -31,7 +33,7 @@ def next_step(status: Status, stack: str, *, undeclared: str = "report") -> str:
     commands = _Commands(status, stack, undeclared)
     if status.problems:
         problem = status.problems[0]
-        step = commands.by_kind[problem.kind](problem)
+        step = status.advice(stack, problem.remedy) if problem.remedy else commands.by_kind[problem.kind](problem)
         moved = [node.name for node in status.nodes if node.declared is not None and node.declared.new_address]
         if moved and step.startswith(f"{commands.up}    "):
             return f"{commands.command('plan')}    first: `up` would also change the address of {', '.join(moved)}"
@@ -113,7 +115,7 @@ class _Commands:
 
     def on_node(self, node: str, command: str) -> str:
         """Return the ``connect`` command that runs ``command`` on a node."""
-        return f"{self.command('connect', node)} -- {command}"
+        return self.status.on_node(self.stack, node, command)
 
     def bring_back(self, name: str) -> str:
         """Return the command that brings back a node that is down, or "" if no single command is known to do that."""
@@ -134,6 +136,8 @@ class _Commands:
         unhealthy = [service for service in self.status.services or () if not service.healthy]
         if data := next((service.data for service in unhealthy if service.data), None):
             return "    ".join(choices(data, self.stack, self.status)[0])
+        if remedy := next((service.remedy for service in unhealthy if service.remedy), None):
+            return self.status.advice(self.stack, remedy)
         if rolled_back := [service.name for service in unhealthy if service.needs_up and service.rolled_back]:
             return f"{self.command('plan')}    first: `up` may undo the rollback of {', '.join(rolled_back)}"
         if names := [service.name for service in unhealthy if service.needs_up]:
@@ -189,6 +193,9 @@ class _Commands:
             return repair
         if node.unit != "failed" and not node.dockerd_said:
             return self.on_node(node.name, "sudo systemctl restart docker")
+        if _STALE_LOG in node.dockerd_said and self.status.verdict != "no-quorum":
+            cause = "its Raft log is behind, as after the rollback of a snapshot"
+            return f"{self.command('repair', '--node', node.name)}    joins {node.name} again: {cause}"
         # The only manager's settings are applied before anything that needs a quorum.
         managers = [n for n in self.status.nodes if n.declared is not None and n.role == "manager"]
         up_works = self.status.verdict != "no-quorum" or managers == [node]
@@ -234,7 +241,11 @@ class _Commands:
 
     def _disk(self, problem: Problem) -> str:
         node = next(n for n in self.status.nodes if n.name == problem.subject)
-        return self._data_disk(node) or self.on_node(problem.subject, "docker system df")
+        if repair := self._data_disk(node):
+            return repair
+        # The probe of a task that cannot write knows the folder.
+        remedy = next((one.remedy for one in self.status.probed if one.remedy and one.remedy.node == node.name), None)
+        return self.status.advice(self.stack, remedy) if remedy else self.on_node(node.name, "docker system df")
 
     def _enrolled(self, problem: Problem) -> str:
         entries = (n.entry for n in self.status.nodes if n.name == problem.subject and n.verdict == "enrolled")

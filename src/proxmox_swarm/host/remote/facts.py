@@ -47,6 +47,16 @@ def output(*argv: str) -> str:
     return done.stdout.strip()
 
 
+def last_error(log: str) -> str:
+    """Return the last line of dockerd's log or, if that belongs to a stack trace, the panic's message."""
+    lines = log.splitlines() or [""]
+    panics = [line for line in lines if line.startswith(("panic: ", "fatal error: ")) or "level=panic" in line]
+    panics = [line for line in panics if "logrus.Entry" not in line]  # This shows only an address.
+    # systemd may already have started the next attempt.
+    is_panic = panics and (".go:" in lines[-1] or lines[-1].startswith("time="))
+    return " ".join((panics if is_panic else lines)[-1].split())[:400]
+
+
 def main(args: dict[str, Any]) -> dict[str, Any]:
     """Return the node's facts; see the module docstring."""
     root = docker_root()
@@ -58,11 +68,11 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
     certificate = root / CERTIFICATE
     # A dockerd that exits at startup is "activating" between attempts, and "failed" after the last one.
     state = output("systemctl", "show", "--property=ActiveState", "--value", "docker.service")
-    last_line = ("journalctl", "--boot", "--identifier=dockerd", "--lines=1", "--output=cat", "--no-pager", "--quiet")
+    log = ("journalctl", "--boot", "--identifier=dockerd", "--lines=200", "--output=cat", "--no-pager", "--quiet")
     return {
         "now": time.time(),
         "disks": [found for found in disks if found is not None],
         "certificate": certificate.read_text() if certificate.is_file() else None,
         "dockerd": state,
-        "said": " ".join(output(*last_line).split())[:400] if state in ("failed", "activating") else "",
+        "said": last_error(output(*log)) if state in ("failed", "activating") else "",
     }

@@ -68,7 +68,7 @@ def inspect() -> dict[str, Any]:
     if state != "running":
         return found
     info = engine.request("/info") or {}
-    keys = ("ServerVersion", "LiveRestoreEnabled", "DockerRootDir", "Driver", "Swarm")
+    keys = ("ServerVersion", "LiveRestoreEnabled", "DockerRootDir", "Driver", "MemoryLimit", "Swarm")
     return {**found, "info": {key: info.get(key) for key in keys}, "containers": engine.own_containers()}
 
 

@@ -23,6 +23,9 @@ __all__ = ["Connection", "Result", "Target", "connect", "verify_login", "wait_fo
 #: After this many seconds, a wrong key or a rejected login is an error.
 GRACE = 30.0
 
+#: The cause and the fix for a shell whose output would corrupt Docker's API, and files that are read or copied.
+PRINTS = "prints text before it runs a command"
+SILENCE = "Make its ~/.bashrc and ~/.ssh/rc print only in interactive sessions."
 _READ = 'if [ -e "$1" ]; then exec cat -- "$1"; fi; exit 44'
 _WRITE = (
     'set -e; umask 077; mkdir -p -- "${1%/*}"; t=$(mktemp -- "$1.XXXXXX"); trap \'rm -f -- "$t"\' EXIT; '

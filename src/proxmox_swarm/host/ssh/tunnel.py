@@ -34,6 +34,8 @@ class Tunnel:
     def __init__(self, target: Target, command: str, *, start_timeout: float = 20.0) -> None:
         self.target = target
         self.why: OperationError | str | None = None
+        #: The start of the last command's output.
+        self.first_bytes = b""
         self._command = command
         self._start_timeout = start_timeout
         self._server, self.path = call(self._listen())
@@ -77,6 +79,8 @@ class Tunnel:
         async def download() -> int:
             count = 0
             while data := await process.stdout.read(65536):
+                if not count:
+                    self.first_bytes = data[:5]
                 count += len(data)
                 writer.write(data)
                 await writer.drain()

@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.plural import format_duration
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery import backup_record
-from proxmox_swarm.swarm.status.report import format_duration
 
 TIMEOUT = 5.0
 

@@ -219,7 +219,9 @@ class _Planner:
         for secret, need in needs.secrets.items():
             self._add_secret(secret, need)
         if declared is None:
-            given = {key: value for key, value in (("after", needs.after), ("env", env)) if value}
+            given = {
+                key: value for key, value in (("after", needs.after), ("env", env), ("timeout", needs.timeout)) if value
+            }
             changes["stacks", name] = given | own_folder.settings_for(self._project, name)
             return
         if missing := [other for other in needs.after if other not in declared.after]:

@@ -37,6 +37,14 @@ class Node(_Keys):
     data_path: str = ""
 
 
+class Fault(_Keys):
+    """A fault of earlier copies. A Compose file has it if it ``contains`` one text and ``lacks`` the other."""
+
+    problem: str
+    contains: str = ""
+    lacks: str = ""
+
+
 class Needs(_Keys):
     """The content of a ``needs.yaml`` file."""
 
@@ -45,11 +53,14 @@ class Needs(_Keys):
     after: list[str] = []
     #: The files outside the stack's folder that it uses, relative to ``stacks/``.
     files: list[str] = []
+    #: The stack's ``timeout`` setting, if the default is too short.
+    timeout: str = ""
     overlays: dict[str, dict[str, Any]] = {}
     #: The question for each variable that the user must provide.
     env: dict[str, str] = {}
     nodes: dict[str, Node] = {}
     secrets: dict[str, Secret] = {}
+    faults: list[Fault] = []
 
 
 def shipped_stacks() -> dict[str, Needs]:

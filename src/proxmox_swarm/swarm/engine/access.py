@@ -18,6 +18,7 @@ from proxmox_swarm.swarm.engine.ssh_access import DOCKERD_TIMEOUT, SshAccess
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.facts import HostFacts
+    from proxmox_swarm.host.probes import Endpoint, Probes, Results
     from proxmox_swarm.host.storage import PathFacts
 
 __all__ = ["DOCKERD_TIMEOUT", "SSH", "Access", "get_local_swarm_info"]
@@ -44,6 +45,12 @@ class Access(Protocol):
 
     def path_facts(self, target: Target, paths: Sequence[str]) -> list[PathFacts]:
         """Return the file system of each path on the node, and whether the path exists. Raises HostError."""
+
+    def probe(self, target: Target, probes: Probes) -> Results:
+        """Test what the node's tasks can do. Raises HostError."""
+
+    def closed_from_here(self, endpoints: list[Endpoint], timeout: float) -> list[Endpoint]:
+        """Return the TCP ports that this computer cannot connect to."""
 
     def closed_ports(self, joiner: Target, manager: Target, peers: Sequence[str], spec: PortSpec) -> list[str]:
         """Return a description of each blocked port between a joining node and the managers. Raises HostError."""

@@ -17,7 +17,7 @@ import requests
 from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnectionPool
 
 from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
-from proxmox_swarm.host.ssh.connection import Connection
+from proxmox_swarm.host.ssh.connection import PRINTS, SILENCE, Connection
 from proxmox_swarm.host.ssh.tunnel import Tunnel
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.errors import EngineError
@@ -276,6 +276,10 @@ class Engine:
         failure = self._tunnel_error()
         if isinstance(failure, HostError):
             return type(failure)(failure.action, target=failure.target, cause=failure.cause, hint=failure.hint)
+        if self._tunnel is not None and not b"HTTP/".startswith(self._tunnel.first_bytes):
+            return Unreachable(
+                action, target=self.where, cause=f"the shell of {self.target.user} {PRINTS}", hint=SILENCE
+            )
         cause = failure.cause if isinstance(failure, OperationError) else failure
         return Unreachable(
             action,

@@ -27,6 +27,8 @@ class LocalSwarm:
     root: str
     cpus: int
     memory_bytes: int
+    version: str = ""
+    limits_memory: bool = True
 
     @property
     def manages(self) -> bool:
@@ -70,6 +72,8 @@ def local_swarm(info: dict[str, Any]) -> LocalSwarm:
         root=info.get("DockerRootDir") or "/var/lib/docker",
         cpus=info.get("NCPU") or 0,
         memory_bytes=info.get("MemTotal") or 0,
+        version=info.get("ServerVersion") or "",
+        limits_memory=info.get("MemoryLimit") is not False,
     )
 
 

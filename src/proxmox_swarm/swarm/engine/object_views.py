@@ -162,6 +162,11 @@ class Container(View):
         return self._text("Labels", "com.docker.swarm.service.name")
 
     @property
+    def published(self) -> set[str]:
+        """The ports that the container occupies on its node, such as ``80/tcp``."""
+        return {f"{port['PublicPort']}/{port['Type']}" for port in self._list("Ports") if port.get("PublicPort")}
+
+    @property
     def mounts(self) -> list[ContainerMount]:
         """The container's mounts, including the volumes that its image declares."""
         return [ContainerMount(mount) for mount in self._list("Mounts")]

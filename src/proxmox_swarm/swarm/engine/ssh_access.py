@@ -17,6 +17,7 @@ from proxmox_swarm.swarm.engine.ports import GOSSIP
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.facts import HostFacts
+    from proxmox_swarm.host.probes import Endpoint, Probes, Results
     from proxmox_swarm.host.storage import PathFacts
     from proxmox_swarm.swarm.engine.api import EngineApi
     from proxmox_swarm.swarm.engine.ports import PortSpec
@@ -56,6 +57,17 @@ class SshAccess:
 
         with connect(target, CONNECT_TIMEOUT) as connection:
             return read_paths(connection, paths, timeout=CONNECT_TIMEOUT)
+
+    def probe(self, target: Target, probes: Probes) -> Results:  # noqa: D102
+        from proxmox_swarm.host.probes import probe
+        from proxmox_swarm.host.ssh.connection import connect
+
+        return probe(connect(target, CONNECT_TIMEOUT), probes)
+
+    def closed_from_here(self, endpoints: list[Endpoint], timeout: float) -> list[Endpoint]:  # noqa: D102
+        from proxmox_swarm.host.remote.probes import connect_all
+
+        return [one for one, error in zip(endpoints, connect_all(endpoints, timeout), strict=True) if error]
 
     def closed_ports(  # noqa: D102
         self, joiner: Target, manager: Target, peers: Sequence[str], spec: PortSpec

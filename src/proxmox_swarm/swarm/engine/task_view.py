@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from proxmox_swarm.swarm.engine.service_view import Port, ServiceSpec
 from proxmox_swarm.swarm.engine.template_view import TaskTemplate
-from proxmox_swarm.swarm.engine.view import SwarmObject
+from proxmox_swarm.swarm.engine.view import SwarmObject, View
 
 Key = TypeVar("Key")
 
@@ -85,6 +85,17 @@ class Task(SwarmObject):
     def network_ids(self) -> list[str]:
         """The ids of the networks in which the task has an address."""
         return [attachment["Network"]["ID"] for attachment in self._list("NetworksAttachments")]
+
+    @property
+    def overlay_addresses(self) -> dict[str, str]:
+        """The task's address in each overlay network, by id. The ingress network admits only published ports."""
+        return {
+            one._text("Network", "ID"): one._list("Addresses")[0].partition("/")[0]
+            for one in map(View, self._list("NetworksAttachments"))
+            if one._text("Network", "DriverState", "Name") == "overlay"
+            and one._list("Addresses")
+            and not one._flag("Network", "Spec", "Ingress")
+        }
 
     @property
     def host_ports(self) -> list[Port]:

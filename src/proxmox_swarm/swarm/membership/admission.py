@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.host import claim
+from proxmox_swarm.host import claim, engine_faults
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
@@ -47,6 +47,7 @@ def admit(
     local = local_swarm(found.info)
     subject = f"Docker on {conn.target.node}"
     notes = [Finding(f"{subject}: not installed; `up` installs it")] if found.engine == "none" else []
+    notes += engine_faults.examine(conn.target.node, local.version, limits_memory=local.limits_memory)
     if local.state != "inactive":
         if swarms is None:
             fix = f"if that is not this stack's swarm, `up` rejects the host: {manual.page('hosts')}"

@@ -15,6 +15,7 @@ from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.expected import ExpectedService, compare, with_history
 from proxmox_swarm.swarm.services.rollout import data_health, health
+from proxmox_swarm.swarm.services.rollout.crash_loop import with_crash_loops
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
@@ -68,7 +69,7 @@ def list_overviews(
         _overview(snapshot, by_id[status.service_id], status, names)
         if status.service_id
         else ServiceOverview(stacks[status.name], status, "", "", (), None)
-        for status in compare(data_health.with_data(statuses, survey), expected)
+        for status in compare(data_health.with_data(with_crash_loops(statuses, snapshot), survey), expected)
     ]
     return sorted(found, key=lambda service: (not service.stack, service.stack, service.status.name))
 

@@ -34,17 +34,19 @@ class Probe(NamedTuple):
     label: str
 
 
-def examine(settings: Settings, targets: Sequence[Target], status: str) -> Iterator[Finding]:
+def examine(
+    settings: Settings, targets: Sequence[Target], status: str, *, only_ports: bool = False
+) -> Iterator[Finding]:
     """Yield the findings for each node. ``status`` is the command to suggest for a node that is down."""
     managers = [target for target in targets if settings.nodes[target.node].role == "manager"]
     # The nodes reach each other by address, and may not resolve the names.
     located = {target.node: target for target in locate_all(targets, leads_from(managers))}
     results, errors = _run_checks(settings, located)
     passed = {label for result in results.values() for label in (*result["connected"], *result["heard"])}
-    for name, error in errors.items():
+    for name, error in () if only_ports else errors.items():
         yield Finding(f"SSH to {name}", str(error).splitlines()[0], status)
     for name, result in results.items():
-        yield from _node_findings(settings, name, result, status)
+        yield from () if only_ports else _node_findings(settings, name, result, status)
         if result["version"]:  # without an engine nothing listens, and that is already reported
             probes = [probe for other in results for probe in _probes(settings, other, located[name])]
             closed = ", ".join(probe.label for probe in probes if probe.label not in passed)

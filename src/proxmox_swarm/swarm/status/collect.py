@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import HostKeyMismatch, Unreachable
 from proxmox_swarm.host.facts import HostFacts
 from proxmox_swarm.host.locate import locate
@@ -15,6 +16,7 @@ from proxmox_swarm.host.presence import is_other_machine
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
+from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import NoManager, OperationError
 from proxmox_swarm.swarm.engine.leads import leads_from
 from proxmox_swarm.swarm.engine.local import LocalSwarm
@@ -23,6 +25,7 @@ from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 from proxmox_swarm.swarm.engine.retry import REPORT_TIMEOUT, retry_until
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.membership import addresses, manual_drain
 from proxmox_swarm.swarm.membership.enrolled import is_enrolled
 from proxmox_swarm.swarm.membership.member import MemberSpec
@@ -32,7 +35,10 @@ from proxmox_swarm.swarm.services import rebalance
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.expected import ExpectedService, with_history
 from proxmox_swarm.swarm.services.rollout import data_health, health
+from proxmox_swarm.swarm.services.rollout.crash_loop import with_crash_loops
+from proxmox_swarm.swarm.status import backups, effects
 from proxmox_swarm.swarm.status.node_list import NodeList
+from proxmox_swarm.swarm.status.probing import Round
 from proxmox_swarm.swarm.status.report import ExpectedNode, NodeCertificate, NodeStatus, Status
 
 #: Seconds after which collection stops waiting. A machine that is powered off takes 6 s to fail, and an engine that has
@@ -49,6 +55,9 @@ class _Lists:
     uneven: tuple[str, ...]
     ca_rotation: bool
     missed_after: float
+    snapshot: Snapshot
+    swarm: SwarmInfo
+    engine: EngineApi
 
 
 @dataclass(frozen=True)
@@ -75,13 +84,14 @@ def look(
     managers: Sequence[Target] = (),
     deployed: Sequence[ExpectedService] = (),
     hosts: bool = True,
+    thorough: bool = False,
     limit: float = STATUS_TIMEOUT,
     access: Access = SSH,
 ) -> Status:
-    """Return the status of a swarm within ``limit`` seconds. Host and engine errors become part of the status.
+    """Return the status of a swarm after at most ``limit`` seconds, plus the probes. Errors become part of the status.
 
     If ``hosts`` is false, the nodes' own state and the spread of tasks stay unknown. ``managers`` replaces the
-    declared managers. ``deployed`` are the services that `up` recorded.
+    declared managers. ``deployed`` are the services that `up` recorded. ``thorough`` adds the slow probes.
     """
     started = access.clock.now()
     known = [node for node in declared if node.target is not None]
@@ -126,7 +136,7 @@ def look(
         members |= {identity.node_id for identity in taken.values()}
         others = [entry for entry in view.members.nodes if entry.id not in members]
         found += [_undeclared(entry, entry.id in stale) for entry in others]
-    return Status(
+    status = Status(
         cluster_id,
         tuple(found),
         view.members.quorum if view else None,
@@ -134,8 +144,32 @@ def look(
         view.ca_rotation if view else None,
         uneven=view.uneven if view else (),
         why=_first_line(lists) if isinstance(lists, OperationError) else "",
-        took=access.clock.now() - started,
         other_managers=() if view else _other_managers(declared, answers),
+    )
+    if view is not None:
+        working = {node.name for node in found if node.verdict in ("ok", "drifted")}
+        first = Round(view.snapshot, [target for target in targets if target.node in working], access)
+        status = _with_probes(status, view, first, thorough=thorough)
+    return replace(status, took=access.clock.now() - started)
+
+
+def _with_probes(status: Status, view: _Lists, first: Round, *, thorough: bool) -> Status:
+    try:
+        found = effects.examine(first, lambda: Snapshot.read(view.engine), view.swarm.data_path_port, thorough=thorough)
+    except OperationError as error:
+        found = effects.Effects(notes=[f"the probes of the tasks were interrupted: {_first_line(error)}"])
+    failing, notes = backups.examine(first, homes.of_swarm(view.swarm))
+    services = []
+    for service in view.services:
+        own = [problem for problem in found.problems if (problem.kind, problem.subject) == ("service", service.name)]
+        reason = "; ".join(dict.fromkeys(filter(None, (service.reason, *(problem.text for problem in own)))))
+        services.append(replace(service, healthy=False, reason=reason, remedy=own[0].remedy) if own else service)
+    return replace(
+        status,
+        services=tuple(services),
+        probed=(*found.problems, *failing),
+        probe_notes=tuple(map(hints.as_typed, (*found.notes, *notes))),
+        lacking_files=tuple(sorted(found.lacking_files)),
     )
 
 
@@ -160,10 +194,19 @@ def _read_lists(swarm: Swarm, deployed: Sequence[ExpectedService], hosts: Sequen
         inspected, snapshot = engine.swarm_inspect(), Snapshot.read(engine)
         statuses = health.compute_statuses(with_history(snapshot.services, deployed), snapshot.tasks, snapshot.nodes)
         survey = Survey.of(snapshot, homes.of_swarm(inspected), hosts, swarm.access)
-        statuses = data_health.with_data(statuses, survey)
+        statuses = data_health.with_data(with_crash_loops(statuses, snapshot), survey)
         uneven = tuple(plan.name for plan in rebalance.uneven(snapshot, hosts, swarm.access)) if spread else ()
         members = NodeList.of(swarm.id, snapshot.nodes)
-        return _Lists(members, statuses, uneven, inspected.is_rotating_ca, heartbeat.missed_after(engine))
+        return _Lists(
+            members,
+            statuses,
+            uneven,
+            inspected.is_rotating_ca,
+            heartbeat.missed_after(engine),
+            snapshot,
+            inspected,
+            engine,
+        )
 
     return retry_until(attempt, limit)
 

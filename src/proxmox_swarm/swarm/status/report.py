@@ -9,12 +9,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal
 
+from proxmox_swarm.common import hints
 from proxmox_swarm.common.plural import counted, format_duration
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.host.facts import Disk
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.quorum.majority import Quorum, majority
+from proxmox_swarm.swarm.services.rollout.data_problem import Remedy
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
 GIB = 1 << 30
@@ -27,8 +30,8 @@ OVERDUE_FRACTION = 0.15
 
 Verdict = Literal["whole", "degraded", "no-quorum", "unknown"]
 #: The kinds of problem, the most urgent first: no leader; an unreachable machine; an unresponsive engine; a locked
-#: engine; a node with broken membership; an overdue certificate; a nearly full or unmounted disk; an unhealthy service;
-#: an unreachable enrolled manager; an unmanaged node; a node that has drifted.
+#: engine; a node with broken membership; an overdue certificate; a nearly full or unmounted disk; a broken network;
+#: an unhealthy service; a failing backup; an unreachable enrolled manager; an unmanaged node; a node that has drifted.
 Kind = Literal[
     "quorum",
     "machine",
@@ -37,7 +40,9 @@ Kind = Literal[
     "member",
     "certificate",
     "disk",
+    "network",
     "service",
+    "backup",
     "enrolled",
     "undeclared",
     "drifted",
@@ -158,6 +163,7 @@ class Problem:
     kind: Kind
     subject: str
     text: str
+    remedy: Remedy | None = None
 
     def __str__(self) -> str:
         """Format the problem as a line of the report."""
@@ -187,6 +193,29 @@ class Status:
     unconfirmed: bool = False
     #: The addresses of undeclared managers, such as enrolled hosts. Set only if there is no quorum.
     other_managers: tuple[str, ...] = ()
+    #: What the nodes' probes have found. The problems of services are also part of ``services``.
+    probed: tuple[Problem, ...] = ()
+    probe_notes: tuple[str, ...] = ()
+    #: The services with a task that lacks its secrets or configs.
+    lacking_files: tuple[str, ...] = ()
+
+    def on_node(self, stack: str, name: str, command: str) -> str:
+        """Return the ``connect`` command that runs a command on a node, with sudo where its user needs that."""
+        node = next((one.declared for one in self.nodes if one.name == name and one.declared), None)
+        if node and node.target and node.target.user == "root":
+            command = command.removeprefix("sudo ")
+        elif node and (node.vm_id is None or node.adopted) and command.startswith("docker "):
+            command = f"sudo {command}"  # Only the user of a VM that we created is known to be in the group `docker`.
+        return f"{hints.command(stack, 'connect', name)} -- {command}"
+
+    def advice(self, stack: str, remedy: Remedy) -> str:
+        """Return a remedy's command, followed by its effect."""
+        command = (
+            self.on_node(stack, remedy.node, remedy.arguments)
+            if remedy.node
+            else hints.command(stack, remedy.arguments)
+        )
+        return printable(f"{command}    {hints.as_typed(remedy.effect)}")
 
     @property
     def silent(self) -> tuple[NodeStatus, ...]:
@@ -262,6 +291,7 @@ class Status:
         found = [
             *self._quorum(),
             *(p for n in self.nodes for p in _node_problems(n)),
+            *(problem for problem in self.probed if problem.kind != "service"),
             *_service_problems(self.services or ()),
         ]
         order = list(Kind.__args__)  # type: ignore[attr-defined]
@@ -274,6 +304,7 @@ class Status:
         found += [f"{n.name} is offline: {n.detail}" for n in self.nodes if n.verdict == "offline"]
         found += [f"stack {name} is down until the next `up`" for name in self.down]
         found += [f"{service.name}: {service.note}" for service in self.services or () if service.note]
+        found += self.probe_notes
         if self.enrolled:
             found.append(f"enrolled, and not managed by `up` until you run `enroll adopt`: {', '.join(self.enrolled)}")
         if self.ca_rotation:

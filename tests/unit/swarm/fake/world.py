@@ -18,6 +18,7 @@ from typing import Any
 from proxmox_swarm.common.deadline import Clock
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.facts import Disk, HostFacts
+from proxmox_swarm.host.probes import Results
 from proxmox_swarm.host.storage import PathFacts
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
@@ -311,6 +312,10 @@ class World(ServicesOfWorld):
         if machine.certificate is not None:
             pem = node_certificate(machine.certificate[0], self.now + machine.issued, self.now + machine.expires)
         return HostFacts(self.now, machine.disks, pem, machine.unit, machine.said)
+
+    def probe(self, target, probes):
+        self.reach(target)
+        return Results()
 
     def path_facts(self, target: Target, paths: Sequence[str]) -> list[PathFacts]:
         """A volume has content unless its entry says ``empty``."""

@@ -16,6 +16,7 @@ from proxmox_swarm.swarm.objects.locations import Location
 from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.home_choice import needing_home
+from proxmox_swarm.swarm.services.labels import BACKUP_AGENT
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room
 from proxmox_swarm.swarm.services.rollout.data_problem import Cause, DataProblem
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -95,6 +96,7 @@ def _with_data(status: ServiceStatus, separated: DataProblem | None, survey: Sur
     problem = waiting(spec, survey.homes, survey.nodes)
     if problem is None:
         return replace(status, starting=status.starting | _returning_to(status, spec, survey))
+    problem = replace(problem, has_backups=any(BACKUP_AGENT in one.labels for one in survey.services.values()))
     if status.awaits and not problem.other:  # The user has confined the service to workers that may be offline.
         return replace(status, data=problem)
     return replace(status, healthy=False, reason=str(problem), data=problem, awaits=(), starting=frozenset())

@@ -30,6 +30,8 @@ class Remedy:
 
     arguments: str
     effect: str
+    #: If set, the arguments are a command to run on this node.
+    node: str = ""
 
 
 @dataclass(frozen=True)
@@ -47,6 +49,8 @@ class DataProblem:
     drained_manually: bool = False
     #: Whether other nodes are the home of other services' data with the same key.
     ambiguous: bool = False
+    #: Whether the cluster has a backup service.
+    has_backups: bool = False
 
     def __str__(self) -> str:
         data = ", ".join(map(mounts.describe, self.keys))
@@ -69,6 +73,11 @@ class DataProblem:
             return [self._move(node, "--existing", "restores the label")]
         if self.cause in ("down", "missing"):
             elsewhere = self._move(other, "--empty", f"starts it on {other} WITHOUT its data, if {node} is lost")
+            if other and self.has_backups:
+                restore = Remedy(
+                    self._words("restore", other, ""), f"starts it on {other} with its last backup, if {node} is lost"
+                )
+                return [self._restore_home(), restore, elsewhere]
         else:
             elsewhere = self._move(other, "", f"copies its data to {other}, and starts it there")
         return [self._restore_home(), elsewhere] if other else [self._restore_home()]
@@ -86,5 +95,8 @@ class DataProblem:
 
     def _move(self, to: str, option: str, effect: str) -> Remedy:
         """Return a move of the first key. The service's other data moves with it."""
+        return Remedy(self._words("move", to, option), effect)
+
+    def _words(self, verb: str, to: str, option: str) -> str:
         source = ["--from", self.node] if self.ambiguous else []
-        return Remedy(shlex.join(["volumes", "move", self.keys[0], "--to", to, *source, *option.split()]), effect)
+        return shlex.join(["volumes", verb, self.keys[0], "--to", to, *source, *option.split()])

@@ -7,6 +7,7 @@ The counts come from tasks and nodes, because the engine's own ``ServiceStatus``
 from __future__ import annotations
 
 import math
+import re
 import time
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -21,7 +22,7 @@ from proxmox_swarm.swarm.engine.service_view import Mode, Service
 from proxmox_swarm.swarm.engine.task_view import Task, group_tasks
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
-from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
+from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem, Remedy
 
 #: The error of a task that no node can run (swarmkit manager/scheduler/scheduler.go, noSuitableNode).
 _NO_NODE = "no suitable node"
@@ -52,6 +53,7 @@ class ServiceStatus:
     - ``awaits``: the offline workers that the service's only missing tasks are waiting for.
     - ``queued``: a missing task waits for a node or for its restart delay, and the task before it did not fail.
     - ``data``: why the service does not run with its node-local data. Only :mod:`data_health` sets this field.
+    - ``remedy``: the command for a service whose tasks run, but do not work.
     """
 
     service_id: str
@@ -74,6 +76,7 @@ class ServiceStatus:
     awaits: tuple[str, ...] = ()
     queued: bool = False
     data: DataProblem | None = None
+    remedy: Remedy | None = None
 
     @property
     def is_job(self) -> bool:
@@ -317,7 +320,10 @@ def error_of(task: Task) -> str:
 
 def _quoted(text: str) -> str:
     line = " ".join(printable(redact(text)).split())
-    return f'"{line}"' if len(line) <= _MAX_QUOTE_LENGTH else f'"{line[:_MAX_QUOTE_LENGTH]}…"'
+    if len(line) > _MAX_QUOTE_LENGTH:
+        line = re.sub(r"\b([0-9a-f]{12})[0-9a-f]{52}\b", r"\1…", line)
+    half = _MAX_QUOTE_LENGTH // 2  # The cause is at the end.
+    return f'"{line}"' if len(line) <= _MAX_QUOTE_LENGTH else f'"{line[:half]}…{line[-half:]}"'
 
 
 def _hostname(task: Task, by_id: Mapping[str, Node]) -> str:

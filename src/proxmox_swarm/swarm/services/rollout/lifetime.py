@@ -26,7 +26,7 @@ def is_one_shot(spec: ServiceSpec, task: Task | None = None) -> bool:
         return False
     if spec.template.restart.condition == "any":
         return spec.template.restart.delay >= SCHEDULE
-    return not (task is not None and _is_ambiguous(spec) and _lived(task) > LONG_LIVED)
+    return not (task is not None and _is_ambiguous(spec) and lived(task) > LONG_LIVED)
 
 
 def is_scheduled(spec: ServiceSpec) -> bool:
@@ -69,7 +69,8 @@ def _is_ambiguous(spec: ServiceSpec) -> bool:
     return spec.template.restart.condition == "on-failure" and spec.labels.get(REPLICAS) != EXTERNAL
 
 
-def _lived(task: Task) -> float:
+def lived(task: Task) -> float:
+    """Return the seconds from a task's creation to its last change of state."""
     created, ended = _seconds(task.created_at), changed_at(task)
     return 0.0 if created is None or ended is None else ended - created
 
