@@ -40,7 +40,7 @@ def is_due(entry: Entry, now: float) -> bool:
     scheduled = last_scheduled(now)
     if entry.error or not entry.last:
         waiting_since = max(entry.tried, entry.first_seen)
-        return now - waiting_since >= DELAY or waiting_since < scheduled
+        return (now - waiting_since >= DELAY and not entry.has_paused) or waiting_since < scheduled
     return max(entry.last, entry.unchanged) < int(scheduled)
 
 
@@ -80,12 +80,12 @@ def _back_up(report: Report, names: Collection[str], *, now: bool, retention: bo
         ):
             continue
         try:
-            entry.tried = time.time()
+            entry.tried, entry.has_paused = time.time(), False
+            save.require_daily_file(source)
             if not entry.skipped:
                 report.busy_since = report.busy_since or entry.tried
                 report.save()
                 print(f"{source.key}: {save.save(source, entry, series[source.key], report)}")
-            save.require_daily_file(source)
             entry.error = ""
         except ERRORS as error:
             entry.error = str(error)

@@ -13,11 +13,18 @@ sql() { mariadb --user="$user" --protocol=socket --batch --skip-column-names --m
 
 user=root MYSQL_PWD=$(value ROOT_PASSWORD) databases=(--all-databases)
 if [ -n "$(value RANDOM_ROOT_PASSWORD)$(value ROOT_PASSWORD_HASH)" ]; then # root's password is unknown
-  user=$(value USER) MYSQL_PWD=$(value PASSWORD) databases=(--databases "$(value DATABASE)")
+  user=$(value USER) MYSQL_PWD=$(value PASSWORD)
 fi
 export MYSQL_PWD
+unset MYSQL_HOST MARIADB_HOST # A file of variables is often shared with the application.
 
 if [ "$1" = dump ]; then
+  if [ "$user" != root ]; then
+    names=$(sql --raw --execute 'SHOW DATABASES' | grep -Evx 'information_schema|performance_schema|mysql|sys')
+    all=$(ls "$(sql --execute 'SELECT @@datadir')"*/db.opt | grep -Evc '/(performance_schema|mysql|sys)/db.opt$')
+    mapfile -t databases <<< "--databases"$'\n'"$names"
+    [ ${#databases[@]} -gt "$all" ] || { echo "$user cannot read all databases, and root's password is unknown" >&2 && exit 1; }
+  fi
   exec mariadb-dump --user="$user" --protocol=socket --single-transaction --routines --events --hex-blob \
     --max-allowed-packet=1G --add-drop-database "${databases[@]}"
 fi

@@ -1,14 +1,19 @@
 #!/bin/bash
 # Runs in a PostgreSQL container. `dump` prints all roles and databases, and `load` reads them into a new server.
 set -eo pipefail
+data=${PGDATA:-/var/lib/postgresql/data}
 PGUSER=${POSTGRES_USER:-$(cat "${POSTGRES_USER_FILE:-/dev/null}")}
 PGPASSWORD=${POSTGRES_PASSWORD:-$(cat "${POSTGRES_PASSWORD_FILE:-/dev/null}")}
 export PGUSER=${PGUSER:-postgres} PGPASSWORD
+unset PGHOST PGHOSTADDR # A file of variables is often shared with the application.
 
-setting() { sed -n "$1p" "${PGDATA:-/var/lib/postgresql/data}/postmaster.pid" 2>/dev/null; }
+setting() { sed -n "$1p" "$data/postmaster.pid" 2>/dev/null; }
 sql() { psql --no-psqlrc --no-password --quiet --set ON_ERROR_STOP=1 --set VERBOSITY=terse --dbname postgres "$@"; }
 
 if [ "$1" = dump ]; then
+  if [ -L "$data/pg_wal" ] || [ -n "$(ls "$data/pg_tblspc")" ]; then
+    echo "the WAL or a tablespace is outside $data: write a dump to a volume instead" >&2 && exit 1
+  fi
   PGPORT=$(setting 4) exec pg_dumpall --no-password --clean --if-exists
 fi
 

@@ -28,6 +28,8 @@ class Entry:
     unchanged: float = 0
     tried: float = 0
     error: str = ""
+    #: Whether the last attempt paused a service. It is then not retried before the next night.
+    has_paused: bool = False
     #: Whether the last snapshot has the files of a running database.
     live_database: bool = False
 
@@ -42,6 +44,7 @@ class Report:
     #: The start of the backup that is running, and the containers that it has paused.
     busy_since: float = 0
     paused: list[str] = field(default_factory=list)
+    paused_until: float = 0
 
     @staticmethod
     def load() -> Report:

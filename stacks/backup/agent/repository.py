@@ -22,9 +22,17 @@ from sources import Failure
 INCOMPLETE, LOCKED = 3, 11
 #: The lock of a lost node becomes stale after 30 minutes.
 LOCK_TIMEOUT = 3600
-#: The tag of the first pass over a service that is paused for the second.
-FIRST_PASS = "first-pass"  # noqa: S105
+#: The tag of a snapshot that is no backup: one that lacks files, or the first pass before a pause.
+UNFINISHED = "unfinished"
 YEAR = 366 * 86400
+
+
+class Incomplete(Failure):
+    """restic has saved a ``snapshot`` that lacks unreadable files."""
+
+    def __init__(self, reason: str, snapshot: str) -> None:
+        super().__init__(reason)
+        self.snapshot = snapshot
 
 
 @dataclass(frozen=True)
@@ -53,15 +61,17 @@ def restic(
         time.sleep(10)
     if code == INCOMPLETE and not any("no such file" not in error for error in errors[:-1]):
         return result  # A running service has deleted files meanwhile.
+    if code == INCOMPLETE and words[0] == "backup":
+        raise Incomplete("; ".join(errors[:2]), result["snapshot_id"])
     if code:
-        late = [f"restic {words[0]} did not finish within {timeout} s"] if timeout and code in (124, 130, 143) else []
+        late = [f"restic {words[0]} did not finish within {timeout} s"] if timeout and code == 137 else []
         raise Failure("; ".join(dict.fromkeys([*late, *errors[:2], *errors[-1:]])) or f"restic exited with {code}")
     return result
 
 
 def _run(words: tuple[str, ...], timeout: int, name: str) -> tuple[int, Any, list[str]]:
     argv = ["docker", "exec", "-i", os.environ["CONTAINER"], "sh", "/usr/local/bin/backup.sh", "attached"]
-    argv += [*(["timeout", str(timeout)] if timeout else []), "restic", "--json", *words]
+    argv += [*(["timeout", "-s", "KILL", str(timeout)] if timeout else []), "restic", "--json", *words]
     result = None
     with tempfile.TemporaryFile() as stderr:
         with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr) as process:
@@ -112,8 +122,10 @@ def forget(own: Collection[str]) -> None:
     policy = ["--dry-run", "--no-lock", "--group-by=host", *shlex.split(os.environ["BACKUP_KEEP"])]
     expired = {one["id"] for group in restic("forget", *hosts, *policy) or () for one in group["remove"] or ()}
     listed = snapshots()
-    expired |= {one.id for one in listed if one.tags.get(FIRST_PASS) in own}
+    expired |= {one.id for one in listed if one.tags.get(UNFINISHED) in own}
     for series in own:
-        expired -= before_losses([one for one in listed if one.series == series])
+        backups = [one for one in listed if one.series == series and "key" in one.tags]
+        # A node that still has an old copy would otherwise back it up again.
+        expired -= before_losses(backups) | {*{one.tags["node"]: one.id for one in backups}.values()}
     if expired:
         restic("forget", "--prune", *sorted(expired))

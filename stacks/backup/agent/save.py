@@ -9,11 +9,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
+from typing import Any
 from urllib.parse import quote
 
 import sources
 from report import FOLDER, MAX_AGE, Entry, Report
-from repository import FIRST_PASS, restic
+from repository import UNFINISHED, Incomplete, restic
 from sources import LABEL, RECIPES, SERVICE, Failure, Source, User
 
 #: The seconds for which a service may be paused.
@@ -40,11 +41,19 @@ def save(source: Source, entry: Entry, series: str, report: Report) -> str:
     words = [f"--tag={name}={quote(value)}" for name, value in tags.items() if value]
     words += [] if source.key.startswith("/") else [f"--tag={source.key}"]
     words += [f"--host={series}", time.strftime("--time=%Y-%m-%d %H:%M:%S", time.gmtime(when))]
-    backup = partial(restic, "backup", "--no-scan", name=source.key)
+
+    def backup(*arguments: str, **options: Any) -> Any:
+        try:
+            return restic("backup", "--no-scan", *arguments, name=source.key, **options)
+        except Incomplete as error:  # It stays until the next good backup, but a restore must not choose it.
+            restic("tag", f"--set={UNFINISHED}={series}", error.snapshot)
+            raise
+
     if dumping:
         result = backup(*words, "--stdin-filename=dump", "--stdin-from-command", "--", *_dump_command(dumping))
     elif pauses:  # The first pass uploads nearly everything, which keeps the pause short.
-        first = backup(f"--host={FIRST_PASS}", f"--tag={FIRST_PASS}={series}", *_files(source))
+        first = backup(f"--host={UNFINISHED}", f"--tag={UNFINISHED}={series}", *_files(source))
+        entry.has_paused = True
         words.append(f"--parent={first['snapshot_id']}")
         result = backup(*words, *_files(source), timeout=MAX_PAUSE, during=partial(_paused, running, report))
     else:
@@ -64,7 +73,9 @@ def require_daily_file(source: Source) -> None:
             path = source.path / file.relative_to(user.target)
             written = path.stat().st_ctime if path.exists() else int(source.identity().partition("-")[0])
             if time.time() - written > MAX_AGE:
-                raise Failure(f"{user.labels[SERVICE]} has not written {file} for more than a day: see its logs")
+                raise Failure(
+                    f"{user.labels[SERVICE]} has not written {file} for more than a day: run its dump command"
+                )
 
 
 def resume(report: Report) -> None:
@@ -77,7 +88,7 @@ def resume(report: Report) -> None:
 
 @contextmanager
 def _paused(users: list[User], report: Report) -> Iterator[None]:
-    report.paused = sorted({user.id for user in users})
+    report.paused, report.paused_until = sorted({user.id for user in users}), time.time() + MAX_PAUSE + 60
     report.save()
     try:
         sources.output("docker", "pause", *report.paused)
@@ -95,7 +106,7 @@ def _dump_command(user: User) -> list[str]:
     if user.method in RECIPES:
         command = ["bash", "-c", (FOLDER / f"{user.method}.sh").read_text(), user.method, "dump"]
     else:
-        command = ["sh", "-ec", user.labels[f"{LABEL}.dump"]]
+        command = ["sh", "-c", (FOLDER / "dump.sh").read_text(), "dump", user.labels[f"{LABEL}.dump"]]
     return ["chroot", "/host", "docker", "exec", user.id, *command]
 
 
@@ -103,10 +114,5 @@ def _files(source: Source) -> list[str]:
     """Return restic's arguments for the files, without file servers that are mounted below them."""
     if source.path == Path("/var/lib/docker/volumes", source.key, "_data").resolve():
         return [f"/volumes/{source.key}/_data"]
-    foreign = [
-        str(point)
-        for point, kind in sources.file_systems().items()
-        if kind in sources.NOT_LOCAL and source.path in point.parents
-    ]
-    excluded = ["*.proxmox-swarm-arriving", *(f"/host{glob.escape(point)}" for point in foreign)]
+    excluded = ["*.proxmox-swarm-arriving", *(f"/host{glob.escape(str(point))}" for point in source.foreign())]
     return [*(f"--exclude={pattern}" for pattern in excluded), f"/host{source.path}"]

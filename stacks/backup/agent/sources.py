@@ -88,15 +88,19 @@ class Source:
         """Return the time of creation and the inode. They change if the data is created again."""
         return output("stat", "--format=%W-%i", str(self.path))
 
+    def foreign(self) -> set[Path]:
+        """Return the mount points of file servers below the data."""
+        return {point for point, kind in file_systems().items() if kind in NOT_LOCAL and self.path in point.parents}
+
     def measure(self) -> tuple[int, float, bool]:
         """Return the disk usage, the time of the last change, and whether the data contains a database."""
-        used, changed, is_database, device, todo = 0, 0.0, False, self.path.stat().st_dev, [self.path]
+        used, changed, is_database, foreign, todo = 0, 0.0, False, self.foreign(), [self.path]
         while todo:
             with suppress(FileNotFoundError, NotADirectoryError):
                 found = (path := todo.pop()).lstat()
                 is_folder = stat.S_ISDIR(found.st_mode)
-                if is_folder and (found.st_dev == device or is_local(str(path))):
-                    todo += path.iterdir()
+                if is_folder:
+                    todo += (child for child in path.iterdir() if child not in foreign)
                 used += found.st_blocks * 512 // (1 if is_folder else found.st_nlink or 1)
                 changed = max(changed, found.st_ctime)
                 is_database = is_database or bool(DATABASE_FILE.fullmatch(path.name))
@@ -151,8 +155,13 @@ def method_of(container: dict[str, Any], target: str, targets: list[str]) -> str
     if method not in (*RECIPES, "dump"):
         return method
     env = dict(entry.partition("=")[::2] for entry in config["Env"] or ())
-    usual = [env.get("PGDATA"), *RECIPES[method]] if method in RECIPES else targets
-    folder = labels.get(f"{LABEL}.path") or next((one for one in usual if one in targets), "")
+    folder = labels.get(f"{LABEL}.path") or targets[0]
+    if method in RECIPES and f"{LABEL}.path" not in labels:
+        database = Path((method == "postgres" and env.get("PGDATA")) or RECIPES[method][0])
+        points = [one["Destination"] for one in container["Mounts"]]
+        folder = max(filter(database.is_relative_to, points), key=len, default="")
+        if LABEL not in labels and folder not in (str(database), *RECIPES[method]):
+            return "copy"  # The mount may have other files too.
     declared = container["HostConfig"].get("Mounts") or ()
     is_part = any(one["Target"] == target and one.get("VolumeOptions", {}).get("Subpath") for one in declared)
     return method if target == os.path.normpath(folder) and not is_part else "copy"

@@ -87,7 +87,7 @@ def assert_rows(swarm, node, *rows):
     for name, client in CLIENTS.items():
         query = f'{client} "SELECT id FROM orders ORDER BY id"'
         found[name] = until(lambda: inside(swarm, node, name, query, False), 90, name).split()  # noqa: B023
-    assert found == dict.fromkeys(found, [*map(str, rows)])
+    assert found == {name: [*map(str, rows)] for name in found}
 
 
 def status(swarm):
@@ -123,7 +123,7 @@ def test_the_repository_is_the_evidence_and_a_verification_disturbs_nothing(swar
     assert not [note for note in status(swarm)["notes"] if "backup" in note]
     declare(swarm, nodes={WORKER: {"generation": 2}})
     assert re.search(
-        rf"{UPLOADS}: deleted.*Last backup: \d+ \w+ ago", cli(swarm, f"plan --allow-data-loss {WORKER}").stdout
+        rf"{UPLOADS}: will be deleted.*Last backup: \d+ \w+ ago", cli(swarm, f"plan --allow-data-loss {WORKER}").stdout
     )
     declare(swarm)
 

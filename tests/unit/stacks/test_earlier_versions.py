@@ -1,4 +1,4 @@
-"""`stacks upgrade` needs every released version of the shipped files. `UPDATE_GOLDEN=1` adds those of main, or of `RELEASE`."""
+"""`stacks upgrade` needs every released version of its files. `UPDATE_GOLDEN=1` adds those of main, or of `RELEASE`."""
 
 import hashlib
 import json

@@ -10,6 +10,7 @@ from pathlib import Path
 from proxmox_swarm.common import atomic
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.text import printable
+from proxmox_swarm.project.catalog import files
 from proxmox_swarm.project.catalog import upgrade as catalog
 from proxmox_swarm.runner.run import Say
 
@@ -32,8 +33,12 @@ def upgrade(project: Path, names: Sequence[str], say: Say, *, dry_run: bool) -> 
         return
     if conflicts := [change for change in changes if change.conflict]:
         for change in conflicts:
-            if not (project / f"stacks/{change.file}.merge").exists():  # The user may be working on it.
+            own, merge = project / f"stacks/{change.file}", project / f"stacks/{change.file}.merge"
+            if not merge.exists():  # The user may be working on it.
                 _write(project, f"stacks/{change.file}.merge", change.new)
+            elif merge.stat().st_mtime < own.stat().st_mtime:
+                raise CommandError(f"stacks/{change.file}.merge lacks your latest edits. Delete it, and run this again")
+        files.record(project, [change.file for change in conflicts], known=False)
         steps = "\n".join(f"  mv stacks/{change.file}.merge stacks/{change.file}" for change in conflicts)
         raise CommandError(
             "nothing was upgraded, because you have edited lines that this release changes too. Choose between the "
@@ -41,6 +46,7 @@ def upgrade(project: Path, names: Sequence[str], say: Say, *, dry_run: bool) -> 
         )
     for change in changes:
         _write(project, f"stacks/{change.file}", change.new)
+        files.record(project, [change.file])
         say(f"{'upgraded' if change.old else 'added':<10}stacks/{change.file}{', with your edits' * change.is_edited}")
     say("next: `proxmox-swarm plan` shows which services `up` restarts")
 

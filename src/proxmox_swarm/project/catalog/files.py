@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from proxmox_swarm.common import manual, shipped
+from proxmox_swarm.common import atomic, manual, shipped
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.catalog import needs
 
 COMPOSE = "compose.yaml"
+#: The digest of the shipped version that each copied file comes from.
+ORIGINS = "stacks/.shipped.json"
 
 
 def of_stack(name: str, others: Sequence[str]) -> list[Path]:
@@ -25,6 +29,27 @@ def of_stack(name: str, others: Sequence[str]) -> list[Path]:
 def content(file: Path) -> bytes:
     """Return the content of a shipped file for a project, with manual paths replaced by ``docs`` commands."""
     return manual.with_references((shipped.folder("stacks") / file).read_text("utf-8")).encode()
+
+
+def digest(data: bytes) -> str:
+    """Return the name of a file's version."""
+    return hashlib.sha256(data).hexdigest()[:12]
+
+
+def origins(project: Path) -> dict[str, str]:
+    """Return the recorded version of each copied file. Earlier releases recorded none."""
+    with suppress(OSError, ValueError, TypeError):
+        return dict(json.loads((project / ORIGINS).read_bytes()))
+    return {}
+
+
+def record(project: Path, files: Sequence[Path], *, known: bool = True) -> None:
+    """Record that these files come from this release, or that their version is no longer ``known``."""
+    before, owner = origins(project), project.stat()
+    if (after := before | {str(file): digest(content(file)) if known else "" for file in files}) != before:
+        with suppress(OSError):  # An upgrade then finds the closest version.
+            atomic.write(project / ORIGINS, json.dumps(after, indent=2, sort_keys=True) + "\n", mode=0o644)
+            os.lchown(project / ORIGINS, owner.st_uid, owner.st_gid)
 
 
 @contextmanager
@@ -49,6 +74,7 @@ def copied(project: Path, files: Sequence[Path]) -> Iterator[None]:
                 with suppress(PermissionError):
                     os.lchown(path, owner.st_uid, owner.st_gid)
         yield
+        record(project, files)
     except BaseException:
         for path in reversed(created):
             with suppress(OSError):

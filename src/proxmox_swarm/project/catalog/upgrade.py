@@ -1,6 +1,6 @@
 """Compare a project's copies of shipped stacks with this release, and merge the release's changes into them.
 
-A copy does not record its version. The base of a merge is therefore the released version that is closest to the copy.
+The base of a merge is the recorded version of the copy or, without a record, the released version that is closest to it.
 """
 
 from __future__ import annotations
@@ -53,12 +53,17 @@ def copies(project: Path) -> list[str]:
 
 def examine(project: Path) -> Iterator[Finding]:
     """Yield a warning for each known fault in the project's copies."""
-    catalog = shipped_stacks()
     for name in copies(project):
-        for fault in catalog[name].faults:
-            text = _read(project, Path(name, files.COMPOSE))
-            if fault.contains in text and not (fault.lacks and fault.lacks in text):
-                yield Finding(f"stacks/{name}", fault.problem, f"`proxmox-swarm stacks upgrade {name}`", warning=True)
+        for problem in _faults(name, _read(project, Path(name, files.COMPOSE))):
+            yield Finding(f"stacks/{name}", problem, f"`proxmox-swarm stacks upgrade {name}`", warning=True)
+
+
+def _faults(name: str, text: str) -> list[str]:
+    return [
+        one.problem
+        for one in shipped_stacks()[name].faults
+        if one.contains in text and not (one.lacks and one.lacks in text)
+    ]
 
 
 def changes(project: Path, name: str) -> Iterator[FileChange]:
@@ -70,7 +75,9 @@ def changes(project: Path, name: str) -> Iterator[FileChange]:
                 yield FileChange(file, "", versions[0])
             continue
         text = own.replace("\r\n", "\n")
-        base = min(versions, key=lambda version: _distance(text, version))
+        recorded = [one for one in versions if files.digest(one.encode()) == files.origins(project).get(str(file))]
+        outdated = versions[2:] if file.name == files.COMPOSE and _faults(name, text) else []
+        base = min(recorded or outdated or versions, key=lambda version: _distance(text, version))
         if base not in versions[:2]:
             new, conflict = (versions[0], False) if base == text else _merge(file, text, base, versions[0])
             if new != text:

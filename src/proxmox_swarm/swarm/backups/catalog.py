@@ -97,13 +97,21 @@ def last(backups: Iterable[Backup], key: str, node: str = "") -> Backup | None:
     return next((b for b in reversed(of_key(backups, key)) if not (node and b.in_swarm and b.node != node)), None)
 
 
+def without_superseded(backups: Sequence[Backup], home: str) -> list[Backup]:
+    """Omit what other nodes have backed up since the data arrived on its home, as a node does that was only cut off."""
+    arrived = {one.series: one.created for one in backups if one.node == home and one.created}
+    return [
+        one for one in backups if one.node == home or not (one.created or 0) < arrived.get(one.series, 0) < one.time
+    ]
+
+
 def parallel(backups: Sequence[Backup]) -> list[Backup]:
     """Return the last backup of each series that was in use beside the newest one, including that one.
 
     ``backups`` are those of one key. A global service has such series, and so do clusters that share a repository.
     """
     newest = backups[-1]
-    began = min(one.created or one.time for one in backups if one.series == newest.series)
+    began = newest.created or min(one.time for one in backups if one.series == newest.series)
     ends = {one.series: one for one in backups if (one.created is None) == (newest.created is None)}
     return sorted((one for one in ends.values() if one.time > began or one is newest), key=lambda one: one.time)
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
-from proxmox_swarm.common import hints, manual
+from proxmox_swarm.common import hints
 from proxmox_swarm.swarm.backups import selection
 from proxmox_swarm.swarm.backups.agents import Agents
 from proxmox_swarm.swarm.backups.selection import Part, Restore
@@ -57,11 +57,17 @@ def restore(
             for node in nodes:
                 node.wait_until_unused()
             undo.pop_all()  # The services must not start with only a part of the restored data.
-        for node in nodes:
-            node.install()
+        try:
+            for node in nodes:
+                node.install()
+            for service in services:
+                retry_until(partial(_start, cluster, service, nodes), cluster.limit)
+        except BaseException:
+            cluster.say(
+                "warning: the data may be only partly restored, so its services stay stopped. Run this command again"
+            )
+            raise
         cleanup.pop_all()
-    for service in services:
-        retry_until(partial(_start, cluster, service, nodes), cluster.limit)
     for staging in (staging for node in nodes for staging in node.stagings.values()):
         staging.agent.adopt(cluster.mount(staging.backup.key, staging.path.node.node).key, staging.backup)
     if down := users.wait(cluster, [service for service in services if service.spec.replicas], "", request.timeout):
@@ -125,11 +131,8 @@ class _OnNode:
 
     def _check_storage(self) -> None:
         request, disks = self.request, []
-        for key, staging in self.stagings.items():
-            if not staging.path.path or (disk := self.data.measure(staging.path)).mount_points:
-                cause = f"{key} is not an ordinary folder on a disk of {request.to}, or contains a mount point"
-                raise request.error(cause, f"See {manual.page('backups#restore-single-files')}.")
-            disks.append((staging, disk))
+        for staging in self.stagings.values():
+            disks.append((staging, staging.disk()))
             if staging.backup.dump:
                 staging.loader()
         if lack := lack_of_space(disks):

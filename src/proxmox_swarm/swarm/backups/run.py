@@ -78,11 +78,10 @@ def verify(cluster: Cluster, agents: Agents, keys: Sequence[str]) -> list[Operat
         raise SwarmError("verifying the backups", cause="the repository has no backup of this data")
     for backup in wanted:
         agent = agents.by_node[backup.node]
-        if not (path := data_checks.locate(cluster, backup.key, agent.host)[0]).path:
-            continue
+        path = data_checks.locate(cluster, backup.key, agent.host)[0]
         staging = Staging(cluster, agent, backup, path, SSH_DATA)
         try:
-            if lack := lack_of_space([(staging, SSH_DATA.measure(path))]):
+            if lack := lack_of_space([(staging, staging.disk())]):
                 raise SwarmError(f"verifying the backup of {backup.key}", cause=lack, hint="Free up space.")
             staging.run(START_TIMEOUT, verify=True)
             cluster.say(f"{backup.key}: verified {backup}")

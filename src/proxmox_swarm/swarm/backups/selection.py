@@ -20,6 +20,8 @@ from proxmox_swarm.swarm.services.labels import BACKUP_AGENT
 from proxmox_swarm.swarm.services.move import selection, service_checks, users
 from proxmox_swarm.swarm.services.move.request import Cluster, Request
 
+DAY = 86400
+
 
 @dataclass(frozen=True)
 class Restore(Request):
@@ -92,6 +94,7 @@ def _named(cluster: Cluster, request: Restore, key: str, backups: Sequence[Backu
         if not known:
             cause = f"services use separate copies of {key} on {', '.join(places)}"
             raise request.error(cause, "Restore each copy by itself, with --from NODE.")
+        request = replace(request, source=request.source or ("" if _is_id(request.at) else known[0].node))
     home = known[0] if known else Home(key, request.to)
     if home.moving_to and cluster.responding(home.node):
         cancel = Request(request.stack, key, home.node).command()
@@ -124,6 +127,7 @@ def _choose(cluster: Cluster, request: Restore, home: Home, backups: Sequence[Ba
             f"--{name} {value}" for name, value in (("at", request.at), ("from", request.source)) if value
         )
         raise request.error(f"no backup of {home.key} matches {options}", _listing(request))
+    found = catalog.without_superseded(found, home.node)
     if len(copies := catalog.parallel(found)) > 1:
         if not (own := [one for one in copies if one.in_swarm and one.node == home.node]):
             cause = "\n".join([f"the repository has several copies of {home.key}", *map(str, copies)])
@@ -131,6 +135,13 @@ def _choose(cluster: Cluster, request: Restore, home: Home, backups: Sequence[Ba
         others = {one.series for one in copies} - {own[-1].series}
         found = [one for one in found if one.series not in others and one.time <= own[-1].time]
     if not request.at and (earlier := catalog.before_empty_start(found, now)):
+        before, after = found[: found.index(earlier) + 1], found[found.index(earlier) + 1 :]
+        # After more than a day, the new data may be the data that the user wants.
+        if len(copies := catalog.parallel(before)) > 1 or after[-1].time - after[0].time > DAY:
+            cause = "\n".join(
+                [f"{home.key} seems to have started empty before its last backups", *map(str, [*copies, after[-1]])]
+            )
+            raise request.error(cause, "Choose one with --at and its time or ID.")
         cluster.say(f"{home.key}: skipping {found[-1]}, because the data seems to have started empty. --at selects it")
         return earlier
     return found[-1]

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.swarm.backups.agents import Agent
 from proxmox_swarm.swarm.backups.catalog import Backup
@@ -23,11 +24,12 @@ from proxmox_swarm.swarm.services import deploy, one_off
 from proxmox_swarm.swarm.services.labels import BACKUP, LOADS_DUMP, ONE_OFF
 from proxmox_swarm.swarm.services.move.request import Cluster
 
+#: restic takes no lock here, because the lost node may have left one, and the repository may be full or read-only.
 _RESTORE = """to=$1 member=$2; shift 2
-restic restore --json --sparse --retry-lock=30m --target "$to.all" "$@"
+restic restore --json --sparse --no-lock --target "$to.all" "$@"
 rmdir "$to"; mv "$to.all$member" "$to"
 """
-_LOAD = 'set -o pipefail; restic dump --retry-lock=30m "$1" "$2" | chroot /host docker exec -i "$3" '
+_LOAD = 'set -o pipefail; restic dump --no-lock "$1" "$2" | chroot /host docker exec -i "$3" '
 _PRIVATE_FOLDER = (stat.S_IFDIR | 0o700, 0, 0)
 
 
@@ -40,6 +42,17 @@ class Staging:
     backup: Backup
     path: DataPath
     data: VolumeData
+
+    def disk(self) -> Measurement:
+        """Measure the present data and its disk. Raises SwarmError if a renamed copy cannot replace that data."""
+        if self.path.path and not (found := self.data.measure(self.path)).mount_points:
+            return found
+        raise SwarmError(
+            f"restoring {self.backup.key}",
+            target=str(self.path.node),
+            cause="it is not an ordinary folder on a disk, or it is or contains a mount point",
+            hint=f"See {manual.page('backups#restore-single-files')}.",
+        )
 
     def loader(self) -> Service:
         """Return the service that can load the dump. Raises SwarmError."""
@@ -94,15 +107,21 @@ class Staging:
     def _load(self, staged: str, timeout: float) -> None:
         backup, agent, service = self.backup, self.agent, self.loader()
         node, what = self.cluster.nodes[agent.host.node], f"loading the dump of {backup.key}"
-        spec = one_off.isolated(service.spec, node.id, staged, self._target(service))
+        spec = one_off.isolated(
+            service.spec, node.id, staged, self._target(service), health_check=backup.dump == "dump"
+        )
         if backup.dump == "dump":
-            script, argument = 'sh -ec "$4"', service.spec.template.labels[f"{BACKUP}.load"]
+            script, argument = 'sh -c "$(cat /agent/dump.sh)" load "$4"', service.spec.template.labels[f"{BACKUP}.load"]
         else:
             script, argument = 'bash -c "$(cat "/agent/$4.sh" || echo false)" "$4" load', backup.dump
         spec = spec.with_labels({**spec.labels, LOADS_DUMP: backup.key})
         with one_off.started(self.cluster.swarm, spec, timeout) as task:
             if task is None or not task.is_running:
-                raise one_off.failure(what, task, f"Check that {service.name} can start empty on {agent.host.node}.")
+                raise one_off.failure(
+                    what,
+                    task,
+                    f"Check that {service.name} can start empty, with only its read-only mounts and no network.",
+                )
             agent.run(["sh", "-c", _LOAD + script, "sh", backup.id, backup.path, task.container_id, argument], what)
             agent.run(["chroot", "/host", "docker", "stop", task.container_id], what)
 

@@ -48,7 +48,7 @@ def spec_for(service: ServiceSpec, command: Sequence[str], node_id: str, *, writ
     return ServiceSpec(raw).with_replicas(1).with_constraints([*service.constraints, f"node.id=={node_id}"])
 
 
-def isolated(service: ServiceSpec, node_id: str, folder: str, target: str) -> ServiceSpec:
+def isolated(service: ServiceSpec, node_id: str, folder: str, target: str, *, health_check: bool) -> ServiceSpec:
     """Return a copy of a server on no network, with a node's folder at ``target``. It can write to no other data."""
     spec = spec_for(service, (), node_id, write=False).with_constraints([f"node.id=={node_id}"])
     template, original = spec.template.raw, service.template.raw["ContainerSpec"]
@@ -60,6 +60,7 @@ def isolated(service: ServiceSpec, node_id: str, folder: str, target: str) -> Se
     template["Networks"] = []
     template["ContainerSpec"] = {
         **original,
+        **({} if health_check else {"Healthcheck": {"Test": ["NONE"]}}),
         "Labels": {},
         "Mounts": [*kept, {"Type": "bind", "Source": folder, "Target": target}],
     }

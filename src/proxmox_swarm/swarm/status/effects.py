@@ -79,7 +79,8 @@ def _of_task(probed: Round, one: Running, thorough: bool) -> tuple[str, Remedy] 
         return None
     node, container = probed.results[one.node], one.task.container_id
     agents = {other.service.name for other in probed.running if other.node == one.node}
-    if result.paused and not any(container in node.backups[name]["paused"] for name in agents & node.backups.keys()):
+    reports = (node.backups[name] for name in agents & node.backups.keys())
+    if result.paused and not any(container in one["paused"] and node.now < one["paused_until"] for one in reports):
         return "is paused", Remedy(f"docker unpause {container[:12]}", "resumes it", one.node)
     if result.suspended:
         return "is suspended", Remedy(f"docker kill --signal CONT {container[:12]}", "resumes it", one.node)

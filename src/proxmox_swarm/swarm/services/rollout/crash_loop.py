@@ -17,8 +17,6 @@ from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
 #: The number of consecutive short-lived tasks that make a loop, and the longest life in seconds that is short.
 CRASHES, SHORT_LIFE = 3, 900.0
-#: dockerd reports this status for the containers that it finds dead when it starts (moby daemon/daemon.go, restore).
-_LOST_WITH_ENGINE = 255
 
 
 def with_crash_loops(
@@ -36,7 +34,7 @@ def with_crash_loops(
 
 def _reason(service: Service, tasks: Sequence[Task], now: float) -> str:
     def has_crashed(task: Task) -> bool:
-        ran = task.state == "failed" and (task.exit_code not in (0, _LOST_WITH_ENGINE) or "unhealthy" in task.error)
+        ran = task.state == "failed" and (task.exit_code != 0 or "unhealthy" in task.error)
         # A worker may exit on purpose after each batch, but a server does not.
         ended = ran or (task.is_complete and bool(service.spec.ports) and health.has_failed(service, task))
         return ended and task.matches(service.spec) and lifetime.lived(task) < SHORT_LIFE
