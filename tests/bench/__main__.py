@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import argparse
 
-from tests.bench import calls, deployments, hosts, joins, offline, peers, previews, rolling
+from tests.bench import backups, calls, deployments, hosts, joins, offline, peers, previews, rolling
 
 BENCHES = {
     "peers": peers.main,
     "hosts": hosts.main,
     "change": deployments.one_change,
     "requests": deployments.failed_requests,
+    "backups": backups.round_trip,
+    "probes": backups.probes,
     "calls": calls.main,
     "previews": previews.main,
     "joins": joins.main,

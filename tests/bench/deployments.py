@@ -21,10 +21,10 @@ STACKS, PLAIN_HOST = 20, "plain.example.org"
 
 
 @contextmanager
-def cluster():
+def cluster(nodes=(MANAGER, *WORKERS)):
     with tempfile.TemporaryDirectory(dir="/var/tmp") as lab, tempfile.TemporaryDirectory() as folder:
         try:
-            yield Project(Path(lab), Path(folder, "project"), [MANAGER, *WORKERS])
+            yield Project(Path(lab), Path(folder, "project"), nodes)
         finally:
             Lab(Path(lab)).down()
 

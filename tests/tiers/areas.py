@@ -252,7 +252,16 @@ AREAS = {
     "settings/daemon/": ["lab/up/test_first_up"],
     "settings/rules/": JOURNEYS,
     "settings/schema/": [*JOURNEYS, UPGRADE],
-    "stacks/backup/": ["lab/stacks/shipped/test_backup", "lab/stacks/shipped/test_postgres"],
+    **{
+        path: ["lab/recovery/test_volume_backups", "lab/stacks/shipped/test_backup"]
+        for path in ("swarm/backups/", "operations/stacks/backups", "cli/volume_backups", "plan/backups")
+    },
+    **{path: ["lab/recovery/test_status_effects"] for path in ("host/probes", "host/remote/probes")},
+    "stacks/backup/": [
+        "lab/recovery/test_volume_backups",
+        "lab/stacks/shipped/test_backup",
+        "lab/stacks/shipped/test_postgres",
+    ],
     "stacks/common/": ["lab/stacks/shipped/test_postgres", "lab/stacks/shipped/test_lemp"],
     "stacks/core/": ["lab/stacks/shipped/test_lemp"],
     "stacks/edge/": ["lab/stacks/shipped/test_lemp"],

@@ -56,6 +56,10 @@ EXAMPLES = {
     "proxmox-swarm stacks move": {
         "Copy the volume shop_data to worker-2": "proxmox-swarm stacks move shop_data --to worker-2 --stack prod"
     },
+    "proxmox-swarm volumes restore": {
+        "Restore a volume as it was two days ago": "proxmox-swarm volumes restore shop_data --at 2d --stack prod",
+        "Restore a Docker stack on another node": "proxmox-swarm volumes restore shop --to worker-2 --stack prod",
+    },
     "proxmox-swarm volumes move": {
         "Move a volume and its services to worker-2": "proxmox-swarm volumes move shop_data --to worker-2 --stack prod",
         "Move a bind-mounted folder": "proxmox-swarm volumes move /srv/wiki --to worker-2 --stack prod",

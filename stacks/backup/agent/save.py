@@ -63,7 +63,8 @@ def save(source: Source, entry: Entry, series: str, report: Report) -> str:
         restic("forget", result["snapshot_id"])
         raise Failure("the data was replaced during the backup" if size else "the dump command printed nothing")
     entry.last, entry.unchanged, entry.live_database = when, started, live_database
-    return f"saved {'a dump' if dumping else 'the files'} as {result['snapshot_id'][:8]} ({size / (1 << 20):.1f} MiB)"
+    amount = f"{size / (1 << 20):.1f} MiB" if size >> 20 else f"{size} bytes"
+    return f"saved {'a dump' if dumping else 'the files'} as {result['snapshot_id'][:8]} ({amount})"
 
 
 def require_daily_file(source: Source) -> None:

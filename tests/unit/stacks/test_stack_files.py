@@ -20,6 +20,8 @@ STACKS = sorted(path.parent for path in (ROOT / "stacks").glob("*/compose.yaml")
 
 #: Services with access to the engine. Its socket gives root on the node, even if mounted read-only.
 SOCKET_HOLDERS = {
+    "backup_volumes",
+    "monitoring_node-exporter",  # through the root folder, as a user who cannot open it
     "portainer_agent",
     "swarmpit_app",
     "swarmpit_agent",
@@ -148,7 +150,7 @@ def test_no_secret_is_in_the_file(stack: str, name: str, service: dict[str, Any]
 
 @each_service
 def test_few_services_have_the_engines_socket(stack: str, name: str, service: dict[str, Any]) -> None:
-    holds = any(mount["source"].endswith("docker.sock") for mount in volumes_of(service))
+    holds = any(mount["source"].endswith(("docker.sock", "/")) for mount in volumes_of(service))
     assert holds == (f"{stack}_{name}" in SOCKET_HOLDERS)
 
 

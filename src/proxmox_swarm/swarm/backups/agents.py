@@ -32,6 +32,7 @@ HEAD_START = 10.0
 ERROR_LINES = 6
 #: The advice for restic's exit statuses (restic, doc/075_scripting.rst).
 _HINTS = {
+    130: "The repository's server did not answer in time. Check that the nodes can reach it.",
     10: "Check BACKUP_REPOSITORY. To begin a new one, run `proxmox-swarm shell {service} -- restic init`.",
     11: "Another backup has locked the repository. Run this command again later.",
     12: "Set the repository's password with `proxmox-swarm secret set backup_password`, and run `proxmox-swarm up`.",
@@ -117,7 +118,7 @@ class Agents:
             lines: list[str] = []
             argv = ["timeout", str(timeout), "restic", "snapshots", "--no-lock", "--json"]
             try:
-                agent.run(argv, f"reading the backup repository within {timeout} s", lines.append)
+                agent.run(argv, "reading the backup repository", lines.append)
             except HostError as error:
                 return error
             return catalog.read(json.loads(lines[-1]) or (), self._names)

@@ -19,6 +19,7 @@ from proxmox_swarm.swarm.services.home_choice import lasting_data
 from proxmox_swarm.swarm.services.labels import BACKUP_AGENT
 from proxmox_swarm.swarm.services.move import selection, service_checks, users
 from proxmox_swarm.swarm.services.move.request import Cluster, Request
+from proxmox_swarm.swarm.services.placement import is_schedulable
 
 DAY = 86400
 
@@ -86,8 +87,8 @@ def select(cluster: Cluster, request: Restore, backups: Sequence[Backup]) -> lis
 
 def _named(cluster: Cluster, request: Restore, key: str, backups: Sequence[Backup]) -> Part:
     known = [home for home in cluster.homes if home.key == key]
+    using = users.using(cluster.before, [Home(key, "")])
     if not known:
-        using = users.using(cluster.before, [Home(key, "")])
         known = [Home(key, node) for node in sorted({n for one in using for n in users.nodes_of(cluster, one)})]
     if len(places := sorted({home.node for home in known})) > 1:
         known = [home for node in (request.to, request.source) for home in known if home.node == node]
@@ -100,9 +101,12 @@ def _named(cluster: Cluster, request: Restore, key: str, backups: Sequence[Backu
         cancel = Request(request.stack, key, home.node).command()
         raise request.error(f"the move of {key} is unfinished", f"Cancel it with {cancel} first.")
     backup = _choose(cluster, request, home, backups)
-    # Data without a home goes where the other data of its services is, or else where it came from.
+    # Data without a home goes where the other data of its services is, or else to a node that they may use.
     beside = [one.node for one in selection.neighbors(cluster, request, key)]
-    to = request.to or home.node or next(iter(beside), backup.node)
+    allowed = [
+        name for name, node in sorted(cluster.nodes.items()) if all(is_schedulable(one.spec, node) for one in using)
+    ]
+    to = request.to or home.node or next(iter(beside or ([] if backup.node in allowed else allowed)), backup.node)
     if reason := service_checks.unavailable(cluster, to) or (
         "" if cluster.responding(to) else f"{to} does not respond"
     ):

@@ -88,7 +88,7 @@ def _notes(probed: Round, known: Sequence[Home], entries: Sequence[_Entry], *, i
     advice = "`proxmox-swarm volumes backup` makes one now" if is_configured else f"see {manual.page('backups')}"
     live = {entry.key for entry in entries if entry.live_database and not entry.skipped}
     for keys, text in (
-        (missing, f"no backup of {{}}: {advice}"),
+        (missing, f"no backup of the present data in {{}}: {advice}"),
         (excluded, "excluded from backups: {}"),
         (
             live,

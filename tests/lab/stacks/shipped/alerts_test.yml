@@ -96,3 +96,27 @@ tests:
               summary: b is 80ms away from a
               action: Keep managers in one place; workers may be far. `proxmox-swarm status --network` measures all ways.
       - {eval_time: 30m, alertname: NetworkLosesPackets, exp_alerts: []}
+
+  - name: a backup that fails twice, one that succeeds at its retry, and a late one
+    interval: 1m
+    input_series:
+      - {series: 'swarm_backup_failing{instance="a",data="db"}', values: '1x40'}
+      - {series: 'swarm_backup_failing{instance="a",data="files"}', values: '1x15 0x25'}
+      - {series: 'swarm_backup_deadline_seconds{instance="a",data="db"}', values: '1200x40'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: BackupFailing, exp_alerts: []}
+      - {eval_time: 15m, alertname: BackupLate, exp_alerts: []}
+      - eval_time: 30m
+        alertname: BackupFailing
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a, data: db}
+            exp_annotations:
+              summary: 'Backups fail on a: db'
+              action: '`proxmox-swarm status` shows the reason, and `proxmox-swarm volumes backup` tries again.'
+      - eval_time: 30m
+        alertname: BackupLate
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a, data: db}
+            exp_annotations:
+              summary: db on a has had no backup for more than a day
+              action: '`proxmox-swarm volumes backup` makes one now.'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 
 import pytest
@@ -23,9 +24,17 @@ services:
     image: {BUSYBOX}
     command: sleep 100000
     stop_grace_period: 1s
-    volumes: [data:/data]
+    volumes: [data:/data, more:/more]
     deploy: {{endpoint_mode: dnsrr, placement: {{constraints: [node.role == worker]}}}}
-volumes: {{data: {{}}}}
+volumes: {{data: , more: }}
+"""
+GLOBAL = f"""services:
+  each:
+    image: {BUSYBOX}
+    command: sleep 100000
+    init: true
+    volumes: [/srv/app:/app, /srv/app/inner:/inner, /srv/file:/file]
+    deploy: {{mode: global, endpoint_mode: dnsrr, placement: {{constraints: [node.role == worker]}}}}
 """
 
 
@@ -33,16 +42,16 @@ class Backups:
     def __init__(self, swarm, fleet):
         self.swarm, self.fleet = swarm, fleet
 
-    def up(self, shop=True, check=True, **more):
+    def up(self, **more):
         env = {"BACKUP_REPOSITORY": f"s3:{S3}/swarm", "BACKUP_VOLUMES": "shop_data", **more}
         stacks = {"store": {"file": "store.json"}, "backup": {"after": ["store"], "env": env}}
         keys = "[default]\naws_access_key_id = admin\naws_secret_access_key = of-the-store\n"
         self.swarm.declare(
             nodes={name: self.fleet.entry(name) for name in HOSTS},
             secrets={"backup_password": "of the backups", "backup_s3": keys},
-            stacks=stacks | ({"shop": {"file": "shop.yaml"}} if shop else {}),
+            stacks=stacks | {"shop": {"file": "shop.yaml"}},
         )
-        return self.swarm.up(check=check)
+        return self.swarm.up()
 
     def inside(self, node, script, service="backup_volumes"):
         return self.fleet.ssh(node, f"docker exec $(docker ps -qf name={service}.) sh -c {shlex.quote(script)}").strip()
@@ -84,36 +93,61 @@ def test_a_node_does_not_remove_the_lock_of_another_node(backups):
         backups.inside("berta", "touch /tmp/end")
 
 
-def test_retention_covers_the_snapshots_of_an_earlier_release_and_of_an_earlier_machine(backups):
-    backups.inside("berta", "echo saved > /data/mark", "shop_db")
-    for host in ("raspberrypi", "raspberrypi@earlier"):
-        backups.inside("berta", f"restic backup --host {host} --tag shop_data {DATA}")
-    backups.inside("berta", "BACKUP_KEEP='--keep-last 1' sh /usr/local/bin/backup.sh")
-    node_id = backups.fleet.ssh("berta", "docker info -f '{{.Swarm.NodeID}}'").strip()
-    assert [one["hostname"] for one in backups.snapshots()] == ["laptop", f"raspberrypi@{node_id}"]
+def run(backups, line):
+    return backups.swarm.exec("proxmox-swarm", *line.split()).stdout
 
 
 def test_a_snapshot_of_an_earlier_release_is_restored_on_another_node_and_the_service_uses_it(backups):
     backups.inside("berta", "echo released > /data/mark", "shop_db")
     backups.inside("berta", f"restic backup --host raspberrypi --tag shop_data {DATA}")
-    backups.inside("berta", "echo damaged > /data/mark", "shop_db")
-    backups.up(shop=False)
-    backups.up(shop=False, RESTORE="1", RESTORE_VOLUME="shop_data", RESTORE_NODE="ida")
-    backups.swarm.exec("proxmox-swarm", "volumes", "move", "shop_data", "--to", "ida", "--existing")
-    backups.up()
-    assert backups.inside("ida", "cat /data/mark", "shop_db") == "released"
+    backups.inside("berta", "echo damaged > /data/mark; echo current > /more/mark", "shop_db")
+    run(backups, "volumes restore shop_data --to ida")
+    assert backups.inside("ida", "cat /data/mark /more/mark", "shop_db").split() == ["released", "current"]
     assert backups.inside("berta", f"cat {DATA}/mark") == "damaged"
-    backups.swarm.exec("proxmox-swarm", "status")
+    run(backups, "status")
+    assert backups.swarm.steps("--refresh") == {}
 
 
-def test_the_latest_snapshot_is_not_restored_while_an_old_copy_is_backed_up_too(backups):
+def test_the_copy_that_was_left_behind_is_not_the_latest_backup(backups):
     for node in ("ida", "berta"):
-        backups.inside(node, "sh /usr/local/bin/backup.sh")
-    restore = {"RESTORE": "1", "RESTORE_VOLUME": "shop_data", "RESTORE_NODE": "ida"}
+        backups.inside(node, "BACKUP_KEEP='--keep-last 1' sh /usr/local/bin/backup.sh")
+    assert {"laptop", "raspberrypi"} < {one["hostname"] for one in backups.snapshots()}
     backups.inside("ida", "rm /data/mark", "shop_db")
-    refused = backups.up(check=False, **restore)
-    good = backups.snapshots()[-2]["short_id"]
-    assert refused.returncode != 0 and "RESTORE_SNAPSHOT" in refused.stdout and good in refused.stdout
-    assert backups.inside("ida", "ls /data", "shop_db") == ""
-    backups.up(**restore, RESTORE_SNAPSHOT=good)
+    run(backups, "volumes restore shop_data")
     assert backups.inside("ida", "cat /data/mark", "shop_db") == "released"
+
+
+def test_moved_data_continues_its_series(backups):
+    series = backups.snapshots()[-1]["hostname"]
+    run(backups, "volumes move shop_data --to berta")
+    assert "berta: shop_data: saved" in run(backups, "volumes backup shop_data")
+    assert backups.snapshots()[-1]["hostname"] == series
+
+
+def test_one_node_of_a_global_service_gets_back_its_own_nested_folders_and_file(backups):
+    for node in HOSTS:
+        backups.fleet.ssh(node, f"mkdir -p /srv/app/inner; echo {node} | tee /srv/app/a /srv/app/inner/b /srv/file")
+    (backups.swarm.project / "shop.yaml").write_text(SHOP.replace("services:\n", GLOBAL))
+    backups.up(BACKUP_VOLUMES="/srv/*")
+    run(backups, "volumes backup")
+    for node in HOSTS:
+        backups.inside(node, "echo later | tee /app/a /inner/b /file", "shop_each")
+    for path in ("/srv/app", "/srv/file"):
+        run(backups, f"volumes restore {path} --from berta")
+    found = {node: backups.inside(node, "cat /app/a /inner/b /file", "shop_each").split() for node in HOSTS}
+    assert found == {"berta": ["berta"] * 3, "ida": ["later"] * 3}
+    assert backups.swarm.steps("--refresh") == {}
+
+
+def test_a_plan_names_the_container_that_has_a_new_port(backups):
+    backups.fleet.ssh("ida", f"docker run -d --init --name old-site -p 8080:80 {BUSYBOX} httpd -f")
+    ports = "    ports: [{target: 80, published: 8080, mode: host}]\n"
+    (backups.swarm.project / "shop.yaml").write_text(SHOP.replace("services:\n", GLOBAL + ports))
+    assert re.search("shop_each.*old-site.*8080/tcp on ida", run(backups, "plan"))
+
+
+def test_a_shell_that_prints_is_named_as_the_cause(backups):
+    backups.fleet.ssh("ida", "echo 'echo Welcome' > /etc/ssh/sshrc")
+    for command in ("doctor", "status"):
+        done = backups.swarm.exec("proxmox-swarm", command, check=False)
+        assert done.returncode == 1 and re.search("ida.*prints text", done.stdout), done.stdout

@@ -26,8 +26,17 @@ def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proj
         nodes=dict.fromkeys(set(SEVEN) - NODES),
         docker={"daemon": {"metrics-addr": "0.0.0.0:9323"}},
         overlays={"traefik": {}},
-        secrets={"grafana_admin_password": {"generate": 1}, "alert_receiver": "webhook_configs: []"},
-        stacks={"monitoring": {"env": {"GRAFANA_REPLICAS": "0", "ENGINE_PORT": "9323"}}},
+        secrets={
+            "grafana_admin_password": {"generate": 1},
+            "alert_receiver": "webhook_configs: []",
+            "backup_password": "secret",
+            "backup_s3": "[default]",
+        },
+        stacks={
+            "monitoring": {"env": {"GRAFANA_REPLICAS": "0", "ENGINE_PORT": "9323"}},
+            # Without a mount, only the node that creates this repository has it.
+            "backup": {"env": {"BACKUP_REPOSITORY": "/repository", "BACKUP_VOLUMES": "none"}},
+        },
     )
     project.make("up")
     yield project
@@ -94,6 +103,15 @@ def test_alerts_fire_when_they_should(swarm: Project) -> None:
         f"docker exec -i {container} sh -c 'cat > /tmp/test.yml && promtool test rules /tmp/test.yml' <<'END'\n{played}\nEND",
     )
     assert "SUCCESS" in said
+
+
+def test_a_node_without_its_backup_repository_raises_an_alert_and_degrades_the_status(swarm):
+    alerts = 'ALERTS{alertname="BackupFailing"}'
+    until(lambda: len(samples(swarm, alerts)) == 2, 120, "an alert for two nodes")
+    status = json.loads(swarm.exec("proxmox-swarm", "status", "--json", check=False).stdout)
+    assert {(one["kind"], one["subject"]) for one in status["problems"]} == {
+        ("backup", n) for n in samples(swarm, alerts)
+    }
 
 
 def test_each_panel_of_the_dashboard_has_something_to_show(swarm: Project) -> None:

@@ -33,7 +33,7 @@ STORE = {
     "volumes": {"data": {}},
     "networks": {"host": {"external": True}},
 }
-#: What the backup's page says that a restore is asked for by.
+#: The variables of the stack's own restore job.
 RESTORE = {"RESTORE": "1", "RESTORE_VOLUME": "postgres_dumps", "RESTORE_NODE": INFRA[2]}
 #: Without a majority for so long is no election any more.
 ELECTED = 10.0
@@ -89,6 +89,8 @@ class Database:
 
     def rests(self, service: str, node: str) -> bool:
         """Whether a daily command has succeeded, and waits for the next day: after a failure it waits a minute."""
+        if service == "backup_volumes":
+            return "next run" in self.swarm.ssh(ADDRESS[node], f"docker logs $(docker ps -qf name={service}.)", False)
         listed = self.swarm.ssh(ADDRESS[node], f"docker top $(docker ps -qf name={service}. | head -1)", check=False)
         return any(seconds != "60" for seconds in re.findall(r" sleep (\d+)$", listed, re.MULTILINE))
 
@@ -101,7 +103,6 @@ class Database:
         until(lambda: self.rests(service, node), 180, f"the start of {service}")
 
     def snapshots(self) -> set[str]:
-        # Every node prunes when its service starts, which locks the repository.
         listed = self.inside("backup_volumes", INFRA[2], "restic snapshots --retry-lock 5m --json --quiet")
         return {one["id"] for one in json.loads(listed)}
 
@@ -147,14 +148,11 @@ def test_a_dump_comes_back_from_s3_to_a_node_that_lost_it(database: Database) ->
     database.restart("backup_volumes", INFRA[2])
     assert database.snapshots() == good
 
-    database.declare(**RESTORE)
-    database.swarm.up()
+    database.swarm.exec("proxmox-swarm", "volumes", "restore", "postgres_dumps")
     database.restart("postgres_dump", INFRA[2])  # must not overwrite the restored dump
     database.psql("-f /dumps/postgres.sql")
     assert database.psql('shop -c "SELECT what FROM kept"') == "precious"
 
-    database.declare()
-    database.swarm.up()
     assert database.swarm.steps() == {}
 
 
