@@ -120,7 +120,7 @@ def examine(task: dict[str, Any], details: dict[str, Any], timeout: float, found
             one["Destination"]: one["Source"] for one in details["Mounts"] if one["Destination"] in task["writes"]
         }
         root = {} if details["HostConfig"]["ReadonlyRootfs"] else {"/": os.path.dirname(details["HostnamePath"])}  # noqa: PTH120
-        for target, source in {**sources, **root}.items():
+        for target, source in (*sorted(sources.items()), *root.items()):
             if target in mounted:
                 found["unwritable"] = [target, source, "ETIMEDOUT"]  # in case the next call never returns
                 if error := write_error(process / f"root{target}", mounted[target]):
