@@ -21,6 +21,7 @@ def until_stopped() -> Iterator[None]:
 
     def closed(*_: object) -> None:
         if not done.is_set():
+            done.set()
             raise BrokenPipeError
 
     def watch() -> None:
@@ -28,7 +29,9 @@ def until_stopped() -> Iterator[None]:
             poll = select.poll()
             poll.register(sys.stdout.fileno(), 0)  # errors and hang-ups are always reported
             if any(flags & (select.POLLERR | select.POLLHUP) for _, flags in poll.poll()):
-                signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+                while not done.is_set():  # Python misses a signal that arrives just before it begins to wait.
+                    signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+                    done.wait(0.5)
 
     signal.signal(signal.SIGUSR1, closed)
     try:
