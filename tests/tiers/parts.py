@@ -47,7 +47,8 @@ def in_order(parts, timings):
 
 def exclusive():
     """Return the parts that need all processors."""
-    return {*WITHOUT_LAB, *of_tier("vms")}
+    # Traefik has 2 s to notice a replaced task, which it misses if other labs keep the processors busy.
+    return {*WITHOUT_LAB, *of_tier("vms"), "tests/lab/stacks/deploy/test_requests.py"}
 
 
 def command(part):
