@@ -17,9 +17,12 @@ from proxmox_swarm.components.offline_node import OfflineNode
 from proxmox_swarm.components.sequence import NodeSequence
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity import DeclaredNode
+from proxmox_swarm.providers.swarm.autolock import Autolock
+from proxmox_swarm.providers.swarm.cluster import Cluster
 from proxmox_swarm.providers.workloads.service import Service
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import Kind
+from proxmox_swarm.state.version import written_by
 
 
 class ClusterNodes(pulumi.ComponentResource):
@@ -40,6 +43,9 @@ class ClusterNodes(pulumi.ComponentResource):
         pulumi.RunError: A machine does not support one of the settings.
     """
 
+    cluster: Cluster
+    autolock: Autolock
+
     def __init__(self, name: str, settings: Settings, plan: NodePlan, opts: pulumi.ResourceOptions | None) -> None:
         machines = {node.name: machine_for(settings, node) for node in settings.nodes.values()}
         for machine in machines.values():
@@ -55,7 +61,7 @@ class ClusterNodes(pulumi.ComponentResource):
         for platform in context.platforms.values():
             platform.finish()
         self._declare_after_all_nodes()
-        self.register_outputs({"clusterId": self.cluster.cluster_id})
+        self.register_outputs({"clusterId": self.cluster.cluster_id, **written_by()})
 
     def _create_nodes(self, machines: Mapping[str, Machine]) -> None:
         plan = self._plan

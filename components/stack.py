@@ -29,6 +29,7 @@ from proxmox_swarm.providers.workloads.service_data import HOMES
 from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.settings.schema import ReadAs
 from proxmox_swarm.state import Kind
+from proxmox_swarm.state.version import written_by
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import volume_names
@@ -197,7 +198,7 @@ class Stack(pulumi.ComponentResource):
         self.services = pulumi.Output.all(
             *(_name_once_deployed(service, resources[service]) for service in self._services)
         )
-        self.register_outputs({"services": self.services})
+        self.register_outputs({"services": self.services, **written_by()})
 
     def _own_volumes(self) -> Volumes:
         swarm = self._args.swarm

@@ -8,6 +8,7 @@ import pulumi
 
 from proxmox_swarm.providers.workarounds import own_state
 from proxmox_swarm.state import State, UnreadableState
+from proxmox_swarm.state.version import NewerState
 
 
 def read_sync(after: Awaitable[None] | None = None) -> State:
@@ -23,5 +24,5 @@ async def read() -> State:
 def _state_of(resources: Mapping[str, object]) -> State:
     try:
         return State.from_invoke({"outputs": resources})
-    except UnreadableState as error:
+    except (UnreadableState, NewerState) as error:
         raise pulumi.RunError(str(error)) from None

@@ -26,6 +26,7 @@ from proxmox_swarm.providers.support.base import Props
 from proxmox_swarm.providers.support.offline import DEFERRED, MAY_BE_OFFLINE, OFFLINE
 from proxmox_swarm.providers.workarounds import changed_keys, thread_limit
 from proxmox_swarm.providers.workarounds.wire_values import Properties, is_unknown, plain
+from proxmox_swarm.state.version import require_supported
 
 if TYPE_CHECKING:
     import typing_extensions
@@ -160,6 +161,7 @@ class Provider(ResourceProvider, Generic[P]):
     @classmethod
     def load(cls, values: Props) -> P:
         """Return raw properties as ``P``. The arguments of the ``on_*`` methods are already converted."""
+        require_supported(values)
         return cast(P, Properties(values, cls.defaults))
 
     def record_offline(self, outputs: Props, changes: Props, /) -> dict[str, Any]:

@@ -6,6 +6,8 @@ The two links in this folder are for mypy, import-linter and editors. Nothing ne
 
 import sys
 
+__version__ = "0.4.0"
+
 # Here, because the modules that are imported next fail on other systems with a traceback.
 if sys.platform not in ("linux", "darwin"):
     sys.exit(

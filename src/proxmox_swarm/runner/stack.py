@@ -188,7 +188,8 @@ class Stack:
         return changed
 
     def replace_state(self, exported: dict[str, Any]) -> None:
-        """Replace the stack's state with an exported one."""
+        """Replace the stack's state with an exported one. Raises CommandError, also if that has a newer format."""
+        State.from_deployment(exported.get("deployment"))
         with tempfile.TemporaryDirectory() as folder:
             file = Path(folder) / "state.json"
             atomic.write(file, json.dumps(exported), durable=False)

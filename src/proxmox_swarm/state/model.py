@@ -21,7 +21,8 @@ from proxmox_swarm.state.machines import (
 from proxmox_swarm.state.outputs import StackOutputs
 from proxmox_swarm.state.resource import Json, Resource
 from proxmox_swarm.state.swarm import RecordedCluster, RecordedMember, RecordedNetwork, RecordedService, RecordedVolumes
-from proxmox_swarm.state.urn import Kind
+from proxmox_swarm.state.urn import COMPONENT, DYNAMIC, Kind
+from proxmox_swarm.state.version import require_supported
 
 R = TypeVar("R", bound=Resource)
 _VIEWS: Mapping[str, type[Resource]] = {
@@ -83,7 +84,7 @@ class State:
         records = deployment.get("resources") or []
         if not isinstance(records, list) or not all(isinstance(record, dict) and "urn" in record for record in records):
             raise UnreadableState("`resources` is not a list of resources")
-        return cls(deployment)
+        return cls(deployment)._supported()
 
     @classmethod
     def from_invoke(cls, result: Mapping[str, Any] | None) -> State:
@@ -95,7 +96,14 @@ class State:
         found = (result or {}).get("outputs")
         if not isinstance(found, dict) or not all(isinstance(e, dict) and "outputs" in e for e in found.values()):
             raise UnreadableState("the engine did not return the outputs of the stack's resources")
-        return cls({"resources": [{**entry, "urn": urn} for urn, entry in found.items()]})
+        return cls({"resources": [{**entry, "urn": urn} for urn, entry in found.items()]})._supported()
+
+    def _supported(self) -> State:
+        """Return this state. Raises NewerState if this version could misread it."""
+        for resource in self.resources:
+            if resource.type.startswith((COMPONENT, DYNAMIC)):
+                require_supported(resource.outputs)
+        return self
 
     @property
     def resources(self) -> list[Resource]:
