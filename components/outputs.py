@@ -34,7 +34,7 @@ def outputs(cluster: ClusterNodes, workloads: Workloads) -> dict[str, Any]:
         "ingressAddresses": [node.address for node in settings.nodes.values()],
         "nodes": [_node(cluster, node) for node in settings.nodes.values() if node.name in cluster.members],
         "undeclared": cluster.undeclared.nodes,
-        "sshUser": settings.access.user,
+        "sshUser": settings.access.user if settings.vms else first.user,
         "sshHostKeys": cluster.host_keys,
         "sshKnownHosts": [
             pulumi.Output.concat(known_hosts_name(node.address, node.port), " ", cluster.host_keys[node.name])

@@ -46,7 +46,7 @@ def confirm(hosts: Sequence[ScannedKey], *, fingerprints: Collection[str] = (), 
         elif host.is_known:
             verdict = "as in ~/.ssh/known_hosts" if host.known == host.key else "as expected"
         elif host.known:
-            verdict = "DIFFERS from ~/.ssh/known_hosts"
+            verdict = f"DIFFERS from {host.known_from}"
             changed.append(host)
         else:
             verdict = "new"

@@ -64,7 +64,7 @@ def add_hosts(
             edit.require_own_sections(stackfile.read(file, PROJECT), [("nodes",)])
     proposal = node_entries(addresses, settings, confirm)
     _report(proposal, _examine(stack, proposal, settings, swarm_id), say)
-    if proposal.entries:
+    if proposal.entries or proposal.new_keys:
         if settings is None:
             require_replaceable(file)
         text = _new_text(proposal, cluster) if settings is None else _with_nodes(edit.read(file), proposal)
@@ -115,6 +115,8 @@ def _report(proposal: Proposal, findings: Sequence[Finding], say: Say) -> None:
         say(f"declared     {address} has the host key of node {name}, which is already in the settings")
     for name, entry in proposal.entries.items():
         say(f"{entry['role']:<12} {name} ({entry['user']}@{entry['address']})")
+    for name, key in proposal.new_keys.items():
+        say(f"reinstalled  {name}, with the hostKey {key}")
     for warning in warnings_in(findings):
         say(f"warning      {warning}")
 
@@ -131,7 +133,7 @@ def _examine(stack: str, proposal: Proposal, settings: Settings | None, swarm_id
 def _warnings(proposal: Proposal, settings: Settings | None) -> Iterator[Finding]:
     host_names = [*(host.name for host in proposal.hosts.values()), *(settings.nodes if settings else ())]
     for name, host in proposal.hosts.items():
-        if host_names.count(host.name) > 1:
+        if host_names.count(host.name) > 1 and name != host.name:
             yield Finding.note(
                 f"{name} has the same host name as another node, and the swarm lists nodes by host name. "
                 f"Run `hostnamectl set-hostname {name}` on {name} and restart Docker"
@@ -167,6 +169,8 @@ def _new_text(proposal: Proposal, cluster: Mapping[str, object] | None) -> str:
 def _with_nodes(text: str, proposal: Proposal) -> str:
     for name, entry in proposal.entries.items():
         text = edit.with_setting(text, PROJECT, ("nodes", name), entry)
+    for name, key in proposal.new_keys.items():
+        text = edit.with_setting(text, PROJECT, ("nodes", name, "hostKey"), key)
     return text
 
 

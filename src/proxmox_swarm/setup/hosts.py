@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network
 from itertools import count
 from typing import Any, TypeVar
 
+from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError, HostError
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.host import prerequisites
 from proxmox_swarm.host.public_keys import fingerprint
+from proxmox_swarm.host.ssh import aliases
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.ssh.credentials import known_hosts
 from proxmox_swarm.host.ssh.pinned import PREFERRED, pinned_key
@@ -28,6 +30,7 @@ from proxmox_swarm.swarm.membership import admission
 FORM = "[NAME=][USER@]ADDRESS[:PORT]"
 TIMEOUT = 10.0
 _ADDRESS = re.compile(r"(?:(?P<name>[^=@:]+)=)?(?:(?P<user>[^=@:]+)@)?(?P<host>[^=@:]+)(?::(?P<port>[0-9]{1,5}))?")
+_ALIAS = re.compile(r"(?![0-9.]+$)\w[\w.-]*")
 _NODE_NAME = "host name (RFC 1123)"
 T = TypeVar("T")
 R = TypeVar("R")
@@ -49,15 +52,20 @@ class Address:
 
     @classmethod
     def parse(cls, text: str) -> Address:
-        """Parse ``[NAME=][USER@]ADDRESS[:PORT]``. Raises CommandError."""
+        """Parse ``[NAME=][USER@]ADDRESS[:PORT]``. ADDRESS may be an alias in ``~/.ssh/config``. Raises CommandError."""
         found = _ADDRESS.fullmatch(text)
         try:
             if found is None or not 0 < (port := int(found["port"] or 22)) < 65536:
                 raise ValueError("ADDRESS must be an IPv4 address or a DNS name, and PORT must be 1 to 65535")
-            for part, kind in (("user", "user name"), ("name", _NODE_NAME)):
-                if found[part] and not is_word(kind, found[part]):
-                    raise ValueError(f"{part.upper()} is not a {kind} in lower case")
-            return cls(host_address(found["host"]), port, found["user"], name=found["name"])
+            host, user, name = found["host"], found["user"], found["name"]
+            if _ALIAS.fullmatch(host) and (alias := aliases.resolve(host)):
+                name = name or (host if is_word(_NODE_NAME, host) else None)
+                host, user, port = alias.host, user or alias.user, int(found["port"] or alias.port)
+                text += f" (in ~/.ssh/config: {user}@{host})"
+            for part, value, kind in (("USER", user, "user name"), ("NAME", name, _NODE_NAME)):
+                if value and not is_word(kind, value):
+                    raise ValueError(f"{part} is not a {kind} in lower case")
+            return cls(host_address(host), port, user, name=name)
         except ValueError as error:
             raise CommandError(f"{text!r} is not {FORM}: {error}") from None
 
@@ -72,6 +80,8 @@ class ScannedKey:
     address: Address
     key: str
     known: str | None
+    #: The place that has the key ``known``.
+    known_from: str = "~/.ssh/known_hosts"
 
     @property
     def fingerprint(self) -> str:
@@ -93,6 +103,8 @@ class Proposal:
     hosts: dict[str, prerequisites.Host]
     #: The node name of each host that is already in the settings, by address.
     declared: dict[str, str]
+    #: The new host key of each reinstalled host, by node name.
+    new_keys: dict[str, str] = field(default_factory=dict)
 
     @property
     def networks(self) -> set[IPv4Network]:
@@ -115,16 +127,18 @@ def node_entries(addresses: Sequence[Address], settings: Settings | None, confir
     No login is tried before ``confirm`` has returned.
     """
     seen = _on_each(_scan_host_key, addresses, "failed the host key check")
-    declared = _already_declared(seen, settings)
-    new = [scan for scan in seen if str(scan.address) not in declared]
+    declared, reinstalled = _already_declared(seen, settings)
+    new_keys = {name: scan.key for name, scan in reinstalled.items()}
+    new = [scan for scan in seen if str(scan.address) not in declared and scan.key not in new_keys.values()]
+    if new or reinstalled:
+        confirm([*new, *reinstalled.values()])
     if not new:
-        return Proposal({}, {}, declared)
-    confirm(new)
+        return Proposal({}, {}, declared, new_keys)
     hosts = _on_each(lambda scan: prerequisites.check(_target(scan)), new, "cannot be used")
     names = _names([scan.address for scan in new], hosts, settings.nodes if settings else ())
     roles = _roles([scan.address for scan in new], len(settings.managers) if settings else 0)
     entries = {name: _entry(scan, role) for name, scan, role in zip(names, new, roles, strict=True)}
-    return Proposal(entries, dict(zip(names, hosts, strict=True)), declared)
+    return Proposal(entries, dict(zip(names, hosts, strict=True)), declared, new_keys)
 
 
 def admit(
@@ -167,30 +181,40 @@ def _scan_host_key(address: Address) -> ScannedKey:
     return ScannedKey(address, key, known if known and known.startswith(PREFERRED) else None)
 
 
-def _already_declared(seen: Sequence[ScannedKey], settings: Settings | None) -> dict[str, str]:
-    """Return the hosts that are already nodes, by address. Raises CommandError if a key and its address do not match."""
+def _already_declared(
+    seen: Sequence[ScannedKey], settings: Settings | None
+) -> tuple[dict[str, str], dict[str, ScannedKey]]:
+    """Return the hosts that are already nodes, by address, and the reinstalled hosts, by node name.
+
+    Raises CommandError if a node's address has another key, unless the user gave that node's name.
+    """
     nodes = settings.nodes if settings else {}
     by_key = {node.host_key: name for name, node in nodes.items() if node.host_key}
     by_address = {node.address: name for name, node in nodes.items()}
     first: dict[str, ScannedKey] = {}
-    declared = {}
+    declared, reinstalled = {}, {}
     for scan in seen:
         if (other := first.setdefault(scan.key, scan)) is not scan:
             raise CommandError(
                 f"{other.address} and {scan.address} have the same host key. If they are the same host, list it once. "
-                "If "
-                "one was cloned from a disk image, run `rm /etc/ssh/ssh_host_* && ssh-keygen -A` on it as root, then "
+                "If one was cloned from a disk image, run `rm /etc/ssh/ssh_host_* && ssh-keygen -A` on it as root, then "
                 "restart sshd"
             )
         if name := by_key.get(scan.key):
             declared[str(scan.address)] = name
         elif name := by_address.get(scan.address.host):
-            raise CommandError(
-                f"node {name} has the address {scan.address.host}, but the host key at that address "
-                f"({scan.fingerprint}) "
-                f"is not in the node's settings. If the host was reinstalled, remove {name} from the settings first"
-            )
-    return declared
+            old_key, stack = nodes[name].host_key, settings.stack if settings else ""
+            if not old_key:
+                raise CommandError(f"{scan.address.host} is the address of node {name}, which is a VM of this stack")
+            if scan.address.name != name:
+                again = hints.command(stack, "hosts", "add", f"{name}={scan.address}")
+                raise CommandError(
+                    f"node {name} has the address {scan.address.host}, but the host key at that address "
+                    f"({scan.fingerprint}) is not in the node's settings. If the host was reinstalled, "
+                    f"replace the key with `{again}`"
+                )
+            reinstalled[name] = ScannedKey(replace(scan.address, host_key=None), scan.key, old_key, "the settings")
+    return declared, reinstalled
 
 
 def _target(seen: ScannedKey) -> Target:

@@ -31,7 +31,8 @@ def add(
         list[str],
         typer.Argument(
             metavar="[NAME=][USER@]ADDRESS[:PORT]...",
-            help="The hosts to add. NAME defaults to the host name, USER to root and PORT to 22.",
+            help="The hosts to add. NAME defaults to the host name, USER to root and PORT to 22. "
+            "An alias from ~/.ssh/config supplies all four.",
         ),
     ],
     managers: Annotated[
@@ -48,6 +49,7 @@ def add(
     """Add existing hosts to the settings of a Pulumi stack.
 
     Shows each SSH host key for confirmation, then checks the login and sudo. The hosts join at the next `up`.
+    For a reinstalled host, give its node's NAME and --fingerprint to replace the host key.
 
     Without --stack, the hosts are added to the project's only stack. If the project has no stack, prod is created.
     """
