@@ -14,6 +14,14 @@ class Entry(NamedTuple):
 
 #: The sections of ``--help``, in order.
 GROUPS = {
+    "Daily work": {
+        "status": Entry("status", "Show the cluster's health and what to do next."),
+        "deploy": Entry("deploy", "Build and deploy one Docker stack, and change nothing else."),
+        "logs": Entry("services", "Print or follow the logs of a stack or a service."),
+        "shell": Entry("services", "Open a shell or run a command in a service."),
+        "plan": Entry("plan", "Show what `up` would do to nodes, services and data."),
+        "up": Entry("lifecycle", "Create or update the cluster from its settings."),
+    },
     "Get started": {
         "new": Entry("new", "Create a project, with a small cluster for the lab."),
         "setup": Entry("setup", "Connect a Pulumi stack to your Proxmox VE."),
@@ -25,41 +33,35 @@ GROUPS = {
         "init-ci": Entry("init_ci", "Write a CI workflow that plans each pull request."),
         "docs": Entry("docs", "Show a page of the manual, or list the pages."),
     },
-    "Change the cluster": {
-        "plan": Entry("plan", "Show what `up` would do to nodes, services and data."),
-        "up": Entry("lifecycle", "Create or update the cluster from its settings."),
-        "drift": Entry("plan", "Report where the cluster differs from its settings."),
-        "destroy": Entry("destroy", "Delete the cluster, with its VMs and data disks."),
-        "down": Entry("lab", "Destroy the lab's cluster and stop the lab."),
-    },
     "Run services": {
-        "deploy": Entry("deploy", "Build and deploy one Docker stack, and change nothing else."),
-        "status": Entry("status", "Show the cluster's health and what to do next."),
-        "stacks": Entry("stacks", "List, add, deploy, roll back or remove Docker stacks."),
-        "secret": Entry("secret", "Store an encrypted secret in the settings."),
-        "logs": Entry("services", "Print or follow the logs of a stack or a service."),
-        "shell": Entry("services", "Open a shell or run a command in a service."),
+        "stacks": Entry("stacks", "List, add, restart, roll back or remove Docker stacks."),
+        "secret": Entry("secret", "List the secrets, or store one in the settings."),
         "run": Entry("services", "Run a command in a new container of a service."),
-        "volumes": Entry("volumes", "List volumes and bind paths, or move one to another node."),
+        "volumes": Entry("volumes", "List, back up, restore or move the data of services."),
         "rebalance": Entry("stacks", "Restart tasks to spread them evenly over the nodes."),
     },
-    "Maintain nodes": {
+    "Maintain the cluster": {
+        "drift": Entry("plan", "Report where the cluster differs from its settings."),
         "connect": Entry("nodes", "Log in to a node, or run a command on it."),
         "drain": Entry("nodes", "Move a node's tasks to other nodes, until `undrain`."),
         "undrain": Entry("nodes", "Let a drained node run tasks again."),
-        "update": Entry("nodes", "Update the nodes' packages, one node at a time."),
+        "update": Entry("nodes", "Update the nodes' OS packages, one node at a time."),
         "start": Entry("nodes", "Start the VMs of nodes that are powered off."),
         "known-hosts": Entry("nodes", "Pin the nodes' host keys for ssh and docker."),
         "enroll": Entry("enroll", "Let hosts join from a USB stick or over HTTPS."),
     },
     "Back up and recover": {
-        "backup": Entry("recovery", "Save the swarm, Pulumi's state and the project's files."),
+        "backup": Entry("recovery", "Save the swarm, state and project, but not the volumes."),
         "backup-timer": Entry("recovery", "Schedule backups on this computer."),
         "restore": Entry("recovery", "Restore lost managers, state or settings from a backup."),
         "recover": Entry("recovery", "Regain a lost quorum from the remaining managers."),
         "unlock": Entry("recovery", "Unlock managers after a restart."),
         "forget-host": Entry("recovery", "Remove a lost Proxmox VE host from the state."),
         "repair": Entry("recovery", "Clean up after a killed run, or repair a restored node."),
+    },
+    "Delete the cluster": {
+        "destroy": Entry("destroy", "Delete the cluster, with its VMs and data disks."),
+        "down": Entry("lab", "Destroy the lab's cluster and stop the lab."),
     },
     "Use Pulumi directly": {
         "env": Entry("env", "Print the shell code that makes plain `pulumi` work."),

@@ -11,8 +11,10 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperGroup
 
-from proxmox_swarm.cli import completion, help_format
+from proxmox_swarm import __version__
+from proxmox_swarm.cli import completion, help_format, suggestions
 from proxmox_swarm.cli.command_table import COMMANDS, GROUPS
+from proxmox_swarm.cli.output import json_output
 from proxmox_swarm.cli.stack_choice import NO_STACK, StackNotChosen
 from proxmox_swarm.common import hints, interrupts
 from proxmox_swarm.common.errors import ReportedError
@@ -27,6 +29,8 @@ class _Commands(Mapping[str, Any]):
         module = importlib.import_module(f"proxmox_swarm.cli.commands.{COMMANDS[name].module}")
         command = typer.main.get_group(module.app).commands[name]
         help_format.apply(command, f"proxmox-swarm {name}")
+        if subcommands := getattr(command, "commands", None):
+            suggestions.attach(command, name, [word for word, one in subcommands.items() if not one.hidden])
         return _with_completion(command)
 
     def __iter__(self) -> Iterator[str]:
@@ -48,6 +52,15 @@ class _Group(TyperGroup):
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
         self.commands = _Commands()  # type: ignore[assignment]
+        suggestions.attach(self, "", [name for name, entry in COMMANDS.items() if entry.summary])
+
+    def invoke(self, ctx: Any) -> Any:
+        try:
+            return super().invoke(ctx)
+        except ReportedError as error:
+            if json_output.is_requested(ctx):
+                json_output.print_error(_exit_status(error), error)
+            raise
 
     def list_commands(self, ctx: Any) -> list[str]:
         return list(COMMANDS)
@@ -67,6 +80,10 @@ class _Group(TyperGroup):
                 formatter.write_dl([(name.ljust(width), entry.summary) for name, entry in entries.items()])
 
 
+def _exit_status(error: ReportedError) -> int:
+    return NO_STACK if isinstance(error, StackNotChosen) else 1
+
+
 app = typer.Typer(
     cls=_Group,
     no_args_is_help=True,
@@ -80,9 +97,7 @@ app = typer.Typer(
 
 def _version(context: typer.Context, requested: bool) -> None:
     if requested and not context.resilient_parsing:
-        from importlib import metadata
-
-        typer.echo(f"proxmox-swarm {metadata.version('proxmox-swarm')}")
+        typer.echo(f"proxmox-swarm {__version__}")
         raise typer.Exit
 
 
@@ -111,7 +126,7 @@ def main() -> None:
         if os.environ.get("PROXMOX_SWARM_DEBUG"):
             raise
         typer.echo(f"error: {error}", err=True)
-        sys.exit(NO_STACK if isinstance(error, StackNotChosen) else 1)
+        sys.exit(_exit_status(error))
 
 
 if __name__ == "__main__":

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Annotated
 
@@ -17,6 +16,7 @@ from proxmox_swarm.cli.options import (
     say,
     say_stderr,
 )
+from proxmox_swarm.cli.output.json_output import JsonOption, print_json
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.swarm.backups.catalog import Backup
@@ -31,7 +31,7 @@ def backup_command(
         bool, typer.Option("--verify", help="Also restore the backups into scratch space, and check them.")
     ] = False,
     listing: Annotated[bool, typer.Option("--list", help="List the backups instead of making one.")] = False,
-    as_json: Annotated[bool, typer.Option("--json", help="Print the list as JSON.")] = False,
+    as_json: JsonOption = False,
     stack: StackOption = DEFAULT_STACK,
 ) -> None:
     """Back up the services' data now, in addition to the nightly backup.
@@ -48,7 +48,7 @@ def backup_command(
         return
     found = backups.list_backups(stack, Path.cwd(), names or [], say_stderr)
     if as_json:
-        say(json.dumps({"backups": [backup_as_data(backup) for backup in found]}, indent=2))
+        print_json(0, {"backups": [backup_as_data(backup) for backup in found]})
     else:
         say("\n".join(printable(f"{backup.key}: {backup}") for backup in found) or "there are no backups")
 

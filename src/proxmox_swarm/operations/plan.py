@@ -62,7 +62,12 @@ def preview_stack(
 
 def describe(name: str, preview: Json, state: State) -> str:
     """Return the plan that `up` shows before it asks for confirmation."""
-    return as_text(with_ages(read(name, preview, state, find_pinned=pinned.in_swarm), state))
+    return as_text(plan_of_preview(name, preview, state))
+
+
+def plan_of_preview(name: str, preview: Json, state: State) -> Plan:
+    """Return the plan of a preview that has read the live cluster."""
+    return with_ages(read(name, preview, state, find_pinned=pinned.in_swarm), state)
 
 
 #: The option that makes a preview refresh the state first.

@@ -1,4 +1,4 @@
-"""``secret set``: write an encrypted value into a stack's settings."""
+"""``secret``: list the secrets in a stack's settings, or write an encrypted value into them."""
 
 from __future__ import annotations
 
@@ -8,19 +8,25 @@ import re
 import sys
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.operations.context import enter_stack
+from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.runner import encryption
 from proxmox_swarm.runner.backend import require_backend
-from proxmox_swarm.runner.environment import environment_file, use_tools
+from proxmox_swarm.runner.environment import environment_file, use_environment, use_tools
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack, move_salt_up
-from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, key_fields, top_level
+from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, key_fields, read_settings, top_level
 from proxmox_swarm.settings import edit, includes, limits, stackfile
 from proxmox_swarm.settings.errors import listed
+from proxmox_swarm.settings.schema import Generate
+from proxmox_swarm.settings.secret_commands import FromCommand
 from proxmox_swarm.swarm.objects import secret_text
+from proxmox_swarm.toolchain.errors import ToolchainError
 
 _SECRET = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -40,6 +46,54 @@ class Place:
     def setting(self) -> str:
         """The setting's dotted path, for messages."""
         return ".".join(self.path)
+
+
+@dataclass(frozen=True)
+class ListedSecret:
+    """A secret, or an encrypted variable of a Docker stack, without its value."""
+
+    name: str
+    kind: Literal["secret", "variable"]
+    source: Literal["settings", "generated", "command"]
+    #: The Docker stacks that use it, or None if the Compose files cannot be read.
+    stacks: list[str] | None
+
+
+def list_secrets(stack: str, warn: Say) -> list[ListedSecret]:
+    """Return the secrets, followed by the encrypted variables. Raises CommandError."""
+    use_environment(stack, os.environ)  # `include` may use its variables
+    project, file = Path.cwd(), None
+    if stack == hints.LAB:
+        from proxmox_swarm.operations.lab.settings import stack_file  # other stacks do not import the lab
+
+        file = stack_file(project)
+    settings = read_settings(project, stack, file)
+    try:
+        specs = read_compose_files(project, settings)
+    except (CommandError, ToolchainError) as error:
+        warn(f"cannot read the Compose files, so the stacks that use a secret are unknown: {error}")
+        specs = None
+    found = [
+        ListedSecret(
+            name,
+            "secret",
+            "generated" if isinstance(value, Generate) else "command" if isinstance(value, FromCommand) else "settings",
+            None if specs is None else sorted(user for user, spec in specs.items() if _uses(spec, name)),
+        )
+        for name, value in sorted(settings.secrets.items())
+    ]
+    return found + [
+        ListedSecret(name, "variable", "settings", [user])
+        for user, declared in sorted(settings.stacks.items())
+        for name, value in sorted(declared.env.items())
+        if value == stackfile.ENCRYPTED
+    ]
+
+
+def _uses(spec: StackSpec, secret: str) -> bool:
+    return secret in spec.external_secrets or any(
+        secret in one.external_secrets.values() for one in spec.builds.values()
+    )
 
 
 def set_secret(stack: str, name: str, value: bytes, say: Say) -> None:

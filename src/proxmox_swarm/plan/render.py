@@ -75,10 +75,15 @@ def _clause(impact: Impact, changes: Sequence[Change]) -> str:
     return f"{subject} {VERBS[impact][sum(counts.values()) > 1]}"
 
 
-def as_json(plan: Plan) -> str:
-    """Render a plan as JSON, with each ``impact`` as a lowercase name."""
+def as_data(plan: Plan) -> dict[str, object]:
+    """Return a plan as JSON data, with each ``impact`` as a lowercase name."""
     changes = [{**asdict(change), "impact": change.impact.name.lower()} for change in plan.changes]
-    return json.dumps({"headline": headline(plan), **asdict(plan), "changes": changes}, indent=2, ensure_ascii=False)
+    return {"headline": headline(plan), **asdict(plan), "changes": changes}
+
+
+def as_json(plan: Plan) -> str:
+    """Render a plan as JSON."""
+    return json.dumps(as_data(plan), indent=2, ensure_ascii=False)
 
 
 def as_text(plan: Plan) -> str:

@@ -20,9 +20,10 @@ def read_settings(project: Path, stack: str, file: Path | None = None) -> Settin
     """Return the settings in ``Pulumi.<stack>.yaml``, or in ``file``. Raises CommandError listing every problem."""
     file = file or project / f"Pulumi.{stack}.yaml"
     if not file.exists():
-        raise CommandError(
-            f"the stack file {file.name} does not exist in {project}. To write it, see {manual.page('settings')}"
-        )
+        hint = f"To write it, see {manual.page('settings')}"
+        if (project / "stacks" / stack).is_dir():
+            hint = f"--stack selects a cluster. Give the Docker stack {stack} as an argument, without --stack"
+        raise CommandError(f"the stack file {file.name} does not exist in {project}. {hint}")
     with file_errors(file):
         return reader.read_settings(file, project=PROJECT, stack=stack, base=project)
 

@@ -46,7 +46,7 @@ class Selftest:
         self._project = Project(folder, stack)
         self._report = report.Report("selftest", folder, stack)
         self._report.names.add_secrets([self._project.passphrase])
-        self._outcomes: list[Outcome] = []
+        self.outcomes: list[Outcome] = []
         self._planned: tuple[Plan, Client] | None = None
 
     def run(self, options: Options, confirm: Callable[[str], None] | None, *, keep: bool, file: Path | None) -> str:
@@ -123,10 +123,10 @@ class Selftest:
                 passed = self._step(step.name, partial(step.run, cluster))
                 if step is STEPS[0] or not passed:
                     self._collect(plan, client)
-                if self._outcomes[-1].result == INTERRUPTED or (not passed and (step.needed or keep)):
+                if self.outcomes[-1].result == INTERRUPTED or (not passed and (step.needed or keep)):
                     break
         except KeyboardInterrupt:
-            self._outcomes.append(Outcome("between steps", INTERRUPTED))
+            self.outcomes.append(Outcome("between steps", INTERRUPTED))
         finally:
             with _termination_ignored():
                 if keep and self._result() != PASSED:
@@ -148,21 +148,21 @@ class Selftest:
         except Exception as error:  # noqa: BLE001 - the report has to be written for a bug too
             result, detail = FAILED, f"unexpected {type(error).__name__}: {error}"
         seconds = time.monotonic() - started
-        self._outcomes.append(Outcome(name, result, seconds, detail))
+        self.outcomes.append(Outcome(name, result, seconds, detail))
         first, _, rest = detail.partition("\n")
         self._say(f"{result:<8} {name:<13}{seconds:>5.0f} s  {first}\n{textwrap.indent(rest, '    ')}".rstrip())
         return result in (PASSED, SKIPPED)
 
     def _collect(self, plan: Plan, client: Client) -> None:
         """Add the facts that can be read only while the VMs exist to the report."""
-        if self._outcomes[-1].result == INTERRUPTED:
+        if self.outcomes[-1].result == INTERRUPTED:
             return
         settings, sections = plan.settings(), self._report.sections
         with suppress(*EXPECTED):
             sections["failed tasks"] = facts.failed_tasks(settings, client.read)
             sections.setdefault("api shapes", {}).update(facts.shapes(settings, client.read))
             nodes = facts.nodes(settings, self._project.targets(plan), client.read)
-            sections[f"nodes after {self._outcomes[-1].step}"] = nodes
+            sections[f"nodes after {self.outcomes[-1].step}"] = nodes
 
     def _remove(self, plan: Plan) -> str:
         self._project.stop(plan.name)
@@ -182,12 +182,12 @@ class Selftest:
             self._say(f"  {target.node}: {login}")
 
     def _result(self) -> str:
-        results = {outcome.result for outcome in self._outcomes}
+        results = {outcome.result for outcome in self.outcomes}
         return next((result for result in (INTERRUPTED, FAILED) if result in results), PASSED)
 
     def _finish(self, file: Path | None) -> str:
-        result, tried = self._result(), {outcome.step for outcome in self._outcomes}
-        outcomes = [*self._outcomes, *(Outcome(step.name, NOT_RUN) for step in STEPS if step.name not in tried)]
+        result, tried = self._result(), {outcome.step for outcome in self.outcomes}
+        outcomes = [*self.outcomes, *(Outcome(step.name, NOT_RUN) for step in STEPS if step.name not in tried)]
         steps = [
             {"step": o.step, "result": o.result.lower(), "seconds": round(o.seconds), "detail": o.detail}
             for o in outcomes

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import shlex
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from proxmox_swarm.cli.options import DEFAULT_STACK, ChangedStackOption, YesOption, confirmation, pairs, say
 from proxmox_swarm.cli.output.display import showing
+from proxmox_swarm.cli.output.json_output import JsonOption, print_json, text_to_stderr
 from proxmox_swarm.common import hints
 
 app = typer.Typer()
@@ -26,6 +28,7 @@ def deploy_command(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the plan, and deploy nothing.")] = False,
     stack: ChangedStackOption = DEFAULT_STACK,
     yes: YesOption = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Build and deploy one Docker stack, with the secrets and networks that it needs.
 
@@ -33,7 +36,17 @@ def deploy_command(
     """
     variables, confirm = pairs(env or [], "--env", "VALUE"), confirmation(stack, yes=yes or dry_run)
     options = [*(f"--env={shlex.quote(pair)}" for pair in env or ()), *["--dry-run"] * dry_run]
-    with showing("deploy", name, lambda: hints.command(stack, "deploy", name, *options)):
+    with (
+        text_to_stderr(as_json=as_json),
+        showing("deploy", name, lambda: hints.command(stack, "deploy", name, *options)),
+    ):
         from proxmox_swarm.operations.stacks.deploy import deploy
 
-        deploy(stack, name, variables, say, confirm, dry_run=dry_run)
+        plan = deploy(stack, name, variables, say, confirm, dry_run=dry_run)
+    if as_json:
+        from proxmox_swarm.cli.output.services_table import service_as_data
+        from proxmox_swarm.operations.stacks.status import stacks_status
+        from proxmox_swarm.plan.render import as_data
+
+        found = () if dry_run else stacks_status(stack, Path.cwd(), [name]).services
+        print_json(0, {"plan": plan and as_data(plan), "services": [service_as_data(one, stack) for one in found]})

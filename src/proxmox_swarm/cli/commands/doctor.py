@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from proxmox_swarm.cli.options import DEFAULT_STACK, StackOption
+from proxmox_swarm.cli.output.json_output import JsonOption, print_json, text_to_stderr
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.finding import Finding, format_finding
 from proxmox_swarm.common.plural import counted, form
@@ -26,12 +27,28 @@ def doctor(
     report: Annotated[
         bool, typer.Option("--report", help="Also write a report to share, with names and secrets removed.")
     ] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Check everything that `up` needs on Proxmox VE, on existing hosts and on the nodes.
 
     Also runs the probes of the tasks and backups that are too slow for `status`. Changes nothing.
     Exits with status 1 if a problem must be fixed.
     """
+    with text_to_stderr(as_json=as_json):
+        found = _examine(stack, report=report)
+    code = int(any(finding.blocks for finding in found))
+    if as_json:
+        print_json(code, {"checks": [_as_data(finding) for finding in found]})
+    sys.exit(code)
+
+
+def _as_data(finding: Finding) -> dict[str, str]:
+    result = "error" if finding.blocks else "warning" if finding.problem else "ok"
+    fix = hints.as_typed(finding.fix) if finding.problem else ""
+    return {"result": result, "subject": finding.what, "problem": finding.problem, "fix": fix}
+
+
+def _examine(stack: str, *, report: bool) -> list[Finding]:
     enter_stack(stack)
     found: list[Finding] = []
     try:
@@ -47,7 +64,7 @@ def doctor(
     typer.echo(attention if problems else f"ready for `{hints.up(stack)}`")
     if report:
         _write_report(stack, found)
-    sys.exit(bool(problems))
+    return found
 
 
 def _write_report(stack: str, found: Sequence[Finding], error: Exception | None = None) -> None:

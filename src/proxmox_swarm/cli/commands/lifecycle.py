@@ -35,6 +35,7 @@ from proxmox_swarm.cli.options import (
     say_stderr,
 )
 from proxmox_swarm.cli.output.display import showing
+from proxmox_swarm.cli.output.json_output import JsonOption, print_json, text_to_stderr
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 
@@ -56,6 +57,7 @@ def up(
     yes: YesOption = False,
     remove: RemoveOption = None,
     allow_data_loss: AllowDataLossOption = None,
+    as_json: JsonOption = False,
     leave: LeaveOption = None,
     in_lab: Annotated[bool, typer.Option("--in-lab", hidden=True)] = False,
     kernel: Annotated[str | None, typer.Option(hidden=True)] = None,
@@ -68,7 +70,7 @@ def up(
     """
     nodes = [*(exclude or []), *(leave or [])]
     options = pulumi_options(context)
-    with _showing_up(stack, nodes, options):
+    with text_to_stderr(as_json=as_json), _showing_up(stack, nodes, options):
         from proxmox_swarm.operations.context import is_only_in_lab
 
         if stack == hints.LAB or in_lab or is_only_in_lab(stack):
@@ -78,7 +80,9 @@ def up(
             confirm = None
         else:
             confirm = confirmation(stack, yes=yes)
-        _up(stack, nodes, options, confirm, remove or [])
+        result = _up(stack, nodes, options, confirm, remove or [], as_json=as_json)
+    if as_json:
+        print_json(0, result)
 
 
 def _showing_up(stack: str, exclude: Sequence[str], options: Sequence[str]) -> AbstractContextManager[None]:
@@ -87,8 +91,26 @@ def _showing_up(stack: str, exclude: Sequence[str], options: Sequence[str]) -> A
 
 
 def _up(
-    stack: str, exclude: Sequence[str], options: Sequence[str], confirm: Confirm | None, remove: Sequence[str] = ()
-) -> None:
+    stack: str,
+    exclude: Sequence[str],
+    options: Sequence[str],
+    confirm: Confirm | None,
+    remove: Sequence[str] = (),
+    *,
+    as_json: bool = False,
+) -> dict[str, object]:
+    result: dict[str, object] = {}
+
+    def report(applied: Stack, settings: Settings) -> None:
+        from proxmox_swarm.cli.output.nodes_table import print_cluster
+
+        found = print_cluster(applied, settings)
+        if as_json:
+            from proxmox_swarm.cli.output.next_step import next_step
+            from proxmox_swarm.cli.output.status_json import as_data
+
+            result["status"] = as_data(found, stack, next_step(found, stack, undeclared=settings.cluster.undeclared))
+
     with _showing_up(stack, exclude, options):
         from proxmox_swarm.operations.context import prepare_run
         from proxmox_swarm.operations.plan import describe
@@ -106,14 +128,9 @@ def _up(
             describe=describe,
             remove=remove,
             ask=ask if confirm is not None else None,
-            report=_report,
+            report=report,
         )
-
-
-def _report(stack: Stack, settings: Settings) -> None:
-    from proxmox_swarm.cli.output.nodes_table import print_cluster
-
-    print_cluster(stack, settings)
+    return result
 
 
 @app.command("converge", hidden=True, context_settings=PULUMI_OPTIONS)

@@ -72,7 +72,7 @@ def drain_command(
     node: NodeArgument,
     reason: Annotated[
         str, typer.Option(metavar="TEXT", help="The reason for the drain. `status` shows it until `undrain`.")
-    ],
+    ] = "maintenance",
     stack: ChangedStackOption = DEFAULT_STACK,
 ) -> None:
     """Move a node's tasks to other nodes.

@@ -20,6 +20,7 @@ from proxmox_swarm.cli.options import (
     StackOption,
     say_stderr,
 )
+from proxmox_swarm.cli.output.json_output import JsonOption, print_json
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.notices import notice, receivers
 from proxmox_swarm.operations.context import enter_stack
@@ -59,6 +60,7 @@ DRIFTED = 2
 def plan(
     stack: StackOption = DEFAULT_STACK,
     form: FormatOption = Format.TEXT,
+    as_json: JsonOption = False,
     exclude: ExcludeOption = None,
     allow_data_loss: AllowDataLossOption = None,
     comment: Annotated[
@@ -84,16 +86,21 @@ def plan(
             with suppress(CommandError):
                 post_comment(stack, lambda _: f"**Stack `{stack}`: the plan failed.** The job's log has the error.\n")
         raise
-    typer.echo(RENDERERS[form](found))
+    if not as_json:
+        typer.echo(RENDERERS[form](found))
     if comment:
         say_stderr(f"comment: {post_comment(stack, lambda limit: render.as_markdown(found, limit))}")
-    sys.exit(bool(found.refused))
+    code = int(bool(found.refused))
+    if as_json:  # after the comment, whose failure would print a second object
+        print_json(code, render.as_data(found))
+    sys.exit(code)
 
 
 @app.command()
 def drift(
     stack: StackOption = DEFAULT_STACK,
     form: FormatOption = Format.TEXT,
+    as_json: JsonOption = False,
     exclude: ExcludeOption = None,
     notify: Annotated[
         list[str] | None,
@@ -124,6 +131,10 @@ def drift(
         receivers.notify(targets, notice.of_failure(stack, error), say_stderr)
         raise
     found = with_drift_date(found, run_folder(Stack(stack, Path.cwd(), os.environ)), whole=not exclude)
-    typer.echo(RENDERERS[form](found))
+    code = 1 if found.refused else DRIFTED if found.changes else 0
+    if not as_json:
+        typer.echo(RENDERERS[form](found))
     receivers.notify(targets, notice.of_plan(found), say_stderr)
-    sys.exit(1 if found.refused else DRIFTED if found.changes else 0)
+    if as_json:
+        print_json(code, render.as_data(found))
+    sys.exit(code)

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.options import DEFAULT_STACK, StackOption, say
+from proxmox_swarm.cli.options import DEFAULT_STACK, StackOption, say, say_stderr
+from proxmox_swarm.cli.output.json_output import JsonOption, print_json
 from proxmox_swarm.cli.secret_input import read_secret
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations import secrets
 
 app = typer.Typer()
@@ -20,7 +23,26 @@ app.add_typer(group, name="secret")
 
 @group.callback()
 def _group() -> None:
-    """Store encrypted values in the settings of a Pulumi stack."""
+    """List the secrets of a Pulumi stack, or store an encrypted value in its settings."""
+
+
+@group.command("list")
+def list_command(stack: StackOption = DEFAULT_STACK, as_json: JsonOption = False) -> None:
+    """List the secrets and encrypted variables in the settings, and the Docker stacks that use them.
+
+    Prints no value, and needs neither the passphrase nor the cluster.
+    """
+    found = secrets.list_secrets(stack, lambda text: say_stderr(f"warning: {text}"))
+    if as_json:
+        print_json(0, {"secrets": [asdict(secret) for secret in found]})
+    elif found:
+        width = max(len("NAME"), *(len(secret.name) for secret in found))
+        say(f"{'NAME':<{width}}  {'KIND':<8}  {'SOURCE':<9}  STACKS")
+        for secret in found:
+            users = "?" if secret.stacks is None else ", ".join(secret.stacks) or "-"
+            say(printable(f"{secret.name:<{width}}  {secret.kind:<8}  {secret.source:<9}  {users}"))
+    else:
+        say(f"there are no secrets. To add one, run `{hints.command(stack, 'secret', 'set', 'NAME')}`")
 
 
 # Extra arguments are rejected below. The parser's own error would print them, and they may be the secret.

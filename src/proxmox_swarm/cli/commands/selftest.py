@@ -6,12 +6,14 @@ import os
 import signal
 import sys
 from contextlib import suppress
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from proxmox_swarm.cli.options import DEFAULT_STACK, ChangedStackOption, YesOption, say
+from proxmox_swarm.cli.output.json_output import JsonOption, print_json, text_to_stderr
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.runner.environment import use_tools
@@ -46,6 +48,7 @@ def selftest(
     keep: Annotated[bool, typer.Option("--keep", help="Stop at the first failure and keep the VMs.")] = False,
     clean: Annotated[bool, typer.Option("--clean", help="Only remove the leftovers of an earlier selftest.")] = False,
     yes: YesOption = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Test a stack's Proxmox VE hosts by creating and destroying a temporary cluster.
 
@@ -59,11 +62,15 @@ def selftest(
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores the signal, and the test then continues
         signal.signal(signal.SIGHUP, signal.default_int_handler)
     test = Selftest(Path.cwd(), stack, _say)
-    if clean:
-        test.clean()
-        return
-    use_tools(os.environ, _say, to_run=stack)
-    result = test.run(Options(nodes, host or (), ip), None if yes else _confirm, keep=keep, file=report)
+    with text_to_stderr(as_json=as_json):
+        if clean:
+            test.clean()
+            result = PASSED
+        else:
+            use_tools(os.environ, _say, to_run=stack)
+            result = test.run(Options(nodes, host or (), ip), None if yes else _confirm, keep=keep, file=report)
+    if as_json:
+        print_json(EXIT_STATUS[result], {"result": result, "steps": [asdict(step) for step in test.outcomes]})
     raise typer.Exit(EXIT_STATUS[result])
 
 

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from proxmox_swarm.cli.options import DEFAULT_STACK, SERVICE_HELP, ChangedStackOption, StackOption, say_stderr
+from proxmox_swarm.cli.output.json_output import JsonOption
 from proxmox_swarm.cli.output.log_lines import print_logs
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.nodes.connect import run_ssh
@@ -36,6 +37,7 @@ def logs_command(
         str, typer.Option("--tail", "-n", metavar="LINES", help="Show only this many of each service's last lines.")
     ] = "all",
     timestamps: Annotated[bool, typer.Option("--timestamps", "-t", help="Show each line's local time.")] = False,
+    as_json: JsonOption = False,
     stack: StackOption = DEFAULT_STACK,
 ) -> None:
     """Print the logs of Docker stacks or services, merged by time.
@@ -47,7 +49,7 @@ def logs_command(
     start = 0 if since is None else parse_since(since, time.time())
     sources = find_sources(_declaration(stack), names, _warn)
     query = Query(sources.services, start, None if tail == "all" else int(tail), follow)
-    sys.exit(print_logs(sources.read(query), timestamps=timestamps))
+    sys.exit(print_logs(sources.read(query), timestamps=timestamps, as_json=as_json))
 
 
 @app.command("shell")

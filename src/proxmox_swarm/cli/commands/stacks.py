@@ -5,7 +5,6 @@ The operations are imported late, because that takes a second and ``stacks up`` 
 
 from __future__ import annotations
 
-import json
 import sys
 from pathlib import Path
 from typing import Annotated
@@ -23,21 +22,17 @@ from proxmox_swarm.cli.options import (
     confirmation,
     is_stack_named,
     say,
-    say_stderr,
 )
 from proxmox_swarm.cli.output.display import showing
+from proxmox_swarm.cli.output.json_output import JsonOption, unknown_on_error
 from proxmox_swarm.cli.stacks_add import add_command
 from proxmox_swarm.common import hints
-from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
 
 app = typer.Typer()
 NamesArgument = Annotated[
     list[str] | None, typer.Argument(metavar="[NAME]...", help="The names of declared Docker stacks. Default: all.")
 ]
-
-
-JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON, with one entry per service.")]
 
 
 group = typer.Typer(invoke_without_command=True)
@@ -240,18 +235,12 @@ def status_command(
 
     Exit status: 0 all services are running, 1 a service is not running, 3 the status could not be read.
     """
-    from proxmox_swarm.cli.output.services_table import EXIT_UNKNOWN, print_services
+    from proxmox_swarm.cli.output.services_table import print_services
     from proxmox_swarm.operations.context import enter_stack
 
-    try:
+    with unknown_on_error(as_json=as_json):
         enter_stack(stack)
-        code = print_services(stack, Path.cwd(), names or [], as_json=as_json)
-    except (CommandError, OperationError) as error:
-        if as_json:
-            say(json.dumps({"exit": EXIT_UNKNOWN, "error": str(error)}, indent=2))
-        say_stderr(f"error: {error}")
-        code = EXIT_UNKNOWN
-    sys.exit(code)
+        sys.exit(print_services(stack, Path.cwd(), names or [], as_json=as_json))
 
 
 @app.command("rebalance")

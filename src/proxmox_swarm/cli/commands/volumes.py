@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from pathlib import Path
 from typing import Annotated, Any
@@ -21,11 +20,10 @@ from proxmox_swarm.cli.options import (
     say,
     say_stderr,
 )
+from proxmox_swarm.cli.output.json_output import EXIT_UNKNOWN, JsonOption, print_json, unknown_on_error
 from proxmox_swarm.cli.output.nodes_table import console
-from proxmox_swarm.cli.output.services_table import EXIT_UNKNOWN
 from proxmox_swarm.cli.volume_backups import backup_as_data, backup_command, restore_command
 from proxmox_swarm.common import hints, manual
-from proxmox_swarm.common.errors import ReportedError
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.stacks.volumes import VolumeList, list_volumes
@@ -52,9 +50,7 @@ group.command("restore")(restore_command)
 def volumes_command(
     context: typer.Context,
     stack: NamedStackOption = DEFAULT_STACK,
-    as_json: Annotated[
-        bool, typer.Option("--json", help=f"Print JSON. {manual.page('volumes')} lists the keys.")
-    ] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """List the volumes and bind-mounted paths on all nodes, with their size, home, last backup and services.
 
@@ -64,8 +60,9 @@ def volumes_command(
         stack = stack if is_stack_named(context) else stack_choice.choose()
         hints.record_stack(stack)
         _print_list(stack, as_json=as_json)
-    elif is_stack_named(context):
-        context.default_map = {context.invoked_subcommand: {"stack": stack}}
+    else:  # options before the subcommand apply to the subcommand
+        named = {"stack": stack} if is_stack_named(context) else {}
+        context.default_map = {context.invoked_subcommand: {"as_json": as_json, **named}}
 
 
 @group.command("move")
@@ -99,15 +96,10 @@ def move_command(
 
 
 def _print_list(stack: str, *, as_json: bool) -> None:
-    try:
+    with unknown_on_error(as_json=as_json):
         enter_stack(stack)
         declared = read_declaration(stack, Path.cwd())
         found = list_volumes(declared)
-    except ReportedError as error:
-        if as_json:
-            say(json.dumps({"exit": EXIT_UNKNOWN, "error": str(error)}, indent=2))
-        say_stderr(f"error: {error}")
-        sys.exit(EXIT_UNKNOWN)
     code = EXIT_UNKNOWN if len(found.offline) == len(declared.deployed.nodes) else 0
     if as_json:
         offline = [{"node": node, "error": error_text} for node, error_text in found.offline.items()]
@@ -119,11 +111,7 @@ def _print_list(stack: str, *, as_json: bool) -> None:
             {"key": h.key, "node": h.node, "movingTo": h.moving_to or None, "problem": found.absent.get(h)}
             for h in found.homes
         ]
-        say(
-            json.dumps(
-                {"exit": code, **listed, "homes": homes, "offline": offline, "warnings": found.warnings}, indent=2
-            )
-        )
+        print_json(code, {**listed, "homes": homes, "offline": offline, "warnings": found.warnings})
         sys.exit(code)
     if found.volumes or found.absent:
         console().print(_table(found))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from collections.abc import Iterable
-from datetime import datetime
+from dataclasses import asdict
+from datetime import UTC, datetime
 
 import typer
 
@@ -17,10 +19,10 @@ from proxmox_swarm.swarm.services.logs import Line, Notice
 _COLORS = ("cyan", "yellow", "green", "magenta", "blue")
 
 
-def print_logs(events: Iterable[Line | Notice], *, timestamps: bool) -> int:
+def print_logs(events: Iterable[Line | Notice], *, timestamps: bool, as_json: bool = False) -> int:
     """Print log lines to standard output and notices to standard error. Return 1 if lines are missing and none was read."""
     terminal, printed, missing = sys.stdout.isatty(), False, False
-    formatted = _Format(timestamps=timestamps, terminal=terminal)
+    formatted = _json_line if as_json else _Format(timestamps=timestamps, terminal=terminal)
     with until_stopped():
         for event in events:
             if isinstance(event, Line):
@@ -32,6 +34,11 @@ def print_logs(events: Iterable[Line | Notice], *, timestamps: bool) -> int:
             else:
                 say_stderr(f"{event.node} {event.text}")
     return int(missing and not printed)
+
+
+def _json_line(line: Line) -> str:
+    time = datetime.fromtimestamp(line.time / 1e9, UTC).isoformat(timespec="microseconds")
+    return json.dumps({**asdict(line), "time": time})
 
 
 class _Format:

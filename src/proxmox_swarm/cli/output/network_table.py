@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import dataclasses
-import json
 from collections.abc import Sequence
 from pathlib import Path
 
 from rich.table import Table
 
+from proxmox_swarm.cli.output.json_output import print_json
 from proxmox_swarm.cli.output.nodes_table import console
 from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.swarm.status import checkup, network
@@ -26,7 +26,7 @@ def print_network(stack: str, project: Path, *, as_json: bool) -> int:
     problems += [one.summary for one in checkup.examine(nodes.settings, responding, "", only_ports=True) if one.problem]
     if as_json:
         ways = [dataclasses.asdict(way) for way in found.ways]
-        print(json.dumps({"ways": ways, "silent": dict(found.silent), "problems": problems}, indent=2))
+        print_json(int(bool(problems)), {"ways": ways, "silent": dict(found.silent), "problems": problems})
         return 1 if problems else 0
     out = console()
     out.print(_table(found.ways, list(addresses)))

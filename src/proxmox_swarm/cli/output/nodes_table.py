@@ -34,8 +34,8 @@ HIDDEN_LABELS = (manual_drain.LABEL, KEY_LABEL)
 WORDS = {"whole": "HEALTHY", "degraded": "DEGRADED", "no-quorum": "NO QUORUM", "unknown": "UNKNOWN"}
 
 
-def print_cluster(stack: Stack, settings: Settings, clock: Clock = SYSTEM_CLOCK) -> None:
-    """Print the nodes in declared order, then the verdict. Raises CommandError."""
+def print_cluster(stack: Stack, settings: Settings, clock: Clock = SYSTEM_CLOCK) -> Status:
+    """Print the nodes in declared order, then the verdict, and return the status. Raises CommandError."""
     state = stack.state()
     deployed = Deployed.of(state)
     previous = local_copy.read(stack.name, stack.project)
@@ -63,6 +63,7 @@ def print_cluster(stack: Stack, settings: Settings, clock: Clock = SYSTEM_CLOCK)
                 list_nodes = hints.exec_command(stack.name, "docker", "node", "ls")
                 out.print(f"try: {list_nodes} | {hints.for_lab('preview')} | {hints.for_lab('down')}")
             out.print(f"to use the Docker CLI with this swarm: {state.outputs.docker_context}")
+    return found
 
 
 def _only_starting(status: Status) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -11,14 +10,13 @@ from typing import Any
 from rich.table import Table
 
 from proxmox_swarm.cli.options import say, say_stderr
+from proxmox_swarm.cli.output.json_output import EXIT_UNKNOWN, print_json
 from proxmox_swarm.cli.output.next_step import choice_lines, data_as_json
 from proxmox_swarm.cli.output.nodes_table import console
 from proxmox_swarm.common import hints
 from proxmox_swarm.operations.stacks.status import stacks_status
 from proxmox_swarm.swarm.services.overview import ServiceOverview
 
-#: The exit status if the swarm could not be read, as for `proxmox-swarm status`.
-EXIT_UNKNOWN = 3
 #: The units of an age: the length in seconds, the smallest count that uses the unit, and the symbol.
 _UNITS = ((86400, 2, "d"), (3600, 2, "h"), (60, 2, "min"), (1, 0, "s"))
 
@@ -34,8 +32,9 @@ def print_services(stack: str, project: Path, names: Sequence[str], *, as_json: 
     if not code and status.unconfirmed:
         code = EXIT_UNKNOWN
     if as_json:
-        data = {"exit": code, "absent": absent, "services": [_as_data(s, stack) for s in found], "warnings": warnings}
-        say(json.dumps(data, indent=2))
+        print_json(
+            code, {"absent": absent, "services": [service_as_data(s, stack) for s in found], "warnings": warnings}
+        )
         return code
     if found:
         console().print(_table(found, datetime.now(UTC)))
@@ -93,7 +92,8 @@ def _image(service: ServiceOverview) -> tuple[str, str]:
     return image, digest.rpartition(":")[2]
 
 
-def _as_data(service: ServiceOverview, stack: str) -> dict[str, Any]:
+def service_as_data(service: ServiceOverview, stack: str) -> dict[str, Any]:
+    """Return a service as JSON data."""
     status, last = service.status, service.failure
     return {
         "stack": service.stack or None,

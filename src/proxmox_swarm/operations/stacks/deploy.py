@@ -12,8 +12,10 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.operations.context import prepare_run
-from proxmox_swarm.operations.plan import describe
+from proxmox_swarm.operations.plan import plan_of_preview
 from proxmox_swarm.operations.stacks.selection import select_stacks
+from proxmox_swarm.plan.model import Plan
+from proxmox_swarm.plan.render import as_text
 from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.runner.environment import use_environment
 from proxmox_swarm.runner.operations import confirmation
@@ -21,7 +23,7 @@ from proxmox_swarm.runner.operations.deploy import deploy as run_deploy
 from proxmox_swarm.runner.run import Confirm, Run, Say, lock_stack
 from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
 from proxmox_swarm.settings import Settings, edit, stackfile
-from proxmox_swarm.state import Kind
+from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.resource import Json
 
 
@@ -29,10 +31,13 @@ class _DryRun(Exception):
     """The signal that the plan was shown, and the run ends."""
 
 
-def deploy(stack: str, name: str, env: Mapping[str, str], say: Say, confirm: Confirm | None, *, dry_run: bool) -> None:
+def deploy(
+    stack: str, name: str, env: Mapping[str, str], say: Say, confirm: Confirm | None, *, dry_run: bool
+) -> Plan | None:
     """Deploy a Docker stack, and the stacks in its ``after`` that are down. Raises CommandError.
 
     ``env`` is saved before the deployment starts, because a failed one may have applied part of it.
+    Returns the plan, if one was shown.
     """
     use_environment(stack, os.environ)  # `include` may use its variables
     project, file = Path.cwd(), Path.cwd() / f"Pulumi.{stack}.yaml"
@@ -48,6 +53,13 @@ def deploy(stack: str, name: str, env: Mapping[str, str], say: Say, confirm: Con
 
     def read(names: Iterable[str]) -> dict[str, StackSpec]:
         return read_compose_files(project, replace(settings, stacks={one: settings.stacks[one] for one in names}))
+
+    plan: Plan | None = None
+
+    def describe(stack: str, preview: Json, state: State) -> str:
+        nonlocal plan
+        plan = plan_of_preview(stack, preview, state)
+        return as_text(plan)
 
     def review(previewed: Run, preview: Json) -> None:
         confirmation.review(previewed, preview, describe, confirm or (lambda _: None))
@@ -70,6 +82,7 @@ def deploy(stack: str, name: str, env: Mapping[str, str], say: Say, confirm: Con
         if others := [other for other in names if other != name]:
             say(f"including {', '.join(others)}: required by {name}, and not deployed")
         run_deploy(run, settings, read(others) | own, {name: env}, review if shows_plan else None)
+    return plan
 
 
 def _check_variables(settings: Settings, name: str, env: Mapping[str, str]) -> None:

@@ -45,7 +45,7 @@ from proxmox_swarm.state.protection import removals
 
 NO_PREVIEW = {"--skip-preview", "-f", "--plan"}
 #: Prints the result of a successful run, while the stack is still locked.
-Report = Callable[[Stack, Settings], None]
+Report = Callable[[Stack, Settings], object]
 
 
 @dataclass
