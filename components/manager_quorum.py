@@ -30,6 +30,8 @@ NOT_ENGINE_SETTINGS = (
     "hooks",
     "backup",
 )
+#: The former name of ``NOT_ENGINE_SETTINGS``.
+NOT_OF_THE_ENGINE = NOT_ENGINE_SETTINGS
 
 
 class ManagerQuorum(MemberGroup):

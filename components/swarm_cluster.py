@@ -24,6 +24,9 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind
 
+#: The resources that another resource waits for. Existing programs import this name.
+After = Sequence[pulumi.Resource]
+
 
 class SwarmCluster(ClusterNodes):
     """A Docker Swarm, the VMs or existing hosts that it runs on, and the Docker stacks of its settings.

@@ -134,6 +134,9 @@ class Paths:
         """The file with the kind of machine. It is absent for containers on this computer's kernel."""
         return self.root / "kernel"
 
+    #: The former name of ``machine_kind``.
+    kernel = machine_kind
+
     @property
     def pve_version(self) -> Path:
         """The file with the emulated Proxmox VE version. It is absent until a version is chosen."""
