@@ -50,7 +50,7 @@ def start(monkeypatch, tmp_path):
         ([LOCAL, "preview"], {"MAKELEVEL": "1"}, "make up"),
     ],
 )
-def test_up_is_suggested_as_the_program_was_started(start, argv, environment, up):
+def test_the_up_hint_matches_how_the_program_was_started(start, argv, environment, up):
     start(*argv, **environment)
     assert hints.up("lab") == hints.for_lab("up") == up
 

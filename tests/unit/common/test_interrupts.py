@@ -31,7 +31,7 @@ sessions.GRACE_PERIOD = 0.5
 main.app = app
 main.main()
 """
-#: Like the CLI, it starts a plugin in a process group of its own, and goes on after SIGINT while an operation runs.
+#: Like the CLI, it starts a plugin in a separate process group, and continues after SIGINT while an operation runs.
 PULUMI = """
 import os, signal, subprocess, sys, time
 from pathlib import Path
@@ -46,7 +46,7 @@ time.sleep(60)
 """
 
 
-def runs(pid: int) -> bool:
+def is_running(pid: int) -> bool:
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except OSError:
@@ -55,14 +55,14 @@ def runs(pid: int) -> bool:
 
 @pytest.fixture(params=["session", "foreground"])
 def background_job(request, tmp_path: Path):
-    """The command, started as a script starts one with ``&``, and the process ids of its Pulumi and plugin."""
+    """Start the command as a script does with ``&``. Yield it with the process IDs of Pulumi and its plugin."""
     program = tmp_path / "pulumi"
     program.write_text(f"#!{sys.executable} -S\n{PULUMI}")
     program.chmod(0o755)
-    words = ["sh", "-c", "trap '' INT; exec \"$@\"", "sh", sys.executable, "-c", COMMAND, request.param]
+    argv = ["sh", "-c", "trap '' INT; exec \"$@\"", "sh", sys.executable, "-c", COMMAND, request.param]
     environment = {**os.environ, "PATH": f"{tmp_path}:/usr/bin:/bin"}
     pids = []
-    with subprocess.Popen(words, cwd=tmp_path, env=environment) as command:
+    with subprocess.Popen(argv, cwd=tmp_path, env=environment) as command:
         try:
             limit = time.monotonic() + 60
             while not (tmp_path / "pids").exists():
@@ -72,7 +72,7 @@ def background_job(request, tmp_path: Path):
             yield command, pids
         finally:
             command.kill()
-            for pid in filter(runs, pids):
+            for pid in filter(is_running, pids):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
 
@@ -81,7 +81,7 @@ def test_sigterm_ends_pulumi_and_its_plugins(background_job, tmp_path: Path) -> 
     command, pids = background_job
     command.terminate()
     assert command.wait(timeout=30) == -signal.SIGTERM
-    assert [pid for pid in pids if runs(pid)] == []
+    assert [pid for pid in pids if is_running(pid)] == []
     assert (tmp_path / "interrupted").exists(), "Pulumi is asked to stop before it is killed"
     assert (tmp_path / "cleaned").exists()
 
@@ -92,4 +92,4 @@ def test_pulumi_does_not_inherit_an_ignored_sigint(background_job, tmp_path: Pat
     command.send_signal(signal.SIGINT)  # the background job itself still ignores it
     with pytest.raises(subprocess.TimeoutExpired):
         command.wait(timeout=0.3)
-    assert all(map(runs, pids)) and not (tmp_path / "interrupted").exists()
+    assert all(map(is_running, pids)) and not (tmp_path / "interrupted").exists()

@@ -19,16 +19,16 @@ REFERENCE = re.compile(r"""(?:`proxmox-swarm docs |manual\.page\(["'])([a-z][\w#
 SOURCES = [path for top in ("src", "components", "providers") for path in (ROOT / top).rglob("*.py")]
 
 
-def docs(*words):
-    return CliRunner().invoke(app, ["docs", *words], catch_exceptions=False).stdout
+def docs(*args):
+    return CliRunner().invoke(app, ["docs", *args], catch_exceptions=False).stdout
 
 
-def test_without_a_page_all_are_listed():
+def test_docs_without_a_page_lists_all_pages():
     assert {line.split()[0] for line in docs().splitlines()} == {page.stem for page in (ROOT / "docs").glob("*.md")}
 
 
 @pytest.mark.parametrize("name", ["stacks", "stacks.md", "docs/stacks.md"])
-def test_a_pipe_gets_the_markdown(name):
+def test_docs_prints_markdown_to_a_pipe(name):
     assert docs(name) == (ROOT / "docs" / "stacks.md").read_text()
 
 
@@ -61,7 +61,7 @@ def test_a_narrow_terminal_cuts_no_word_and_names_linked_pages(capsys, monkeypat
 
 
 def test_messages_refer_to_pages_by_the_command():
-    """Write `manual.page("shipped-stacks#traefik")`: whoever installed the wheel has no folder docs/."""
+    """Write `manual.page("shipped-stacks#traefik")`: an installed wheel has no docs/ folder."""
     paths = []
     for file in SOURCES:
         text = file.read_text()

@@ -1,7 +1,7 @@
 from proxmox_swarm.common.plural import counted, form
 
 
-def test_only_one_is_singular():
+def test_only_a_count_of_one_is_singular():
     assert [counted(n, "task") for n in (0, 1, 2)] == ["0 tasks", "1 task", "2 tasks"]
 
 

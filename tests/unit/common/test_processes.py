@@ -9,7 +9,7 @@ import pytest
 from proxmox_swarm.common import processes
 
 
-def test_the_start_time_is_the_one_in_the_session_records_of_earlier_releases():
+def test_the_start_time_is_compatible_with_session_records_of_earlier_releases():
     assert processes.start_time(os.getpid()) == int(Path("/proc/self/stat").read_text().rpartition(")")[2].split()[19])
 
 
@@ -20,7 +20,7 @@ def test_setting_the_clock_does_not_change_a_start_time(monkeypatch: pytest.Monk
     assert processes.start_time(os.getpid()) == before
 
 
-def test_a_process_that_has_ended_but_is_not_collected_does_not_run(tmp_path: Path):
+def test_a_zombie_process_does_not_count_as_running(tmp_path: Path):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, cwd=tmp_path, start_new_session=True) as child:
         assert list(processes.in_session(child.pid)) == [child.pid]
         assert [pid for pid, _ in processes.working_in(tmp_path)] == [child.pid]
@@ -32,7 +32,7 @@ def test_a_process_that_has_ended_but_is_not_collected_does_not_run(tmp_path: Pa
     assert processes.start_time(child.pid) is None
 
 
-def test_macos_is_asked_for_the_id_of_its_boot(monkeypatch: pytest.MonkeyPatch):
+def test_the_boot_id_on_macos_comes_from_sysctl(monkeypatch: pytest.MonkeyPatch):
     def sysctl(command, **_):
         return subprocess.CompletedProcess(command, 0, "A1-B2\n" if "kern.bootsessionuuid" in command else "")
 

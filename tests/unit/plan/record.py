@@ -1,6 +1,6 @@
-"""Previews of a running cluster, each with one thing changed in its settings: `python -m tests.unit.plan.record`.
+"""Record previews of a running cluster, each with one changed setting: `python -m tests.unit.plan.record`.
 
-The real CLI makes them, out of the state that tests/upgrade keeps; no lab is needed. Then run `make golden`.
+The real Pulumi CLI creates them from the state in tests/upgrade, so no lab is needed. Then run `make golden`.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from proxmox_swarm.state import Kind
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[2]
-KEPT = ROOT / "tests" / "upgrade" / "record"
+RELEASE_RECORD = ROOT / "tests" / "upgrade" / "record"
 PREVIEWS = HERE / "previews.json.gz"
 GOLDEN = HERE / "golden"
 Config = dict[str, Any]
 
 
 def nodes(**changes: dict[str, Any] | None) -> Callable[[Config], None]:
-    """Change keys of nodes, make new ones, or take them out."""
+    """Return an edit that changes, adds or removes nodes."""
 
     def change(config: Config) -> None:
         for name, keys in changes.items():
@@ -43,8 +43,8 @@ def nodes(**changes: dict[str, Any] | None) -> Callable[[Config], None]:
     return change
 
 
-def under(*path: str, **keys: Any) -> Callable[[Config], None]:
-    """Set keys below a place in the settings."""
+def set_keys(*path: str, **keys: Any) -> Callable[[Config], None]:
+    """Return an edit that sets keys under a path in the settings."""
 
     def change(config: Config) -> None:
         for name in path:
@@ -54,34 +54,34 @@ def under(*path: str, **keys: Any) -> Callable[[Config], None]:
     return change
 
 
-FEWER = under("swarm:guards", fewerManagers=True)
+ALLOW_FEWER_MANAGERS = set_keys("swarm:guards", fewerManagers=True)
 SCENARIOS: dict[str, list[Callable[[Config], object]]] = {
     "nothing": [],
     "node added": [nodes(docker_infra_4={"pool": "infra", "host": "pve01", "id": 4203, "ip": 43, "data": 50})],
     "node rebuilt": [nodes(docker_infra_1={"ip": 44})],
     "node removed": [nodes(docker_infra_3=None)],
-    "one manager left": [nodes(docker_app_3=None, docker_app_2={"role": "worker"}), FEWER],
+    "one manager left": [nodes(docker_app_3=None, docker_app_2={"role": "worker"}), ALLOW_FEWER_MANAGERS],
     "roles swapped": [nodes(docker_app_3={"role": "worker"}, docker_infra_3={"role": "manager"})],
     "too many managers demoted": [nodes(docker_app_1={"role": "worker"}, docker_app_3={"role": "worker"})],
     "labels": [nodes(docker_infra_1={"labels": {"storage": "a|b <b>`c`"}}, swarmpit_mgmt={"availability": "drain"})],
-    "processors": [under("swarm:pools", "default", cpu=6)],
-    "engine settings": [under("swarm:docker", "daemon", **{"default-shm-size": "96M"})],
-    "rotation": [under("swarm:cluster", rotate={"worker": 2, "ca": 2})],
-    "secret changed": [under("swarm:secrets", "lemp_db_password", generate=2)],
-    "network changed": [under("swarm:overlays", "lemp-overlay", attachable=True)],
-    "Compose line": [under("swarm:stacks", "edge", env={"HTTP_PORT": "8080"})],
+    "processors": [set_keys("swarm:pools", "default", cpu=6)],
+    "engine settings": [set_keys("swarm:docker", "daemon", **{"default-shm-size": "96M"})],
+    "rotation": [set_keys("swarm:cluster", rotate={"worker": 2, "ca": 2})],
+    "secret changed": [set_keys("swarm:secrets", "lemp_db_password", generate=2)],
+    "network changed": [set_keys("swarm:overlays", "lemp-overlay", attachable=True)],
+    "Compose line": [set_keys("swarm:stacks", "edge", env={"HTTP_PORT": "8080"})],
     "stack removed": [lambda config: config["swarm:stacks"].pop("edge")],
 }
 
 
 def state() -> dict[str, Any]:
-    """The state that the previews are made from."""
-    found: dict[str, Any] = json.loads(gzip.decompress((KEPT / "state.json.gz").read_bytes()))
+    """Return the state that the previews start from."""
+    found: dict[str, Any] = json.loads(gzip.decompress((RELEASE_RECORD / "state.json.gz").read_bytes()))
     return found
 
 
 def record() -> dict[str, Any]:
-    """Have the CLI preview each of them."""
+    """Run `pulumi preview` for each scenario."""
     with tempfile.TemporaryDirectory() as name:
         project = Path(name) / "project"
         (project / ".lab").mkdir(parents=True)
@@ -89,10 +89,12 @@ def record() -> dict[str, Any]:
             if entry.name not in (".git", ".lab", "Pulumi.lab.yaml", "stacks"):
                 (project / entry.name).symlink_to(entry)
         # A project keeps its Compose files in an upgrade, so use those of the commit that recorded the state.
-        commit = subprocess.check_output(["git", "log", "-1", "--format=%H", "state.json.gz"], cwd=KEPT, text=True)
+        commit = subprocess.check_output(
+            ["git", "log", "-1", "--format=%H", "state.json.gz"], cwd=RELEASE_RECORD, text=True
+        )
         files = subprocess.check_output(["git", "archive", commit.strip(), "stacks"], cwd=ROOT)
         subprocess.run(["tar", "-x"], cwd=project, input=files, check=True)
-        (project / ".lab" / "settings.yaml").symlink_to(KEPT / "settings" / "settings.yaml")
+        (project / ".lab" / "settings.yaml").symlink_to(RELEASE_RECORD / "settings" / "settings.yaml")
         tools = toolchain.ensure(print)
         tools.link_plugins(Path(name) / "home")
         (Path(name) / "state").mkdir()
@@ -108,14 +110,14 @@ def record() -> dict[str, Any]:
             "PROXMOX_VE_API_TOKEN": "a@b!c=d",
         }
 
-        def pulumi(*words: str) -> str:
-            argv = ["pulumi", *words, "--stack", "lab", "--non-interactive"]
+        def pulumi(*args: str) -> str:
+            argv = ["pulumi", *args, "--stack", "lab", "--non-interactive"]
             return subprocess.run(
                 argv, cwd=project, env=environment, stdout=subprocess.PIPE, text=True, check=False
             ).stdout
 
         file = yaml.safe_load((ROOT / "Pulumi.lab.yaml").read_text())
-        # As the state was recorded: names of other people's machines are not in it.
+        # Match the recorded state, which contains no third-party host names.
         file["config"]["swarm:os"]["aptCache"]["url"] = "http://apt-cacher.example.org:3142"
         (project / "Pulumi.lab.yaml").write_text(yaml.safe_dump(file))
         subprocess.run(["pulumi", "stack", "init", "lab"], cwd=project, env=environment, check=True)
@@ -139,16 +141,16 @@ def record() -> dict[str, Any]:
 
 
 def _without_upgrade(preview: dict[str, Any], unchanged: dict[str, Any]) -> dict[str, Any]:
-    """The state is a release's, so each preview also has the steps of the upgrade."""
+    """Remove the upgrade steps, which every preview has because the state comes from a release."""
     steps = [step for step in preview["steps"] if step["op"] == "same" or step not in unchanged["steps"]]
     steps = [step for step in steps if step.get("diffReasons") != ["homes"]]  # a service gets its first home
-    said = [entry for entry in preview.get("diagnostics", []) if entry not in unchanged.get("diagnostics", [])]
-    caused = [effect for effect in preview["effects"] if effect not in unchanged["effects"]]
-    return {"steps": steps, "diagnostics": said, "effects": caused}
+    diagnostics = [entry for entry in preview.get("diagnostics", []) if entry not in unchanged.get("diagnostics", [])]
+    new_effects = [effect for effect in preview["effects"] if effect not in unchanged["effects"]]
+    return {"steps": steps, "diagnostics": diagnostics, "effects": new_effects}
 
 
 def _without_noise(preview: dict[str, Any]) -> dict[str, Any]:
-    """What is another one each time, or read by nobody, would only make the file longer."""
+    """Remove volatile and unused fields to keep the file small."""
     for step in preview["steps"]:
         for side in ("oldState", "newState"):
             kept = ("urn", "custom", "type", "inputs", "parent", "replacementTrigger")

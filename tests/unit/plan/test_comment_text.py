@@ -34,5 +34,5 @@ def structure(text):
 
 
 @pytest.mark.parametrize("text", TEXTS)
-def test_a_text_adds_no_element(text):
+def test_user_text_adds_no_markdown_element(text):
     assert structure(text) == structure("word")

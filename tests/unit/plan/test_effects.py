@@ -57,7 +57,7 @@ def test_the_wording_of_an_effect_cannot_change_its_impact(impact):
         assert (change.impact, change.words) == (impact, text)
 
 
-def test_a_message_that_is_no_effect_has_no_impact():
+def test_a_message_without_an_effect_has_no_impact():
     printed = [{"severity": "info#err", "message": f"w1: {text}"} for text in TEXTS]
     printed.append({"severity": "warning", "message": "warning: volume a: deleted"})
     plan = read("prod", {"steps": [update(NODE)], "diagnostics": printed}, State())

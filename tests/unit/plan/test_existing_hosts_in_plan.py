@@ -1,4 +1,4 @@
-"""What the plan says of existing hosts."""
+"""Existing hosts in the plan."""
 
 import pytest
 
@@ -26,13 +26,13 @@ def new_daemon(node):
 
 
 @pytest.fixture
-def warned_of_ida(monkeypatch):
+def daemon_warnings(monkeypatch):
     monkeypatch.setattr(claim, "inspect", lambda _: PLAIN)
     return check_daemon(SSH, DAEMON)
 
 
-def test_a_host_whose_containers_keep_dockerd_running_is_not_listed_as_restarting(warned_of_ida):
-    plan = read("prod", preview_of([new_daemon("anton"), new_daemon("ida")], warned_of_ida), State())
+def test_a_host_whose_containers_keep_dockerd_running_is_not_listed_as_restarting(daemon_warnings):
+    plan = read("prod", preview_of([new_daemon("anton"), new_daemon("ida")], daemon_warnings), State())
     assert [(change.names, change.impact) for change in plan.changes] == [
         (("anton",), Impact.RESTART),
         (("ida",), Impact.CHANGE),
@@ -62,7 +62,7 @@ def test_a_host_that_does_not_answer_is_explained_once():
 
 
 @pytest.mark.parametrize("kind", ["Network", "Config", "Service"])
-def test_what_only_records_another_login_of_a_manager_is_not_listed(kind):
+def test_an_update_that_changes_only_a_manager_login_is_not_listed(kind):
     old, new = (
         {
             "urn": "urn::x",

@@ -18,7 +18,7 @@ def planned(*steps):
     return {change.names[0]: change for change in with_handovers(of_services(steps), steps)}
 
 
-def test_a_service_on_a_network_that_makes_way_goes_down():
+def test_a_service_on_a_replaced_network_goes_down():
     update = Step("update", Kind.SERVICE, "a_web", {"networks": ["a_old"]}, {"networks": ["a_new"]})
     assert planned(update)["a_web"].impact is Impact.RESTART
     assert planned(TAKES_SUBNET, update)["a_web"].impact is Impact.DOWN
@@ -29,6 +29,6 @@ def test_a_service_on_a_network_that_makes_way_goes_down():
     [(TAKES_SUBNET, Kind.SERVICE, "a_web"), (TAKES_PORT, Kind.SERVICE, "a_web"), (TAKES_SUBNET, Kind.NETWORK, "a_old")],
     ids=["service on the network", "service with the port", "network"],
 )
-def test_a_predecessor_that_was_removed_by_hand_is_only_created(successor, kind, name):
+def test_a_manually_removed_predecessor_is_planned_as_a_plain_create(successor, kind, name):
     create = Step("create", kind, name, {}, {"image": "nginx"})
     assert planned(successor, create)[name] == planned(create)[name]

@@ -1,4 +1,4 @@
-"""What a reviewer is told of a change. The previews are the real CLI's: record.py."""
+"""How a plan describes changes to a reviewer. record.py records the previews with the real Pulumi CLI."""
 
 from __future__ import annotations
 
@@ -39,32 +39,32 @@ HOSTILE = "a|b `c` <img src=x> @admin #1 [x](http://y) **z**\n| d \x1b[2J"
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_the_comment_on_a_pull_request(scenario: str) -> None:
+def test_the_pull_request_comment_matches_the_golden_file(scenario: str) -> None:
     golden.check_file(GOLDEN / f"{scenario}.md", as_markdown(read("lab", RECORDED[scenario], STATE)))
 
 
-def test_the_worst_comes_first_and_what_is_the_same_for_many_is_told_once() -> None:
+def test_changes_are_sorted_by_impact_and_identical_changes_are_grouped() -> None:
     plan = read("lab", RECORDED["one manager left"], STATE)
     assert [change.impact for change in plan.changes] == sorted(change.impact for change in plan.changes)
     assert (plan.changes[0].impact, plan.changes[0].names) == (Impact.DATA, ("docker-app-3",))
-    everywhere = read("lab", RECORDED["processors"], STATE).changes
-    assert sum(len(change.names) for change in everywhere) == 7 > len(everywhere)
+    grouped = read("lab", RECORDED["processors"], STATE).changes
+    assert sum(len(change.names) for change in grouped) == 7 > len(grouped)
 
 
-def test_what_runs_on_one_node_alone_is_named_where_that_node_goes_down() -> None:
+def test_a_node_rebuild_names_the_services_pinned_to_the_node() -> None:
     [rebuilt] = read("lab", RECORDED["node rebuilt"], STATE).changes
     assert rebuilt.impact == Impact.DOWN and "storage_db" in rebuilt.words
 
 
-def test_a_new_secret_restarts_its_users_and_its_value_is_not_told() -> None:
+def test_a_changed_secret_restarts_its_services_and_hides_its_value() -> None:
     plan = read("lab", RECORDED["secret changed"], STATE)
     restarted = {name for change in plan.changes if change.impact == Impact.RESTART for name in change.names}
     assert restarted == {"storage_db", "storage_dump", "core_php-fpm"}
     assert not any(change.fields for change in plan.changes)
 
 
-def test_a_service_with_another_secret_value_is_not_left_out() -> None:
-    """Pulumi shows old and new alike: that there is an update is all that can be seen."""
+def test_a_service_with_a_changed_secret_value_is_listed_as_a_restart() -> None:
+    """Pulumi masks both the old and the new value, so only the update itself is visible."""
     service = {
         "urn": "urn::a::b::shop_web",
         "type": Kind.SERVICE,
@@ -78,8 +78,8 @@ def test_a_service_with_another_secret_value_is_not_left_out() -> None:
 
 
 def updated(kind: str, old: dict[str, Any], new: dict[str, Any], keys: list[str]) -> Change:
-    about = {"urn": "urn::a::b::app-1", "type": kind, "custom": True}
-    sides = {"oldState": {**about, "inputs": old}, "newState": {**about, "inputs": new}}
+    resource = {"urn": "urn::a::b::app-1", "type": kind, "custom": True}
+    sides = {"oldState": {**resource, "inputs": old}, "newState": {**resource, "inputs": new}}
     [change] = read("lab", {"steps": [{"op": "update", **sides, "diffReasons": keys}]}, State()).changes
     return change
 
@@ -109,73 +109,75 @@ def test_a_larger_data_disk_is_listed() -> None:
 
 
 @pytest.mark.parametrize("kind", [FIREWALL, FILE_SERVER, MOUNT, LDAP, VIRTUAL_IP, Kind.VM])
-def test_an_update_without_words_of_its_own_names_the_input(kind: str) -> None:
+def test_an_update_without_a_description_names_the_changed_input(kind: str) -> None:
     inputs = {"node": "app-1", "path": "/mnt/a"}
     assert "in_force" in updated(kind, inputs, inputs, ["in_force"]).words
 
 
-def test_a_node_that_does_not_answer_is_down_and_told_once() -> None:
+def test_an_unreachable_node_is_reported_as_down_once() -> None:
     member = {"urn": "urn::a::b::app-1", "type": Kind.MEMBER, "custom": True, "inputs": {"node": "app-1"}}
-    said = Effect("node", "app-1", Impact.DOWN, "unreachable (no route to host): refused until it answers")
+    effect = Effect("node", "app-1", Impact.DOWN, "unreachable (no route to host): refused until it answers")
     steps = [{"op": "update", "oldState": member, "newState": member}]
-    text = as_text(read("lab", preview_of(steps, [said, said]), State()))
+    text = as_text(read("lab", preview_of(steps, [effect, effect]), State()))
     assert text.count("no route to host") == 1
     golden.check(text, "lab", "down", "app-1")
 
 
-def test_an_engine_upgrade_is_a_restart_in_words() -> None:
+def test_an_engine_upgrade_is_described_as_a_restart() -> None:
     host = {"urn": "urn::a::b::app-1", "type": Kind.HOST_STATE, "custom": True, "inputs": {"node": "app-1"}}
-    said = Effect("node", "app-1", Impact.RESTART, "engine 29.8.2 -> 29.9.0, drained for it")
-    preview = preview_of([{"op": "update", "oldState": host, "newState": host}], [said])
+    effect = Effect("node", "app-1", Impact.RESTART, "engine 29.8.2 -> 29.9.0, drained for it")
+    preview = preview_of([{"op": "update", "oldState": host, "newState": host}], [effect])
     [change] = read("lab", preview, State()).changes
     assert (change.impact, change.words) == (Impact.RESTART, "engine 29.8.2 -> 29.9.0, drained for it")
 
 
-def test_a_virtual_ip_is_told_with_the_managers_that_may_hold_it() -> None:
+def test_a_virtual_ip_change_is_reported_with_its_manager() -> None:
     def step(operation: str, **sides: dict[str, Any]) -> dict[str, Any]:
         shared = {"urn": "urn::a::b::app-1", "type": VIRTUAL_IP, "custom": True}
         return {"op": operation, **{side: {**shared, "inputs": {"node": "app-1", **i}} for side, i in sides.items()}}
 
-    def told(entry: dict[str, Any]) -> list[str]:
+    def plan_lines(entry: dict[str, Any]) -> list[str]:
         return as_text(read("lab", {"steps": [entry]}, State())).splitlines()[1:]
 
-    golden.check(told(step("create", newState={"virtual": "10.0.4.9"})), "change", "app-1")
-    changed = told(step("update", oldState={"virtual": "10.0.4.9"}, newState={"virtual": "10.0.4.8"}))
+    golden.check(plan_lines(step("create", newState={"virtual": "10.0.4.9"})), "change", "app-1")
+    changed = plan_lines(step("update", oldState={"virtual": "10.0.4.9"}, newState={"virtual": "10.0.4.8"}))
     golden.check(changed, "change", "app-1", "virtual: 10.0.4.9 → 10.0.4.8")
 
 
-def test_what_a_firewall_leaves_open_is_told_in_its_provider_s_words() -> None:
-    def told(operation: str, side: str, *said: str) -> list[str]:
-        wall = {"urn": "urn::a::b::app-1", "type": FIREWALL, "custom": True, "inputs": {"node": "app-1"}}
-        diagnostics = [{"severity": "info#err", "message": f"app-1: {words}\n"} for words in said]
-        steps = [{"op": operation, side: wall}]
+def test_open_firewall_ports_are_reported_with_the_provider_message() -> None:
+    def plan_lines(operation: str, side: str, *messages: str) -> list[str]:
+        firewall = {"urn": "urn::a::b::app-1", "type": FIREWALL, "custom": True, "inputs": {"node": "app-1"}}
+        diagnostics = [{"severity": "info#err", "message": f"app-1: {message}\n"} for message in messages]
+        steps = [{"op": operation, side: firewall}]
         return as_text(read("lab", {"steps": steps, "diagnostics": diagnostics}, State())).splitlines()[1:]
 
-    golden.check(told("create", "newState", "firewall: 80/tcp"), "change", "app-1", "firewall", "80/tcp")
-    golden.check(told("delete", "oldState"), "change", "app-1")
+    golden.check(plan_lines("create", "newState", "firewall: 80/tcp"), "change", "app-1", "firewall", "80/tcp")
+    golden.check(plan_lines("delete", "oldState"), "change", "app-1")
 
 
 @pytest.mark.parametrize("operation", ["create", "update", "delete"])
-def test_a_machine_under_ha_is_told_with_its_node(operation: str) -> None:
+def test_an_ha_change_is_reported_with_its_node(operation: str) -> None:
     parent = "urn:pulumi:lab::swarm::swarm:index:SwarmCluster$swarm:index:VirtualMachine::app-1"
     resource = {"urn": "urn::a::b::app-1", "type": Kind.HA, "custom": True, "parent": parent, "inputs": {}}
     step = {"op": operation, "oldState": resource, "newState": resource}
     golden.check(as_text(read("lab", {"steps": [step]}, State())).splitlines()[1:], "change", "app-1")
 
 
-def test_people_from_a_directory_are_told_without_their_password() -> None:
-    def told(old: dict[str, Any] | None, new: dict[str, Any] | None) -> list[str]:
-        about = {"urn": "urn::a::b::app-1", "type": LDAP, "custom": True}
+def test_an_ldap_change_is_reported_without_the_password() -> None:
+    def plan_lines(old: dict[str, Any] | None, new: dict[str, Any] | None) -> list[str]:
+        resource = {"urn": "urn::a::b::app-1", "type": LDAP, "custom": True}
         sides = {"oldState": old, "newState": new}
-        entry = {key: {**about, "inputs": {"node": "app-1", **side}} for key, side in sides.items() if side is not None}
+        entry = {
+            key: {**resource, "inputs": {"node": "app-1", **side}} for key, side in sides.items() if side is not None
+        }
         operation = "update" if old and new else "create" if new else "delete"
         return as_text(read("lab", {"steps": [{"op": operation, **entry}]}, State())).splitlines()[1:]
 
     before = {"directory": {"base": "dc=a"}, "password": "canary", "differing": ["sssd.service"]}
-    golden.check(told(None, before), "change", "app-1", "LDAP", without=["canary"])
-    golden.check(told(before, None), "change", "app-1", "LDAP", without=["canary"])
+    golden.check(plan_lines(None, before), "change", "app-1", "LDAP", without=["canary"])
+    golden.check(plan_lines(before, None), "change", "app-1", "LDAP", without=["canary"])
     golden.check(
-        told(before, {"directory": {"base": "dc=b"}, "password": "other canary", "differing": []}),
+        plan_lines(before, {"directory": {"base": "dc=b"}, "password": "other canary", "differing": []}),
         "app-1",
         'differing: ["sssd.service"] → []',
         "directory.base: dc=a → dc=b",
@@ -183,40 +185,43 @@ def test_people_from_a_directory_are_told_without_their_password() -> None:
     )
 
 
-def test_a_mount_is_told_with_its_folder() -> None:
-    def told(operation: str, **sides: dict[str, Any]) -> list[str]:
-        about = {"urn": "urn::a::b::app-1:/mnt/a", "type": MOUNT, "custom": True}
-        both = {side: {**about, "inputs": {"node": "app-1", "path": "/mnt/a", **new}} for side, new in sides.items()}
+def test_a_mount_change_is_reported_with_its_path() -> None:
+    def plan_lines(operation: str, **sides: dict[str, Any]) -> list[str]:
+        resource = {"urn": "urn::a::b::app-1:/mnt/a", "type": MOUNT, "custom": True}
+        both = {side: {**resource, "inputs": {"node": "app-1", "path": "/mnt/a", **new}} for side, new in sides.items()}
         return as_text(read("lab", {"steps": [{"op": operation, **both}]}, State())).splitlines()[1:]
 
     old, new = {"source": "nas:/a", "in_force": False}, {"source": "nas:/b", "in_force": True}
-    golden.check(told("create", newState=new), "change", "app-1", "nas:/b", "/mnt/a")
-    golden.check(told("delete", oldState=old), "change", "app-1", "/mnt/a")
-    golden.check(told("update", oldState=old, newState=new), "app-1", "/mnt/a source: nas:/a → nas:/b")
+    golden.check(plan_lines("create", newState=new), "change", "app-1", "nas:/b", "/mnt/a")
+    golden.check(plan_lines("delete", oldState=old), "change", "app-1", "/mnt/a")
+    golden.check(plan_lines("update", oldState=old, newState=new), "app-1", "/mnt/a source: nas:/a → nas:/b")
 
 
-def test_what_is_not_known_yet_is_known_as_pulumi_has_it() -> None:
+def test_the_unknown_value_marker_matches_pulumi() -> None:
     assert UNKNOWN == rpc.UNKNOWN
 
 
-def test_a_plugin_that_answers_late_at_the_end_refuses_nothing() -> None:
+def test_a_premature_plugin_exit_message_is_not_a_refusal() -> None:
     text = "Detected that x exited prematurely.\n  we have dumped the STDOUT and STDERR streams of the plugin:\n"
     assert read("lab", {"diagnostics": [{"severity": "error", "message": text}]}, State()).refused == ()
 
 
-def test_a_refused_change_says_why_and_nothing_else() -> None:
+def test_a_refused_change_reports_only_the_reason() -> None:
     plan = read("lab", RECORDED["too many managers demoted"], STATE)
     assert len(plan.refused) == 1
     golden.check(plan.refused[0], "2", "3")
     golden.check(json.loads(as_json(plan))["headline"])
 
 
-def test_what_the_program_refuses_is_told_one_by_one() -> None:
-    said = {"severity": "error", "message": "error: shop_web: no limit\n  more\nshop_db: no limit"}
-    assert read("lab", {"diagnostics": [said]}, State()).refused == ("shop_web: no limit\n  more", "shop_db: no limit")
+def test_program_refusals_are_reported_separately() -> None:
+    message = {"severity": "error", "message": "error: shop_web: no limit\n  more\nshop_db: no limit"}
+    assert read("lab", {"diagnostics": [message]}, State()).refused == (
+        "shop_web: no limit\n  more",
+        "shop_db: no limit",
+    )
 
 
-def test_a_start_order_is_told_as_it_is_declared() -> None:
+def test_the_startup_order_is_reported_with_the_setting_names() -> None:
     step = Step("update", Kind.VM, "app-1", {}, {"startup": {"order": 2, "upDelay": 30, "downDelay": -1}})
     change = of_node("app-1", [step], ())
     assert change is not None and [field.path for field in change.fields] == ["startup.order", "startup.up"]
@@ -242,11 +247,11 @@ SILENT = {
 }
 
 
-def test_nothing_that_changes_is_left_out() -> None:
-    """Each provider's resources are told as part of a node, as a service or what it uses, or by themselves."""
+def test_the_plan_covers_every_resource_type() -> None:
+    """Each resource is reported as part of a node, as a service or one of its dependencies, or separately."""
     kinds = {
-        name_of.rpartition(":")[2]
-        for name_of in (
+        kind.rpartition(":")[2]
+        for kind in (
             *SILENT,
             *SWARM,
             *OBJECT_KINDS,
@@ -268,10 +273,10 @@ def test_nothing_that_changes_is_left_out() -> None:
     }
     files = (ROOT / "providers").rglob("*.py")
     assert kinds == {name for file in files for name in re.findall(r'module="swarm", name="(\w+)"', file.read_text())}
-    theirs = {"urn": "urn::a::b::dns", "type": "cloudflare:index:Record", "custom": True}
+    third_party = {"urn": "urn::a::b::dns", "type": "cloudflare:index:Record", "custom": True}
     settings = {"urn": "urn::a::b::managers", "type": Kind.CLUSTER_SETTINGS, "custom": True}
     steps = [
-        {"op": "replace", "oldState": theirs, "newState": theirs},
+        {"op": "replace", "oldState": third_party, "newState": third_party},
         {
             "op": "update",
             "oldState": {**settings, "inputs": {"fields": {"snapshotInterval": 5000}, "managers": [1]}},
@@ -285,7 +290,7 @@ def test_nothing_that_changes_is_left_out() -> None:
     )
 
 
-def test_text_of_users_stays_text() -> None:
+def test_user_text_is_escaped_in_markdown_and_terminal_output() -> None:
     change = Change(Impact.RESTART, "service", (HOSTILE,), HOSTILE, (Field(HOSTILE, None, HOSTILE),))
     plan = Plan("lab", (change,), (HOSTILE,), (HOSTILE,))
     page = MarkdownIt().enable("table").render(as_markdown(plan))
@@ -296,7 +301,7 @@ def test_text_of_users_stays_text() -> None:
     assert "\x1b" not in as_text(plan) and len(as_text(plan).splitlines()) == 5
 
 
-def test_a_comment_is_no_longer_than_it_may_be() -> None:
+def test_a_comment_stays_within_the_length_limit() -> None:
     changes = tuple(
         Change(Impact.RESTART, "service", (f"s{n}",), "restarts", (Field("env.A", "a" * 200, "b" * 200),))
         for n in range(400)

@@ -17,7 +17,7 @@ WEB = {"image": "nginx", "mode": "replicated", "replicas": 2, "env": {"A": "1"}}
 
 
 @pytest.mark.parametrize("keys", [["env"], ["written"], ["trouble", "image"]])
-def test_no_secret_is_blamed_where_there_is_none(keys):
+def test_an_update_without_secrets_does_not_mention_a_secret(keys):
     change = updated(Kind.SERVICE, WEB, WEB, keys)
     assert change.impact == Impact.CHANGE and "secret" not in change.words
 
@@ -28,18 +28,18 @@ def test_a_job_is_not_restarted_task_by_task():
     assert "job" in words and "task" not in words
 
 
-def test_nothing_restarts_at_no_replicas():
+def test_a_service_with_zero_replicas_does_not_restart():
     idle = {**WEB, "replicas": 0}
     assert updated(Kind.SERVICE, idle, {**idle, "image": "b"}, ["image"]).impact == Impact.CHANGE
 
 
-def test_no_value_is_shown_as_nothing_at_all():
+def test_a_changed_field_is_never_shown_as_blank():
     assert updated(Kind.SERVICE, WEB, {**WEB, "env": {"A": ""}}, ["env"]).fields == (Field("env.A", "1", '""'),)
     old, new = ({"subnets": {subnet: ""}} for subnet in ("10.77.0.0/29", "10.77.0.0/24"))
     assert updated(Kind.NETWORK, old, new, ["subnets"]).fields == (Field("subnets", "10.77.0.0/29", "10.77.0.0/24"),)
 
 
-def test_a_renamed_manager_is_one_change_and_no_additional_manager():
+def test_a_renamed_manager_is_one_change_and_not_an_additional_manager():
     def member(name):
         inputs = {"node": name, "role": "manager"}
         return record(Kind.MEMBER, name, inputs, custom=True)
@@ -49,13 +49,13 @@ def test_a_renamed_manager_is_one_change_and_no_additional_manager():
     assert (change.impact, change.names) == (Impact.CHANGE, ("boss",)) and "m1" in change.words
 
 
-def test_a_traceback_on_standard_error_is_no_change():
+def test_a_traceback_on_standard_error_is_a_warning_and_not_a_change():
     text = "Traceback (most recent call last):\n  File 'x', line 1\nBrokenPipeError: [Errno 32] Broken pipe\n"
     plan = read("lab", {"diagnostics": [{"severity": "info#err", "message": text}]}, State())
     assert plan.changes == () and "BrokenPipeError" in plan.warnings[0]
 
 
-def test_a_service_that_is_deleted_for_a_replacement_that_never_comes_is_removed():
+def test_a_delete_replaced_step_without_a_replacement_is_a_removal():
     def step(operation, name):
         resource = {"urn": f"urn::a::b::{name}", "type": Kind.SERVICE, "custom": True, "inputs": WEB}
         return {"op": operation, "oldState": resource, **({} if "delete" in operation else {"newState": resource})}
@@ -68,7 +68,7 @@ def test_a_service_that_is_deleted_for_a_replacement_that_never_comes_is_removed
     ]
 
 
-def test_a_new_placement_alone_restarts_no_task_that_may_stay():
+def test_a_placement_change_alone_is_not_reported_as_a_restart():
     """See IsTaskDirty in swarmkit's manager/orchestrator/task.go."""
     pinned = {**WEB, "constraints": ["node.hostname==a"]}
     assert "restarted" not in updated(Kind.SERVICE, WEB, pinned, ["constraints"]).words
@@ -79,7 +79,7 @@ def test_a_new_placement_alone_restarts_no_task_that_may_stay():
     )
 
 
-def test_new_services_are_sorted_and_read_as_a_plan():
+def test_new_services_are_sorted_and_described_in_the_future_tense():
     def create(name):
         resource = {"urn": f"urn::a::b::{name}", "type": Kind.SERVICE, "custom": True, "inputs": {"image": name}}
         return {"op": "create", "newState": resource}

@@ -60,7 +60,7 @@ def test_a_replaced_vm_and_a_users_vm_do_not_hide_the_nodes_vm():
 
 
 @pytest.mark.parametrize("name", ["web", "a:/mnt/$x", "a:/mnt/x::y", f"{Kind.WORKLOADS}$"])
-def test_a_name_is_never_taken_for_a_type(name):
+def test_a_resource_name_is_never_parsed_as_a_type(name):
     urn = Urn.of("prod", "swarm", Kind.SWARM_CLUSTER, Kind.MOUNT, name=name)
     assert (urn.name, urn.types) == (name, (Kind.SWARM_CLUSTER, Kind.MOUNT))
 
@@ -72,7 +72,7 @@ def test_a_damaged_export_is_an_error(text):
 
 
 @pytest.mark.parametrize("result", [None, {}, {"outputs": None}, {"outputs": {"urn": {}}}])
-def test_an_unexpected_answer_to_the_program_is_an_error(result):
+def test_an_unexpected_invoke_result_is_an_error(result):
     with pytest.raises(UnreadableState):
         State.from_invoke(result)
 

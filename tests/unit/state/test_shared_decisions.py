@@ -70,14 +70,14 @@ def test_an_excluded_node_keeps_its_recorded_protection():
 
 
 @pytest.mark.parametrize(("generation", "expected"), [(1, [PLAIN]), (2, []), (3, [PLAIN])])
-def test_both_find_an_abandoned_rebuild(generation, expected):
+def test_the_command_and_the_program_find_an_abandoned_rebuild(generation, expected):
     failed, _ = fail_rebuild(released())
     settings = declared({PLAIN: {"generation": generation}})
     for state in (failed, in_program(failed)):
         assert [found.node for found in rebuilds.abandoned(settings, state)] == expected
 
 
-def test_both_find_a_renamed_host():
+def test_the_command_and_the_program_find_a_renamed_host():
     before = State(json.loads(json.dumps(released().deployment).replace("pve02", "old")))
     settings = declared()
     located = {name: node.host for name, node in settings.vms.items()}
