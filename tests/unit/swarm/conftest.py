@@ -11,7 +11,7 @@ from tests.unit.swarm.fake.world import World
 
 @pytest.fixture(autouse=True)
 def private(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Locks and memories of a test are its own."""
+    """Give each test its own locks and caches."""
     monkeypatch.setenv("PROXMOX_SWARM_LOCKS", str(tmp_path))
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(managers, "_last", {})
@@ -20,5 +20,5 @@ def private(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def world() -> World:
-    """Three managers and two workers to be, none of them in a swarm; x is a stranger."""
+    """Return machines for three managers and two workers, not yet in a swarm, and the undeclared machine x."""
     return World(["a", "b", "c", "d", "e", "x"])

@@ -14,7 +14,7 @@ NOW = time.time()
 
 
 def snapshot(days, series="a", node="n1", created=100, size=1000):
-    """A snapshot from ``days`` ago, of a folder that was ``created`` so many days ago."""
+    """Return a snapshot taken ``days`` ago, of a folder that is ``created`` days old."""
     return {
         "id": f"{round(days * 100):08d}",
         "time": datetime.fromtimestamp(NOW - days * 86400, UTC).isoformat(),
@@ -64,7 +64,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_the_default(case):
+def test_restore_selects_the_expected_backup_by_default(case):
     assert chosen(CASES[case][0]) == CASES[case][1]
 
 
@@ -84,7 +84,7 @@ def test_an_unclear_choice_is_left_to_the_user(snapshots):
     assert chosen(snapshots, at=snapshots[0]["id"]) == int(snapshots[0]["id"]) / 100
 
 
-def test_a_time_selects_the_last_backup_up_to_then():
+def test_a_time_selects_the_last_backup_at_or_before_it():
     snapshots = [snapshot(3), snapshot(2), snapshot(1)]
     moment = snapshots[1]["time"]
     assert {chosen(snapshots, at=at) for at in ("36h", moment[:10], moment[:16], f"{moment[:19]}Z")} == {2}

@@ -1,4 +1,4 @@
-"""Managers that lock themselves: on, off, another key, and the way back after a restart."""
+"""Autolock: enabling, disabling, key rotation, and unlocking after a restart."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle, maintenance
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from tests import golden
-from tests.unit.swarm.fake.world import FIRST_SPEC, FakeSwarm, World
+from tests.unit.swarm.fake.world import INITIAL_SPEC, FakeSwarm, World
 
 MANAGERS = ("a", "b", "c")
 
@@ -37,16 +37,16 @@ def unlock(world: World, swarm: FakeSwarm, *keys: str) -> list[str]:
     return autolock.unlock_managers(Swarm(world.targets(*MANAGERS), swarm.id, world), keys)
 
 
-def test_it_is_turned_on_and_off_and_the_rest_of_the_spec_is_kept(world: World, swarm: FakeSwarm) -> None:
+def test_enabling_and_disabling_autolock_keeps_the_rest_of_the_spec(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     assert key == swarm.unlock_key != ""
-    assert swarm.spec == {**FIRST_SPEC, "EncryptionConfig": {"AutoLockManagers": True}}
+    assert swarm.spec == {**INITIAL_SPEC, "EncryptionConfig": {"AutoLockManagers": True}}
     assert apply(world, swarm) == key, "again changes nothing"
     assert apply(world, swarm, enabled=False) == ""
-    assert swarm.spec == {**FIRST_SPEC, "EncryptionConfig": {"AutoLockManagers": False}}
+    assert swarm.spec == {**INITIAL_SPEC, "EncryptionConfig": {"AutoLockManagers": False}}
 
 
-def test_nothing_is_written_where_nothing_differs(world: World, swarm: FakeSwarm) -> None:
+def test_an_unchanged_autolock_setting_is_not_written(world: World, swarm: FakeSwarm) -> None:
     version = swarm.version
     apply(world, swarm, enabled=False, rotate=True)
     assert swarm.version == version
@@ -56,37 +56,37 @@ def test_nothing_is_written_where_nothing_differs(world: World, swarm: FakeSwarm
     assert swarm.version == version
 
 
-def test_the_key_is_rotated_once_also_when_the_answer_is_lost(world: World, swarm: FakeSwarm) -> None:
+def test_the_unlock_key_is_rotated_once_even_if_the_response_is_lost(world: World, swarm: FakeSwarm) -> None:
     before = apply(world, swarm)
-    world.answers_lost, version = 1, swarm.version
+    world.lost_responses, version = 1, swarm.version
     key = apply(world, swarm, rotate=True)
     assert key == swarm.unlock_key != before
     assert swarm.version == version + 1
 
 
-def test_turned_on_with_a_rotation_at_once_there_is_one_key(world: World, swarm: FakeSwarm) -> None:
+def test_enabling_autolock_with_a_rotation_updates_the_swarm_once(world: World, swarm: FakeSwarm) -> None:
     version = swarm.version
     apply(world, swarm, rotate=True)
     assert swarm.version == version + 1
 
 
 @pytest.mark.parametrize("rotate", [False, True])
-def test_an_engine_that_does_not_do_it_is_told(world: World, swarm: FakeSwarm, rotate: bool) -> None:
+def test_an_ignored_autolock_update_is_an_error(world: World, swarm: FakeSwarm, rotate: bool) -> None:
     if rotate:
         apply(world, swarm)
-    world.deaf = True
+    world.ignores_updates = True
     with golden.raises(RotationFailed, "a", "10.0.0.1") as raised:
         apply(world, swarm, rotate=rotate)
     assert "SWMKEY" not in str(raised.value)
 
 
-def test_the_key_is_not_shown(world: World, swarm: FakeSwarm) -> None:
+def test_the_unlock_key_is_hidden_in_repr(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     assert key not in repr(autolock.Lock(True, key))
     assert key not in repr(autolock.observe(Swarm(world.targets(*MANAGERS), swarm.id, world)))
 
 
-def test_what_is_there_is_told(world: World, swarm: FakeSwarm) -> None:
+def test_observe_reports_the_autolock_setting_and_locked_managers(world: World, swarm: FakeSwarm) -> None:
     seen = autolock.observe(Swarm(world.targets(*MANAGERS), swarm.id, world))
     assert seen == autolock.AutolockState((), autolock.Lock(False, ""))
     key = apply(world, swarm)
@@ -99,7 +99,7 @@ def test_what_is_there_is_told(world: World, swarm: FakeSwarm) -> None:
     assert autolock.observe(Swarm(world.targets(*MANAGERS), swarm.id, world)) == autolock.AutolockState(MANAGERS, None)
 
 
-def test_a_lock_that_nobody_declared_is_not_undone_in_passing(world: World, swarm: FakeSwarm) -> None:
+def test_undeclared_autolock_is_an_error(world: World, swarm: FakeSwarm) -> None:
     autolock.require_off(Swarm(world.targets(*MANAGERS), swarm.id, world))
     apply(world, swarm)
     with pytest.raises(SwarmError, match=r"`cluster\.autolock: true`"):
@@ -109,7 +109,7 @@ def test_a_lock_that_nobody_declared_is_not_undone_in_passing(world: World, swar
 # -- unlocking ---------------------------------------------------------------------------------------------------------
 
 
-def test_after_a_cold_start_all_are_unlocked_at_once(world: World, swarm: FakeSwarm) -> None:
+def test_all_managers_are_unlocked_after_a_cold_start(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -120,7 +120,7 @@ def test_after_a_cold_start_all_are_unlocked_at_once(world: World, swarm: FakeSw
     assert unlock(world, swarm, key) == [], "again there is nothing to do"
 
 
-def test_the_key_of_the_others_is_tried_first_and_then_the_ones_that_were_kept(world: World, swarm: FakeSwarm) -> None:
+def test_unlock_uses_stored_keys_or_the_key_from_other_managers(world: World, swarm: FakeSwarm) -> None:
     first = apply(world, swarm)
     world["c"].on = False
     second = apply(world, swarm, rotate=True)
@@ -133,7 +133,7 @@ def test_the_key_of_the_others_is_tried_first_and_then_the_ones_that_were_kept(w
     assert unlock(world, swarm) == ["b"], "without a key of ours"
 
 
-def test_one_whose_key_is_lost_is_named_after_the_others_are_unlocked(world: World, swarm: FakeSwarm) -> None:
+def test_a_manager_with_a_lost_key_is_reported_after_the_others_are_unlocked(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -145,7 +145,7 @@ def test_one_whose_key_is_lost_is_named_after_the_others_are_unlocked(world: Wor
     assert states(world) == ["active", "locked", "active"]
 
 
-def test_without_any_key_that_is_said(world: World, swarm: FakeSwarm) -> None:
+def test_unlock_without_a_key_is_an_error(world: World, swarm: FakeSwarm) -> None:
     apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -153,7 +153,7 @@ def test_without_any_key_that_is_said(world: World, swarm: FakeSwarm) -> None:
         unlock(world, swarm, "", "")
 
 
-def test_a_locked_manager_of_another_swarm_is_left_alone(world: World, swarm: FakeSwarm) -> None:
+def test_unlock_skips_a_manager_of_another_swarm(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     other = world.build(["x"])
     other.unlock_key = "SWMKEY-1-theirs"
@@ -164,7 +164,7 @@ def test_a_locked_manager_of_another_swarm_is_left_alone(world: World, swarm: Fa
     assert not [call for call in world.calls if call[:2] == ("x", "swarm_unlock")]
 
 
-def test_one_that_does_not_answer_keeps_the_others_from_nothing(world: World, swarm: FakeSwarm) -> None:
+def test_an_offline_manager_does_not_block_unlocking_the_others(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -173,7 +173,7 @@ def test_one_that_does_not_answer_keeps_the_others_from_nothing(world: World, sw
     assert world.quorate(swarm)
 
 
-def test_too_few_are_unlocked_all_the_same_and_wait_for_the_others(world: World, swarm: FakeSwarm) -> None:
+def test_a_minority_of_managers_is_unlocked_but_has_no_quorum(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -183,7 +183,7 @@ def test_too_few_are_unlocked_all_the_same_and_wait_for_the_others(world: World,
         autolock.unlock_until_quorum(Swarm(world.targets(*MANAGERS), swarm.id, world), [key], timeout=30)
 
 
-def test_machines_that_are_on_their_way_are_unlocked_when_they_come(world: World, swarm: FakeSwarm) -> None:
+def test_a_manager_that_boots_late_is_unlocked(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -193,8 +193,8 @@ def test_machines_that_are_on_their_way_are_unlocked_when_they_come(world: World
     assert names == ["a", "b"] and world.quorate(swarm)
 
 
-def test_one_whose_key_is_lost_does_not_keep_the_others_from_going_on(world: World, swarm: FakeSwarm) -> None:
-    """Else it could not be rebuilt, which is the way out: all that is done to members comes after the unlocking."""
+def test_a_manager_with_a_lost_key_does_not_block_the_quorum(world: World, swarm: FakeSwarm) -> None:
+    """Otherwise the manager could not be rebuilt, which is the fix: all member operations run after the unlock."""
     key = apply(world, swarm)
     for name in "ab":
         world.restart(name)
@@ -203,7 +203,7 @@ def test_one_whose_key_is_lost_does_not_keep_the_others_from_going_on(world: Wor
     assert names == ["a"] and world["b"].state == "locked" and world.quorate(swarm)
 
 
-def test_keys_that_are_lost_for_a_majority_are_told(world: World, swarm: FakeSwarm) -> None:
+def test_lost_keys_for_a_majority_of_managers_are_an_error(world: World, swarm: FakeSwarm) -> None:
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -212,8 +212,8 @@ def test_keys_that_are_lost_for_a_majority_are_told(world: World, swarm: FakeSwa
         autolock.unlock_until_quorum(Swarm(world.targets(*MANAGERS), swarm.id, world), [key], timeout=30)
 
 
-def test_one_whose_key_is_lost_leaves_raft_and_is_rebuilt(world: World, swarm: FakeSwarm) -> None:
-    """What the error says, as a higher `generation` does it."""
+def test_a_manager_with_a_lost_key_leaves_raft_and_is_rebuilt(world: World, swarm: FakeSwarm) -> None:
+    """Follow the error's advice, with the steps that a higher `generation` causes."""
     apply(world, swarm)
     world.restart("b")
     world["b"].lock = "SWMKEY-1-from-long-ago"
@@ -228,12 +228,12 @@ def test_one_whose_key_is_lost_leaves_raft_and_is_rebuilt(world: World, swarm: F
     assert sum(node.in_raft for node in swarm.nodes.values()) == 3 and world["b"].state == "active"
 
 
-# -- what restarts a node, and what meets a locked one -----------------------------------------------------------------
+# -- restarts, and operations on locked nodes --------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("managers", "name"), [(MANAGERS, "b"), (("a",), "a")])
-def test_a_restart_of_ours_unlocks_by_itself(world: World, managers: tuple[str, ...], name: str) -> None:
-    """The only manager's key is asked for before it restarts: nobody else has it."""
+def test_restart_engine_unlocks_the_manager_automatically(world: World, managers: tuple[str, ...], name: str) -> None:
+    """The only manager's key is read before the restart, because no other node has it."""
     swarm = world.build(managers, ["d"])
     autolock.apply(Swarm(world.targets(*managers), swarm.id, world), enabled=True)
     world.pass_time(1)
@@ -249,7 +249,7 @@ def test_a_restart_of_ours_unlocks_by_itself(world: World, managers: tuple[str, 
     assert [node for node, call, _ in world.calls if call == "swarm_unlock"] == [name]
 
 
-def test_a_power_cycle_of_a_manager_that_is_locked_already_brings_it_back(world: World, swarm: FakeSwarm) -> None:
+def test_a_power_cycle_unlocks_an_already_locked_manager(world: World, swarm: FakeSwarm) -> None:
     apply(world, swarm)
     world.restart("b")
     world.pass_time(20)
@@ -263,7 +263,7 @@ def test_a_power_cycle_of_a_manager_that_is_locked_already_brings_it_back(world:
     assert world["b"].state == "active" and world.quorate(swarm)
 
 
-def test_a_locked_engine_is_restarted_without_asking_anybody(world: World, swarm: FakeSwarm) -> None:
+def test_a_locked_engine_is_restarted_without_a_working_manager(world: World, swarm: FakeSwarm) -> None:
     apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -279,7 +279,7 @@ def test_a_locked_engine_is_restarted_without_asking_anybody(world: World, swarm
     assert done == [True]
 
 
-def test_a_refresh_survives_a_swarm_whose_managers_are_all_locked(world: World, swarm: FakeSwarm) -> None:
+def test_refresh_succeeds_when_all_managers_are_locked(world: World, swarm: FakeSwarm) -> None:
     apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -294,7 +294,7 @@ def test_a_refresh_survives_a_swarm_whose_managers_are_all_locked(world: World, 
     assert swarm.nodes == before
 
 
-def test_a_member_of_a_swarm_that_nobody_can_unlock_says_how(world: World, swarm: FakeSwarm) -> None:
+def test_reconcile_suggests_unlock_when_all_managers_are_locked(world: World, swarm: FakeSwarm) -> None:
     apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
@@ -308,7 +308,7 @@ def test_a_member_of_a_swarm_that_nobody_can_unlock_says_how(world: World, swarm
 
 
 @pytest.mark.parametrize("role", ["manager", "worker"])
-def test_nodes_join_a_swarm_that_locks_its_managers(world: World, swarm: FakeSwarm, role: str) -> None:
+def test_nodes_join_a_swarm_with_autolock_enabled(world: World, swarm: FakeSwarm, role: str) -> None:
     key = apply(world, swarm)
     spec = MemberSpec(world.target("e"), role)  # type: ignore[arg-type]
     state = lifecycle.reconcile(

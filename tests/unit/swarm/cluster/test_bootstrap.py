@@ -1,4 +1,4 @@
-"""One swarm, whoever asks: found where it is, made only where none can exist."""
+"""Bootstrap finds the existing swarm, and initializes one only if none can exist."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def inits(world: World) -> list[str]:
     return [node for node, name, _ in world.calls if name == "swarm_init"]
 
 
-def test_a_new_swarm_is_made_on_the_first_declared_manager_with_its_own_address(world: World) -> None:
+def test_a_new_swarm_is_initialized_on_the_first_declared_manager_with_its_address(world: World) -> None:
     facts = find(world, "b", "a", "c")
     body = next(detail for _, name, detail in world.calls if name == "swarm_init")
     assert (facts.created, facts.init_node, inits(world)) == (True, "b", ["b"])
@@ -42,8 +42,11 @@ def test_a_new_swarm_is_made_on_the_first_declared_manager_with_its_own_address(
     assert facts.cluster_id in world.swarms and facts.ca_digest == ca_digest36(world.swarms[facts.cluster_id].pem)
 
 
-def test_the_size_of_subnets_is_sent_with_a_pool_without_which_engines_ignore_it(world: World) -> None:
-    """moby daemon/libnetwork/cnmallocator/drivers_ipam.go: the size goes with each subnet of the pool."""
+def test_the_subnet_size_is_sent_with_an_address_pool(world: World) -> None:
+    """Engines ignore a size without a pool.
+
+    The size applies to each subnet of the pool (moby daemon/libnetwork/cnmallocator/drivers_ipam.go).
+    """
     declared = settled({**SMALLEST, "cluster": {"subnetSize": 26}}).cluster.plain()
     init = InitOptions(tuple(declared["address_pool"]), declared["subnet_size"], declared["data_path_port"])
     bootstrap.find_or_init(world.targets("a"), init, deadline=30, access=world)
@@ -52,14 +55,14 @@ def test_the_size_of_subnets_is_sent_with_a_pool_without_which_engines_ignore_it
 
 
 @pytest.mark.parametrize(("first", "address"), [("a", "10.0.9.1"), ("b", "")])
-def test_overlay_traffic_goes_where_it_is_said_to(world: World, first: str, address: str) -> None:
+def test_init_uses_the_declared_data_path_address(world: World, first: str, address: str) -> None:
     init = replace(INIT, data_path={"a": "10.0.9.1"})
     bootstrap.find_or_init(world.targets(first), init, deadline=30, access=world)
     (body,) = [detail for _, name, detail in world.calls if name == "swarm_init"]
     assert body["DataPathAddr"] == address
 
 
-def test_asking_again_finds_the_same_swarm(world: World) -> None:
+def test_a_second_bootstrap_finds_the_same_swarm(world: World) -> None:
     first = find(world, "a", "b", "c")
     again = find(world, "a", "b", "c")
     assert (again.cluster_id, again.ca_digest, again.created) == (first.cluster_id, first.ca_digest, False)
@@ -67,7 +70,7 @@ def test_asking_again_finds_the_same_swarm(world: World) -> None:
 
 
 @pytest.mark.parametrize("survivors", [["b", "c"], ["a", "b"]])
-def test_the_swarm_is_found_through_whichever_manager_answers(world: World, survivors: list[str]) -> None:
+def test_the_swarm_is_found_through_any_reachable_manager(world: World, survivors: list[str]) -> None:
     swarm = world.build(["a", "b", "c"])
     for name in {"a", "b", "c"} - set(survivors):
         world[name].on = False
@@ -83,7 +86,7 @@ def test_a_rebuilt_first_manager_does_not_lead_to_a_second_swarm(world: World) -
     assert not inits(world)
 
 
-def test_no_swarm_is_made_while_a_declared_manager_does_not_answer(world: World) -> None:
+def test_no_swarm_is_initialized_while_a_declared_manager_is_unreachable(world: World) -> None:
     world["c"].on = False
     with golden.raises(NoManager, "c", "10.0.0.3") as caught:
         find(world, "a", "b", "c")
@@ -91,13 +94,13 @@ def test_no_swarm_is_made_while_a_declared_manager_does_not_answer(world: World)
     assert not inits(world)
 
 
-def test_a_manager_that_comes_up_late_is_waited_for(world: World) -> None:
+def test_bootstrap_waits_for_a_manager_that_boots_late(world: World) -> None:
     world["c"].on = False
     world.events.append((world.now + 12, lambda: setattr(world["c"], "on", True)))
     assert find(world, "a", "b", "c", deadline=60).created
 
 
-def test_an_existing_swarm_does_not_wait_for_stragglers_until_the_deadline(world: World) -> None:
+def test_an_existing_swarm_is_found_without_waiting_for_offline_managers(world: World) -> None:
     world.build(["a", "b", "c"])
     world["c"].on = False
     start = world.now
@@ -114,19 +117,19 @@ def test_managers_of_two_swarms_are_named_with_their_swarms(world: World) -> Non
     assert not inits(world)
 
 
-def test_a_worker_of_another_swarm_among_the_managers_is_a_split_too(world: World) -> None:
+def test_a_declared_manager_that_is_a_worker_of_another_swarm_is_a_split_declaration(world: World) -> None:
     world.build(["a"])
     other = world.build(["x"], ["b"])
     with pytest.raises(SplitDeclaration, match=other.id):
         find(world, "a", "b")
 
 
-def test_a_declared_manager_that_is_a_worker_of_the_same_swarm_is_no_trouble(world: World) -> None:
+def test_a_declared_manager_that_is_a_worker_of_the_same_swarm_is_accepted(world: World) -> None:
     swarm = world.build(["a"], ["b"])
     assert find(world, "b", "a").cluster_id == swarm.id
 
 
-def test_declared_managers_that_are_only_workers_are_told_who_manages_them(world: World) -> None:
+def test_the_error_names_the_real_manager_if_declared_managers_are_only_workers(world: World) -> None:
     swarm = world.build(["x"], ["a", "b"])
     with golden.raises(ForeignSwarm, f"{swarm.id}", "10.0.0.6"):
         find(world, "a", "b", "c")
@@ -143,7 +146,7 @@ def test_a_swarm_without_quorum_is_not_replaced_by_a_new_one(world: World) -> No
     assert not inits(world)
 
 
-def test_a_locked_manager_asks_for_its_key(world: World) -> None:
+def test_bootstrap_with_a_locked_manager_suggests_unlock(world: World) -> None:
     world.build(["a"])
     world["a"].state = "locked"
     with pytest.raises(SwarmLocked, match="docker swarm unlock"):
@@ -151,23 +154,23 @@ def test_a_locked_manager_asks_for_its_key(world: World) -> None:
     assert not inits(world)
 
 
-def test_an_init_that_fails_after_making_the_swarm_has_made_it(world: World) -> None:
-    class Halfway(FakeEngine):
+def test_an_init_that_fails_after_creating_the_swarm_counts_as_successful(world: World) -> None:
+    class PartialInitEngine(FakeEngine):
         def swarm_init(self, body: dict[str, object]) -> str:
             super().swarm_init(body)
             raise self._error(500, "could not apply the spec")
 
-    world.engine = lambda target: Halfway(world, target)
+    world.engine = lambda target: PartialInitEngine(world, target)
     assert find(world, "a", "b").created
     assert len(world.swarms) == 1
 
 
-def test_an_init_that_fails_is_reported_in_the_engine_s_words(world: World) -> None:
-    class Refusing(FakeEngine):
+def test_a_failed_init_reports_the_engine_error(world: World) -> None:
+    class RefusingEngine(FakeEngine):
         def swarm_init(self, body: dict[str, object]) -> str:
             raise self._error(400, "invalid default address pool")
 
-    world.engine = lambda target: Refusing(world, target)
+    world.engine = lambda target: RefusingEngine(world, target)
     with pytest.raises(EngineError, match="invalid default address pool"):
         find(world, "a")
 
@@ -185,13 +188,13 @@ def test_reading_the_cluster_gives_a_verdict_and_the_reason(world: World) -> Non
         view.require()
 
 
-def test_a_look_at_the_cluster_waits_for_an_election(world: World) -> None:
+def test_reading_the_cluster_waits_for_an_election(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
     world.leaderless_until = world.now + 25
     assert bootstrap.read_cluster(Swarm(world.targets("a", "b", "c"), swarm.id, world)).verdict == "ok"
 
 
-def test_a_swarm_with_another_id_is_not_the_one_asked_for(world: World) -> None:
+def test_a_swarm_with_a_different_id_counts_as_unreachable(world: World) -> None:
     world.build(["a"])
     view = bootstrap.read_cluster(Swarm(world.targets("a"), "another", world))
     assert view.verdict == "unreachable"
@@ -199,22 +202,22 @@ def test_a_swarm_with_another_id_is_not_the_one_asked_for(world: World) -> None:
 
 
 @pytest.mark.parametrize(
-    ("declared", "words"),
+    ("declared", "expected"),
     [
         (InitOptions(("10.201.0.0/16",), 24, 4789), "addressPool: [10.0.0.0/8]"),
         (InitOptions(("10.0.0.0/8",), 26, 4789), "subnetSize: 24"),
         (InitOptions(("10.0.0.0/8",), 24, 4790), "dataPathPort: 4789"),
     ],
 )
-def test_a_swarm_made_otherwise_than_declared_is_refused_with_what_to_write(
-    world: World, declared: InitOptions, words: str
+def test_mismatched_init_options_are_refused_with_the_actual_value(
+    world: World, declared: InitOptions, expected: str
 ) -> None:
     world.build(["a", "b", "c"])
     with pytest.raises(SwarmError) as refused:
         bootstrap.find_or_init(world.targets("a", "b", "c"), declared, deadline=10, access=world)
-    assert words in str(refused.value).partition("\n")[0]
+    assert expected in str(refused.value).partition("\n")[0]
 
 
-def test_what_is_not_declared_may_be_anything(world: World) -> None:
+def test_undeclared_init_options_are_not_checked(world: World) -> None:
     swarm = world.build(["a"])
     assert bootstrap.find_or_init(world.targets("a"), InitOptions(), deadline=10, access=world).cluster_id == swarm.id

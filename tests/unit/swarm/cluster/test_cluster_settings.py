@@ -1,4 +1,4 @@
-"""The engine replaces the whole spec: what is not declared must survive."""
+"""The engine replaces the entire spec on an update, so undeclared fields must be preserved."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from proxmox_swarm.swarm.cluster import cluster_settings
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.engine.managers import Swarm
-from tests.unit.swarm.fake.world import FIRST_SPEC, World
+from tests.unit.swarm.fake.world import INITIAL_SPEC, World
 
 WANTED = {"task_history": 3, "certificate_expiry": 2_592_000, "labels": {"by": "us"}, "election_tick": None}
 
@@ -17,7 +17,7 @@ WANTED = {"task_history": 3, "certificate_expiry": 2_592_000, "labels": {"by": "
 def test_declared_fields_are_set_and_the_rest_is_kept(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
     found = cluster_settings.apply(Swarm(world.targets("b", "a"), swarm.id, world), WANTED)
-    expected = copy.deepcopy(FIRST_SPEC)
+    expected = copy.deepcopy(INITIAL_SPEC)
     expected["Orchestration"]["TaskHistoryRetentionLimit"] = 3
     expected["CAConfig"]["NodeCertExpiry"] = 2_592_000 * 10**9
     expected["Labels"] = {"by": "us"}
@@ -25,7 +25,7 @@ def test_declared_fields_are_set_and_the_rest_is_kept(world: World) -> None:
     assert found == WANTED
 
 
-def test_nothing_is_written_when_nothing_differs(world: World) -> None:
+def test_unchanged_settings_are_not_written(world: World) -> None:
     swarm = world.build(["a"])
     cluster_settings.apply(Swarm(world.targets("a"), swarm.id, world), WANTED)
     version = swarm.version
@@ -33,22 +33,22 @@ def test_nothing_is_written_when_nothing_differs(world: World) -> None:
     assert swarm.version == version
 
 
-def test_a_conflict_is_read_again_before_it_is_written(world: World) -> None:
+def test_a_version_conflict_is_retried(world: World) -> None:
     swarm = world.build(["a"])
     world.sequence_errors = 5
     cluster_settings.apply(Swarm(world.targets("a"), swarm.id, world), {"dispatcher_heartbeat": 7})
     assert swarm.spec["Dispatcher"]["HeartbeatPeriod"] == 7 * 10**9
 
 
-def test_conflicts_without_end_are_given_up(world: World) -> None:
+def test_persistent_version_conflicts_are_an_error(world: World) -> None:
     swarm = world.build(["a"])
     world.sequence_errors = 1000
     with pytest.raises(EngineError, match="out of sequence"):
         cluster_settings.apply(Swarm(world.targets("a"), swarm.id, world), {"task_history": 7})
-    assert swarm.spec == FIRST_SPEC
+    assert swarm.spec == INITIAL_SPEC
 
 
-def test_a_change_by_hand_is_observed_and_no_answer_is_none(world: World) -> None:
+def test_observe_returns_a_manual_change_or_none_if_unreachable(world: World) -> None:
     swarm = world.build(["a"])
     swarm.spec["Orchestration"]["TaskHistoryRetentionLimit"] = 99
     observed = cluster_settings.observe(Swarm(world.targets("a"), swarm.id, world), WANTED)
@@ -57,6 +57,6 @@ def test_a_change_by_hand_is_observed_and_no_answer_is_none(world: World) -> Non
     assert cluster_settings.observe(Swarm(world.targets("a"), swarm.id, world), WANTED) is None
 
 
-def test_an_unknown_field_is_a_mistake_of_ours(world: World) -> None:
+def test_an_unknown_field_raises_value_error(world: World) -> None:
     with pytest.raises(ValueError, match="heartbeat_period"):
         cluster_settings.apply(Swarm(world.targets("a"), "any", world), {"heartbeat_period": 1})

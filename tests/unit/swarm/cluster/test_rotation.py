@@ -1,4 +1,4 @@
-"""Tokens and the root CA: rotated once, judged by what is there afterwards."""
+"""Join tokens and the root CA are rotated once, and the result is verified."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def updates(world: World) -> int:
 
 
 @pytest.mark.parametrize(("role", "other"), [("worker", "manager"), ("manager", "worker")])
-def test_one_roles_token_changes_in_its_secret_part_alone(world: World, role: str, other: str) -> None:
+def test_token_rotation_changes_only_the_secret_of_one_role(world: World, role: str, other: str) -> None:
     swarm = world.build(MANAGERS, ["d"])
     before, spec, members = dict(swarm.secrets), copy.deepcopy(swarm.spec), copy.deepcopy(swarm.nodes)
     old = swarm.token(role)
@@ -33,30 +33,30 @@ def test_one_roles_token_changes_in_its_secret_part_alone(world: World, role: st
         world.engine(world.target("e")).swarm_join({"RemoteAddrs": ["10.0.0.1:2377"], "JoinToken": old})
 
 
-def test_a_rotation_whose_answer_was_lost_is_not_done_twice(world: World) -> None:
+def test_token_rotation_is_not_repeated_after_a_lost_response(world: World) -> None:
     swarm = world.build(MANAGERS)
     before = swarm.token("worker")
-    world.answers_lost = 1
+    world.lost_responses = 1
     rotation.rotate_token(Swarm(world.targets(*MANAGERS), swarm.id, world), "worker")
     assert swarm.token("worker") != before and updates(world) == 1
 
 
-def test_conflicting_writers_are_waited_out(world: World) -> None:
+def test_token_rotation_retries_version_conflicts(world: World) -> None:
     swarm = world.build(MANAGERS)
     world.sequence_errors = 3
     rotation.rotate_token(Swarm(world.targets(*MANAGERS), swarm.id, world), "manager")
     assert updates(world) == 4 and swarm.secrets["worker"] == "w" * 25
 
 
-def test_an_engine_that_keeps_its_token_is_told(world: World) -> None:
+def test_an_ignored_token_rotation_is_an_error(world: World) -> None:
     swarm = world.build(MANAGERS)
-    world.deaf = True
+    world.ignores_updates = True
     with golden.raises(RotationFailed, "a", "10.0.0.1") as raised:
         rotation.rotate_token(Swarm(world.targets(*MANAGERS), swarm.id, world), "worker")
     assert "SWMTKN" not in str(raised.value)
 
 
-def test_without_a_manager_nothing_is_rotated(world: World) -> None:
+def test_token_rotation_fails_without_a_manager(world: World) -> None:
     swarm = world.build(["a"])
     world["a"].on = False
     with pytest.raises(NoManager):
@@ -67,32 +67,34 @@ def test_without_a_manager_nothing_is_rotated(world: World) -> None:
 
 
 def rotate(world: World, cluster_id: str, timeout: float = 60) -> tuple[str, list[str]]:
-    told: list[str] = []
+    reported: list[str] = []
     digest = rotation.rotate_ca(
-        Swarm(world.targets(*MANAGERS), cluster_id, world), timeout=timeout, report=lambda name, _: told.append(name)
+        Swarm(world.targets(*MANAGERS), cluster_id, world),
+        timeout=timeout,
+        report=lambda name, _: reported.append(name),
     )
-    return digest, told
+    return digest, reported
 
 
-def test_every_node_gets_a_certificate_and_the_digest_and_tokens_are_others(world: World) -> None:
+def test_ca_rotation_changes_all_certificates_the_digest_and_the_tokens(world: World) -> None:
     swarm = world.build(MANAGERS, ["d", "e"])
     old, tokens = swarm.pem, dict(swarm.secrets)
     spec = {**swarm.spec, "CAConfig": {**swarm.spec["CAConfig"], "ForceRotate": 1}}
-    digest, told = rotate(world, swarm.id)
-    assert sorted(told) == ["a", "b", "c", "d", "e"]
+    digest, reported = rotate(world, swarm.id)
+    assert sorted(reported) == ["a", "b", "c", "d", "e"]
     assert swarm.pem != old and digest == ca_digest36(swarm.pem)
     assert all(swarm.secrets[role] != tokens[role] for role in tokens)
     assert (swarm.spec, updates(world)) == (spec, 1)
     assert rotation.ca_digest(Swarm(world.targets(*MANAGERS), swarm.id, world)) == digest
 
 
-def test_it_can_be_done_again_and_again(world: World) -> None:
+def test_ca_rotation_can_be_repeated(world: World) -> None:
     swarm = world.build(MANAGERS)
     digests = {rotate(world, swarm.id)[0] for _ in range(3)}
     assert len(digests) == 3 and swarm.spec["CAConfig"]["ForceRotate"] == 3
 
 
-def test_a_node_that_is_down_refuses_it_by_name_before_anything_is_done(world: World) -> None:
+def test_ca_rotation_is_refused_before_any_change_if_a_node_is_down(world: World) -> None:
     swarm = world.build(MANAGERS, ["d", "e"])
     world["e"].on = False
     world.pass_time(20)
@@ -102,32 +104,32 @@ def test_a_node_that_is_down_refuses_it_by_name_before_anything_is_done(world: W
     assert updates(world) == 0 and not swarm.next_pem
 
 
-def test_one_that_was_begun_before_is_taken_to_its_end_not_begun_anew(world: World) -> None:
+def test_a_ca_rotation_in_progress_is_finished_and_not_restarted(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
     engine = world.engine(world.target("a"))
     found = engine.swarm_inspect()
     engine.swarm_update(found.version, {**found.raw_spec, "CAConfig": {"ForceRotate": 1}})
     wanted = swarm.next_pem
     world.calls.clear()
-    digest, told = rotate(world, swarm.id)
+    digest, reported = rotate(world, swarm.id)
     assert digest == ca_digest36(wanted)
-    assert told[0] == "swarm" and updates(world) == 0
+    assert reported[0] == "swarm" and updates(world) == 0
 
 
-def test_a_lost_answer_begins_it_once(world: World) -> None:
+def test_ca_rotation_starts_once_after_a_lost_response(world: World) -> None:
     swarm = world.build(MANAGERS)
-    world.answers_lost, world.sequence_errors = 1, 2
+    world.lost_responses, world.sequence_errors = 1, 2
     rotate(world, swarm.id)
     assert swarm.forced == 1
 
 
-def test_a_node_lost_on_the_way_is_named_and_the_next_run_ends_it(world: World) -> None:
+def test_a_node_lost_during_ca_rotation_is_reported_and_the_next_run_finishes(world: World) -> None:
     swarm = world.build(MANAGERS, ["d", "e"])
 
-    def lost() -> None:
+    def power_off() -> None:
         world["e"].on = False
 
-    world.events.append((world.now + 1, lost))
+    world.events.append((world.now + 1, power_off))
     with golden.raises(RotationFailed, "30 s", "e", "down") as raised:
         rotate(world, swarm.id, timeout=30)
     golden.check(raised.value.hint, "up")
@@ -139,14 +141,14 @@ def test_a_node_lost_on_the_way_is_named_and_the_next_run_ends_it(world: World) 
     assert digest == ca_digest36(wanted) and swarm.forced == 1
 
 
-def test_a_manager_that_dies_on_the_way_is_not_the_end(world: World) -> None:
+def test_ca_rotation_tolerates_a_temporary_manager_outage(world: World) -> None:
     swarm = world.build(MANAGERS)
     world.events.append((world.now + 1, lambda: setattr(world["a"], "on", False)))
     world.events.append((world.now + 20, lambda: setattr(world["a"], "on", True)))
     assert rotate(world, swarm.id)[0] == ca_digest36(swarm.pem)
 
 
-def test_an_election_is_waited_out_before_a_node_counts_as_down(world: World) -> None:
+def test_ca_rotation_waits_for_a_pending_node(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world["d"].state = "pending"
     world.events.append((world.now + 5, lambda: setattr(world["d"], "state", "active")))

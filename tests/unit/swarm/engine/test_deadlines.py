@@ -1,4 +1,4 @@
-"""Engines that never answer, and changes that never come about: every operation ends, and says what it waited for."""
+"""If an engine never responds or a change never completes, each operation times out and reports what it waited for."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from proxmox_swarm.swarm.status.node_list import read_node_list
 from tests import golden
 from tests.unit.swarm.fake.world import SEQUENCE, FakeEngine, FakeSwarm, World
 
-KNOWN = ("a", "b", "c")
-#: A request that is not answered ends by itself. So many may be under way when a deadline passes, and once more
-#: afterwards; this world's clock counts those that are asked at the same time one after the other.
-REQUESTS = 2 * len(KNOWN)
+MANAGERS = ("a", "b", "c")
+#: An unanswered request has its own timeout. Each manager may have one in flight at the deadline, and one more
+#: afterwards. The fake clock counts concurrent requests as if they were sequential.
+REQUESTS = 2 * len(MANAGERS)
 JOIN, ROLE, DRAIN, BACK = 60.0, 50.0, 40.0, 30.0
-#: Raised where an engine with a majority in sight has no leader for so long.
+#: An operation fails after this many seconds without a leader, even if a majority is reachable.
 LEADER = 90.0
 
 
 def _member(role: str, name: str) -> Callable[[World, FakeSwarm], Any]:
     return lambda world, swarm: lifecycle.reconcile(
-        Swarm(world.targets(*KNOWN), swarm.id, world),
+        Swarm(world.targets(*MANAGERS), swarm.id, world),
         MemberSpec(world.target(name), role, labels={"storage": "ssd"}),
         join_timeout=JOIN,
         role_timeout=ROLE,
@@ -38,7 +38,7 @@ def _member(role: str, name: str) -> Callable[[World, FakeSwarm], Any]:
 
 def _remove(name: str, role: str) -> Callable[[World, FakeSwarm], Any]:
     return lambda world, swarm: lifecycle.remove(
-        Swarm(world.targets(*KNOWN), swarm.id, world),
+        Swarm(world.targets(*MANAGERS), swarm.id, world),
         MemberSpec(world.target(name), role),
         _id(swarm, name),
         drain_timeout=DRAIN,
@@ -48,27 +48,27 @@ def _remove(name: str, role: str) -> Callable[[World, FakeSwarm], Any]:
 
 def _restart(world: World, swarm: FakeSwarm) -> None:
     maintenance.restart_engine(
-        world.target("d"), world.targets(*KNOWN), lambda: None, drain_timeout=DRAIN, back_timeout=BACK, access=world
+        world.target("d"), world.targets(*MANAGERS), lambda: None, drain_timeout=DRAIN, back_timeout=BACK, access=world
     )
 
 
 def _settings(world: World, swarm: FakeSwarm) -> Any:
-    return cluster_settings.apply(Swarm(world.targets(*KNOWN), swarm.id, world), {"task_history": 2})
+    return cluster_settings.apply(Swarm(world.targets(*MANAGERS), swarm.id, world), {"task_history": 2})
 
 
 def _drain(world: World, swarm: FakeSwarm) -> None:
-    manual_drain.drain(Swarm(world.targets(*KNOWN), swarm.id, world), world.target("d"), "new fan", timeout=DRAIN)
+    manual_drain.drain(Swarm(world.targets(*MANAGERS), swarm.id, world), world.target("d"), "new fan", timeout=DRAIN)
 
 
 def _undrain(world: World, swarm: FakeSwarm) -> None:
-    manual_drain.undrain(Swarm(world.targets(*KNOWN), swarm.id, world), world.target("d"), "active")
+    manual_drain.undrain(Swarm(world.targets(*MANAGERS), swarm.id, world), world.target("d"), "active")
 
 
 def _list(world: World, swarm: FakeSwarm) -> Any:
-    return read_node_list(Swarm(world.targets(*KNOWN), swarm.id, world))
+    return read_node_list(Swarm(world.targets(*MANAGERS), swarm.id, world))
 
 
-#: Each operation with the longest time its deadlines add up to.
+#: Each operation, with the sum of its timeouts.
 OPERATIONS: dict[str, tuple[Callable[[World, FakeSwarm], Any], float]] = {
     "join a worker": (_member("worker", "new"), JOIN + ROLE),
     "join a manager": (_member("manager", "new"), JOIN + ROLE),
@@ -91,27 +91,27 @@ def _id(swarm: FakeSwarm, name: str) -> str:
 
 def build(world: World) -> FakeSwarm:
     world.add("new", "10.0.0.20")
-    swarm = world.build(KNOWN, ["d", "e"])
+    swarm = world.build(MANAGERS, ["d", "e"])
     for name in ("d", "e"):
         world.node_of(world[name]).tasks = [{"ID": name, "ServiceID": "web", "Status": {"State": "running"}, "ends": 1}]
     return swarm
 
 
-class Mute(FakeEngine):
-    """Takes every request and never answers."""
+class UnresponsiveEngine(FakeEngine):
+    """An engine that accepts every request and never responds."""
 
     def _call(self, name: str, detail: Any = None) -> Any:
         self.world.pass_time(REQUEST_TIMEOUT)
         raise Unreachable(name, target=self.where, cause=f"no answer in {REQUEST_TIMEOUT} s", hint="Look there.")
 
 
-def ends(world: World, swarm: FakeSwarm, operation: str) -> OperationError:
-    """The error the operation ends with, in time, saying where and what to do in its first line."""
+def assert_fails_in_time(world: World, swarm: FakeSwarm, operation: str) -> OperationError:
+    """Assert that the operation fails in time and names the node in the error's first line. Return the error."""
     run, deadline = OPERATIONS[operation]
-    begun = world.now
+    start_time = world.now
     with pytest.raises(OperationError) as caught:
         run(world, swarm)
-    assert world.now - begun <= deadline + REQUESTS * REQUEST_TIMEOUT
+    assert world.now - start_time <= deadline + REQUESTS * REQUEST_TIMEOUT
     line = str(caught.value).splitlines()[0]
     assert "(10.0.0." in line, line
     assert "SWMTKN" not in str(caught.value)
@@ -119,54 +119,58 @@ def ends(world: World, swarm: FakeSwarm, operation: str) -> OperationError:
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_managers_that_never_answer(world: World, operation: str) -> None:
+def test_an_operation_times_out_if_managers_never_respond(world: World, operation: str) -> None:
     swarm = build(world)
-    make = world.engine
-    world.engine = lambda target: Mute(world, target) if target.node in KNOWN else make(target)
-    error = ends(world, swarm, operation)
+    original_engine = world.engine
+    world.engine = lambda target: (
+        UnresponsiveEngine(world, target) if target.node in MANAGERS else original_engine(target)
+    )
+    error = assert_fails_in_time(world, swarm, operation)
     assert "no answer" in str(error)
     assert error.hint
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_managers_that_fall_silent_in_the_middle(world: World, operation: str) -> None:
-    """They answer when they are looked for, and to nothing else."""
+def test_an_operation_times_out_if_managers_stop_responding(world: World, operation: str) -> None:
+    """The managers respond to discovery, but to no other request."""
     swarm = build(world)
-    make = world.engine
+    original_engine = world.engine
 
-    class Silent(Mute):
+    class InfoOnlyEngine(UnresponsiveEngine):
         def info(self):
-            return make(self.target).info()
+            return original_engine(self.target).info()
 
-    world.engine = lambda target: Silent(world, target) if target.node in KNOWN else make(target)
-    assert "no answer" in str(ends(world, swarm, operation))
+    world.engine = lambda target: InfoOnlyEngine(world, target) if target.node in MANAGERS else original_engine(target)
+    assert "no answer" in str(assert_fails_in_time(world, swarm, operation))
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_a_leader_that_is_never_elected(world: World, operation: str) -> None:
+def test_an_operation_times_out_if_no_leader_is_elected(world: World, operation: str) -> None:
     swarm = build(world)
     world.leaderless_until = float("inf")
-    assert "leader" in str(ends(world, swarm, operation))
+    assert "leader" in str(assert_fails_in_time(world, swarm, operation))
 
 
 @pytest.mark.parametrize("operation", [name for name in OPERATIONS if name not in ("list", "undrain")])
-def test_a_writer_who_is_always_first(world: World, operation: str) -> None:
+def test_an_operation_fails_on_persistent_version_conflicts(world: World, operation: str) -> None:
     swarm = build(world)
     world.sequence_errors = 10**6
-    assert SEQUENCE.rpartition("= ")[2] in str(ends(world, swarm, operation))
+    assert SEQUENCE.rpartition("= ")[2] in str(assert_fails_in_time(world, swarm, operation))
 
 
 @pytest.mark.parametrize("operation", ["join a worker", "join a manager", "label", "promote", "demote"])
-def test_a_node_whose_own_engine_never_answers(world: World, operation: str) -> None:
+def test_an_operation_times_out_if_the_target_engine_never_responds(world: World, operation: str) -> None:
     swarm = build(world)
-    own = {"label": "d", "promote": "d", "demote": "c"}.get(operation, "new")
-    make = world.engine
-    world.engine = lambda target: Mute(world, target) if target.node == own else make(target)
-    assert own in str(ends(world, swarm, operation)).splitlines()[0]
+    node_name = {"label": "d", "promote": "d", "demote": "c"}.get(operation, "new")
+    original_engine = world.engine
+    world.engine = lambda target: (
+        UnresponsiveEngine(world, target) if target.node == node_name else original_engine(target)
+    )
+    assert node_name in str(assert_fails_in_time(world, swarm, operation)).splitlines()[0]
 
 
 def stays_pending(world: World, swarm: FakeSwarm) -> None:
-    """The managers' port is dropped: the join goes on for ever."""
+    """Drop traffic to the managers' port, so that the join never ends."""
 
     class Hanging(FakeEngine):
         def swarm_join(self, body: dict[str, Any]) -> None:
@@ -175,13 +179,13 @@ def stays_pending(world: World, swarm: FakeSwarm) -> None:
             self.world.pass_time(20)
             raise self._error(503, "Timeout was reached before node joined. The attempt will continue.")
 
-    make = world.engine
-    world.engine = lambda target: Hanging(world, target) if target.node == "new" else make(target)
+    original_engine = world.engine
+    world.engine = lambda target: Hanging(world, target) if target.node == "new" else original_engine(target)
 
 
 def engine_gives_up(world: World, swarm: FakeSwarm) -> None:
-    """The engine tries in the background for a while, and is then in no swarm; the manager is well."""
-    make = world.engine
+    """Make the engine try to join in the background and then become inactive. The manager is healthy."""
+    original_engine = world.engine
 
     class GivesUp(FakeEngine):
         def swarm_join(self, body: dict[str, Any]) -> None:
@@ -190,27 +194,27 @@ def engine_gives_up(world: World, swarm: FakeSwarm) -> None:
             self.world.events.append((self.world.now + 3, lambda: setattr(machine, "state", "inactive")))
             raise self._error(503, "Timeout was reached before node joined. The attempt will continue.")
 
-    world.engine = lambda target: GivesUp(world, target) if target.node == "new" else make(target)
+    world.engine = lambda target: GivesUp(world, target) if target.node == "new" else original_engine(target)
 
 
 def certificates_never_come(world: World, swarm: FakeSwarm) -> None:
-    make = world.engine
+    original_engine = world.engine
 
     class Uncertified(FakeEngine):
         def _certify(self, *_: Any) -> None:
             pass
 
-    world.engine = lambda target: Uncertified(world, target) if target.node in KNOWN else make(target)
+    world.engine = lambda target: Uncertified(world, target) if target.node in MANAGERS else original_engine(target)
 
 
 def raft_never_changes(world: World, swarm: FakeSwarm) -> None:
-    make = world.engine
+    original_engine = world.engine
 
     class Stuck(FakeEngine):
         def _raft(self, *_: Any) -> None:
             pass
 
-    world.engine = lambda target: Stuck(world, target) if target.node in KNOWN else make(target)
+    world.engine = lambda target: Stuck(world, target) if target.node in MANAGERS else original_engine(target)
 
 
 def tasks_never_end(world: World, swarm: FakeSwarm) -> None:
@@ -220,17 +224,17 @@ def tasks_never_end(world: World, swarm: FakeSwarm) -> None:
 
 
 def no_heartbeat(world: World, swarm: FakeSwarm) -> None:
-    """What joins is listed and never ready."""
+    """List the new node, but never as ready."""
 
-    class Deaf(FakeEngine):
+    class NoHeartbeatEngine(FakeEngine):
         def _state(self, store: FakeSwarm, node: Any) -> str:
             return "unknown" if node.hostname == "new" else super()._state(store, node)
 
-    world.engine = lambda target: Deaf(world, target)
+    world.engine = lambda target: NoHeartbeatEngine(world, target)
 
 
 @pytest.mark.parametrize(
-    ("operation", "trouble", "says"),
+    ("operation", "inject_fault", "expected"),
     [
         ("join a worker", stays_pending, ["new", "10.0.0.20"]),
         ("join a manager", stays_pending, ["new", "10.0.0.20"]),
@@ -246,29 +250,29 @@ def no_heartbeat(world: World, swarm: FakeSwarm) -> None:
         ("drain by hand", tasks_never_end, ["web", "running"]),
     ],
 )
-def test_what_never_comes_about(
-    world: World, operation: str, trouble: Callable[[World, FakeSwarm], None], says: list[str]
+def test_a_change_that_never_completes_times_out_with_a_hint(
+    world: World, operation: str, inject_fault: Callable[[World, FakeSwarm], None], expected: list[str]
 ) -> None:
     swarm = build(world)
-    trouble(world, swarm)
-    error = ends(world, swarm, operation)
-    golden.check(str(error).splitlines()[0], *says)
+    inject_fault(world, swarm)
+    error = assert_fails_in_time(world, swarm, operation)
+    golden.check(str(error).splitlines()[0], *expected)
     assert error.hint
 
 
-def test_a_pending_join_is_left_and_the_next_one_succeeds(world: World) -> None:
+def test_a_pending_join_is_cancelled_and_the_next_join_succeeds(world: World) -> None:
     swarm = build(world)
-    make = world.engine
+    original_engine = world.engine
     stays_pending(world, swarm)
-    ends(world, swarm, "join a worker")
+    assert_fails_in_time(world, swarm, "join a worker")
     assert world["new"].state == "inactive", "it does not go on trying with a token that may be rotated meanwhile"
-    world.engine = make
+    world.engine = original_engine
     OPERATIONS["join a worker"][0](world, swarm)
     assert [n.hostname for n in swarm.nodes.values()].count("new") == 1
 
 
-def test_a_join_that_hangs_by_hand_is_left_and_done_again(world: World) -> None:
-    """Somebody's own `docker swarm join` waits for a manager that never answers: the swarm does not know that node."""
+def test_a_hanging_manual_join_is_cancelled_and_retried(world: World) -> None:
+    """A manual `docker swarm join` waits for a manager that never responds, so the swarm does not list the node."""
     swarm = build(world)
     world["new"].state = "pending"
     OPERATIONS["join a worker"][0](world, swarm)

@@ -1,4 +1,4 @@
-"""A swarm with a longer heartbeat takes longer to miss a node, and to hear from one after a change of leader."""
+"""A longer heartbeat period delays marking a node as down, and marking it as ready after a leader change."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests.unit.swarm.fake.lost import Disks
 from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, Node, World
-from tests.unit.swarm.recovery.test_recovery import forced, lose
+from tests.unit.swarm.recovery.test_recovery import power_off, recover
 
 MINUTE = 60_000_000_000
 
@@ -28,14 +28,14 @@ def swarm(world: World) -> FakeSwarm:
 
 
 @pytest.fixture
-def unheard(world: World, monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
-    """Leaves d unknown to the managers for so many seconds."""
+def delay_heartbeat(world: World, monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
+    """Return a function that keeps node d in the state "unknown" for a number of seconds."""
 
     def until(seconds: float) -> None:
-        end, known = world.now + seconds, FakeEngine._state
+        end, original_state = world.now + seconds, FakeEngine._state
 
         def state(engine: FakeEngine, swarm: FakeSwarm, node: Node) -> str:
-            return "unknown" if node.hostname == "d" and world.now < end else known(engine, swarm, node)
+            return "unknown" if node.hostname == "d" and world.now < end else original_state(engine, swarm, node)
 
         monkeypatch.setattr(FakeEngine, "_state", state)
 
@@ -53,7 +53,7 @@ def unheard(world: World, monkeypatch: pytest.MonkeyPatch) -> Callable[[float], 
     ],
     ids=str,
 )
-def test_the_swarm_says_how_long_it_takes(
+def test_the_heartbeat_timeout_follows_the_heartbeat_period(
     world: World, swarm: FakeSwarm, dispatcher: dict[str, int], seconds: float
 ) -> None:
     swarm.spec["Dispatcher"] = dispatcher
@@ -61,7 +61,7 @@ def test_the_swarm_says_how_long_it_takes(
     assert heartbeat.missed_after(world.engine(world.target("d"))) == heartbeat.DEFAULT_MISSED_AFTER, "a worker"
 
 
-def test_a_machine_that_is_off_is_removed_when_the_swarm_has_missed_it(world: World, swarm: FakeSwarm) -> None:
+def test_an_offline_node_is_removed_after_the_heartbeat_timeout(world: World, swarm: FakeSwarm) -> None:
     node_id = world["d"].certificate[1]
     world["d"].on = False
     spec = MemberSpec(world.target("d"), "worker")
@@ -69,44 +69,46 @@ def test_a_machine_that_is_off_is_removed_when_the_swarm_has_missed_it(world: Wo
     assert node_id not in swarm.nodes
 
 
-def test_a_refresh_waits_for_a_member_that_a_new_leader_has_not_heard(
-    world: World, swarm: FakeSwarm, unheard: Callable[[float], None]
+def test_refresh_waits_for_the_first_heartbeat_after_a_leader_change(
+    world: World, swarm: FakeSwarm, delay_heartbeat: Callable[[float], None]
 ) -> None:
-    unheard(100)
+    delay_heartbeat(100)
     spec = MemberSpec(world.target("d"), "worker")
     found = lifecycle.observe(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, world["d"].certificate[1])
     assert found.verdict == "ok"
 
 
-def test_a_rotation_waits_for_a_node_that_a_new_leader_has_not_heard(
-    world: World, swarm: FakeSwarm, unheard: Callable[[float], None]
+def test_ca_rotation_waits_for_the_first_heartbeat_after_a_leader_change(
+    world: World, swarm: FakeSwarm, delay_heartbeat: Callable[[float], None]
 ) -> None:
-    unheard(100)
+    delay_heartbeat(100)
     managers = world.targets("a", "b", "c")
     rotation.rotate_ca(Swarm(managers, swarm.id, world), timeout=300, report=lambda *_: None)
     assert swarm.forced == 1
 
 
-def test_a_recovery_waits_for_the_workers(world: World, swarm: FakeSwarm, unheard: Callable[[float], None]) -> None:
-    disks = Disks(world)
-    lose(world, "b", "c")
-    unheard(250)
-    assert "d" in forced(world, disks).ready
-
-
-@pytest.mark.parametrize(("missed_after", "taken"), [(33.0, True), (363.0, False)])
-def test_a_rebuilt_machine_is_not_taken_for_another_while_the_former_is_missed(
-    missed_after: float, taken: bool
+def test_a_recovery_waits_for_the_workers(
+    world: World, swarm: FakeSwarm, delay_heartbeat: Callable[[float], None]
 ) -> None:
-    """The former node changes last when the swarm misses it, and its successor may have joined before."""
+    disks = Disks(world)
+    power_off(world, "b", "c")
+    delay_heartbeat(250)
+    assert "d" in recover(world, disks).ready
 
-    def node(name: str, made: str, changed: str) -> dict[str, Any]:
-        moments = {"CreatedAt": f"2026-01-01T{made}+00:00", "UpdatedAt": f"2026-01-01T{changed}+00:00"}
-        return {"ID": name, "Spec": {}, "Status": {"Addr": "10.0.0.4"}, **moments}
 
-    everyone = [
+@pytest.mark.parametrize(("missed_after", "is_conflict"), [(33.0, True), (363.0, False)])
+def test_a_rebuild_within_the_heartbeat_timeout_is_not_an_identity_conflict(
+    missed_after: float, is_conflict: bool
+) -> None:
+    """The old node is last updated when the swarm marks it as down. Its successor may have joined before that."""
+
+    def node(name: str, created: str, changed: str) -> dict[str, Any]:
+        timestamps = {"CreatedAt": f"2026-01-01T{created}+00:00", "UpdatedAt": f"2026-01-01T{changed}+00:00"}
+        return {"ID": name, "Spec": {}, "Status": {"Addr": "10.0.0.4"}, **timestamps}
+
+    all_nodes = [
         node_view.Node(node("old", "10:00:00", "12:03:00")),
         node_view.Node(node("new", "12:00:10", "12:03:00")),
     ]
     own = local_swarm({"Swarm": {"LocalNodeState": "active", "NodeID": "new"}})
-    assert (nodes.identity_owner(everyone, own, "old", lambda: missed_after) is not None) == taken
+    assert (nodes.identity_owner(all_nodes, own, "old", lambda: missed_after) is not None) == is_conflict

@@ -1,4 +1,4 @@
-"""The program that declares resources imports the domain, and a preview calls nothing of it."""
+"""The Pulumi program imports the swarm modules, but a preview calls none of them."""
 
 from __future__ import annotations
 
@@ -15,6 +15,6 @@ print(sorted({"asyncssh", "docker", "cryptography", "requests"} & sys.modules.ke
 """
 
 
-def test_ssh_and_docker_libraries_are_loaded_by_the_first_call_only() -> None:
-    ended = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True)
-    assert ended.stdout == "[]\n"
+def test_importing_swarm_modules_loads_no_ssh_or_docker_library() -> None:
+    result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True)
+    assert result.stdout == "[]\n"

@@ -1,4 +1,4 @@
-"""Finding a manager: the one that answered last, the others, those the swarm itself names."""
+"""Manager discovery tries the last manager that responded, then the others, then those that the swarm lists."""
 
 from __future__ import annotations
 
@@ -17,42 +17,42 @@ from tests import golden
 from tests.unit.swarm.fake.world import World
 
 
-def look(world: World, names: str, cluster: str, seconds: float = 30, **options: str) -> str:
+def find_manager(world: World, names: str, cluster: str, seconds: float = 30, **options: str) -> str:
     limit = Deadline.after(seconds, world.clock)
     return Swarm(world.targets(*names), cluster, world).manager(limit, **options).target.node
 
 
-def test_the_one_that_answered_last_is_asked_alone(world: World) -> None:
+def test_only_the_last_responding_manager_is_contacted(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
     world["a"].on = False
-    found = look(world, "abc", swarm.id)
+    found = find_manager(world, "abc", swarm.id)
     world.calls.clear()
-    assert look(world, "abc", swarm.id) == found
+    assert find_manager(world, "abc", swarm.id) == found
     assert {node for node, _, _ in world.calls} == {found}
 
 
-def test_an_election_is_waited_for(world: World) -> None:
+def test_manager_discovery_waits_for_an_election(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
     world["a"].on = world["b"].on = False
     world.events.append((world.now + 40, lambda: setattr(world["b"], "on", True)))
-    assert look(world, "c", swarm.id, seconds=90) == "c"
+    assert find_manager(world, "c", swarm.id, seconds=90) == "c"
 
 
-def test_every_manager_s_answer_is_in_the_error(world: World) -> None:
+def test_the_error_includes_the_response_of_every_manager(world: World) -> None:
     swarm = world.build(["a"], ["d"])
     other = world.build(["x"])
     world["a"].on = False
     with pytest.raises(NoManager) as caught:
-        look(world, "abdx", swarm.id)
+        find_manager(world, "abdx", swarm.id)
     first = str(caught.value).splitlines()[0]
     golden.check(first, "a (10.0.0.1)", "no answer", "b (10.0.0.2)", "d (10.0.0.4)", other.id)
     assert "10.0.0.1" in caught.value.hint
 
 
-def test_a_manager_that_no_setting_declares_is_followed_where_its_key_is_known(world: World) -> None:
+def test_an_undeclared_manager_is_used_if_its_host_key_is_known(world: World) -> None:
     swarm = world.build(["x", "b"], ["d"])
     with golden.raises(NoManager, "10.0.0.2, 10.0.0.6"):
-        look(world, "d", swarm.id)
+        find_manager(world, "d", swarm.id)
     key = asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode().strip()
     folder = Path(os.environ["HOME"]) / ".ssh"
     folder.mkdir()
@@ -61,14 +61,14 @@ def test_a_manager_that_no_setting_declares_is_followed_where_its_key_is_known(w
     assert found.target == Target("10.0.0.6", "10.0.0.6", "ansible", key)
 
 
-def test_the_node_to_be_avoided_is_not_used(world: World) -> None:
+def test_manager_discovery_skips_the_avoided_node(world: World) -> None:
     swarm = world.build(["a", "b"])
-    assert look(world, "ab", swarm.id, avoid=world["a"].certificate[1]) == "b"
+    assert find_manager(world, "ab", swarm.id, avoid=world["a"].certificate[1]) == "b"
     with golden.raises(NoManager, "10.0.0.1", "10.0.0.2"):
-        look(world, "a", swarm.id, avoid=world["a"].certificate[1])
+        find_manager(world, "a", swarm.id, avoid=world["a"].certificate[1])
 
 
-def test_managers_out_of_reach_are_named_and_nobody_where_nobody_tells(world: World) -> None:
+def test_unreachable_managers_are_listed_only_with_a_quorum(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     known = world.targets(*"abc")
     assert unreachable_managers(Swarm(known, swarm.id, world)) == []
@@ -79,7 +79,7 @@ def test_managers_out_of_reach_are_named_and_nobody_where_nobody_tells(world: Wo
     assert unreachable_managers(Swarm(known, swarm.id, world)) == []
 
 
-def test_the_inventory_lists_all(world: World) -> None:
+def test_the_node_list_includes_all_nodes_and_the_quorum(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d", "e"])
     world.rebuild("e")
     world.build(["x"])

@@ -1,4 +1,4 @@
-"""Tokens, retries, the lock."""
+"""Join tokens, retries and the cluster lock."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from proxmox_swarm.swarm.quorum import leadership
 from tests import golden
 from tests.unit.swarm.fake.world import NO_LEADER, SEQUENCE, TIMED_OUT, FakeEngine, World
 
-#: Of the form and length of a real one, and nobody's: 50 digits of a digest, 25 of a secret.
+#: A fake token in the real format: a digest of 50 digits and a secret of 25.
 TOKEN = "SWMTKN-1-" + "0123456789" * 5 + "-" + "abcde" * 5
 
 
@@ -49,7 +49,7 @@ def test_the_digest_is_the_hash_in_base_36(pem: str) -> None:
         "-----BEGIN EC " + "PRIVATE KEY-----\nMHcCAQEEI",
     ],
 )
-def test_secrets_do_not_survive_in_any_text(secret: str) -> None:
+def test_secrets_are_redacted_from_text_and_errors(secret: str) -> None:
     text = redact(f"docker said: {secret}; more\nsecond line {secret}")
     assert secret not in text and "docker said" in text
     assert not any(part in text for part in secret.split("-")[3:] + secret.splitlines()[1:] if len(part) > 8)
@@ -57,7 +57,7 @@ def test_secrets_do_not_survive_in_any_text(secret: str) -> None:
     assert secret not in f"{error} {error!r} {error.args} {vars(error)}"
 
 
-def test_a_token_that_does_not_fit_the_root_ca_is_not_used(world: World) -> None:
+def test_a_token_that_does_not_match_the_root_ca_is_refused(world: World) -> None:
     swarm = world.build(["a"])
     engine = world.engine(world.target("a"))
     assert join_token(engine, "worker", Deadline.after(5, world.clock)) == swarm.token("worker")
@@ -91,11 +91,11 @@ def test_a_token_that_does_not_fit_the_root_ca_is_not_used(world: World) -> None
         (503, "This node is already part of a swarm.", Retry.NEVER),
     ],
 )
-def test_errors_fall_into_classes(status: int, text: str, kind: Retry) -> None:
+def test_engine_errors_are_classified_for_retry(status: int, text: str, kind: Retry) -> None:
     assert classify(EngineError(status, text)) is kind
 
 
-def test_only_what_may_be_tried_again_is(world: World) -> None:
+def test_only_retryable_errors_are_retried(world: World) -> None:
     tries: list[float] = []
 
     def fails(status: int, text: str) -> None:
@@ -110,7 +110,7 @@ def test_only_what_may_be_tried_again_is(world: World) -> None:
     assert 85 < world.now - tries[0] < 95, "a leader is waited for a minute and a half"
 
 
-def test_a_lock_is_taken_again_by_its_holder_and_by_nobody_else() -> None:
+def test_the_cluster_lock_is_reentrant_and_excludes_other_threads() -> None:
     seen: list[str] = []
 
     def other() -> None:
@@ -132,7 +132,7 @@ def test_a_lock_is_taken_again_by_its_holder_and_by_nobody_else() -> None:
         pass
 
 
-def test_a_lock_holds_against_other_processes_and_ends_with_them(tmp_path: Path) -> None:
+def test_the_cluster_lock_excludes_other_processes_until_its_holder_exits(tmp_path: Path) -> None:
     program = (
         "import time\n"
         "from proxmox_swarm.swarm.engine.lock import cluster_lock\n"
@@ -156,24 +156,24 @@ def test_a_lock_holds_against_other_processes_and_ends_with_them(tmp_path: Path)
     assert lock_folder().stat().st_mode & 0o077 == 0
 
 
-def test_a_lock_folder_that_others_may_write_is_refused(tmp_path: Path) -> None:
+def test_a_world_writable_lock_folder_is_refused(tmp_path: Path) -> None:
     folder = lock_folder()
     folder.chmod(0o777)
     with golden.raises(LockBusy, f"proxmox-swarm-locks-{os.getuid()}", volatile=r"(?<=locks-)\d+"):
         lock_folder()
 
 
-def test_polling_looks_once_more_after_the_deadline() -> None:
+def test_polling_checks_once_more_at_the_deadline() -> None:
     now = [0.0]
     clock = Clock(lambda: now[0], lambda seconds: now.__setitem__(0, now[0] + seconds))
-    looks: list[float] = []
-    assert Deadline.after(1, clock).poll(lambda: looks.append(now[0]), 0.4) is None
-    assert looks == pytest.approx([0, 0.4, 0.8, 1.0])
+    polls: list[float] = []
+    assert Deadline.after(1, clock).poll(lambda: polls.append(now[0]), 0.4) is None
+    assert polls == pytest.approx([0, 0.4, 0.8, 1.0])
     assert Deadline.after(0, clock).poll(lambda: "yes") == "yes"
 
 
 @pytest.mark.parametrize("head_start", [0.0, 5.0])
-def test_a_question_that_fails_is_not_waited_for_forever(head_start: float) -> None:
+def test_map_as_completed_propagates_an_exception(head_start: float) -> None:
     def ask(name: str) -> str:
         raise LookupError(name)
 
@@ -205,7 +205,7 @@ def test_closed_ports_are_named_with_their_direction(world: World) -> None:
     )
 
 
-def test_who_shares_a_lock_excludes_only_who_wants_it_alone() -> None:
+def test_a_shared_lock_conflicts_only_with_an_exclusive_lock() -> None:
     def other(shared: bool) -> str:
         try:
             with cluster_lock("swarm", "the other", timeout=0.2, shared=shared):
@@ -225,7 +225,7 @@ def test_who_shares_a_lock_excludes_only_who_wants_it_alone() -> None:
 
 
 @pytest.mark.parametrize(("leaders", "seconds"), [("aaaa", 0), ("bbbbbbbbbbbbbbbb", 5), ("bbcbcccccccccccccccccc", 7)])
-def test_after_a_change_of_leader_it_is_waited_until_the_new_one_stays(leaders: str, seconds: float) -> None:
+def test_settle_waits_until_a_new_leader_is_stable(leaders: str, seconds: float) -> None:
     now = [0.0]
     clock = Clock(lambda: now[0], lambda seconds: now.__setitem__(0, now[0] + seconds))
     seen = iter(leaders)

@@ -34,7 +34,7 @@ def test_only_the_label_in_a_key_is_case_sensitive():
     assert Constraint.parse("Node.LABELS.My.labels.Zone==a").key == NodeKey("node.labels", "My.labels.Zone")
 
 
-def test_a_new_key_keeps_the_rest_of_the_spelling():
+def test_changing_a_constraint_key_keeps_the_remaining_text():
     assert str(Constraint.parse(" node.labels.x  != Pi").with_key("node.hostname")) == " node.hostname  != Pi"
 
 

@@ -1,4 +1,4 @@
-"""Raft state on disks, and engines that force a new cluster from it: what the world needs for the loss of its quorum."""
+"""Fakes for quorum loss: Raft state on disk, and engines that force a new cluster from it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LOCKED = b"sealed with right"
 
 
 class Disks:
-    """The swarm folders of the world's machines. ``positions`` says how far each is: commit, term, index."""
+    """The swarm folders of the fake machines. ``positions`` has each Raft position as (commit, term, index)."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -23,7 +23,7 @@ class Disks:
         self.detached: set[str] = set()
         self.recovering: set[str] = set()
         self.locked: set[str] = set()
-        self.put_there: set[str] = set()
+        self.restored: set[str] = set()
         self.log: list[tuple[str, str]] = []
         self.fail_at = ""
         world.engine = lambda target: ForcingEngine(world, target, self)
@@ -72,7 +72,7 @@ class Disks:
         machine.certificate, machine.state = (swarm.id, node.id, "manager"), "inactive"
         self.detached.add(target.node)
         self.recovering.add(target.node)
-        self.put_there.add(target.node)
+        self.restored.add(target.node)
         return None
 
     def undo(self, target: Target, root: str) -> str | None:
@@ -86,16 +86,16 @@ class Disks:
         self._work("finish", target)
         self.recovering.discard(target.node)
 
-    def _work(self, what: str, target: Target) -> Any:
+    def _work(self, step: str, target: Target) -> Any:
         machine = self.world.reach(target)
-        self.log.append((what, target.node))
-        if self.fail_at == what:
+        self.log.append((step, target.node))
+        if self.fail_at == step:
             raise Unreachable("working", target=str(target), cause="the connection broke")
         return machine
 
 
 class ForcingEngine(FakeEngine):
-    """An engine that takes up the raft state on its disk when it is told to force, and knows what the swarm has."""
+    """An engine that forces a new cluster from the Raft state on its disk, and lists placeholder objects."""
 
     def __init__(self, world: World, target: Target, disks: Disks) -> None:
         super().__init__(world, target)

@@ -1,4 +1,4 @@
-"""The services of the world: tasks on its nodes, updates that start them anew; and node certificates."""
+"""Fake services with their tasks and updates, and node certificates."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cryptography.x509.oid import NameOID
 
 from proxmox_swarm.swarm.engine.object_views import ImageManifest
 from proxmox_swarm.swarm.engine.service_view import Service
-from tests.unit.swarm.fake.objects import ObjectsOfEngine
+from tests.unit.swarm.fake.objects import EngineObjects
 from tests.unit.swarm.fake.tasks import Orchestrator
 
 if TYPE_CHECKING:
@@ -26,11 +26,11 @@ UPDATE_DELAY = 7.0
 SEQUENCE = "rpc error: code = Unknown desc = update out of sequence"
 
 
-class ServicesOfWorld:
-    """What a test does about services. ``update_ends`` is the state that updates come to."""
+class WorldServices:
+    """Service setup for tests. ``update_ends`` is the final state of updates."""
 
     update_ends = "completed"
-    #: What becomes of tasks, by image: see :class:`Orchestrator`. An image that is not in it runs.
+    #: Task behavior by image: see :class:`Orchestrator`. Unlisted images run normally.
     images: Mapping[str, str] = {}
     #: The digests that the registry has.
     digests: Mapping[str, str] = {}
@@ -40,7 +40,7 @@ class ServicesOfWorld:
     refusals: Mapping[Any, tuple[int, str]] = {}
 
     def add_service(self: Any, swarm: FakeSwarm, name: str, on: Mapping[str, int], **spec: Any) -> dict[str, Any]:
-        """A replicated service whose tasks run, so many on each machine; further keys go into its task template."""
+        """Add a replicated service. ``on`` counts its running tasks by machine, and ``spec`` extends its task template."""
         service = {
             "ID": self.new_id("service"),
             "Version": {"Index": 20},
@@ -59,7 +59,7 @@ class ServicesOfWorld:
         return service
 
     def add_task(self: Any, service: dict[str, Any], node: Node | None, slot: int, **change: Any) -> dict[str, Any]:
-        """A running task, but for what is changed; on no node it goes among the unplaced."""
+        """Add a running task, with ``change`` as overrides. A task without a node is added to ``unplaced``."""
         task = {
             "ID": self.new_id("task"),
             "ServiceID": service["ID"],
@@ -76,8 +76,8 @@ class ServicesOfWorld:
         return task
 
 
-class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
-    """The requests about services."""
+class EngineServices(Orchestrator, EngineObjects):
+    """The API for services."""
 
     def services(self: Any) -> list[Service]:
         _, swarm = self._manage("services")
@@ -102,24 +102,24 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
             if any(mode in body["Mode"] for mode in ("ReplicatedJob", "GlobalJob")):
                 service["JobStatus"] = {"JobIteration": {}}
             swarm.services[service["ID"]] = service
-            self._keep_login(swarm, service, auth)
+            self._store_login(swarm, service, auth)
             self._reconcile(swarm, service)
             return str(service["ID"])
 
     def _check_ports(self: Any, swarm: FakeSwarm, spec: dict[str, Any]) -> None:
         """Only mode host may share a port. Allocated ports count too (swarmkit controlapi, checkPortConflicts)."""
         for other in swarm.services.values():
-            ends = [other["Spec"].get("EndpointSpec"), other.get("Endpoint")]
-            held = [port for end in ends for port in (end or {}).get("Ports") or ()]
+            endpoints = [other["Spec"].get("EndpointSpec"), other.get("Endpoint")]
+            held = [port for end in endpoints for port in (end or {}).get("Ports") or ()]
             for port in (spec.get("EndpointSpec") or {}).get("Ports") or ():
-                for theirs in held if other["Spec"]["Name"] != spec["Name"] and port.get("PublishedPort") else ():
-                    same = all(port.get(key) == theirs.get(key) for key in ("PublishedPort", "Protocol"))
-                    if same and {port.get("PublishMode"), theirs.get("PublishMode")} != {"host"}:
+                for other_port in held if other["Spec"]["Name"] != spec["Name"] and port.get("PublishedPort") else ():
+                    same = all(port.get(key) == other_port.get(key) for key in ("PublishedPort", "Protocol"))
+                    if same and {port.get("PublishMode"), other_port.get("PublishMode")} != {"host"}:
                         text = f"port '{port['PublishedPort']}' is already in use by service '{other['Spec']['Name']}'"
                         raise self._error(400, f"rpc error: code = InvalidArgument desc = {text}")
 
-    def _keep_login(self: Any, swarm: FakeSwarm, service: dict[str, Any], auth: str) -> None:
-        """Logins for registries are kept and never given out; without one the last stays (``registryAuthFrom=spec``)."""
+    def _store_login(self: Any, swarm: FakeSwarm, service: dict[str, Any], auth: str) -> None:
+        """Store a registry login, which is never returned. Without one, keep the last (``registryAuthFrom=spec``)."""
         if auth:
             swarm.objects.setdefault("logins", {})[service["ID"]] = auth
 
@@ -150,7 +150,7 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
         return image in self.world.local_images.get(self.target.node, ())
 
     def service_rollback(self: Any, service_id: str, version: int, spec: dict[str, Any]) -> None:
-        """The two specs change places (swarmkit manager/controlapi/service.go, UpdateService)."""
+        """Swap the current and the previous spec (swarmkit manager/controlapi/service.go, UpdateService)."""
         _, swarm = self._manage("service_rollback", service_id)
         with self.world.lock:
             service = swarm.services[service_id]
@@ -176,7 +176,7 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
             if version != service["Version"]["Index"]:
                 raise self._error(500, SEQUENCE)
             service["Version"]["Index"] += 1
-            self._keep_login(swarm, service, auth)
+            self._store_login(swarm, service, auth)
             former, service["Spec"] = service["Spec"], self._kept_spec(spec)
             if "JobStatus" in service:
                 service["JobStatus"]["JobIteration"]["Index"] = service["Version"]["Index"]
@@ -190,35 +190,37 @@ class ServicesOfEngine(Orchestrator, ObjectsOfEngine):
                 self.world.events.append((self.world.now + UPDATE_DELAY, lambda: self._spread(swarm, service)))
 
     def _spread(self: Any, swarm: FakeSwarm, service: dict[str, Any]) -> None:
-        """Every task is started anew, each on the node with the fewest of them."""
-        able = [n for n in swarm.nodes.values() if self.world.alive(swarm, n) and n.spec["Availability"] == "active"]
+        """Replace every task, each on the node that has the fewest tasks of the service."""
+        eligible = [
+            n for n in swarm.nodes.values() if self.world.alive(swarm, n) and n.spec["Availability"] == "active"
+        ]
         slots = sorted(t["Slot"] for n in swarm.nodes.values() for t in n.tasks if t["ServiceID"] == service["ID"])
         for node in swarm.nodes.values():
             for task in node.tasks:
                 if task["ServiceID"] == service["ID"]:
                     task.update(DesiredState="shutdown", Status={"State": "shutdown"})
-        mine: dict[str, int] = {node.id: 0 for node in able}
+        counts: dict[str, int] = {node.id: 0 for node in eligible}
         for slot in slots:
-            node = min(able, key=lambda n: mine[n.id])
-            mine[node.id] += 1
+            node = min(eligible, key=lambda n: counts[n.id])
+            counts[node.id] += 1
             self.world.add_task(service, node, slot)
         service["UpdateStatus"] = {"State": self.world.update_ends, "Message": "update paused due to failure"}
 
 
 @functools.cache
 def node_certificate(cluster_id: str, issued: float, expires: float) -> str:
-    """A node certificate as swarmkit makes them, as far as anybody reads it: swarm and dates."""
+    """Return a swarmkit node certificate with only the fields that the product reads: the swarm ID and the dates."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, cluster_id)])
-    moments = [datetime.datetime.fromtimestamp(moment, datetime.UTC) for moment in (issued, expires)]
-    made = (
+    validity = [datetime.datetime.fromtimestamp(moment, datetime.UTC) for moment in (issued, expires)]
+    certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
         .public_key(key.public_key())
         .serial_number(1)
-        .not_valid_before(moments[0])
-        .not_valid_after(moments[1])
+        .not_valid_before(validity[0])
+        .not_valid_after(validity[1])
         .sign(key, hashes.SHA256())
     )
-    return made.public_bytes(serialization.Encoding.PEM).decode()
+    return certificate.public_bytes(serialization.Encoding.PEM).decode()

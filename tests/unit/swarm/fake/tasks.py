@@ -1,6 +1,6 @@
-"""What the world's swarms do about services: tasks are placed, run or fail by their image, and are started again.
+"""A fake orchestrator: it schedules tasks, runs or fails them depending on their image, and restarts them.
 
-As swarmkit does it, without its order and parallelism: whatever an update changes is started anew at once.
+It follows swarmkit, except for update order and parallelism: an update replaces all outdated tasks immediately.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from proxmox_swarm.swarm.services.placement import is_schedulable
 if TYPE_CHECKING:
     from tests.unit.swarm.fake.world import FakeSwarm
 
-#: From a task's creation to what becomes of it, and from its failure to the next one.
-START = 0.5
-RESTART = 5.0
-#: How long an update watches what it started.
-WATCHED = 5.0
+#: Seconds from a task's creation until it runs or fails, and from a failure until the next task.
+START_DELAY = 0.5
+RESTART_DELAY = 5.0
+#: How long an update monitors its new tasks.
+MONITOR_PERIOD = 5.0
 
-#: What a task ends with, by what its image does; "runs" and "ends" (well) are no failures.
+#: A task's final state and error, by image behavior. "runs" and "ends" (successfully) are not failures.
 FAILURES = {
     "missing": ("rejected", "No such image: {image}"),
     "unknown": ("rejected", "manifest for {image} not found: manifest unknown: manifest unknown"),
@@ -38,10 +38,10 @@ FAILURES = {
 
 
 class Orchestrator:
-    """Images say what becomes of tasks: runs, ends, returns, missing, unmounted, crashes, unhealthy; ``crashes until 9``."""
+    """Runs tasks by image behavior: runs, ends, returns, missing, unmounted, crashes, unhealthy; ``crashes until 9``."""
 
     def _kept_spec(self: Any, body: dict[str, Any]) -> dict[str, Any]:
-        """A spec as the engine keeps it: with defaults, and networks by their id."""
+        """Return a spec as the engine stores it: with defaults, and with network IDs instead of names."""
         spec = copy.deepcopy(body)
         template = spec["TaskTemplate"]
         template.setdefault("ForceUpdate", 0)
@@ -51,13 +51,15 @@ class Orchestrator:
         return spec
 
     def _reconcile(self: Any, swarm: FakeSwarm, service: dict[str, Any]) -> None:
-        """Have the tasks that are declared."""
+        """Start and stop tasks to match the spec."""
         template, mode = service["Spec"]["TaskTemplate"], Service(service).spec.mode
         tasks = [t for n in swarm.nodes.values() for t in n.tasks if t["ServiceID"] == service["ID"]]
         tasks += [t for t in swarm.unplaced if t["ServiceID"] == service["ID"]]
         live = [task for task in tasks if task["DesiredState"] == "running"]
         stale = [
-            task for task in live if but_placement(task["Spec"]) != but_placement(template) or mode.endswith("-job")
+            task
+            for task in live
+            if without_placement(task["Spec"]) != without_placement(template) or mode.endswith("-job")
         ]
         for task in stale:
             task.update(DesiredState="shutdown", Status={"State": "shutdown"})
@@ -65,9 +67,9 @@ class Orchestrator:
             self._watch_update(swarm, service, "updating", "completed")
         kept = [task for task in live if task not in stale]
         if mode.startswith("global"):
-            has = {task["NodeID"] for task in kept}
+            occupied = {task["NodeID"] for task in kept}
             for node in swarm.nodes.values():
-                if node.id not in has and is_schedulable(Service(service).spec, self._shown(swarm, node)):
+                if node.id not in occupied and is_schedulable(Service(service).spec, self._node_view(swarm, node)):
                     self._place(swarm, service, 0, node.id)
             return
         wanted = (
@@ -75,9 +77,9 @@ class Orchestrator:
             if mode == "replicated"
             else service["Spec"]["Mode"]["ReplicatedJob"]["TotalCompletions"]
         )
-        while len(kept) > wanted:  # from where most are
-            crowd = Counter(task["NodeID"] for task in kept)
-            task = max(kept, key=lambda task: (not task["NodeID"], crowd[task["NodeID"]], task["Slot"]))
+        while len(kept) > wanted:  # scale down on the node with the most tasks
+            counts = Counter(task["NodeID"] for task in kept)
+            task = max(kept, key=lambda task: (not task["NodeID"], counts[task["NodeID"]], task["Slot"]))
             kept.remove(task)
             task.update(DesiredState="remove", Status={"State": "shutdown"})
         free = (slot for slot in itertools.count(1) if slot not in {task["Slot"] for task in kept})
@@ -85,12 +87,13 @@ class Orchestrator:
             self._place(swarm, service, slot)
 
     def _place(self: Any, swarm: FakeSwarm, service: dict[str, Any], slot: int, node_id: str = "") -> None:
-        able = [n for n in swarm.nodes.values() if is_schedulable(Service(service).spec, self._shown(swarm, n))]
-        most = (service["Spec"]["TaskTemplate"].get("Placement") or {}).get("MaxReplicas") or 99
+        eligible = [n for n in swarm.nodes.values() if is_schedulable(Service(service).spec, self._node_view(swarm, n))]
+        max_replicas = (service["Spec"]["TaskTemplate"].get("Placement") or {}).get("MaxReplicas") or 99
         counts = {
-            n.id: sum(t["ServiceID"] == service["ID"] and t["DesiredState"] == "running" for t in n.tasks) for n in able
+            n.id: sum(t["ServiceID"] == service["ID"] and t["DesiredState"] == "running" for t in n.tasks)
+            for n in eligible
         }
-        free = [n for n in able if counts[n.id] < most]
+        free = [n for n in eligible if counts[n.id] < max_replicas]
         node = swarm.nodes[node_id] if node_id else min(free, key=lambda n: counts[n.id], default=None)
         more = {"JobIteration": dict(service["JobStatus"]["JobIteration"])} if "JobStatus" in service else {}
         if node is None:
@@ -98,27 +101,27 @@ class Orchestrator:
             self.world.add_task(service, None, slot, Status={"State": "pending", "Err": why}, **more)
             return
         task = self.world.add_task(service, node, slot, Status={"State": "preparing"}, **more)
-        self.world.events.append((self.world.now + START, lambda: self._play(swarm, service, task, node.id)))
+        self.world.events.append((self.world.now + START_DELAY, lambda: self._run_task(swarm, service, task, node.id)))
 
-    def _play(self: Any, swarm: FakeSwarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
-        """The task does what its image does."""
+    def _run_task(self: Any, swarm: FakeSwarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
+        """Apply the image's behavior to the task."""
         if task["DesiredState"] != "running" or service["ID"] not in swarm.services:
             return
-        if not self.world.alive(swarm, swarm.nodes[node_id]):  # as it is, for ever; another takes its place
+        if not self.world.alive(swarm, swarm.nodes[node_id]):  # its state never changes, and a new task replaces it
             task["DesiredState"] = "shutdown"
             self._place(swarm, service, task["Slot"])
             return
         image = task["Spec"]["ContainerSpec"]["Image"].partition("@")[0]
-        does, _, until = self.world.images.get(image, "runs").partition(" until ")
+        behavior, _, until = self.world.images.get(image, "runs").partition(" until ")
         if until and self.world.now >= float(until):
-            does = "runs"
-        moment = f"{self.world.now:012.2f}"
-        if does not in FAILURES:
-            task["Status"] = {"State": "complete" if does == "ends" else "running", "Timestamp": moment}
+            behavior = "runs"
+        timestamp = f"{self.world.now:012.2f}"
+        if behavior not in FAILURES:
+            task["Status"] = {"State": "complete" if behavior == "ends" else "running", "Timestamp": timestamp}
             return
-        state, error = FAILURES[does]
+        state, error = FAILURES[behavior]
         task.update(
-            DesiredState="shutdown", Status={"State": state, "Err": error.format(image=image), "Timestamp": moment}
+            DesiredState="shutdown", Status={"State": state, "Err": error.format(image=image), "Timestamp": timestamp}
         )
         if (service.get("UpdateStatus") or {}).get("State") == "updating":
             action = (service["Spec"].get("UpdateConfig") or {}).get("FailureAction") or "pause"
@@ -132,15 +135,15 @@ class Orchestrator:
                 self._reconcile(swarm, service)
                 return
         if (task["Spec"].get("RestartPolicy") or {}).get("Condition") != "none":
-            again = (self.world.now + RESTART, lambda: self._again(swarm, service, task, node_id))
-            self.world.events.append(again)
+            restart = (self.world.now + RESTART_DELAY, lambda: self._restart_task(swarm, service, task, node_id))
+            self.world.events.append(restart)
 
-    def _again(self: Any, swarm: FakeSwarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
+    def _restart_task(self: Any, swarm: FakeSwarm, service: dict[str, Any], task: dict[str, Any], node_id: str) -> None:
         if service["ID"] in swarm.services and task["Spec"] == service["Spec"]["TaskTemplate"]:
             self._place(swarm, service, task["Slot"], node_id if Service(service).spec.is_global else "")
 
     def _watch_update(self: Any, swarm: FakeSwarm, service: dict[str, Any], state: str, end: str) -> None:
-        """An update is at work, and comes to its end unless another one takes its place, or it waits for a lost task."""
+        """Start an update. It completes unless another update supersedes it, or it waits for a lost task."""
         update = service["UpdateStatus"] = {"State": state}
         before = {task["ID"] for node in swarm.nodes.values() for task in node.tasks}
 
@@ -157,9 +160,9 @@ class Orchestrator:
             if service.get("UpdateStatus") is update and not lost and not pending:
                 update["State"] = end
 
-        self.world.events.append((self.world.now + START + WATCHED, complete))
+        self.world.events.append((self.world.now + START_DELAY + MONITOR_PERIOD, complete))
 
 
-def but_placement(template: dict[str, Any]) -> dict[str, Any]:
-    """What a task is started anew for: where it may run is heeded for new ones, as long as its node will do."""
+def without_placement(template: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields whose change replaces a task. A new placement keeps tasks whose node still satisfies it."""
     return {key: value for key, value in template.items() if key != "Placement"}

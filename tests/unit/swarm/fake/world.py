@@ -1,7 +1,7 @@
-"""A swarm made of nothing: machines and engines that behave as moby's do, on a clock that runs only when looked at.
+"""An in-memory swarm: machines and engines that behave like moby, with a clock that only calls and waits advance.
 
-Faithful to what was measured with real engines: error codes and texts, asynchronous role changes, nodes that go down some
-time after their machine, ghosts, forgotten nodes that stay active, versions that move without a second writer.
+It reproduces measured engine behavior: error codes and messages, asynchronous role changes, nodes that go down some
+time after their machine, ghost nodes, removed nodes that stay active, and versions that change without a second writer.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.quorum.majority import majority
 from proxmox_swarm.swarm.status.report import GIB
-from tests.unit.swarm.fake.services import ServicesOfEngine, ServicesOfWorld, node_certificate
-from tests.unit.swarm.fake.tasks import but_placement
+from tests.unit.swarm.fake.services import EngineServices, WorldServices, node_certificate
+from tests.unit.swarm.fake.tasks import without_placement
 
-#: Heartbeats that are missed until a node is down.
-MISSED = 3
+#: The number of missed heartbeats after which a node is down.
+MISSED_HEARTBEATS = 3
 ELECTION = 12.0
 ROLE_DELAY = 0.4
 #: A node renews its certificate some time after a root rotation has begun.
@@ -47,7 +47,7 @@ LOCKED = "Swarm is encrypted and needs to be unlocked before it can be used."
 SEQUENCE = "rpc error: code = Unknown desc = update out of sequence"
 
 
-FIRST_SPEC: dict[str, Any] = {
+INITIAL_SPEC: dict[str, Any] = {
     "Name": "default",
     "Labels": {},
     "Orchestration": {"TaskHistoryRetentionLimit": 5},
@@ -69,7 +69,7 @@ class Node:
     issuer: str = ""
     version: int = 10
     last_beat: float = field(default=0.0, compare=False)
-    made: float = field(default=0.0, compare=False)
+    created: float = field(default=0.0, compare=False)
     changed: float = field(default=0.0, compare=False)
     tasks: list[dict[str, Any]] = field(default_factory=list)
     engine_labels: dict[str, str] = field(default_factory=dict)
@@ -77,7 +77,7 @@ class Node:
 
 @dataclass
 class FakeSwarm:
-    """What the managers of one swarm agree on."""
+    """The Raft store of one swarm."""
 
     id: str
     pem: str
@@ -90,7 +90,7 @@ class FakeSwarm:
     unplaced: list[dict[str, Any]] = field(default_factory=list)  # tasks that no node was found for
     objects: dict[str, dict[str, dict[str, Any]]] = field(default_factory=dict)  # by kind and id
     unlock_key: str = ""
-    next_pem: str = ""  # of a root rotation that has not ended
+    next_pem: str = ""  # the new CA during a root rotation
     forced: int = 0
 
     def token(self, role: str) -> str:
@@ -108,16 +108,16 @@ class Machine:
     certificate: tuple[str, str, str] | None = None
     expired: bool = False
     engine_up: bool = True
-    unit: str = "active"  # systemd's word for dockerd
+    unit: str = "active"  # the state of dockerd's systemd unit
     said: str = ""  # the last line of a dockerd that does not start
-    error: str = "rpc error: code = Unavailable desc = connection error"  # what it reports in state "error"
-    hostname: str = ""  # where it was set after the first boot
-    restarted: bool = False  # whether dockerd has had to start its swarm part again: it then says "error" for good
+    error: str = "rpc error: code = Unavailable desc = connection error"  # reported in state "error"
+    hostname: str = ""  # set if it was changed after the first boot
+    restarted: bool = False  # dockerd restarted its swarm component, and now permanently reports "error"
     disks: tuple[Disk, ...] = (Disk("/", 50 * GIB, 40 * GIB),)
     issued: float = 0.0
     expires: float = 90 * 86400.0
-    lock: str = ""  # the key that its own key on disk is encrypted with
-    #: So many of its next unlocks leave it without a network agent (moby, UnlockSwarm races with agentClose).
+    lock: str = ""  # the unlock key that encrypts its key file
+    #: The number of upcoming unlocks that leave it without a network agent (moby, UnlockSwarm races with agentClose).
     lost_unlocks: int = 0
     network_agent: bool = True
     last_on: float = 0.0
@@ -127,13 +127,15 @@ class Machine:
     containers: list[dict[str, Any]] = field(
         default_factory=list
     )  # the running ones, as GET /containers/json lists them
-    detects: str = ""  # the address that the engine takes because the machine has not the one it is told to advertise
-    advertises: str = ""  # the address in docker-state.json, where the machine has another one now
-    kept: tuple[str, str, str] | None = None  # a certificate on the disk of an engine that is in no swarm
+    detected_address: str = (
+        ""  # the address that the engine detects if the machine lacks the requested advertise address
+    )
+    advertised_address: str = ""  # the address in docker-state.json, if the machine's address has changed
+    saved_certificate: tuple[str, str, str] | None = None  # a certificate on the disk of an engine that is in no swarm
 
 
-class World(ServicesOfWorld):
-    """All machines and swarms. ``sequence_errors`` makes so many of the next writes fail with a conflict."""
+class World(WorldServices):
+    """All machines and swarms. ``sequence_errors`` is the number of upcoming writes that fail with a conflict."""
 
     def __init__(self, names: Sequence[str]) -> None:
         self.now = 1000.0
@@ -144,23 +146,23 @@ class World(ServicesOfWorld):
         self.events: list[tuple[float, Callable[[], None]]] = []
         self.calls: list[tuple[str, str, Any]] = []
         self.sequence_errors = 0
-        self.beside = 0
-        self.leader = ""  # the name of the machine; where it matters
-        self.answers_lost = 0  # of so many updates of the swarm the answer is an error, and they are done all the same
-        self.deaf = False  # whether engines take updates of the swarm and do nothing
+        self.thread_waits = 0
+        self.leader = ""  # the leader's machine name, if the test needs one
+        self.lost_responses = 0  # the number of swarm updates that are applied but return an error
+        self.ignores_updates = False  # whether engines accept swarm updates without applying them
         self.closed: list[str] = []
-        self.told: list[str] = []  # the data of all secrets that were ever made
+        self.told: list[str] = []  # the data of every secret that was created
         self.engine_version = "29.8.2"
-        #: what happens just before an engine is asked, given its node's name and the call
+        #: Called before each engine request, with the node name and the method name.
         self.on_call: Callable[[str, str], None] = lambda node, call: None
-        self.leaderless_until = 0.0  # an election goes on
-        self.notices_after = 0.0  # so long the leader calls a manager reachable whose machine is off
-        self.careless = False  # whether engines let raft lose its majority: real ones refuse, from what they know
+        self.leaderless_until = 0.0  # the end of the current election
+        self.detection_delay = 0.0  # seconds for which the leader still lists an offline manager as reachable
+        self.allows_quorum_loss = False  # real engines refuse a demotion that they know would lose the quorum
         self.serial = 0
         for index, name in enumerate(names):
             self.add(name, f"10.0.0.{index + 1}")
 
-    # What a test does to the world
+    # Test setup and faults
 
     def add(self, name: str, address: str) -> Target:
         target = Target(name, address, "ansible", f"ssh-ed25519 {name}")
@@ -177,23 +179,23 @@ class World(ServicesOfWorld):
         return [self.target(name) for name in names]
 
     def rebuild(self, name: str) -> None:
-        """The machine is replaced by a fresh one at the same address."""
+        """Replace the machine with a new one at the same address."""
         machine = self[name]
         self.machines[machine.target.address] = Machine(machine.target, self.new_id("engine"))
 
     def restart(self, name: str) -> None:
-        """dockerd starts again; a manager's is locked then, where managers lock themselves."""
+        """Restart dockerd. With autolock enabled, a manager is then locked."""
         machine = self[name]
         machine.on = True
         if machine.certificate is not None:
             machine.state = "locked" if machine.lock else "active"
             node = self.node_of(machine)
             if node is not None and machine.certificate[2] == "manager" and node.spec["Role"] == "worker":
-                # It was restarted between leaving raft and its certificate as a worker, and joins raft once more.
+                # It restarted after leaving Raft but before getting its worker certificate, so it rejoins Raft.
                 node.in_raft = True
 
     def build(self, managers: Sequence[str], workers: Sequence[str] = ()) -> FakeSwarm:
-        """A swarm of these, as if made long ago."""
+        """Create a settled swarm of these machines, and clear the recorded calls."""
         first = self.engine(self.target(managers[0]))
         first.swarm_init({"AdvertiseAddr": f"{self.target(managers[0]).address}:2377"})
         swarm = self.swarm_of(self[managers[0]])
@@ -212,9 +214,9 @@ class World(ServicesOfWorld):
 
     def pass_time(self, seconds: float) -> None:
         if threading.current_thread() is not threading.main_thread():
-            self.beside += 1
-            if self.beside % 10 == 0:
-                time.sleep(0.001)  # one that waits for its turn must not use up the time of the one at work
+            self.thread_waits += 1
+            if self.thread_waits % 10 == 0:
+                time.sleep(0.001)  # a waiting thread must not use up the fake time of the working thread
         with self.lock:
             end = self.now + seconds
             while due := sorted((e for e in self.events if e[0] <= end), key=lambda e: e[0])[:1]:
@@ -228,12 +230,12 @@ class World(ServicesOfWorld):
                 node = self.node_of(machine)
                 if node is not None and machine.certificate[0] in quorate:
                     node.last_beat = self.now
-                    self._hear(self.swarms[machine.certificate[0]], node, machine)
+                    self._sync_node(self.swarms[machine.certificate[0]], node, machine)
             for swarm in self.swarms.values():
                 self._end_root_rotation(swarm)
 
-    def _hear(self, swarm: FakeSwarm, node: Node, machine: Machine) -> None:
-        """What a node takes over from its managers: the unlock key, where it is one, and a certificate of the CA."""
+    def _sync_node(self, swarm: FakeSwarm, node: Node, machine: Machine) -> None:
+        """Give a node a certificate from the current CA and, if it is a manager, the unlock key."""
         machine.lock = swarm.unlock_key if machine.certificate[2] == "manager" else ""
         if not swarm.next_pem:
             node.issuer = swarm.pem
@@ -245,14 +247,14 @@ class World(ServicesOfWorld):
             swarm.version += 1
 
     def renew(self, swarm: FakeSwarm) -> None:
-        """Nodes that are alive get a certificate of the CA to come; the others when they are back."""
+        """Issue certificates from the new CA to online nodes, and to the others when they return."""
         for node in swarm.nodes.values():
             if swarm.next_pem and self.alive(swarm, node):
                 node.issuer = swarm.next_pem
         if swarm.next_pem:
             self.events.append((self.now + RENEWAL, lambda: self.renew(swarm)))
 
-    # What is true in the world
+    # State queries
 
     def new_id(self, kind: str) -> str:
         self.serial += 1
@@ -262,7 +264,7 @@ class World(ServicesOfWorld):
         return self.swarms[machine.certificate[0]]
 
     def node_of(self, machine: Machine) -> Node | None:
-        """The node object that this machine keeps alive."""
+        """Return the node object that this machine sends heartbeats for."""
         if not machine.on or machine.state != "active" or machine.certificate is None:
             return None
         return self.swarms[machine.certificate[0]].nodes.get(machine.certificate[1])
@@ -278,11 +280,11 @@ class World(ServicesOfWorld):
         return machine is not None and self.node_of(machine) is node
 
     def reachable(self, swarm: FakeSwarm, node: Node) -> bool:
-        """A member of raft passes for reachable when any manager of the swarm answers at its address (moby#34722)."""
+        """A Raft member counts as reachable if any manager of the swarm responds at its address (moby#34722)."""
         machine = self.machines.get(node.address)
         return (
             machine is not None
-            and (machine.on or self.now - machine.last_on < self.notices_after)
+            and (machine.on or self.now - machine.last_on < self.detection_delay)
             and machine.state == "active"
             and machine.certificate is not None
             and machine.certificate[0] == swarm.id
@@ -358,14 +360,14 @@ class World(ServicesOfWorld):
 
     def addresses(self, target: Target) -> list[str]:
         machine = self.reach(target)
-        return [machine.target.address, *filter(None, [machine.detects])]
+        return [machine.target.address, *filter(None, [machine.detected_address])]
 
     def leave_as_same_node(self, target: Target, root: str) -> None:
         machine = self.reach(target)
-        machine.kept, machine.certificate, machine.state = machine.certificate, None, "inactive"
+        machine.saved_certificate, machine.certificate, machine.state = machine.certificate, None, "inactive"
 
     def forget_node(self, target: Target, root: str) -> None:
-        self.reach(target).kept = None
+        self.reach(target).saved_certificate = None
 
     def reach(self, target: Target) -> Machine:
         machine = self.machines.get(target.address)
@@ -374,8 +376,8 @@ class World(ServicesOfWorld):
         return machine
 
 
-class FakeEngine(ServicesOfEngine):
-    """The engine at an address: what :class:`EngineApi` promises, and how moby breaks it."""
+class FakeEngine(EngineServices):
+    """The engine at an address. It implements :class:`EngineApi`, including moby's quirks."""
 
     def __init__(self, world: World, target: Target) -> None:
         self.world = world
@@ -424,11 +426,11 @@ class FakeEngine(ServicesOfEngine):
         if machine.certificate and machine.state != "inactive":
             cluster, node_id, role = machine.certificate
             store = self.world.swarms[cluster]
-            # Neither a locked engine nor one whose part in the swarm fails knows its own id (measured with 26.1).
+            # An engine that is locked, or whose swarm component failed, reports no node ID (measured with 26.1).
             swarm["NodeID"] = "" if machine.state in ("locked", "error") else node_id
             if machine.expired:
                 swarm["Error"] = "error while loading TLS certificate: certificate not valid after 2026-01-01"
-            swarm["NodeAddr"] = machine.advertises or machine.detects or machine.target.address
+            swarm["NodeAddr"] = machine.advertised_address or machine.detected_address or machine.target.address
             swarm["RemoteManagers"] = [
                 {"NodeID": n.id, "Addr": f"{n.address}:2377"} for n in store.nodes.values() if n.in_raft
             ]
@@ -482,10 +484,10 @@ class FakeEngine(ServicesOfEngine):
                 f"pem {self.world.serial}",
                 secrets={"manager": "m" * 25, "worker": "w" * 25},
                 pool=list(body.get("DefaultAddrPool") or ["10.0.0.0/8"]),
-                spec=copy.deepcopy(FIRST_SPEC),
+                spec=copy.deepcopy(INITIAL_SPEC),
             )
             self.world.swarms[swarm.id] = swarm
-            return self._become(machine, swarm, "manager", "active").id
+            return self._add_node(machine, swarm, "manager", "active").id
 
     def swarm_join(self, body: dict[str, Any]) -> None:
         machine = self._call("swarm_join", body)
@@ -505,22 +507,26 @@ class FakeEngine(ServicesOfEngine):
             if role is None:
                 self.world.pass_time(10)
                 raise self._error(400, BAD_TOKEN)
-            machine.advertises = ""
-            if machine.kept:  # swarmkit node/node.go, loadSecurityConfig
-                machine.certificate, machine.kept, machine.state = machine.kept, None, "active"
+            machine.advertised_address = ""
+            if machine.saved_certificate:  # swarmkit node/node.go, loadSecurityConfig
+                machine.certificate, machine.saved_certificate, machine.state = (
+                    machine.saved_certificate,
+                    None,
+                    "active",
+                )
                 return
-            self._become(machine, swarm, role, body.get("Availability") or "active")
+            self._add_node(machine, swarm, role, body.get("Availability") or "active")
 
-    def _become(self, machine: Machine, swarm: FakeSwarm, role: str, availability: str) -> Node:
+    def _add_node(self, machine: Machine, swarm: FakeSwarm, role: str, availability: str) -> Node:
         node = Node(
             self.world.new_id("node"),
             machine.hostname or machine.target.node,
-            machine.detects or machine.target.address,
+            machine.detected_address or machine.target.address,
             {"Role": role, "Availability": availability, "Labels": {}},
             in_raft=role == "manager",
             issuer=swarm.next_pem or swarm.pem,
             last_beat=self.world.now,
-            made=self.world.now,
+            created=self.world.now,
             changed=self.world.now,
         )
         swarm.nodes[node.id] = node
@@ -558,7 +564,7 @@ class FakeEngine(ServicesOfEngine):
         _, swarm = self._manage("swarm_update", spec)
         if self._conflict(swarm) or version != swarm.version:
             raise self._error(500, SEQUENCE)
-        if self.world.deaf:
+        if self.world.ignores_updates:
             return
         swarm.spec, swarm.version = copy.deepcopy(spec), swarm.version + 1
         for role, flag in (("worker", "rotateWorkerToken"), ("manager", "rotateManagerToken")):
@@ -573,42 +579,42 @@ class FakeEngine(ServicesOfEngine):
         if forced != swarm.forced:
             swarm.forced, swarm.next_pem = forced, f"pem {self.world.new_id('ca')}"
             self.world.events.append((self.world.now + RENEWAL, lambda: self.world.renew(swarm)))
-        if self.world.answers_lost:
-            self.world.answers_lost -= 1
+        if self.world.lost_responses:
+            self.world.lost_responses -= 1
             raise self._error(500, "rpc error: code = DeadlineExceeded desc = context deadline exceeded")
 
     def nodes(self) -> list[node_view.Node]:
         _, swarm = self._manage("nodes")
-        return [self._shown(swarm, node) for node in swarm.nodes.values()]
+        return [self._node_view(swarm, node) for node in swarm.nodes.values()]
 
     def node(self, node_id: str) -> node_view.Node:
         _, swarm = self._manage("node", node_id)
-        return self._shown(swarm, self._find(swarm, node_id))
+        return self._node_view(swarm, self._find(swarm, node_id))
 
     def _find(self, swarm: FakeSwarm, node_id: str) -> Node:
         if node_id not in swarm.nodes:
             raise self._error(404, f"node {node_id} not found")
         return swarm.nodes[node_id]
 
-    def _conflict(self, thing: FakeSwarm | Node) -> bool:
+    def _conflict(self, stored: FakeSwarm | Node) -> bool:
         if self.world.sequence_errors:
             self.world.sequence_errors -= 1
-            thing.version += 1
+            stored.version += 1
             return True
         return False
 
     def _state(self, swarm: FakeSwarm, node: Node) -> str:
-        down_after = MISSED * swarm.spec["Dispatcher"]["HeartbeatPeriod"] / 1e9
+        down_after = MISSED_HEARTBEATS * swarm.spec["Dispatcher"]["HeartbeatPeriod"] / 1e9
         if self.world.alive(swarm, node) or self.world.now - node.last_beat < down_after:
             return "ready"
         return "down"
 
-    def _shown(self, swarm: FakeSwarm, node: Node) -> node_view.Node:
-        shown: dict[str, Any] = {
+    def _node_view(self, swarm: FakeSwarm, node: Node) -> node_view.Node:
+        raw: dict[str, Any] = {
             "ID": node.id,
             "Version": {"Index": node.version},
-            "CreatedAt": _moment(node.made),
-            "UpdatedAt": _moment(max(node.changed, node.last_beat)),
+            "CreatedAt": _timestamp(node.created),
+            "UpdatedAt": _timestamp(max(node.changed, node.last_beat)),
             "Spec": copy.deepcopy(node.spec),
             "Description": {
                 "Hostname": node.hostname,
@@ -622,8 +628,8 @@ class FakeEngine(ServicesOfEngine):
             reachable = "reachable" if self.world.reachable(swarm, node) else "unreachable"
             machine = self.world.machine_of(swarm, node)
             leads = machine is not None and machine.target.node == self.world.leader
-            shown["ManagerStatus"] = {"Addr": f"{node.address}:2377", "Reachability": reachable, "Leader": leads}
-        return node_view.Node(shown)
+            raw["ManagerStatus"] = {"Addr": f"{node.address}:2377", "Reachability": reachable, "Leader": leads}
+        return node_view.Node(raw)
 
     def node_update(self, node_id: str, version: int, spec: dict[str, Any]) -> None:
         _, swarm = self._manage("node_update", (node_id, copy.deepcopy(spec)))
@@ -653,7 +659,7 @@ class FakeEngine(ServicesOfEngine):
         if len(raft) == 1:
             raise self._error(400, "attempting to demote the last manager of the swarm")
         left = [n for n in raft if n is not node and self.world.alive(swarm, n)]
-        if len(left) < majority(len(raft) - 1) and not self.world.careless:
+        if len(left) < majority(len(raft) - 1) and not self.world.allows_quorum_loss:
             raise self._error(400, "can't remove member from the raft: this would result in a loss of quorum")
 
     def _raft(self, swarm: FakeSwarm, node: Node, role: str) -> None:
@@ -668,7 +674,7 @@ class FakeEngine(ServicesOfEngine):
             return
         if machine.on and machine.state == "active":
             machine.certificate = (swarm.id, node.id, role)
-        else:  # an engine that is away asks for it when it is back
+        else:  # an offline engine requests the certificate when it returns
             self.world.events.append((self.world.now + 1, lambda: self._certify(swarm, node, role)))
 
     def node_remove(self, node_id: str, *, force: bool = False) -> None:
@@ -690,7 +696,9 @@ class FakeEngine(ServicesOfEngine):
         filters = {key: value for key, value in filters.items() if key != "runtime"}
         if filters.get("_up-to-date"):
             services = {service_id: service["Spec"]["TaskTemplate"] for service_id, service in swarm.services.items()}
-            placed = [t for t in placed if but_placement(t["Spec"]) == but_placement(services.get(t["ServiceID"], {}))]
+            placed = [
+                t for t in placed if without_placement(t["Spec"]) == without_placement(services.get(t["ServiceID"], {}))
+            ]
             filters = {key: value for key, value in filters.items() if key != "_up-to-date"}
         return [
             Task(copy.deepcopy(task))
@@ -699,8 +707,8 @@ class FakeEngine(ServicesOfEngine):
         ]
 
 
-def _moment(seconds: float) -> str:
-    """A time as engines write it."""
+def _timestamp(seconds: float) -> str:
+    """Format a timestamp as the engine does."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 

@@ -1,4 +1,4 @@
-"""How much is asked of the engines to add one worker does not grow with the swarm."""
+"""The number of engine calls needed to add a worker does not grow with the swarm."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from proxmox_swarm.swarm.membership.lifecycle import reconcile
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests.unit.swarm.fake.world import World
 
-#: So many times as many calls may it take in the larger swarm.
+#: The maximum ratio of calls in the large swarm to calls in the small one.
 ALLOWED = 1.2
 
 
 def calls_to_add_a_worker(nodes: int) -> list[tuple[str, str]]:
-    """The requests to engines, as (node, method), by which a worker joins a swarm of so many nodes with three managers."""
+    """Return the engine requests, as (node, method), that add a worker to ``nodes`` nodes with three managers."""
     managers = ["m1", "m2", "m3"]
     others = [f"w{number}" for number in range(nodes - len(managers))]
     world = World([*managers, *others, "new"])
@@ -26,6 +26,6 @@ def calls_to_add_a_worker(nodes: int) -> list[tuple[str, str]]:
     return [(node, method) for node, method, _ in world.calls]
 
 
-def test_a_worker_more_takes_no_more_calls_in_a_large_swarm() -> None:
+def test_the_calls_to_add_a_worker_do_not_grow_with_the_swarm() -> None:
     small, large = calls_to_add_a_worker(7), calls_to_add_a_worker(30)
     assert len(large) <= ALLOWED * len(small), large

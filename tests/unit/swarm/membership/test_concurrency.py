@@ -1,4 +1,4 @@
-"""Elections, managers that die and other writers, at every single call of every operation."""
+"""Inject elections, manager failures and concurrent writers at every call of every operation."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, World
 
 MANAGERS = ("a", "b", "c", "g", "h")
 LABELS = {"storage": "ssd"}
-TIMES = {"join_timeout": 120, "role_timeout": 120}
+TIMEOUTS = {"join_timeout": 120, "role_timeout": 120}
 
 
 def _member(role: str, name: str) -> Callable[[World, FakeSwarm], Any]:
     def run(world: World, swarm: FakeSwarm) -> Any:
         spec = MemberSpec(world.target(name), role, labels=LABELS)
-        return lifecycle.reconcile(Swarm(world.targets(*MANAGERS), swarm.id, world), spec, **TIMES)
+        return lifecycle.reconcile(Swarm(world.targets(*MANAGERS), swarm.id, world), spec, **TIMEOUTS)
 
     return run
 
@@ -81,7 +81,7 @@ OPERATIONS: dict[str, Callable[[World, FakeSwarm], Any]] = {
 
 
 @dataclass
-class Scene:
+class Scenario:
     """Five managers and three workers, and one operation on them."""
 
     world: World
@@ -92,13 +92,13 @@ class Scene:
         self.operate(self.world, self.swarm)
 
     def result(self) -> Any:
-        """What the operation left: each node's spec and place in raft by host name, the settings, each engine's state."""
+        """Return each node's spec and Raft membership by host name, the swarm settings, and each engine's state."""
         nodes = sorted((n.hostname, copy.deepcopy(n.spec), n.in_raft) for n in self.swarm.nodes.values())
         engines = {m.target.node: (m.state, m.certificate and m.certificate[2]) for m in self.world.machines.values()}
         return nodes, self.swarm.spec, engines
 
 
-def scene(operation: str) -> Scene:
+def new_scenario(operation: str) -> Scenario:
     world = World([*MANAGERS, "d", "e", "drained", "new", "rebuilt"])
     ghost = ["rebuilt"] if "ghost" in operation else []
     swarm = world.build([*MANAGERS, *ghost], ["d", "e", "drained"])
@@ -108,32 +108,32 @@ def scene(operation: str) -> Scene:
     world.node_of(world["drained"]).spec.update(Availability="drain", Labels={manual_drain.LABEL: "new fan"})
     world.pass_time(20)
     world.calls.clear()
-    return Scene(world, swarm, OPERATIONS[operation])
+    return Scenario(world, swarm, OPERATIONS[operation])
 
 
 def undisturbed(operation: str) -> tuple[Any, list[tuple[str, str]]]:
-    calm = scene(operation)
-    calm.run()
-    return calm.result(), [(node, call) for node, call, _ in calm.world.calls]
+    baseline = new_scenario(operation)
+    baseline.run()
+    return baseline.result(), [(node, call) for node, call, _ in baseline.world.calls]
 
 
-def at_call(world: World, number: int, happens: Callable[[str], None]) -> None:
-    """Let something happen just before so-manieth call, given the name of the node that is asked."""
+def at_call(world: World, number: int, action: Callable[[str], None]) -> None:
+    """Run ``action`` just before call ``number``, with the name of the called node."""
     count = [0]
 
-    def seen(node: str, _: str) -> None:
+    def on_call(node: str, _: str) -> None:
         count[0] += 1
         if count[0] == number:
-            happens(node)
+            action(node)
 
-    world.on_call = seen
+    world.on_call = on_call
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_an_election_at_any_moment_is_waited_out(operation: str) -> None:
+def test_an_operation_tolerates_an_election_at_any_call(operation: str) -> None:
     expected, calls = undisturbed(operation)
     for number in range(1, len(calls) + 1):
-        disturbed = scene(operation)
+        disturbed = new_scenario(operation)
         world = disturbed.world
         at_call(world, number, lambda _, w=world: setattr(w, "leaderless_until", w.now + 8))
         disturbed.run()
@@ -141,14 +141,14 @@ def test_an_election_at_any_moment_is_waited_out(operation: str) -> None:
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_a_manager_that_dies_at_any_moment_is_not_needed(operation: str) -> None:
-    """Whichever manager is being asked loses its power; the operation goes on through the others."""
+def test_an_operation_tolerates_a_manager_failure_at_any_call(operation: str) -> None:
+    """The called manager loses power, and the operation continues through the other managers."""
     expected, calls = undisturbed(operation)
-    about = {"remove a manager": "g", "restart a manager's engine": "c", "demote": "h"}.get(operation)
+    subject = {"remove a manager": "g", "restart a manager's engine": "c", "demote": "h"}.get(operation)
     for number, (node, call) in enumerate(calls, 1):
-        if node not in MANAGERS or node == about:
+        if node not in MANAGERS or node == subject:
             continue
-        disturbed = scene(operation)
+        disturbed = new_scenario(operation)
         world = disturbed.world
         at_call(world, number, lambda name, w=world: setattr(w[name], "on", False))
         disturbed.run()
@@ -156,16 +156,16 @@ def test_a_manager_that_dies_at_any_moment_is_not_needed(operation: str) -> None
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_other_writers_in_between_are_not_in_the_way(operation: str) -> None:
+def test_an_operation_retries_version_conflicts(operation: str) -> None:
     expected, _ = undisturbed(operation)
-    disturbed = scene(operation)
+    disturbed = new_scenario(operation)
     disturbed.world.sequence_errors = 5
     disturbed.run()
     assert disturbed.result() == expected
 
 
-class Meddling(FakeEngine):
-    """Each time a node is read, somebody else writes to it before we do."""
+class ConcurrentWriterEngine(FakeEngine):
+    """An engine on which another client writes between the product's read and its write."""
 
     def node(self, node_id: str):
         seen = super().node(node_id)
@@ -193,31 +193,31 @@ class Meddling(FakeEngine):
         ("undrain", "drained"),
     ],
 )
-def test_a_label_set_by_hand_while_we_write_is_kept(operation: str, name: str) -> None:
-    meddled = scene(operation)
-    meddled.world.engine = lambda target: Meddling(meddled.world, target)
-    meddled.run()
-    assert meddled.world.node_of(meddled.world[name]).spec["Labels"]["by"] == "hand"
+def test_a_concurrently_added_label_is_kept(operation: str, name: str) -> None:
+    scenario = new_scenario(operation)
+    scenario.world.engine = lambda target: ConcurrentWriterEngine(scenario.world, target)
+    scenario.run()
+    assert scenario.world.node_of(scenario.world[name]).spec["Labels"]["by"] == "hand"
 
 
-def test_a_label_set_by_hand_is_kept_while_a_role_changes_and_goes_where_labels_are_declared(world: World) -> None:
+def test_a_manual_label_is_kept_by_a_role_change_and_then_replaced_by_declared_labels(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     roles = []
 
-    class Watching(Meddling):
+    class RecordingEngine(ConcurrentWriterEngine):
         def node_update(self, node_id: str, version: int, spec: dict[str, Any]) -> None:
             super().node_update(node_id, version, spec)
             roles.append((spec["Role"], dict(spec["Labels"])))
 
-    world.engine = lambda target: Watching(world, target)
+    world.engine = lambda target: RecordingEngine(world, target)
     spec = MemberSpec(world.target("d"), "manager", labels=LABELS)
-    lifecycle.reconcile(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, **TIMES)
+    lifecycle.reconcile(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, **TIMEOUTS)
     assert roles == [("manager", {"by": "hand"}), ("manager", {**LABELS, "proxmox-swarm.node": "d"})]
 
 
-def test_a_setting_of_the_swarm_that_is_not_declared_is_kept_while_we_write(world: World) -> None:
+def test_a_concurrent_change_to_an_undeclared_swarm_setting_is_kept(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
-    world.engine = lambda target: Meddling(world, target)
+    world.engine = lambda target: ConcurrentWriterEngine(world, target)
     applied = cluster_settings.apply(Swarm(world.targets("a", "b"), swarm.id, world), {"task_history": 2})
     assert applied == {"task_history": 2}
     assert swarm.spec["Raft"]["SnapshotInterval"] == 77

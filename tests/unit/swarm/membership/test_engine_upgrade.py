@@ -1,4 +1,4 @@
-"""Which engines another docker.version replaces, in which order, and what it is refused for."""
+"""Which engines a new docker.version upgrades, in which order, and when the upgrade is refused."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def docker(version: str, *, whole: bool = True, offered: tuple[str, ...] = OFFER
     return Engine(version, f"docker-ce 5:{version}-1~debian.13~trixie" if version else "", whole, offered)
 
 
-DEBIANS = Engine("26.1.5", "docker.io 26.1.5+dfsg1-9", whole=True, offered=())
+DEBIAN_ENGINE = Engine("26.1.5", "docker.io 26.1.5+dfsg1-9", whole=True, offered=())
 DOWN = Unreachable("connecting by SSH", target="d", cause="no answer")
 
 
@@ -50,7 +50,7 @@ def test_older_engines_are_replaced_and_the_leader_comes_last(managed: World) ->
     assert found == Upgrade(dict.fromkeys("abcde", "29.8.2"), ["b", "c", "a"], [])
 
 
-def test_a_run_that_was_cut_short_goes_on_with_what_is_left(managed: World) -> None:
+def test_an_interrupted_upgrade_continues_with_the_remaining_engines(managed: World) -> None:
     engines = {
         "a": docker("29.8.2"),
         "d": docker("29.9.0"),
@@ -60,7 +60,7 @@ def test_a_run_that_was_cut_short_goes_on_with_what_is_left(managed: World) -> N
     assert planned(managed, engines).replaced == {"a": "29.8.2", "e": "29.9.0", "b": "unknown"}
 
 
-def test_where_all_have_it_nobody_is_asked_who_leads(managed: World) -> None:
+def test_the_leader_is_not_looked_up_if_all_engines_are_current(managed: World) -> None:
     managed.on_call = lambda *_: pytest.fail("asked")
     assert planned(managed, dict.fromkeys("abcde", docker("29.9.0"))) == Upgrade({}, (), [])
 
@@ -70,22 +70,28 @@ def test_a_downgrade_is_refused_with_the_reason(managed: World, version: str) ->
     engines = {**dict.fromkeys("abc", docker("29.9.0")), "d": docker("29.10.0"), "e": docker(version)}
     with pytest.raises(SwarmError) as refused:
         planned(managed, engines, version)
-    told = str(refused.value)
-    assert f"docker.version {version}" in told
-    assert not golden.mentions(told, "e")
-    golden.check(told, "docker.version", version, "29.10.0", "d")
-    golden.check(told, "docker.version", "29.10.0")
+    message = str(refused.value)
+    assert f"docker.version {version}" in message
+    assert not golden.mentions(message, "e")
+    golden.check(message, "docker.version", version, "29.10.0", "d")
+    golden.check(message, "docker.version", "29.10.0")
 
 
-def test_a_version_that_one_node_cannot_have_is_refused_for_all_with_those_that_there_are(managed: World) -> None:
+def test_a_version_unavailable_on_one_node_is_refused_with_the_available_versions(managed: World) -> None:
     engines = {**dict.fromkeys("abcd", docker("29.8.2")), "e": docker("29.8.2", offered=("29.8.2", "28.5.2"))}
     with golden.raises(SwarmError, "e", "29.8.2, 28.5.2"):
         planned(managed, engines)
 
 
-def test_an_engine_from_elsewhere_stays_and_is_named_with_a_way_out(managed: World) -> None:
+def test_an_engine_from_another_source_is_kept_with_a_warning(managed: World) -> None:
     found = planned(
-        managed, {"a": docker("29.8.2"), "b": DEBIANS, "d": DEBIANS, "e": Engine("27.0.1", "", whole=True, offered=())}
+        managed,
+        {
+            "a": docker("29.8.2"),
+            "b": DEBIAN_ENGINE,
+            "d": DEBIAN_ENGINE,
+            "e": Engine("27.0.1", "", whole=True, offered=()),
+        },
     )
     assert found.replaced == {"a": "29.8.2"}
     first, second = found.warnings
@@ -95,7 +101,7 @@ def test_an_engine_from_elsewhere_stays_and_is_named_with_a_way_out(managed: Wor
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "cut_off"),
+    ("old", "new", "incompatible"),
     [
         ("28.5.2", "29.8.2", False),
         ("28.5.2", "29.2.0", True),
@@ -104,29 +110,27 @@ def test_an_engine_from_elsewhere_stays_and_is_named_with_a_way_out(managed: Wor
         ("25.0.14", "29.8.2", True),
     ],
 )
-def test_where_old_and_new_engines_do_not_understand_each_other_it_is_said(
-    managed: World, old: str, new: str, cut_off: bool
-) -> None:
+def test_incompatible_engine_versions_cause_a_warning(managed: World, old: str, new: str, incompatible: bool) -> None:
     found = planned(managed, {"d": docker(old, offered=(new,))}, new)
-    assert len(found.warnings) == cut_off
-    if cut_off:
+    assert len(found.warnings) == incompatible
+    if incompatible:
         golden.check(found.warnings, new)
 
 
-def test_a_node_that_does_not_answer_keeps_its_turn_and_one_that_cannot_tell_ends_it(managed: World) -> None:
+def test_an_unreachable_node_stays_in_the_upgrade_but_a_failed_check_is_an_error(managed: World) -> None:
     assert planned(managed, {"a": docker("29.8.2"), "d": DOWN}).replaced == {"a": "29.8.2", "d": "unknown"}
     with pytest.raises(CommandFailed, match="no such mirror"):
         planned(managed, {"a": docker("29.8.2"), "d": CommandFailed("looking", target="d", cause="no such mirror")})
 
 
-def test_a_manager_that_is_down_keeps_its_place_before_the_workers(managed: World) -> None:
+def test_an_offline_manager_is_not_among_the_managers_upgraded_last(managed: World) -> None:
     managed.leader = "a"
     managed["b"].on = False
     managed.now += 60
     assert planned(managed, {"d": docker("29.8.2")}).managers_last == ["c", "a"]
 
 
-def test_without_a_manager_that_answers_a_preview_does_without_an_order(managed: World) -> None:
+def test_the_upgrade_plan_has_no_order_if_no_manager_responds(managed: World) -> None:
     for name in "abc":
         managed[name].on = False
     assert planned(managed, {"d": docker("29.8.2")}) == Upgrade({"d": "29.8.2"}, (), [])

@@ -1,6 +1,6 @@
-"""Any change of members, cut short at any call by a kill, a machine's end, a restart or an election; then done again.
+"""Interrupt a membership change at any call with a kill, a power loss, a restart or an election, then run it again.
 
-What `up` does with members, without Pulumi: look at all, then bring each to its declaration in rolling order.
+The tests imitate `up` without Pulumi: refresh all members, then reconcile each one in rolling order.
 """
 
 from __future__ import annotations
@@ -23,31 +23,31 @@ from proxmox_swarm.swarm.membership import lifecycle, maintenance
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, World
 
-FIRST = {"a": "manager", "b": "manager", "c": "manager", "d": "worker", "e": "worker"}
+INITIAL_ROLES = {"a": "manager", "b": "manager", "c": "manager", "d": "worker", "e": "worker"}
 WORKER = {"a": "d", "b": "e", "c": "d"}
-TIMES = {"join_timeout": 120.0, "role_timeout": 120.0}
-#: Runs of `up` after everything was mended.
-AGAIN = 2
+TIMEOUTS = {"join_timeout": 120.0, "role_timeout": 120.0}
+#: The number of `up` runs allowed after all faults are fixed.
+RETRIES = 2
 
 
 class Killed(BaseException):
-    """The end of our own process."""
+    """Simulates a kill of the product's process."""
 
 
 @dataclass
 class Stack:
-    """What is declared and what was recorded, as in a state."""
+    """The declared members and their recorded state."""
 
     world: World
     swarm: FakeSwarm
-    declared: dict[str, str] = field(default_factory=lambda: dict(FIRST))
+    declared: dict[str, str] = field(default_factory=lambda: dict(INITIAL_ROLES))
     generation: dict[str, int] = field(default_factory=dict)
     restarts: set[str] = field(default_factory=set)
     records: dict[str, MemberState] = field(default_factory=dict)
     built: dict[str, int] = field(default_factory=dict)
 
     def up(self) -> None:
-        """Look, then change; raises the first failure."""
+        """Refresh, then apply the changes. Raise the first failure."""
         for name, old in self.records.items():
             self.records[name] = lifecycle.observe(
                 Swarm(self._managers(), self.swarm.id, self.world), self._spec(name, old.role), old.node_id, last=old
@@ -69,17 +69,19 @@ class Stack:
             self.world[name].on = False
 
     def _health(self, name: str) -> int:
-        """The dead first, then those that are not as declared: as `up` hands the order over."""
+        """Return the sort key that `up` uses: failed members first, then drifted ones."""
         verdict = self.records[name].verdict if name in self.records else "ok"
         return {"ok": 2, "drifted": 1}.get(verdict, 0)
 
     def _member(self, name: str) -> None:
         spec, old = self._spec(name, self.declared[name]), self.records.get(name)
         if old is None:
-            self.records[name] = lifecycle.reconcile(Swarm(self._managers(), self.swarm.id, self.world), spec, **TIMES)
+            self.records[name] = lifecycle.reconcile(
+                Swarm(self._managers(), self.swarm.id, self.world), spec, **TIMEOUTS
+            )
         elif old.verdict != "ok" or old.role != spec.role or old.availability != spec.availability:
             self.records[name] = lifecycle.reconcile(
-                Swarm(self._managers(), self.swarm.id, self.world), spec, old, **TIMES
+                Swarm(self._managers(), self.swarm.id, self.world), spec, old, **TIMEOUTS
             )
 
     def _remove(self, name: str) -> None:
@@ -100,7 +102,7 @@ class Stack:
         return self.world.targets(*(name for name, role in self.declared.items() if role == "manager"))
 
     def assert_as_declared(self) -> None:
-        """Every member is as declared, on both sides, and nothing else is in the swarm."""
+        """Assert that the swarm and each engine match the declaration, and that there are no other nodes."""
         found = {(n.hostname, n.spec["Role"], n.spec["Availability"], n.in_raft) for n in self.swarm.nodes.values()}
         assert found == {(n, role, "active", role == "manager") for n, role in self.declared.items()}
         assert len(self.swarm.nodes) == len(self.declared)
@@ -112,51 +114,51 @@ class Stack:
 
 
 def restart(world: World, name: str) -> None:
-    """dockerd ends and comes back three seconds later."""
+    """Stop dockerd, and start it again three seconds later."""
     machine = world[name]
     if machine.state == "active":
         machine.state = "pending"
         world.events.append((world.now + 3, lambda: setattr(machine, "state", "active")))
 
 
-def stack() -> Stack:
-    """Three managers and two workers, as recorded after a first `up`; f is a machine that nobody declared yet."""
-    world = Leaky([*FIRST, "f"])
-    swarm = world.build([n for n, role in FIRST.items() if role == "manager"], ["d", "e"])
-    made = Stack(world, swarm)
-    for name, role in FIRST.items():
-        made.records[name] = MemberState(
+def new_stack() -> Stack:
+    """Return three managers and two workers, as recorded after a first `up`. Machine f is not yet declared."""
+    world = LossyWorld([*INITIAL_ROLES, "f"])
+    swarm = world.build([n for n, role in INITIAL_ROLES.items() if role == "manager"], ["d", "e"])
+    stack = Stack(world, swarm)
+    for name, role in INITIAL_ROLES.items():
+        stack.records[name] = MemberState(
             "ok", "", world[name].certificate[1], role, "active", {}, world[name].engine_id
         )
-    return made
+    return stack
 
 
 def leave(world: World, name: str) -> None:
-    """Somebody's own `docker swarm leave --force`."""
+    """Simulate a manual `docker swarm leave --force`."""
     machine = world[name]
     machine.state, machine.certificate = "inactive", None
 
 
-def take_name(world: World, name: str, whose: str) -> None:
-    """The engine comes into another member's name: docs/troubleshooting.md."""
-    machine, other = world[name], world[whose]
+def take_identity(world: World, name: str, owner: str) -> None:
+    """Give the engine another member's node identity (docs/troubleshooting.md)."""
+    machine, other = world[name], world[owner]
     if machine.state == other.state == "active":
         machine.certificate = other.certificate
 
 
-class Leaky(World):
-    """Of the next write the answer is lost; it is done all the same."""
+class LossyWorld(World):
+    """A world that can apply the next write but lose its response."""
 
     lost = 0
 
     def engine(self, target: Target) -> FakeEngine:
-        return LeakyEngine(self, target)
+        return LossyEngine(self, target)
 
 
-class LeakyEngine(FakeEngine):
+class LossyEngine(FakeEngine):
     def _lose(self) -> None:
         world = self.world
-        assert isinstance(world, Leaky)
+        assert isinstance(world, LossyWorld)
         if world.lost:
             world.lost = 0
             raise Unreachable("writing", target=self.where, cause="the connection broke")
@@ -184,7 +186,7 @@ CHANGES: dict[str, Callable[[Stack], None]] = {
     "rebuild a manager": lambda s: s.generation.update(a=1),
     "rebuild all managers": lambda s: s.generation.update(a=1, b=1, c=1),
     "rebuild a worker": lambda s: s.generation.update(d=1),
-    "restart all": lambda s: s.restarts.update(FIRST),
+    "restart all": lambda s: s.restarts.update(INITIAL_ROLES),
     "add a worker": lambda s: s.declared.update(f="worker"),
     "remove a worker": lambda s: s.declared.pop("e") and None,
     "demote to one, then": lambda s: s.declared.update(b="worker", c="worker"),
@@ -196,29 +198,28 @@ EVENTS: dict[str, Callable[[World, str], None]] = {
     "election": lambda world, name: setattr(world, "leaderless_until", world.now + 8),
     "conflicts": lambda world, name: setattr(world, "sequence_errors", 3),
     "answer lost": lambda world, name: setattr(world, "lost", 1),
-    # of workers alone: a manager lost for good while another one is out would take the majority along
+    # Workers only: permanently losing a manager while another is in maintenance would lose the quorum.
     "rebuilt": lambda world, name: world.rebuild(WORKER.get(name, name)),
     "made to leave": lambda world, name: leave(world, WORKER.get(name, name)),
-    "in b's name": lambda world, name: take_name(world, WORKER.get(name, name), "b"),
+    "in b's name": lambda world, name: take_identity(world, WORKER.get(name, name), "b"),
 }
 
 
 @settings(max_examples=int(os.environ.get("INTERRUPTIONS", "60")), deadline=None)
 @given(
     change=st.sampled_from(sorted(CHANGES)),
-    happens=st.lists(
-        st.tuples(st.integers(1, 250), st.sampled_from(sorted(EVENTS)), st.sampled_from(sorted(FIRST))), max_size=2
+    faults=st.lists(
+        st.tuples(st.integers(1, 250), st.sampled_from(sorted(EVENTS)), st.sampled_from(sorted(INITIAL_ROLES))),
+        max_size=2,
     ),
 )
-def test_a_change_that_is_cut_short_is_finished_by_the_next_up(
-    change: str, happens: list[tuple[int, str, str]]
-) -> None:
+def test_an_interrupted_change_is_finished_by_the_next_up(change: str, faults: list[tuple[int, str, str]]) -> None:
     with tempfile.TemporaryDirectory() as folder:
         before = os.environ.get("PROXMOX_SWARM_LOCKS")
         os.environ["PROXMOX_SWARM_LOCKS"] = folder
         managers._last.clear()
         try:
-            play(change, happens)
+            run_scenario(change, faults)
         finally:
             if before is None:
                 del os.environ["PROXMOX_SWARM_LOCKS"]
@@ -226,39 +227,39 @@ def test_a_change_that_is_cut_short_is_finished_by_the_next_up(
                 os.environ["PROXMOX_SWARM_LOCKS"] = before
 
 
-def play(change: str, happens: list[tuple[int, str, str]]) -> None:
-    made = stack()
-    world = made.world
-    CHANGES[change](made)
+def run_scenario(change: str, faults: list[tuple[int, str, str]]) -> None:
+    stack = new_stack()
+    world = stack.world
+    CHANGES[change](stack)
     calls = [0]
-    told: list[str] = []
+    log: list[str] = []
 
-    def seen(node: str, call: str) -> None:
+    def on_call(node: str, call: str) -> None:
         calls[0] += 1
-        for number, event, victim in happens:
+        for number, event, victim in faults:
             if number == calls[0]:
-                told.append(f"{event} ({victim}) before {call} on {node}")
+                log.append(f"{event} ({victim}) before {call} on {node}")
                 EVENTS[event](world, victim)
 
-    world.on_call = seen
+    world.on_call = on_call
     try:
-        made.up()
+        stack.up()
     except (OperationError, Killed) as error:
-        told.append(f"the first `up`: {type(error).__name__}: {str(error).splitlines()[:1]}")
+        log.append(f"the first `up`: {type(error).__name__}: {str(error).splitlines()[:1]}")
     world.on_call = lambda node, call: None
-    note("; ".join(told))
+    note("; ".join(log))
     for machine in world.machines.values():
-        if machine.target.node in made.declared:
+        if machine.target.node in stack.declared:
             machine.on = True
     world.lost = world.sequence_errors = 0  # type: ignore[attr-defined]
     world.pass_time(40)
-    for last in range(AGAIN):
+    for attempt in range(RETRIES):
         try:
-            made.up()
+            stack.up()
             break
         except OperationError as error:
             note(f"`up` again: {error}")
-            if last == AGAIN - 1:
+            if attempt == RETRIES - 1:
                 raise
     world.pass_time(5)
-    made.assert_as_declared()
+    stack.assert_as_declared()

@@ -1,4 +1,4 @@
-"""A member is where the others look for it, or it is none."""
+"""A node may join only with its declared address."""
 
 from __future__ import annotations
 
@@ -26,27 +26,27 @@ def join(world: World, swarm: FakeSwarm, role: str) -> None:
 
 
 @pytest.mark.parametrize("role", ["worker", "manager"])
-def test_a_join_at_another_address_is_undone_and_made_again_when_the_machine_has_its_own(
+def test_a_join_with_the_wrong_address_is_undone_and_succeeds_once_the_address_is_fixed(
     world: World, swarm: FakeSwarm, role: str
 ) -> None:
-    world["d"].detects = DETECTED
+    world["d"].detected_address = DETECTED
     for _run in range(2):
         with golden.raises(JoinFailed, DETECTED, "10.0.0.4"):
             join(world, swarm, role)
         assert world["d"].state == "inactive" and len(swarm.nodes) == 3
         assert sum(node.in_raft for node in swarm.nodes.values()) == 3
-    world["d"].detects = ""
+    world["d"].detected_address = ""
     join(world, swarm, role)
     assert world.node_of(world["d"]).spec["Availability"] == "active"
 
 
-def test_where_it_cannot_be_undone_it_stays_refused_and_drained(world: World, swarm: FakeSwarm) -> None:
-    world["d"].detects = DETECTED
-    gone = []
+def test_a_node_stays_refused_and_drained_if_its_join_cannot_be_undone(world: World, swarm: FakeSwarm) -> None:
+    world["d"].detected_address = DETECTED
+    failed_calls = []
 
     def on_call(node: str, call: str) -> None:
-        if (node == "d" and call == "swarm_leave") or (call == "node_remove" and not gone):
-            gone.append(call)
+        if (node == "d" and call == "swarm_leave") or (call == "node_remove" and not failed_calls):
+            failed_calls.append(call)
             raise JoinFailed("removing it", cause="broken off")
 
     world.on_call = on_call
@@ -57,8 +57,8 @@ def test_where_it_cannot_be_undone_it_stays_refused_and_drained(world: World, sw
     with golden.raises(JoinFailed, f"docker node rm --force {node.id}"):
         join(world, swarm, "worker")
     assert node.spec["Availability"] == "drain"
-    # What the error says to do.
+    # Follow the error's advice.
     world.engine(world.target("a")).node_remove(node.id, force=True)
-    world["d"].detects = ""
+    world["d"].detected_address = ""
     join(world, swarm, "worker")
     assert world.node_of(world["d"]).spec["Availability"] == "active"

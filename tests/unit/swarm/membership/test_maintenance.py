@@ -1,4 +1,4 @@
-"""A node is out only while the others carry on, and comes back as it was."""
+"""A node enters maintenance only if the others can continue, and returns to its previous availability."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from proxmox_swarm.swarm.membership import maintenance, manual_drain
 from tests import golden
 from tests.unit.swarm.fake.world import ELECTION, World
 
-OUT = {"drain_timeout": 30, "back_timeout": 60}
+TIMEOUTS = {"drain_timeout": 30, "back_timeout": 60}
 
 
 def restart(world: World, name: str, log: list[str]) -> None:
-    """What a restart of dockerd looks like from outside."""
+    """Simulate a restart of dockerd."""
     machine = world[name]
     log.append(world.node_of(machine).spec["Availability"])
     machine.state = "pending"
@@ -30,32 +30,32 @@ def restart(world: World, name: str, log: list[str]) -> None:
 
 
 @pytest.mark.parametrize("name", ["a", "c", "d"])
-def test_it_is_drained_restarted_awaited_and_put_back(world: World, name: str) -> None:
+def test_a_node_is_drained_restarted_and_reactivated(world: World, name: str) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     world.node_of(world[name]).tasks = [{"ID": "t", "ServiceID": "web", "Status": {"State": "running"}, "ends": True}]
     log: list[str] = []
     maintenance.restart_engine(
-        world.target(name), world.targets("a", "b", "c"), lambda: restart(world, name, log), access=world, **OUT
+        world.target(name), world.targets("a", "b", "c"), lambda: restart(world, name, log), access=world, **TIMEOUTS
     )
     node = world.node_of(world[name])
     assert log == ["drain"] and node.spec["Availability"] == "active"
     assert sum(n.in_raft for n in swarm.nodes.values()) == 3
 
 
-def test_the_leader_s_engine_is_off_until_the_others_have_another_leader(world: World) -> None:
-    """Back sooner, it would be taken for the leader by the others, and pass requests on that are not its own."""
+def test_the_leader_stays_stopped_until_a_new_leader_is_elected(world: World) -> None:
+    """If it returned sooner, the others would still treat it as the leader, and it would forward their requests."""
     swarm = world.build(["a", "b", "c"], ["d"])
     world.leader = "a"
     seen: list[tuple[str, bool]] = []
-    begun = world.now
-    take_out(world, swarm.id, "a", lambda: seen.append((world.leader, world["a"].engine_up)))
+    start_time = world.now
+    run_maintenance(world, swarm.id, "a", lambda: seen.append((world.leader, world["a"].engine_up)))
     assert seen == [("b", False)] and world["a"].engine_up
-    assert world.now - begun > ELECTION
+    assert world.now - start_time > ELECTION
     assert world.node_of(world["a"]).spec["Availability"] == "active"
 
 
 @pytest.mark.parametrize("reason", ["nobody is elected", "what is done there fails"])
-def test_the_leader_s_engine_runs_again_whatever_happens(world: World, reason: str) -> None:
+def test_the_leader_is_started_again_after_a_failure(world: World, reason: str) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     world.leader = "a"
 
@@ -65,7 +65,7 @@ def test_the_leader_s_engine_runs_again_whatever_happens(world: World, reason: s
     if reason == "nobody is elected":
         world.on_call = lambda *_: setattr(world, "leader", "" if not world["a"].engine_up else "a")
     with pytest.raises(SwarmError) as failed:
-        take_out(world, swarm.id, "a", action)
+        run_maintenance(world, swarm.id, "a", action)
     assert (failed.value.cause == "broken") is (reason != "nobody is elected")
     golden.check(failed.value, "a")
     assert world["a"].engine_up
@@ -77,26 +77,32 @@ def test_a_node_that_was_drained_before_stays_drained(world: World) -> None:
     world.node_of(world["d"]).spec["Availability"] = "drain"
     log: list[str] = []
     maintenance.restart_engine(
-        world.target("d"), world.targets("a"), lambda: restart(world, "d", log), access=world, **OUT
+        world.target("d"), world.targets("a"), lambda: restart(world, "d", log), access=world, **TIMEOUTS
     )
     assert world.node_of(world["d"]).spec["Availability"] == "drain"
 
 
-def test_a_node_in_no_swarm_is_simply_restarted(world: World) -> None:
+def test_a_node_outside_a_swarm_is_restarted_directly(world: World) -> None:
     done: list[bool] = []
-    maintenance.restart_engine(world.target("d"), world.targets("a"), lambda: done.append(True), access=world, **OUT)
+    maintenance.restart_engine(
+        world.target("d"), world.targets("a"), lambda: done.append(True), access=world, **TIMEOUTS
+    )
     assert done == [True]
 
 
 @pytest.mark.parametrize("name", ["b", "d"])
-def test_an_engine_that_somebody_else_has_stopped_is_left_to_them_until_it_is_back(world: World, name: str) -> None:
+def test_restarting_a_stopped_engine_waits_for_the_cluster_lock(world: World, name: str) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     world[name].engine_up = False
     log: list[str] = []
 
     def restarted() -> None:
         maintenance.restart_engine(
-            world.target(name), world.targets("a", "b", "c"), lambda: restart(world, name, log), access=world, **OUT
+            world.target(name),
+            world.targets("a", "b", "c"),
+            lambda: restart(world, name, log),
+            access=world,
+            **TIMEOUTS,
         )
 
     with ThreadPoolExecutor(1) as thread:
@@ -109,91 +115,96 @@ def test_an_engine_that_somebody_else_has_stopped_is_left_to_them_until_it_is_ba
     assert log == ["drain"]
 
 
-def test_an_engine_that_nobody_has_in_hand_is_simply_restarted(world: World) -> None:
+def test_a_stopped_engine_is_restarted_if_the_cluster_lock_is_free(world: World) -> None:
     world.build(["a", "b", "c"], ["d"])
     world["b"].engine_up = False
     done: list[bool] = []
     maintenance.restart_engine(
-        world.target("b"), world.targets("a", "b", "c"), lambda: done.append(True), access=world, **OUT
+        world.target("b"), world.targets("a", "b", "c"), lambda: done.append(True), access=world, **TIMEOUTS
     )
     assert done == [True]
 
 
-def test_a_manager_stays_while_another_is_down(world: World) -> None:
+def test_manager_maintenance_is_refused_while_another_manager_is_down(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
     world["c"].on = False
     done: list[bool] = []
     with golden.raises(QuorumAtRisk, "b", "10.0.0.2"):
         maintenance.with_node_drained(
-            Swarm(world.targets("a", "b", "c"), swarm.id, world), world.target("b"), lambda: done.append(True), **OUT
+            Swarm(world.targets("a", "b", "c"), swarm.id, world),
+            world.target("b"),
+            lambda: done.append(True),
+            **TIMEOUTS,
         )
     assert not done and world.node_of(world["b"]).spec["Availability"] == "active"
 
 
-def test_a_manager_that_stays_says_who_is_down_and_the_command_that_takes_it_first(world: World) -> None:
+def test_refused_maintenance_names_the_offline_manager_and_the_command_to_run(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
     world["c"].on = False
     with golden.raises(QuorumAtRisk, "b", "10.0.0.2") as refused:
-        take_out(world, swarm.id, "b", lambda: None)
+        run_maintenance(world, swarm.id, "b", lambda: None)
     golden.check(refused.value.hint, "up", "c")
 
 
-def take_out(world: World, cluster_id: str, name: str, action: Callable[[], None]) -> None:
+def run_maintenance(world: World, cluster_id: str, name: str, action: Callable[[], None]) -> None:
     target = world.target(name)
-    maintenance.with_node_drained(Swarm(world.targets("a", "b", "c"), cluster_id, world), target, action, **OUT)
+    maintenance.with_node_drained(Swarm(world.targets("a", "b", "c"), cluster_id, world), target, action, **TIMEOUTS)
 
 
-def test_workers_are_out_beside_each_other(world: World) -> None:
+def test_workers_can_be_in_maintenance_concurrently(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d", "e"])
-    together = threading.Barrier(2, timeout=20)  # both wait inside until the other is out too
+    barrier = threading.Barrier(2, timeout=20)  # each waits until the other is also in maintenance
     with ThreadPoolExecutor(2) as threads:
-        done = [threads.submit(take_out, world, swarm.id, name, lambda: together.wait() and None) for name in "de"]
+        done = [
+            threads.submit(run_maintenance, world, swarm.id, name, lambda: barrier.wait() and None) for name in "de"
+        ]
     assert [future.result() for future in done] == [None, None]
     assert {node.spec["Availability"] for node in swarm.nodes.values()} == {"active"}
 
 
 @pytest.mark.parametrize("other", ["b", "d"])
-def test_while_a_manager_is_out_nobody_else_goes(world: World, other: str) -> None:
-    """A worker neither: it would register anew around a change of leader."""
+def test_manager_maintenance_blocks_maintenance_of_other_nodes(world: World, other: str) -> None:
+    """This includes workers, which would otherwise register again during a leader change."""
     swarm = world.build(["a", "b", "c"], ["d"])
     refused: list[Exception] = []
 
     def meanwhile() -> None:
         with ThreadPoolExecutor(1) as thread:
             try:
-                thread.submit(take_out, world, swarm.id, other, lambda: pytest.fail("both are out")).result()
+                thread.submit(run_maintenance, world, swarm.id, other, lambda: pytest.fail("both are out")).result()
             except LockBusy as error:
                 refused.append(error)
 
-    take_out(world, swarm.id, "a", meanwhile)
+    run_maintenance(world, swarm.id, "a", meanwhile)
     assert len(refused) == 1
     golden.check(refused[0], "10.0.0.1", volatile=rf"\b{os.getpid()}\b(?! s)")
 
 
-def test_an_engine_that_does_not_say_what_it_is_counts_as_a_manager(world: World) -> None:
+def test_an_engine_with_an_unknown_role_waits_for_manager_maintenance(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
-    went: list[str] = []
+    maintained: list[str] = []
 
     def meanwhile() -> None:
         world["d"].on = False
         with ThreadPoolExecutor(1) as thread, pytest.raises(LockBusy):
-            thread.submit(take_out, world, swarm.id, "d", lambda: went.append("d")).result()
+            thread.submit(run_maintenance, world, swarm.id, "d", lambda: maintained.append("d")).result()
         world["d"].on = True
 
-    take_out(world, swarm.id, "a", meanwhile)
-    assert not went
+    run_maintenance(world, swarm.id, "a", meanwhile)
+    assert not maintained
 
 
 def test_the_only_manager_may_restart(world: World) -> None:
     world.build(["a"], ["d"])
     log: list[str] = []
     maintenance.restart_engine(
-        world.target("a"), world.targets("a"), lambda: restart(world, "a", log), access=world, **OUT
+        world.target("a"), world.targets("a"), lambda: restart(world, "a", log), access=world, **TIMEOUTS
     )
     assert log == ["drain"] and world.node_of(world["a"]).spec["Availability"] == "active"
 
 
-def test_an_action_that_fails_leaves_the_node_as_it_was(world: World) -> None:
+def test_a_failed_action_restores_the_availability(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
 
     def fails() -> None:
@@ -201,12 +212,12 @@ def test_an_action_that_fails_leaves_the_node_as_it_was(world: World) -> None:
 
     with pytest.raises(RuntimeError, match="no"):
         maintenance.with_node_drained(
-            Swarm(world.targets("a", "b", "c"), swarm.id, world), world.target("d"), fails, **OUT
+            Swarm(world.targets("a", "b", "c"), swarm.id, world), world.target("d"), fails, **TIMEOUTS
         )
     assert world.node_of(world["d"]).spec["Availability"] == "active"
 
 
-def test_why_the_action_failed_is_told_although_the_node_does_not_come_back(world: World) -> None:
+def test_the_action_error_is_reported_even_if_the_node_does_not_return(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     node = world.node_of(world["d"])
 
@@ -216,12 +227,12 @@ def test_why_the_action_failed_is_told_although_the_node_does_not_come_back(worl
 
     with pytest.raises(RuntimeError, match="not enough memory"):
         maintenance.with_node_drained(
-            Swarm(world.targets("a", "b", "c"), swarm.id, world), world.target("d"), fails, **OUT
+            Swarm(world.targets("a", "b", "c"), swarm.id, world), world.target("d"), fails, **TIMEOUTS
         )
     assert node.spec["Availability"] == "drain"
 
 
-def test_a_node_that_does_not_come_back_is_told_and_stays_drained(world: World) -> None:
+def test_a_node_that_does_not_return_is_reported_and_stays_drained(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     node = world.node_of(world["d"])
     with golden.raises(SwarmError, "d", "10.0.0.4"):
@@ -229,35 +240,35 @@ def test_a_node_that_does_not_come_back_is_told_and_stays_drained(world: World) 
             Swarm(world.targets("a", "b", "c"), swarm.id, world),
             world.target("d"),
             lambda: setattr(world["d"], "on", False),
-            **OUT,
+            **TIMEOUTS,
         )
     assert node.spec["Availability"] == "drain"
 
 
-def test_the_error_of_a_node_that_does_not_come_back_has_what_its_engine_reports(world: World) -> None:
+def test_the_error_for_a_node_that_does_not_return_includes_its_engine_state(world: World) -> None:
     swarm = world.build(["a"], ["d"])
     with pytest.raises(SwarmError, match="inactive"):
         maintenance.with_node_drained(
             Swarm(world.targets("a"), swarm.id, world),
             world.target("d"),
             lambda: world.engine(world.target("d")).swarm_leave(force=True),
-            **OUT,
+            **TIMEOUTS,
         )
 
 
-def test_tasks_that_do_not_end_keep_the_action_from_running(world: World) -> None:
+def test_a_drain_timeout_prevents_the_action(world: World) -> None:
     world.build(["a"], ["d"])
     world.node_of(world["d"]).tasks = [{"ID": "t", "ServiceID": "db", "Status": {"State": "running"}}]
     log: list[str] = []
     with pytest.raises(DrainTimeout, match="db"):
         maintenance.restart_engine(
-            world.target("d"), world.targets("a"), lambda: restart(world, "d", log), access=world, **OUT
+            world.target("d"), world.targets("a"), lambda: restart(world, "d", log), access=world, **TIMEOUTS
         )
     assert not log
     assert world.node_of(world["d"]).spec["Availability"] == "active", "nothing was done to it"
 
 
-BROKEN_OFF = [
+INTERRUPTIONS = [
     NoManager("asking", cause="no leader"),
     EngineError(500, "rpc error: code = Internal"),
     Unreachable("asking", cause="no answer"),
@@ -265,27 +276,27 @@ BROKEN_OFF = [
 ]
 
 
-@pytest.mark.parametrize("error", BROKEN_OFF, ids=lambda error: type(error).__name__)
+@pytest.mark.parametrize("error", INTERRUPTIONS, ids=lambda error: type(error).__name__)
 @pytest.mark.parametrize("name", ["c", "d"])
-def test_a_drain_that_is_broken_off_leaves_the_node_as_it_was(world: World, error: BaseException, name: str) -> None:
+def test_an_interrupted_drain_restores_the_availability(world: World, error: BaseException, name: str) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     node = world.node_of(world[name])
-    went: list[str] = []
+    maintained: list[str] = []
 
-    def breaks_off(asked: str, call: str) -> None:
+    def interrupt(node_name: str, call: str) -> None:
         if call == "tasks" and node.spec["Availability"] == "drain":
             raise error
 
-    world.on_call = breaks_off
+    world.on_call = interrupt
     with pytest.raises((type(error), NoManager)):
-        take_out(world, swarm.id, name, lambda: went.append(name))
+        run_maintenance(world, swarm.id, name, lambda: maintained.append(name))
     world.on_call = lambda node, call: None
-    assert (went, node.spec["Availability"]) == ([], "active")
-    take_out(world, swarm.id, name, lambda: went.append(name))
-    assert (went, node.spec["Availability"]) == ([name], "active")
+    assert (maintained, node.spec["Availability"]) == ([], "active")
+    run_maintenance(world, swarm.id, name, lambda: maintained.append(name))
+    assert (maintained, node.spec["Availability"]) == ([name], "active")
 
 
-def test_an_interrupted_action_leaves_the_node_as_it_was(world: World) -> None:
+def test_an_interrupted_action_restores_the_availability(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
 
     def interrupted() -> None:
@@ -293,29 +304,29 @@ def test_an_interrupted_action_leaves_the_node_as_it_was(world: World) -> None:
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        take_out(world, swarm.id, "c", interrupted)
+        run_maintenance(world, swarm.id, "c", interrupted)
     assert world.node_of(world["c"]).spec["Availability"] == "active" and world["c"].state == "active"
 
 
-def test_an_interrupted_wait_for_the_node_leaves_it_as_it_was(world: World) -> None:
+def test_an_interrupted_wait_for_the_node_restores_the_availability(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     node = world.node_of(world["c"])
 
-    def is_away() -> None:
+    def restart_node() -> None:
         restart(world, "c", [])
         world.on_call = interrupt
 
-    def interrupt(asked: str, call: str) -> None:
+    def interrupt(node_name: str, call: str) -> None:
         world.on_call = lambda node, call: None
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        take_out(world, swarm.id, "c", is_away)
+        run_maintenance(world, swarm.id, "c", restart_node)
     assert node.spec["Availability"] == "active"
 
 
-def test_what_others_set_meanwhile_stays(world: World) -> None:
-    """A node that was not drained for it, because it was down; and one that a person drains while it is out."""
+def test_manual_availability_changes_during_maintenance_are_kept(world: World) -> None:
+    """Node d is down, so maintenance does not drain it. Node e is drained manually during its maintenance."""
     swarm = world.build(["a", "b", "c"], ["d", "e"])
     down, out = world.node_of(world["d"]), world.node_of(world["e"])
     world["d"].on = False
@@ -325,18 +336,18 @@ def test_what_others_set_meanwhile_stays(world: World) -> None:
         world["d"].on = True
         down.spec["Availability"] = "pause"
 
-    take_out(world, swarm.id, "d", powered_on)
+    run_maintenance(world, swarm.id, "d", powered_on)
     assert down.spec["Availability"] == "pause"
-    take_out(world, swarm.id, "e", lambda: out.spec["Labels"].update({manual_drain.LABEL: "new fan"}))
+    run_maintenance(world, swarm.id, "e", lambda: out.spec["Labels"].update({manual_drain.LABEL: "new fan"}))
     assert (out.spec["Availability"], out.spec["Labels"]) == ("drain", {manual_drain.LABEL: "new fan"})
 
 
-def test_an_engine_in_a_managers_name_is_restarted_and_the_manager_left_alone(world: World) -> None:
+def test_restarting_an_engine_with_the_identity_of_a_manager_does_not_update_that_manager(world: World) -> None:
     world.build(["a", "b", "c"], ["d"])
     cluster, manager, _ = world["a"].certificate
     world["d"].certificate = (cluster, manager, "worker")
     done: list[str] = []
     maintenance.restart_engine(
-        world.target("d"), world.targets("a", "b", "c"), lambda: done.append("restarted"), access=world, **OUT
+        world.target("d"), world.targets("a", "b", "c"), lambda: done.append("restarted"), access=world, **TIMEOUTS
     )
     assert done and not [call for _, call, _ in world.calls if call == "node_update"]

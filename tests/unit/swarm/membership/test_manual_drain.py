@@ -1,4 +1,4 @@
-"""A drain by hand is kept by everything we do, and is no drift."""
+"""Every operation preserves a manual drain, and it does not count as drift."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests import golden
 from tests.unit.swarm.fake.world import FakeSwarm, Node, World
 
-TIMES = {"join_timeout": 60, "role_timeout": 60}
+TIMEOUTS = {"join_timeout": 60, "role_timeout": 60}
 
 
 def drained(world: World) -> tuple[MemberSpec, str]:
@@ -20,14 +20,14 @@ def drained(world: World) -> tuple[MemberSpec, str]:
     return MemberSpec(world.target("d"), "worker", labels={"storage": "ssd"}), swarm.id
 
 
-def test_it_is_drained_with_the_reason_in_the_swarm(world: World) -> None:
+def test_a_manual_drain_stores_its_reason_in_a_node_label(world: World) -> None:
     drained(world)
     spec = world.node_of(world["d"]).spec
     assert spec["Availability"] == "drain"
     assert spec["Labels"] == {"storage": "ssd", manual_drain.LABEL: "new fan"}
 
 
-def test_it_is_no_drift_and_its_reason_is_told(world: World) -> None:
+def test_a_manual_drain_is_not_drift_and_its_reason_is_reported(world: World) -> None:
     spec, cluster = drained(world)
     state = observe(Swarm(world.targets("a"), cluster, world), spec, world.node_of(world["d"]).id)
     assert state.verdict == "ok"
@@ -35,18 +35,18 @@ def test_it_is_no_drift_and_its_reason_is_told(world: World) -> None:
     assert (state.availability, state.labels) == ("active", {"storage": "ssd"})
 
 
-def test_bringing_the_node_to_its_declaration_keeps_it(world: World) -> None:
+def test_reconcile_keeps_a_manual_drain(world: World) -> None:
     spec, cluster = drained(world)
     changed = MemberSpec(spec.target, "worker", labels={"storage": "tape"})
     state = observe(Swarm(world.targets("a"), cluster, world), changed, world.node_of(world["d"]).id)
     assert state.verdict == "drifted"
-    reconcile(Swarm(world.targets("a"), cluster, world), changed, state, **TIMES)
+    reconcile(Swarm(world.targets("a"), cluster, world), changed, state, **TIMEOUTS)
     after = world.node_of(world["d"]).spec
     assert after["Availability"] == "drain"
     assert after["Labels"] == {"storage": "tape", "proxmox-swarm.node": "d", manual_drain.LABEL: "new fan"}
 
 
-def test_undrain_ends_it_and_says_why_it_was(world: World) -> None:
+def test_undrain_reactivates_the_node_and_returns_the_reason(world: World) -> None:
     _, cluster = drained(world)
     managers = world.targets("a")
     assert manual_drain.undrain(Swarm(managers, cluster, world), world.target("d"), "active") == "new fan"
@@ -55,11 +55,11 @@ def test_undrain_ends_it_and_says_why_it_was(world: World) -> None:
     assert manual_drain.undrain(Swarm(managers, cluster, world), world.target("d"), "active") is None
 
 
-# -- which node it is --------------------------------------------------------------------------------------------------
+# -- node selection ----------------------------------------------------------------------------------------------------
 
 
 def with_a_ghost(world: World) -> tuple[FakeSwarm, Node]:
-    """d was rebuilt and joined by hand: the former machine's node is still listed, and first."""
+    """Rebuild d and join it manually. The old machine's node is still listed, before the new one."""
     swarm = world.build(["a"], ["d"])
     ghost = world.node_of(world["d"])
     world.rebuild("d")
@@ -78,7 +78,7 @@ def undrain(world: World, swarm: FakeSwarm) -> str | None:
     return manual_drain.undrain(Swarm(world.targets("a"), swarm.id, world), world.target("d"), "active")
 
 
-def test_it_is_the_node_that_the_engine_is_not_the_one_an_earlier_machine_left(world: World) -> None:
+def test_drain_selects_the_current_node_and_not_a_ghost(world: World) -> None:
     swarm, ghost = with_a_ghost(world)
     drain(world, swarm)
     assert world.node_of(world["d"]).spec["Availability"] == "drain"
@@ -88,7 +88,7 @@ def test_it_is_the_node_that_the_engine_is_not_the_one_an_earlier_machine_left(w
     assert world.node_of(world["d"]).spec["Availability"] == "active"
 
 
-def test_one_whose_engine_does_not_answer_is_the_ready_one(world: World) -> None:
+def test_drain_selects_the_ready_node_if_the_engine_is_unreachable(world: World) -> None:
     swarm, ghost = with_a_ghost(world)
     world["d"].engine_up = False
     drain(world, swarm)
@@ -96,7 +96,7 @@ def test_one_whose_engine_does_not_answer_is_the_ready_one(world: World) -> None
     assert ghost.spec["Labels"] == {}
 
 
-def test_one_that_is_down_is_drained_where_no_other_has_its_address(world: World) -> None:
+def test_an_offline_node_is_drained_if_its_address_is_unique(world: World) -> None:
     swarm = world.build(["a"], ["d"])
     node = world.node_of(world["d"])
     world["d"].on = False
@@ -105,7 +105,7 @@ def test_one_that_is_down_is_drained_where_no_other_has_its_address(world: World
     assert node.spec["Availability"] == "drain"
 
 
-def test_which_of_two_that_are_down_it_is_nobody_can_tell(world: World) -> None:
+def test_drain_is_refused_if_two_offline_nodes_share_the_address(world: World) -> None:
     swarm, _ = with_a_ghost(world)
     world["d"].on = False
     world.pass_time(20)
@@ -114,7 +114,7 @@ def test_which_of_two_that_are_down_it_is_nobody_can_tell(world: World) -> None:
     assert {node.spec["Availability"] for node in swarm.nodes.values()} == {"active"}
 
 
-def test_a_machine_that_is_no_member_is_not_taken_for_what_an_earlier_one_left(world: World) -> None:
+def test_drain_and_undrain_refuse_a_rebuilt_machine_that_has_not_joined(world: World) -> None:
     swarm = world.build(["a"], ["d"])
     ghost = world.node_of(world["d"])
     world.rebuild("d")
@@ -124,7 +124,7 @@ def test_a_machine_that_is_no_member_is_not_taken_for_what_an_earlier_one_left(w
     assert (ghost.spec["Availability"], ghost.spec["Labels"]) == ("active", {})
 
 
-def test_an_engine_in_a_managers_name_does_not_get_that_manager_drained(world: World) -> None:
+def test_drain_refuses_an_engine_with_the_identity_of_a_manager(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     world["d"].certificate = (swarm.id, world["b"].certificate[1], "worker")
     with golden.raises(SwarmError, "d", "10.0.0.4", "10.0.0.1"):

@@ -30,7 +30,7 @@ def reconcile(world, swarm, spec):
 
 
 @pytest.mark.parametrize("seconds", [0, 60])
-def test_a_changed_host_name_is_drift_and_is_put_back(world, swarm, seconds):
+def test_a_changed_host_name_is_drift_and_is_restored(world, swarm, seconds):
     spec, node = MemberSpec(world.target("d"), "worker"), world.node_of(world["d"])
     world.set_hostname(spec.target, "db-old")
     world.pass_time(seconds)
@@ -41,7 +41,7 @@ def test_a_changed_host_name_is_drift_and_is_put_back(world, swarm, seconds):
     assert observe(world, swarm, spec).verdict == "ok"
 
 
-def test_a_host_name_that_does_not_come_back_is_an_error(world, swarm, monkeypatch):
+def test_a_host_name_that_cannot_be_restored_is_an_error(world, swarm, monkeypatch):
     spec = MemberSpec(world.target("d"), "worker")
     world.set_hostname(spec.target, "db-old")
     world.pass_time(60)
@@ -68,13 +68,13 @@ def test_a_manager_with_an_irreparable_raft_log_joins_again_without_the_join_tim
     former = world["c"].certificate[1]
     world["c"].state, world["c"].error = "error", DAMAGED
     world.pass_time(30)
-    begun = world.now
+    start_time = world.now
     state = reconcile(world, swarm, MemberSpec(world.target("c"), "manager"))
     assert state.node_id in swarm.nodes and former not in swarm.nodes
-    assert world.now - begun < 60
+    assert world.now - start_time < 60
 
 
-def test_a_worker_that_answers_without_a_manager_is_told_from_one_that_does_not(world, swarm):
+def test_a_worker_without_a_manager_is_distinguished_from_an_offline_worker(world, swarm):
     spec = MemberSpec(world.target("d"), "worker")
     for name in "abc":
         world[name].engine_up = False

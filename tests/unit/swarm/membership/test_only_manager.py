@@ -11,7 +11,7 @@ from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests.unit.swarm.fake.world import World
 
 
-def test_a_locked_one_needs_the_key_from_the_stack(world: World) -> None:
+def test_a_locked_only_manager_needs_the_unlock_command(world: World) -> None:
     swarm = world.build(["a"])
     world["a"].lock = "SWMKEY-1-key"
     world.restart("a")
@@ -20,14 +20,14 @@ def test_a_locked_one_needs_the_key_from_the_stack(world: World) -> None:
         lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=5, role_timeout=5)
 
 
-def test_a_machine_that_did_not_start_is_not_waited_for(world: World) -> None:
+def test_maintenance_does_not_wait_for_a_machine_that_failed_to_start(world: World) -> None:
     swarm = world.build(["a"], ["d"])
 
     def power_cycle() -> None:
         world["a"].on = False
         raise MachineOff("starting its VM", cause="Cannot allocate memory")
 
-    begun = world.now
+    start_time = world.now
     with pytest.raises(MachineOff):
         maintenance.with_node_drained(
             Swarm(world.targets("a"), swarm.id, world),
@@ -36,4 +36,4 @@ def test_a_machine_that_did_not_start_is_not_waited_for(world: World) -> None:
             drain_timeout=30,
             back_timeout=300,
         )
-    assert world.now - begun < 30
+    assert world.now - start_time < 30

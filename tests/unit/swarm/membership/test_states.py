@@ -1,4 +1,4 @@
-"""Every state a node's engine can be in, times every operation on it."""
+"""Every combination of engine state and member operation."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, World
 
 MANAGERS = ("a", "b", "c")
 LABELS = {"storage": "ssd"}
-#: What changes nothing; a key that does not fit opens nothing.
+#: Calls that change nothing. An unlock with the wrong key has no effect.
 READS = {"info", "nodes", "node", "swarm_inspect", "swarm_unlock_key", "swarm_unlock"}
 
 
 @dataclass(frozen=True)
 class Case:
-    """How the node comes to be in its state, and what each operation makes of it."""
+    """The setup of a node state, and the expected result of each operation."""
 
     name: str
     arrange: Callable[[World, str], None]
@@ -43,7 +43,7 @@ class Case:
     rejoins: bool = False
 
 
-def fresh(world: World, name: str) -> None:
+def unchanged(world: World, name: str) -> None:
     pass
 
 
@@ -57,34 +57,34 @@ def rebuilt(world: World, name: str) -> None:
     world.rebuild(name)
 
 
-def rebuilt_at_once(world: World, name: str) -> None:
-    """So quickly that the swarm still has the former node as ready."""
+def just_rebuilt(world: World, name: str) -> None:
+    """Rebuild so quickly that the swarm still lists the old node as ready."""
     world.rebuild(name)
     world.pass_time(1)
 
 
-def forgotten(world: World, name: str) -> None:
+def removed(world: World, name: str) -> None:
     _, node_id, _ = world[name].certificate
     node = world.swarm_of(world[name]).nodes.pop(node_id)
     node.in_raft = False
 
 
-def forgotten_and_restarted(world: World, name: str) -> None:
-    forgotten(world, name)
+def removed_and_restarted(world: World, name: str) -> None:
+    removed(world, name)
     world[name].state = "pending"
 
 
-def in_error_and_forgotten(world: World, name: str) -> None:
-    forgotten(world, name)
+def removed_and_in_error(world: World, name: str) -> None:
+    removed(world, name)
     world[name].state = "error"
 
 
-def of_its_own(world: World, name: str) -> None:
+def manages_own_swarm(world: World, name: str) -> None:
     leaves(world, name)
     world.build([name])
 
 
-def of_a_stranger(world: World, name: str) -> None:
+def joins_another_swarm(world: World, name: str) -> None:
     leaves(world, name)
     world.build(["x"], [name])
 
@@ -104,11 +104,11 @@ def in_error(world: World, name: str) -> None:
 
 
 def restarted_by_itself(world: World, name: str) -> None:
-    """All is well again, but its engine goes on saying "error", and no error."""
+    """The engine has recovered, but still reports the state "error" without a message."""
     world[name].restarted = True
 
 
-def turn_lock_on(world: World) -> None:
+def enable_autolock(world: World) -> None:
     engine = world.engine(world.target("a"))
     swarm = engine.swarm_inspect()
     engine.swarm_update(swarm.version, {**swarm.raw_spec, "EncryptionConfig": {"AutoLockManagers": True}})
@@ -116,8 +116,8 @@ def turn_lock_on(world: World) -> None:
 
 
 def locked(world: World, name: str) -> None:
-    turn_lock_on(world)
-    world[name].lock = world.swarm_of(world[name]).unlock_key  # of a worker: one that was a manager a moment ago
+    enable_autolock(world)
+    world[name].lock = world.swarm_of(world[name]).unlock_key  # a locked worker is a recently demoted manager
     world.restart(name)
 
 
@@ -126,8 +126,8 @@ def locked_with_an_older_key(world: World, name: str) -> None:
     world[name].lock = "SWMKEY-1-older"
 
 
-def in_anothers_name(world: World, name: str) -> None:
-    """Its engine has got a certificate for a manager's node: two engines share one."""
+def duplicate_identity(world: World, name: str) -> None:
+    """Give the engine a certificate for a manager's node, so that two engines share one identity."""
     cluster, _, role = world[name].certificate
     world.pass_time(60)
     world[name].certificate = (cluster, world["a"].certificate[1], role)
@@ -145,22 +145,22 @@ def conflicts(world: World, name: str) -> None:
 
 
 CASES = [
-    Case("as declared", fresh, "ok"),
+    Case("as declared", unchanged, "ok"),
     Case("restarted by itself", restarted_by_itself, "ok"),
     Case("edited by hand", edited, "drifted"),
     Case("edited, with conflicting writers", conflicts, "drifted"),
     Case("left", leaves, "left", rejoins=True),
     Case("rebuilt long ago", rebuilt, "rebuilt", rejoins=True),
-    Case("rebuilt a moment ago", rebuilt_at_once, "rebuilt", rejoins=True),
-    Case("removed by hand", forgotten, "removed", rejoins=True),
-    Case("removed while it was off", forgotten_and_restarted, "removed", rejoins=True),
-    Case("removed, in error", in_error_and_forgotten, "removed", rejoins=True),
-    Case("in another member's name", in_anothers_name, "removed", rejoins=True),
+    Case("rebuilt a moment ago", just_rebuilt, "rebuilt", rejoins=True),
+    Case("removed by hand", removed, "removed", rejoins=True),
+    Case("removed while it was off", removed_and_restarted, "removed", rejoins=True),
+    Case("removed, in error", removed_and_in_error, "removed", rejoins=True),
+    Case("in another member's name", duplicate_identity, "removed", rejoins=True),
     Case("starting", restarting, "pending"),
     Case("in error", in_error, "error", rejoins=True),
     Case("its certificate is over", expired, "error", rejoins=True),
-    Case("manager of its own swarm", of_its_own, "foreign", join=ForeignSwarm),
-    Case("worker of another swarm", of_a_stranger, "foreign", join=ForeignSwarm),
+    Case("manager of its own swarm", manages_own_swarm, "foreign", join=ForeignSwarm),
+    Case("worker of another swarm", joins_another_swarm, "foreign", join=ForeignSwarm),
     Case("locked", locked, "locked"),
     Case("locked with an older key", locked_with_an_older_key, "locked", join=SwarmLocked),
     Case("off", lambda world, name: setattr(world[name], "on", False), "unreachable", join=OperationError),
@@ -168,7 +168,7 @@ CASES = [
 
 
 @dataclass
-class Scene:
+class Scenario:
     world: World
     swarm: FakeSwarm
     name: str
@@ -196,7 +196,7 @@ def case(request: pytest.FixtureRequest) -> Case:
 
 
 @pytest.fixture
-def scene(world: World, role: str, case: Case) -> Scene:
+def scenario(world: World, role: str, case: Case) -> Scenario:
     swarm = world.build(["a", "b", "c"], ["d", "e"])
     name = "c" if role == "manager" else "e"
     spec = MemberSpec(world.target(name), role, "active", LABELS)
@@ -204,89 +204,112 @@ def scene(world: World, role: str, case: Case) -> Scene:
     machine = world[name]
     last = MemberState("ok", "", machine.certificate[1], role, "active", dict(LABELS), machine.engine_id)
     case.arrange(world, name)
-    return Scene(world, swarm, name, spec, last)
+    return Scenario(world, swarm, name, spec, last)
 
 
-def known(scene: Scene) -> list[Any]:
-    return scene.world.targets(*MANAGERS)
+def manager_targets(scenario: Scenario) -> list[Any]:
+    return scenario.world.targets(*MANAGERS)
 
 
-def test_observe_gives_the_verdict_and_changes_nothing(scene: Scene, case: Case) -> None:
-    before = scene.others(), copy.deepcopy(scene.own())
-    scene.world.calls.clear()
+def test_observe_gives_the_verdict_and_changes_nothing(scenario: Scenario, case: Case) -> None:
+    before = scenario.others(), copy.deepcopy(scenario.own())
+    scenario.world.calls.clear()
     state = lifecycle.observe(
-        Swarm(known(scene), scene.swarm.id, scene.world), scene.spec, scene.last.node_id, last=scene.last
+        Swarm(manager_targets(scenario), scenario.swarm.id, scenario.world),
+        scenario.spec,
+        scenario.last.node_id,
+        last=scenario.last,
     )
     assert (state.verdict, bool(state.detail)) == (case.verdict, case.verdict != "ok")
-    assert (scene.others(), scene.own()) == before
-    assert {name for _, name, _ in scene.world.calls} <= {"info", "nodes", "node", "swarm_inspect"}
+    assert (scenario.others(), scenario.own()) == before
+    assert {name for _, name, _ in scenario.world.calls} <= {"info", "nodes", "node", "swarm_inspect"}
     if case.verdict in ("unreachable", "left", "rebuilt", "removed", "foreign", "locked"):
-        assert state.role == scene.last.role, "what was last known is kept"
+        assert state.role == scenario.last.role, "what was last known is kept"
 
 
 @pytest.mark.parametrize("operation", ["reconcile", "converge"])
-def test_joining_ends_in_the_declared_member_or_changes_nothing(scene: Scene, case: Case, operation: str) -> None:
-    others = scene.others()
-    scene.world.calls.clear()
+def test_reconcile_produces_the_declared_member_or_changes_nothing(
+    scenario: Scenario, case: Case, operation: str
+) -> None:
+    others = scenario.others()
+    scenario.world.calls.clear()
 
     def run() -> MemberState:
         common = {"join_timeout": 120, "role_timeout": 120}
         if operation == "converge":
             return lifecycle.reconcile(
-                Swarm(known(scene), scene.swarm.id, scene.world), scene.spec, scene.last, **common
+                Swarm(manager_targets(scenario), scenario.swarm.id, scenario.world),
+                scenario.spec,
+                scenario.last,
+                **common,
             )
-        return lifecycle.reconcile(Swarm(known(scene), scene.swarm.id, scene.world), scene.spec, **common)
+        return lifecycle.reconcile(
+            Swarm(manager_targets(scenario), scenario.swarm.id, scenario.world), scenario.spec, **common
+        )
 
-    # A worker has no lock: such an engine has not heard of its demotion, and is not made a manager once more.
-    demoted = case.verdict == "locked" and scene.spec.role == "worker"
+    # Workers have no lock. A locked one has missed its demotion, and must not become a manager again.
+    demoted = case.verdict == "locked" and scenario.spec.role == "worker"
     if case.join is not None and not demoted:
         with pytest.raises(case.join) as caught:
             run()
-        assert scene.spec.target.node in str(caught.value).splitlines()[0]
-        writes = {name for _, name, _ in scene.world.calls} - READS
+        assert scenario.spec.target.node in str(caught.value).splitlines()[0]
+        writes = {name for _, name, _ in scenario.world.calls} - READS
         assert not writes
         return
     state = run()
-    machine = scene.world[scene.name]
-    assert (state.verdict, state.role, state.availability, state.labels) == ("ok", scene.spec.role, "active", LABELS)
-    assert [n.id for n in scene.own()] == [state.node_id] == [machine.certificate[1]], "no ghost is left at its address"
-    node = scene.swarm.nodes[state.node_id]
-    assert (node.spec["Role"], node.spec["Availability"]) == (scene.spec.role, "active")
-    assert node.spec["Labels"] == {**LABELS, "proxmox-swarm.node": scene.spec.target.node}
-    assert node.in_raft is (scene.spec.role == "manager")
-    assert sum(n.in_raft for n in scene.swarm.nodes.values()) == 3, "raft holds no phantom"
-    assert scene.others() == others
+    machine = scenario.world[scenario.name]
+    assert (state.verdict, state.role, state.availability, state.labels) == ("ok", scenario.spec.role, "active", LABELS)
+    assert [n.id for n in scenario.own()] == [state.node_id] == [machine.certificate[1]], (
+        "no ghost is left at its address"
+    )
+    node = scenario.swarm.nodes[state.node_id]
+    assert (node.spec["Role"], node.spec["Availability"]) == (scenario.spec.role, "active")
+    assert node.spec["Labels"] == {**LABELS, "proxmox-swarm.node": scenario.spec.target.node}
+    assert node.in_raft is (scenario.spec.role == "manager")
+    assert sum(n.in_raft for n in scenario.swarm.nodes.values()) == 3, "raft holds no phantom"
+    assert scenario.others() == others
     rejoins = case.rejoins or demoted
-    assert (state.node_id != scene.last.node_id) is rejoins
-    joins = [detail for _, name, detail in scene.world.calls if name == "swarm_join"]
+    assert (state.node_id != scenario.last.node_id) is rejoins
+    joins = [detail for _, name, detail in scenario.world.calls if name == "swarm_join"]
     assert [body["Availability"] for body in joins] == ["drain"] * rejoins
     assert "SWMTKN" not in repr(state)
-    again = len(scene.world.calls)
+    again = len(scenario.world.calls)
     assert run() == state
-    writes = {name for _, name, _ in scene.world.calls[again:]} - {"info", "nodes", "node", "swarm_inspect", "services"}
+    writes = {name for _, name, _ in scenario.world.calls[again:]} - {
+        "info",
+        "nodes",
+        "node",
+        "swarm_inspect",
+        "services",
+    }
     assert not writes, "a second run changes nothing"
 
 
-def test_removal_ends_with_the_node_out_and_spares_the_others(scene: Scene, case: Case) -> None:
-    others = scene.others()
-    strangers = {key: copy.deepcopy(swarm.nodes) for key, swarm in scene.world.swarms.items() if key != scene.swarm.id}
+def test_remove_deletes_the_node_and_keeps_the_others(scenario: Scenario, case: Case) -> None:
+    others = scenario.others()
+    other_swarms = {
+        key: copy.deepcopy(swarm.nodes) for key, swarm in scenario.world.swarms.items() if key != scenario.swarm.id
+    }
 
     def run() -> None:
         lifecycle.remove(
-            Swarm(known(scene), scene.swarm.id, scene.world), scene.spec, scene.last.node_id, drain_timeout=30
+            Swarm(manager_targets(scenario), scenario.swarm.id, scenario.world),
+            scenario.spec,
+            scenario.last.node_id,
+            drain_timeout=30,
         )
 
     run()
-    assert not scene.own()
-    assert scene.others() == others
-    machine = scene.world[scene.name]
+    assert not scenario.own()
+    assert scenario.others() == others
+    machine = scenario.world[scenario.name]
     if case.verdict == "foreign":
         assert machine.state == "active", "its other membership is not ours to end"
     elif case.verdict != "unreachable":
         assert machine.state == "inactive"
-    assert {k: s.nodes for k, s in scene.world.swarms.items() if k != scene.swarm.id} == strangers
+    assert {k: s.nodes for k, s in scenario.world.swarms.items() if k != scenario.swarm.id} == other_swarms
     run()
-    assert scene.others() == others
+    assert scenario.others() == others
 
 
 def test_a_node_joins_drained_then_gets_labels_and_availability_in_one_step(world: World) -> None:
@@ -303,18 +326,18 @@ def test_a_node_joins_drained_then_gets_labels_and_availability_in_one_step(worl
     }
 
 
-def test_overlay_traffic_of_a_node_goes_where_it_is_said_to_and_that_address_is_tried(world: World) -> None:
+def test_a_join_uses_and_probes_the_declared_data_path_address(world: World) -> None:
     swarm = world.build(["a"])
-    tried: list[PortSpec] = []
-    world.closed_ports = lambda *args: tried.append(args[3]) or []  # type: ignore[method-assign,func-returns-value]
+    probed: list[PortSpec] = []
+    world.closed_ports = lambda *args: probed.append(args[3]) or []  # type: ignore[method-assign,func-returns-value]
     spec = MemberSpec(world.target("d"), "worker", data_path="10.0.9.4")
     lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
     (body,) = [detail for _, name, detail in world.calls if name == "swarm_join"]
     assert (body["DataPathAddr"], body["AdvertiseAddr"]) == ("10.0.9.4", "10.0.0.4:2377")
-    assert tried == [PortSpec(manager=False, data_path_port=4789, data_path="10.0.9.4")]
+    assert probed == [PortSpec(manager=False, data_path_port=4789, data_path="10.0.9.4")]
 
 
-def test_a_promotion_and_a_demotion_are_awaited_on_both_sides(world: World) -> None:
+def test_promotion_and_demotion_wait_for_raft_and_the_certificate(world: World) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     spec = MemberSpec(world.target("d"), "manager")
     lifecycle.reconcile(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
@@ -356,18 +379,18 @@ def test_a_task_that_was_never_assigned_does_not_stop_a_removal(world: World, st
     assert world["d"].state == "inactive"
 
 
-def test_tasks_of_a_machine_that_died_a_moment_ago_are_not_waited_for(world: World) -> None:
-    """The swarm has it as ready for some more seconds, and its tasks as running for a day."""
+def test_removal_does_not_wait_for_tasks_of_a_machine_that_just_failed(world: World) -> None:
+    """The swarm lists the node as ready for a few more seconds, and its tasks as running for a day."""
     swarm = world.build(["a"], ["d"])
     node = world.node_of(world["d"])
     node.tasks = [{"ID": "t1", "ServiceID": "web", "Status": {"State": "running"}, "ends": True}]
     world["d"].on = False
-    begun = world.now
+    start_time = world.now
     lifecycle.remove(
         Swarm(world.targets("a"), swarm.id, world), MemberSpec(world.target("d"), "worker"), node.id, drain_timeout=600
     )
     assert node.id not in swarm.nodes
-    assert world.now - begun < 30
+    assert world.now - start_time < 30
 
 
 def test_a_token_rotated_between_reading_and_using_it_is_read_again(world: World) -> None:
@@ -388,15 +411,15 @@ def test_a_token_rotated_between_reading_and_using_it_is_read_again(world: World
     assert state.verdict == "ok" and rotated
 
 
-def test_a_join_that_fails_says_what_the_engine_said_and_no_token(world: World) -> None:
+def test_a_failed_join_reports_the_engine_error_without_the_token(world: World) -> None:
     swarm = world.build(["a"])
 
     class Refusing(type(world.engine(world.target("d")))):
         def swarm_join(self, body: dict[str, Any]) -> None:
             raise self._error(500, f"remote CA does not match fingerprint, token {body['JoinToken']}")
 
-    make = world.engine
-    world.engine = lambda t: Refusing(world, t) if t.node == "d" else make(t)
+    original_engine = world.engine
+    world.engine = lambda t: Refusing(world, t) if t.node == "d" else original_engine(t)
     with pytest.raises(JoinFailed, match="fingerprint") as caught:
         lifecycle.reconcile(
             Swarm(world.targets("a"), swarm.id, world),
@@ -407,13 +430,13 @@ def test_a_join_that_fails_says_what_the_engine_said_and_no_token(world: World) 
     assert "m" * 25 not in str(caught.value) and "w" * 25 not in str(caught.value)
 
 
-@pytest.mark.parametrize(("looks", "restarts"), [(4, 0), (12, 1), (99, 1)])
-def test_ports_that_dockerd_has_not_let_go_of_are_waited_for_then_it_is_restarted(
-    world: World, looks: int, restarts: int
+@pytest.mark.parametrize(("busy_checks", "restarts"), [(4, 0), (12, 1), (99, 1)])
+def test_a_join_waits_for_dockerd_to_release_its_ports_and_then_restarts_it(
+    world: World, busy_checks: int, restarts: int
 ) -> None:
     swarm = world.build(["a"])
     held = ["7946/tcp on d itself: Address already in use", "7946/udp on d itself: Address already in use"]
-    tries: list[list[str]] = [held] * looks
+    tries: list[list[str]] = [held] * busy_checks
     restarted: list[str] = []
     world.closed_ports = lambda *_: tries.pop() if tries else []  # type: ignore[method-assign]
     world.stop_engine = lambda target: restarted.append(target.node)  # type: ignore[method-assign]
@@ -422,7 +445,7 @@ def test_ports_that_dockerd_has_not_let_go_of_are_waited_for_then_it_is_restarte
         spec = MemberSpec(world.target("d"), "worker")
         return lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
 
-    if looks < 99:
+    if busy_checks < 99:
         assert join().verdict == "ok"
     else:
         with pytest.raises(PortsClosed) as failed:
@@ -433,15 +456,15 @@ def test_ports_that_dockerd_has_not_let_go_of_are_waited_for_then_it_is_restarte
 
 
 @pytest.mark.parametrize("encrypted", [True, False])
-def test_esp_is_tried_where_the_swarm_has_encrypted_networks(world: World, encrypted: bool) -> None:
+def test_esp_is_probed_if_the_swarm_has_encrypted_networks(world: World, encrypted: bool) -> None:
     swarm = world.build(["a"])
     fields = network_spec.network_fields({"encrypted": encrypted})
     world.engine(world.target("a")).make("networks", network_spec.request_body("payments", fields))
-    tried: list[PortSpec] = []
-    world.closed_ports = lambda *args: tried.append(args[3]) or []  # type: ignore[method-assign,func-returns-value]
+    probed: list[PortSpec] = []
+    world.closed_ports = lambda *args: probed.append(args[3]) or []  # type: ignore[method-assign,func-returns-value]
     spec = MemberSpec(world.target("d"), "worker")
     lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=60, role_timeout=60)
-    assert [ports.encrypted for ports in tried] == [encrypted]
+    assert [ports.encrypted for ports in probed] == [encrypted]
 
 
 def test_closed_ports_stop_a_join_before_it_begins(world: World) -> None:
@@ -471,7 +494,7 @@ def test_the_last_manager_never_leaves(world: World) -> None:
     assert world["a"].state == "active"
 
 
-def test_a_host_that_is_cut_off_from_us_but_alive_is_not_removed(world: World) -> None:
+def test_an_unreachable_host_that_the_swarm_lists_as_ready_is_not_removed(world: World) -> None:
     swarm = world.build(["a"], ["d"])
     node_id = world["d"].certificate[1]
     reach = world.reach
@@ -492,8 +515,8 @@ def test_a_host_that_is_cut_off_from_us_but_alive_is_not_removed(world: World) -
     assert node_id in swarm.nodes
 
 
-@pytest.mark.parametrize("wait", [1, 60])  # while the ghost still passes for ready, and when it is down
-def test_a_machine_rebuilt_and_joined_by_hand_leaves_a_ghost_that_is_told_until_it_is_gone(wait: float) -> None:
+@pytest.mark.parametrize("wait", [1, 60])  # while the ghost is still listed as ready, and after it is down
+def test_the_ghost_of_a_manually_rejoined_machine_is_drift_until_it_is_removed(wait: float) -> None:
     world = World(["a", "b", "c", "d"])
     swarm = world.build(["a", "b", "c"], ["d"])
     former = world["d"].certificate[1]
@@ -505,7 +528,7 @@ def test_a_machine_rebuilt_and_joined_by_hand_leaves_a_ghost_that_is_told_until_
     spec = MemberSpec(world.target("d"), "worker")
     managers = world.targets("a", "b", "c")
     last = MemberState("ok", "", former, "worker", "active", {}, "engine-before")
-    for _ in range(2):  # a second look finds no less than the first
+    for _ in range(2):  # a second refresh reports the same drift
         last = lifecycle.observe(Swarm(managers, swarm.id, world), spec, last.node_id, last=last)
         assert last.verdict == "drifted"
         assert former in last.detail
@@ -514,7 +537,7 @@ def test_a_machine_rebuilt_and_joined_by_hand_leaves_a_ghost_that_is_told_until_
     assert lifecycle.observe(Swarm(managers, swarm.id, world), spec, last.node_id, last=last).verdict == "ok"
 
 
-def test_a_rebuilt_machine_is_still_one_at_the_second_look() -> None:
+def test_the_rebuilt_verdict_persists_on_a_second_refresh() -> None:
     world = World(["a", "b"])
     swarm = world.build(["a"], ["b"])
     spec = MemberSpec(world.target("b"), "worker")
@@ -525,40 +548,40 @@ def test_a_rebuilt_machine_is_still_one_at_the_second_look() -> None:
         assert last.verdict == "rebuilt"
 
 
-def test_a_worker_in_another_workers_name_is_told_from_one_that_joined_again_by_hand(world: World) -> None:
+def test_a_duplicate_worker_identity_is_distinguished_from_a_manual_rejoin(world: World) -> None:
     swarm = world.build(["a"], ["d", "e"])
     spec = MemberSpec(world.target("e"), "worker")
-    own, theirs = world["e"].certificate, world["d"].certificate
+    own, other = world["e"].certificate, world["d"].certificate
     last = MemberState("ok", "", own[1], "worker", "active", {}, world["e"].engine_id)
     world.pass_time(60)
 
-    world["e"].certificate = theirs
-    seen = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, own[1], last=last)
-    assert (seen.verdict, seen.node_id) == ("removed", own[1])
-    assert theirs[1] in seen.detail
-    golden.check(seen.detail, "d", "10.0.0.4")
-    before = copy.deepcopy(swarm.nodes[theirs[1]].spec)
+    world["e"].certificate = other
+    observed = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, own[1], last=last)
+    assert (observed.verdict, observed.node_id) == ("removed", own[1])
+    assert other[1] in observed.detail
+    golden.check(observed.detail, "d", "10.0.0.4")
+    before = copy.deepcopy(swarm.nodes[other[1]].spec)
     state = lifecycle.reconcile(
-        Swarm(world.targets("a"), swarm.id, world), spec, seen, join_timeout=60, role_timeout=60
+        Swarm(world.targets("a"), swarm.id, world), spec, observed, join_timeout=60, role_timeout=60
     )
-    assert state.node_id not in (own[1], theirs[1]) and own[1] not in swarm.nodes
-    assert swarm.nodes[theirs[1]].spec == before and world["d"].certificate == theirs
+    assert state.node_id not in (own[1], other[1]) and own[1] not in swarm.nodes
+    assert swarm.nodes[other[1]].spec == before and world["d"].certificate == other
 
     leaves(world, "e")
     world.pass_time(60)
     world.engine(world.target("e")).swarm_join(
         {"RemoteAddrs": ["10.0.0.1:2377"], "JoinToken": swarm.token("worker"), "Availability": "active"}
     )
-    by_hand = world["e"].certificate[1]
-    seen = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, state.node_id, last=state)
-    assert (seen.verdict, seen.node_id) == ("drifted", by_hand)
+    rejoined_id = world["e"].certificate[1]
+    observed = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, state.node_id, last=state)
+    assert (observed.verdict, observed.node_id) == ("drifted", rejoined_id)
     again = lifecycle.reconcile(
-        Swarm(world.targets("a"), swarm.id, world), spec, seen, join_timeout=60, role_timeout=60
+        Swarm(world.targets("a"), swarm.id, world), spec, observed, join_timeout=60, role_timeout=60
     )
-    assert again.node_id == by_hand, "adopted: it is a member, and nobody else's"
+    assert again.node_id == rejoined_id, "adopted: it is a member, and nobody else's"
 
 
-def test_a_worker_that_came_back_empty_and_joined_by_hand_before_it_was_missed_is_itself(world: World) -> None:
+def test_a_manual_rejoin_within_the_heartbeat_timeout_is_drift_and_not_an_identity_conflict(world: World) -> None:
     swarm = world.build(["a"], ["e"])
     spec = MemberSpec(world.target("e"), "worker")
     own = world["e"].certificate[1]
@@ -570,13 +593,13 @@ def test_a_worker_that_came_back_empty_and_joined_by_hand_before_it_was_missed_i
     )
     world.pass_time(20)
     swarm.nodes[own].changed = world.now  # it is down from now on
-    seen = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, own, last=last)
-    assert (seen.verdict, seen.node_id) == ("drifted", world["e"].certificate[1])
+    observed = lifecycle.observe(Swarm(world.targets("a"), swarm.id, world), spec, own, last=last)
+    assert (observed.verdict, observed.node_id) == ("drifted", world["e"].certificate[1])
 
 
-@pytest.mark.parametrize("thief_runs", [True, False])
-def test_a_manager_whose_place_in_raft_another_engine_took_joins_anew(world: World, thief_runs: bool) -> None:
-    """The other one's dockerd may not have lived through it: raft's log on its disk is not the one it is sent."""
+@pytest.mark.parametrize("duplicate_runs", [True, False])
+def test_a_manager_rejoins_if_another_engine_took_its_raft_identity(world: World, duplicate_runs: bool) -> None:
+    """The other dockerd may have crashed, because the Raft log on its disk differs from the one that it receives."""
     swarm = world.build(["a", "b", "c"], ["d"])
     spec = MemberSpec(world.target("c"), "manager")
     own, former = world["c"].certificate, world["d"].certificate
@@ -584,20 +607,20 @@ def test_a_manager_whose_place_in_raft_another_engine_took_joins_anew(world: Wor
     world.pass_time(60)
     world["d"].certificate = own
     swarm.nodes[own[1]].address = "10.0.0.4"
-    world["d"].on = thief_runs
+    world["d"].on = duplicate_runs
     world.pass_time(20)
 
-    seen = lifecycle.observe(Swarm(world.targets("a", "b"), swarm.id, world), spec, own[1], last=last)
-    assert (seen.verdict, seen.node_id) == ("removed", own[1])
-    assert own[1] in seen.detail
-    golden.check(seen.detail, "c", "10.0.0.4")
+    observed = lifecycle.observe(Swarm(world.targets("a", "b"), swarm.id, world), spec, own[1], last=last)
+    assert (observed.verdict, observed.node_id) == ("removed", own[1])
+    assert own[1] in observed.detail
+    golden.check(observed.detail, "c", "10.0.0.4")
     state = lifecycle.reconcile(
-        Swarm(world.targets("a", "b"), swarm.id, world), spec, seen, join_timeout=60, role_timeout=60
+        Swarm(world.targets("a", "b"), swarm.id, world), spec, observed, join_timeout=60, role_timeout=60
     )
     raft = {node.address for node in swarm.nodes.values() if node.in_raft}
-    assert raft == {"10.0.0.1", "10.0.0.2", "10.0.0.3", *(["10.0.0.4"] if thief_runs else [])}
+    assert raft == {"10.0.0.1", "10.0.0.2", "10.0.0.3", *(["10.0.0.4"] if duplicate_runs else [])}
     assert world["c"].certificate == (swarm.id, state.node_id, "manager") and state.node_id != own[1]
-    if thief_runs:
+    if duplicate_runs:
         swarm.nodes[own[1]].hostname = "d"  # a running engine describes its own host to the managers
         spec = MemberSpec(world.target("d"), "worker")
         last = MemberState("ok", "", former[1], "worker", "active", {}, world["d"].engine_id)
@@ -608,13 +631,13 @@ def test_a_manager_whose_place_in_raft_another_engine_took_joins_anew(world: Wor
         assert world["d"].certificate == (swarm.id, own[1], "worker")
 
 
-def test_a_worker_that_missed_the_replacement_of_all_managers_joins_again_at_once(world: World, monkeypatch) -> None:
+def test_a_worker_that_missed_the_replacement_of_all_managers_rejoins_immediately(world: World, monkeypatch) -> None:
     swarm = world.build(["a"], ["e"])
     former = world["e"].certificate[1]
     world["e"].state = "pending"
-    told = FakeEngine.info
-    monkeypatch.setattr(FakeEngine, "info", lambda engine: replace(told(engine), managers=("192.0.2.250",)))
-    spec, begun = MemberSpec(replace(world.target("e"), may_be_offline=True), "worker"), world.now
+    original_info = FakeEngine.info
+    monkeypatch.setattr(FakeEngine, "info", lambda engine: replace(original_info(engine), managers=("192.0.2.250",)))
+    spec, start_time = MemberSpec(replace(world.target("e"), may_be_offline=True), "worker"), world.now
     state = lifecycle.reconcile(Swarm(world.targets("a"), swarm.id, world), spec, join_timeout=120, role_timeout=60)
     assert state.node_id in swarm.nodes and former not in swarm.nodes
-    assert world.now - begun < 60
+    assert world.now - start_time < 60

@@ -16,8 +16,8 @@ def world() -> World:
     return World(["a", "b", "c", "stranger"])
 
 
-def build(world: World, stranger: str = "worker") -> FakeSwarm:
-    others = ["stranger"] if stranger == "manager" else []
+def build(world: World, role: str = "worker") -> FakeSwarm:
+    others = ["stranger"] if role == "manager" else []
     return world.build(["a", "b", "c", *others], [] if others else ["stranger"])
 
 
@@ -28,28 +28,28 @@ def remove(world: World, swarm: FakeSwarm, ids: list[str], declared: list[str] =
 
 
 @pytest.mark.parametrize("role", ["worker", "manager"])
-def test_a_stranger_is_found_and_removed_with_its_role(world: World, role: str) -> None:
+def test_an_undeclared_worker_or_manager_is_found_and_removed(world: World, role: str) -> None:
     swarm = build(world, role)
     found = undeclared.find(Swarm(world.targets("a", "b", "c"), swarm.id, world), DECLARED)
-    stranger = world["stranger"].certificate[1]
-    assert found == [{"id": stranger, "hostname": "stranger", "address": "10.0.0.4", "role": role}]
-    (said,) = remove(world, swarm, [stranger])
-    assert "stranger" in said and "10.0.0.4" in said
-    assert stranger not in swarm.nodes
+    node_id = world["stranger"].certificate[1]
+    assert found == [{"id": node_id, "hostname": "stranger", "address": "10.0.0.4", "role": role}]
+    (message,) = remove(world, swarm, [node_id])
+    assert "stranger" in message and "10.0.0.4" in message
+    assert node_id not in swarm.nodes
     assert sum(node.in_raft for node in swarm.nodes.values()) == 3
     assert undeclared.find(Swarm(world.targets("a"), swarm.id, world), DECLARED) == []
 
 
-def test_what_is_declared_by_now_is_left_alone(world: World) -> None:
+def test_a_node_that_has_since_been_declared_is_not_removed(world: World) -> None:
     swarm = build(world)
-    stranger = world["stranger"].certificate[1]
-    assert remove(world, swarm, [stranger], [*DECLARED, "10.0.0.4"]) == []
-    members = [stranger]
+    node_id = world["stranger"].certificate[1]
+    assert remove(world, swarm, [node_id], [*DECLARED, "10.0.0.4"]) == []
+    members = [node_id]
     assert undeclared.find(Swarm(world.targets("a"), swarm.id, world), DECLARED, members) == []
-    assert stranger in swarm.nodes
+    assert node_id in swarm.nodes
 
 
-def test_a_node_without_an_address_could_be_anybodys(world: World) -> None:
+def test_a_node_without_an_address_is_not_treated_as_undeclared(world: World) -> None:
     swarm = build(world)
     node = swarm.nodes[world["stranger"].certificate[1]]
     node.address = ""
@@ -57,17 +57,17 @@ def test_a_node_without_an_address_could_be_anybodys(world: World) -> None:
     assert remove(world, swarm, [node.id]) == []
 
 
-def test_the_quorum_is_kept(world: World) -> None:
+def test_removing_an_undeclared_manager_is_refused_if_it_risks_the_quorum(world: World) -> None:
     swarm = world.build(["a", "b", "stranger"], ["c"])
     world["b"].on = False
     world.pass_time(30)
-    stranger = world["stranger"].certificate[1]
+    node_id = world["stranger"].certificate[1]
     with golden.raises(QuorumAtRisk, "1 of 2"):
-        remove(world, swarm, [stranger])
-    assert swarm.nodes[stranger].in_raft
+        remove(world, swarm, [node_id])
+    assert swarm.nodes[node_id].in_raft
 
 
-def test_nobody_answers(world: World) -> None:
+def test_find_returns_none_if_no_manager_responds(world: World) -> None:
     swarm = build(world)
     for name in ("a", "b", "c"):
         world[name].on = False

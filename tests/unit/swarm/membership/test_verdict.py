@@ -1,4 +1,4 @@
-"""One verdict on a member, for the refresh of a stack and for the status."""
+"""The verdict on a member, which refresh and status share."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NODE = Node(
         ("active", "n1", NODE, True, "n1", "ok"),
         ("active", "n2", None, True, "n1", "removed"),
         ("active", "n1", None, False, "n1", "leaderless"),
-        # It joins, and has no node yet; a member that does so has lost the one it had.
+        # A joining engine has no node ID yet. A recorded member that is joining has lost its node.
         ("pending", "", None, True, "", "pending"),
         ("pending", "", NODE, True, "n1", "removed"),
         ("pending", "n1", None, True, "n1", "removed"),
@@ -39,7 +39,7 @@ NODE = Node(
         ("locked", "", NODE, True, "n1", "locked"),
     ],
 )
-def test_what_engine_and_swarm_say_makes_one_verdict(
+def test_the_verdict_combines_the_engine_state_and_the_node_list(
     state: str, node_id: str, node: dict[str, Any] | None, listed: bool, recorded: str, verdict: str
 ) -> None:
     own = local_swarm({"Swarm": {"LocalNodeState": state, "NodeID": node_id, "Error": "x" * (state == "error")}})
@@ -47,7 +47,7 @@ def test_what_engine_and_swarm_say_makes_one_verdict(
     assert found[0] == verdict and bool(found[1]) is (verdict != "ok")
 
 
-def test_a_member_of_another_swarm_is_told_by_its_certificate() -> None:
+def test_a_member_of_another_swarm_is_identified_by_its_certificate() -> None:
     own = local_swarm({"Swarm": {"LocalNodeState": "active", "NodeID": "n9"}})
     verdict, detail = judge(SPEC, "c1", own, None, listed=True, cluster_on_disk=lambda _: "c2", recorded_id="n1")
     assert verdict == "foreign" and "c2" in detail

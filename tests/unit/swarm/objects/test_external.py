@@ -1,4 +1,4 @@
-"""What others have put into the swarm goes by its whole name, and has to be the swarm's."""
+"""External objects must match by full name and have swarm scope."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from tests import golden
 from tests.unit.swarm.fake.world import World
 
 
-def test_a_network_of_one_node_and_the_beginning_of_an_id_are_not_what_is_meant(world: World) -> None:
-    where = Swarm(world.targets("a", "b", "c"), world.build(["a", "b", "c"]).id, world)
-    made = world.engine(world.target("a")).make("configs", {"Name": "motd", "Data": "YQ==", "Labels": {}})
-    used = {"networks": {"bridge": ["web"]}, "configs": {"motd": ["web"], made: ["web"]}}
-    assert external.missing(where, used) == ["network bridge", f"config {made}"]
+def test_a_local_network_or_an_object_id_does_not_match_an_external_name(world: World) -> None:
+    swarm = Swarm(world.targets("a", "b", "c"), world.build(["a", "b", "c"]).id, world)
+    config_id = world.engine(world.target("a")).make("configs", {"Name": "motd", "Data": "YQ==", "Labels": {}})
+    used = {"networks": {"bridge": ["web"]}, "configs": {"motd": ["web"], config_id: ["web"]}}
+    assert external.missing(swarm, used) == ["network bridge", f"config {config_id}"]
     with golden.raises(SwarmError, "bridge", "web", "config"):
-        external.require(where, "shop", used)
-    external.require(where, "shop", {"configs": {"motd": ["web"]}})
+        external.require(swarm, "shop", used)
+    external.require(swarm, "shop", {"configs": {"motd": ["web"]}})
     for manager in "abc":
         world[manager].on = False
-    assert external.missing(where, used) is None
+    assert external.missing(swarm, used) is None
     with pytest.raises(NoManager):
-        external.require(where, "shop", used)
+        external.require(swarm, "shop", used)

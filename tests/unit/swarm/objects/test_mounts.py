@@ -1,4 +1,4 @@
-"""Where the data of a mount is stored: by its declaration, and by the node's answer."""
+"""Where a mount stores its data, according to its declaration and according to the node."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def volume(driver="local", **options):
     ],
     ids=str,
 )
-def test_the_place_of_a_mount(world, mount, declared, located):
+def test_a_mount_is_located_by_its_declaration_and_on_the_node(world, mount, declared, located):
     world["a"].file_systems = {"/var/lib/docker/volumes": "data", "/mnt/nas": "nfs4", "/mnt/pool": "fuse.mergerfs"}
     assert mount.place() is declared
     assert locations.locate(world.target("a"), [mount], access=world)[mount].place is located
@@ -63,7 +63,7 @@ def test_a_volume_that_the_service_does_not_declare_comes_from_the_image():
 
 
 @pytest.mark.parametrize("filled", "ab")
-def test_an_image_volume_has_content_if_it_has_in_any_replica(world, filled):
+def test_an_image_volume_has_content_if_any_replica_has_content(world, filled):
     for name in "ab":
         world["a"].volumes[name * 64] = {"Driver": "local", "empty": name != filled}
         mount = {"Type": "volume", "Name": name * 64, "Destination": "/data"}

@@ -1,4 +1,4 @@
-"""Networks: the engine changes none, and lets go of none that somebody is on."""
+"""Networks. The engine cannot update a network, or remove one that is in use."""
 
 from __future__ import annotations
 
@@ -50,23 +50,23 @@ class Site:
     def __init__(self, world: World) -> None:
         self.world = world
         self.swarm: FakeSwarm = world.build(["a", "b", "c"], ["d"])
-        self.where = Swarm(world.targets("a", "b", "c"), self.swarm.id, world)
+        self.handle = Swarm(world.targets("a", "b", "c"), self.swarm.id, world)
         self.engine = world.engine(world.target("a"))
 
     def make(self, name: str = "web", **body: Any) -> str:
-        return networks.make(self.where, name, network_fields(body))
+        return networks.make(self.handle, name, network_fields(body))
 
     def remove(self, network_id: str) -> None:
-        networks.remove(self.where, network_id)
+        networks.remove(self.handle, network_id)
 
     def names(self) -> set[str]:
         return {network["Name"] for network in self.swarm.objects["networks"].values()}
 
     def join(self, network_id: str, service: str = "shop") -> dict[str, Any]:
         """A service with one task on the network."""
-        made = self.world.add_service(self.swarm, service, {"d": 1}, Networks=[{"Target": network_id}])
+        created = self.world.add_service(self.swarm, service, {"d": 1}, Networks=[{"Target": network_id}])
         self.world.node_of(self.world["d"]).tasks[-1]["NetworksAttachments"] = [{"Network": {"ID": network_id}}]  # type: ignore[union-attr]
-        return made
+        return created
 
 
 @pytest.fixture
@@ -74,23 +74,23 @@ def site(world: World) -> Site:
     return Site(world)
 
 
-@settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])  # on a busy machine any time is too long
+@settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])  # timing is unreliable on a busy machine
 @given(BODIES)
-def test_what_is_written_is_read_again(body: dict[str, Any]) -> None:
+def test_network_fields_round_trip_through_the_request_body(body: dict[str, Any]) -> None:
     fields = network_fields(body)
     assert [*fields] == [key for key in FIELDS if key != "ipam_driver" or body.get(key, "default") != "default"]
     assert network_fields(fields) == fields
     assert network_spec.read(Network(network_spec.request_body("web", fields))) == fields
 
 
-def test_what_is_none_of_a_networks_fields_is_refused() -> None:
+def test_invalid_network_fields_are_refused() -> None:
     with golden.raises(ValueError, "encrypt, sub-net"):
         network_fields({"encrypt": True, "sub-net": "10.0.0.0/24"})
     with golden.raises(ValueError, "10.0.0.1"):
         network_fields({"gateway": "10.0.0.1"})
 
 
-def test_a_network_has_what_is_declared_and_compares_equal_to_it(site: Site) -> None:
+def test_a_created_network_matches_its_declaration(site: Site) -> None:
     plain = site.make()
     assert site.make() == plain, "it is there"
     full = site.make("full", **FULL)
@@ -98,114 +98,114 @@ def test_a_network_has_what_is_declared_and_compares_equal_to_it(site: Site) -> 
     assert live["Options"]["encrypted"] == ""
     assert live["Options"]["com.docker.network.driver.mtu"] == "1450"
     assert live["IPAM"]["Config"] == [{"Subnet": "10.9.0.0/24", "Gateway": "10.9.0.254"}]
-    for name, made, fields in (("web", plain, network_fields({})), ("full", full, FULL)):
-        assert networks.observe(site.where, name, fields) == (made, fields)
+    for name, network_id, fields in (("web", plain, network_fields({})), ("full", full, FULL)):
+        assert networks.observe(site.handle, name, fields) == (network_id, fields)
 
 
-def test_the_ipam_driver_is_the_one_that_is_declared(site: Site) -> None:
-    """The Docker CLI sends one for every network of a Compose file, the engine's own unless the file has another."""
+def test_a_network_uses_the_declared_ipam_driver(site: Site) -> None:
+    """The Docker CLI sends an IPAM driver for every Compose network: the default, unless the file sets another."""
     sent = {"Driver": "overlay", "IPAM": {"Driver": "infoblox", "Config": None}}
-    made = site.make(**network_spec.read(Network(sent)))
-    assert site.swarm.objects["networks"][made]["IPAM"]["Driver"] == "infoblox"
+    network_id = site.make(**network_spec.read(Network(sent)))
+    assert site.swarm.objects["networks"][network_id]["IPAM"]["Driver"] == "infoblox"
     assert "ipam_driver" not in network_spec.read(Network({**sent, "IPAM": {"Driver": "default", "Config": None}}))
     with golden.raises(SwarmError, "ipam_driver default", "infoblox"):
         site.engine.make("networks", {"Name": "other", "Driver": "overlay", "Ingress": False})
         site.make("other", ipam_driver="infoblox")
 
 
-def test_one_that_is_gone_or_changed_by_hand_is_seen(site: Site) -> None:
-    made = site.make(mtu=1450, labels={"team": "a"})
-    site.engine.remove("networks", made)
+def test_observe_detects_a_removed_or_manually_changed_network(site: Site) -> None:
+    network_id = site.make(mtu=1450, labels={"team": "a"})
+    site.engine.remove("networks", network_id)
     site.world.pass_time(2)
     declared = network_fields({"mtu": 1450, "labels": {"team": "a"}})
-    assert networks.observe(site.where, "web", declared) == ("", declared)
-    by_hand = site.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
-    seen = networks.observe(site.where, "web", declared)
-    assert seen == (by_hand, {**declared, "mtu": 0}), "labels, which can only be given at the start, are no drift"
+    assert networks.observe(site.handle, "web", declared) == ("", declared)
+    manual_id = site.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
+    observed = networks.observe(site.handle, "web", declared)
+    assert observed == (manual_id, {**declared, "mtu": 0}), "labels, which can only be given at the start, are no drift"
     for manager in "abc":
         site.world[manager].on = False
-    assert networks.observe(site.where, "web", declared) is None
+    assert networks.observe(site.handle, "web", declared) is None
 
 
-def test_somebody_elses_network_is_taken_over_or_refused_by_what_differs(site: Site) -> None:
-    by_hand = site.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False, "Attachable": True})
-    assert site.make(attachable=True) == by_hand
+def test_an_existing_network_is_adopted_or_refused_with_the_differences(site: Site) -> None:
+    manual_id = site.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False, "Attachable": True})
+    assert site.make(attachable=True) == manual_id
     with golden.raises(SwarmError, "attachable", "mtu 0", "1450"):
         site.make(mtu=1450)
     assert site.names() == {"ingress", "web"}
 
 
-def test_what_a_killed_run_left_behind_is_made_anew(site: Site) -> None:
-    made = site.make()
-    assert site.make(subnet="10.9.0.0/24") != made
+def test_a_differing_network_left_by_a_killed_run_is_recreated(site: Site) -> None:
+    network_id = site.make()
+    assert site.make(subnet="10.9.0.0/24") != network_id
     assert site.names() == {"ingress", "web"}
 
 
 def test_the_ingress_network_is_replaced_while_no_service_publishes_on_it(site: Site) -> None:
     assert site.make("ingress", ingress=True) == "i0"
-    made = site.make("ingress", ingress=True, mtu=1450)
-    assert set(site.swarm.objects["networks"]) == {made}
+    network_id = site.make("ingress", ingress=True, mtu=1450)
+    assert set(site.swarm.objects["networks"]) == {network_id}
     service = site.world.add_service(site.swarm, "edge", {"d": 1})
     service["Spec"]["EndpointSpec"] = {"Ports": [{"PublishedPort": 80}]}
     with golden.raises(SwarmError, "ingress", "a", "edge"):
         site.make("ingress", ingress=True, mtu=1400)
     service["Spec"]["EndpointSpec"]["Ports"][0]["PublishMode"] = "host"
-    assert site.make("ingress", ingress=True, mtu=1400) != made
+    assert site.make("ingress", ingress=True, mtu=1400) != network_id
 
 
 def test_removal_does_not_wait_for_a_task_that_was_never_assigned(site: Site) -> None:
-    made = site.make()
-    del site.swarm.services[site.join(made)["ID"]]
+    network_id = site.make()
+    del site.swarm.services[site.join(network_id)["ID"]]
     (task,) = site.world.node_of(site.world["d"]).tasks
     task.update(DesiredState="shutdown", Status={"State": "pending"})
-    began = site.world.now
-    site.remove(made)
-    assert site.world.now - began < 5
+    start_time = site.world.now
+    site.remove(network_id)
+    assert site.world.now - start_time < 5
 
 
-def test_removal_waits_for_tasks_that_end_and_names_the_services_that_do_not(site: Site) -> None:
-    made = site.make()
-    service = site.join(made)
-    began = site.world.now
+def test_removal_waits_for_stopping_tasks_and_names_attached_services(site: Site) -> None:
+    network_id = site.make()
+    service = site.join(network_id)
+    start_time = site.world.now
     with golden.raises(SwarmError, "web", "a", "10.0.0.1", "shop"):
-        site.remove(made)
-    assert site.world.now - began < 5, "a service does not go by itself"
+        site.remove(network_id)
+    assert site.world.now - start_time < 5, "a service does not go by itself"
 
     del site.swarm.services[service["ID"]]
     (task,) = site.world.node_of(site.world["d"]).tasks  # type: ignore[union-attr]
     task["DesiredState"] = "remove"
     site.world.events.append((site.world.now + 20, lambda: task.update(Status={"State": "shutdown"})))
-    began = site.world.now
-    site.remove(made)
-    assert 20 <= site.world.now - began < 25
+    start_time = site.world.now
+    site.remove(network_id)
+    assert 20 <= site.world.now - start_time < 25
     assert site.names() == {"ingress"}
-    site.remove(made)
+    site.remove(network_id)
 
 
-def test_a_container_that_stays_is_named_by_its_node(site: Site) -> None:
-    made = site.make(attachable=True)
-    service = site.join(made)
+def test_a_container_that_blocks_removal_is_reported_with_its_node(site: Site) -> None:
+    network_id = site.make(attachable=True)
+    service = site.join(network_id)
     del site.swarm.services[service["ID"]]
     with golden.raises(SwarmError, "d"):
-        site.remove(made)
+        site.remove(network_id)
     assert site.names() == {"ingress", "web"}
 
 
-def test_nodes_that_are_down_do_not_keep_a_network(site: Site) -> None:
-    made = site.make()
-    service = site.join(made)
+def test_tasks_on_offline_nodes_do_not_block_network_removal(site: Site) -> None:
+    network_id = site.make()
+    service = site.join(network_id)
     del site.swarm.services[service["ID"]]
     (task,) = site.world.node_of(site.world["d"]).tasks  # type: ignore[union-attr]
     task["DesiredState"] = "remove"
     site.world["d"].on = False
     site.world.pass_time(20)
-    began = site.world.now
-    site.remove(made)
-    assert site.world.now - began < 5
+    start_time = site.world.now
+    site.remove(network_id)
+    assert site.world.now - start_time < 5
 
 
 @pytest.mark.parametrize("version", ["26.1.5+dfsg1", "29.8.1", "20.10.24+dfsg1"])
-def test_encryption_needs_engines_that_are_safe_with_it(site: Site, version: str) -> None:
+def test_encryption_is_refused_on_unsafe_engine_versions(site: Site, version: str) -> None:
     site.make("safe", encrypted=True)
     site.world.engine_version = version
     with pytest.raises(SwarmError) as raised:
@@ -216,16 +216,16 @@ def test_encryption_needs_engines_that_are_safe_with_it(site: Site, version: str
     site.make()
 
 
-def test_a_replacement_waits_for_a_service_that_goes_with_another_network(site: Site) -> None:
-    made = site.make()
-    service = site.join(made)
+def test_a_network_replacement_waits_until_an_attached_service_is_deleted(site: Site) -> None:
+    network_id = site.make()
+    service = site.join(network_id)
     with pytest.raises(SwarmError, match="shop"):
-        networks.remove(site.where, made, wait_for_services=True)
+        networks.remove(site.handle, network_id, wait_for_services=True)
 
     def delete() -> None:
         del site.swarm.services[service["ID"]]
         site.world.node_of(site.world["d"]).tasks.clear()  # type: ignore[union-attr]
 
     site.world.events.append((site.world.now + 100, delete))
-    networks.remove(site.where, made, wait_for_services=True)
+    networks.remove(site.handle, network_id, wait_for_services=True)
     assert site.names() == {"ingress"}

@@ -1,4 +1,4 @@
-"""Secrets and configs: made once, left while a service uses them, collected afterwards."""
+"""Secrets and configs are created once, kept while a service uses them, and then garbage-collected."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL, engine_name
 from tests import golden
 from tests.unit.swarm.fake.world import NO_LEADER, FakeSwarm, World
 
-HIDDEN = base64.b64encode(b"hunter2").decode()
+SECRET_DATA = base64.b64encode(b"hunter2").decode()
 
 
 def version(number: int, kind: Kind = "secrets", **change: Any) -> SecretOrConfig:
     name = engine_name("password", f"{number:012x}")
-    return SecretOrConfig(kind, "password", name, HIDDEN, {"com.docker.stack.namespace": "lemp"}, **change)
+    return SecretOrConfig(kind, "password", name, SECRET_DATA, {"com.docker.stack.namespace": "lemp"}, **change)
 
 
 class Site:
@@ -29,17 +29,17 @@ class Site:
     def __init__(self, world: World) -> None:
         self.world = world
         self.swarm: FakeSwarm = world.build(["a", "b", "c"])
-        self.where = Swarm(world.targets("a", "b", "c"), self.swarm.id, world)
+        self.handle = Swarm(world.targets("a", "b", "c"), self.swarm.id, world)
 
     def put(self, *numbers: int, kind: Kind = "secrets") -> None:
         for number in numbers:
-            secrets_configs.put(self.where, version(number, kind))
+            secrets_configs.put(self.handle, version(number, kind))
 
     def collect(self, kind: Kind = "secrets", besides: tuple[int, ...] = (), keep: int = 0) -> dict[str, str]:
         names = [version(number).engine_name for number in besides]
-        return secrets_configs.collect(self.where, kind, "password", besides=names, keep=keep)
+        return secrets_configs.collect(self.handle, kind, "password", besides=names, keep=keep)
 
-    def there(self, kind: Kind = "secrets") -> list[int]:
+    def versions(self, kind: Kind = "secrets") -> list[int]:
         names = [one["Spec"]["Name"] for one in self.swarm.objects[kind].values()]
         return [int(name.rpartition("-")[2], 16) for name in names]
 
@@ -58,30 +58,30 @@ def site(world: World) -> Site:
     return Site(world)
 
 
-def test_a_secret_is_made_with_its_labels_and_found_when_it_is_there(site: Site) -> None:
+def test_a_secret_is_created_once_with_its_labels(site: Site) -> None:
     site.put(1)
-    (made,) = site.swarm.objects["secrets"].values()
-    assert made["Spec"]["Labels"] == {"com.docker.stack.namespace": "lemp", NAME_LABEL: "password"}
+    (secret,) = site.swarm.objects["secrets"].values()
+    assert secret["Spec"]["Labels"] == {"com.docker.stack.namespace": "lemp", NAME_LABEL: "password"}
     site.put(1)
-    assert site.world.told == [HIDDEN], "sent once"
+    assert site.world.told == [SECRET_DATA], "sent once"
     name = version(1).engine_name
-    assert secrets_configs.exists(site.where, "secrets", name) is True
-    assert secrets_configs.exists(site.where, "secrets", version(2).engine_name) is False
+    assert secrets_configs.exists(site.handle, "secrets", name) is True
+    assert secrets_configs.exists(site.handle, "secrets", version(2).engine_name) is False
     for manager in "abc":
         site.world[manager].on = False
-    assert secrets_configs.exists(site.where, "secrets", name) is None
+    assert secrets_configs.exists(site.handle, "secrets", name) is None
     with pytest.raises(NoManager):
         site.put(1)
 
 
-def test_a_config_of_the_same_name_with_another_content_is_nobodys_version(site: Site) -> None:
+def test_an_existing_config_with_the_same_name_and_different_content_is_refused(site: Site) -> None:
     site.put(1, kind="configs")
     site.put(1, kind="configs")
     with golden.raises(SwarmError, "docker config rm password-000000000001"):
-        secrets_configs.put(site.where, version(1, "configs", templating="golang"))
+        secrets_configs.put(site.handle, version(1, "configs", templating="golang"))
 
 
-def test_what_others_made_is_beside_ours_and_a_copy_under_our_name_is_never_taken_for_it(site: Site) -> None:
+def test_an_unmanaged_secret_is_kept_and_one_with_a_versioned_name_is_refused(site: Site) -> None:
     engine = site.world.engine(site.world.target("a"))
     engine.make("secrets", {"Name": "password", "Data": "YQ==", "Labels": {}})
     site.put(1)
@@ -91,7 +91,7 @@ def test_what_others_made_is_beside_ours_and_a_copy_under_our_name_is_never_take
         site.put(2)
 
 
-def test_a_write_whose_answer_is_lost_is_not_done_twice(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_write_is_not_repeated_after_a_lost_response(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     engine = type(site.world.engine(site.world.target("a")))
     make = engine.make
 
@@ -102,12 +102,12 @@ def test_a_write_whose_answer_is_lost_is_not_done_twice(site: Site, monkeypatch:
 
     monkeypatch.setattr(engine, "make", lossy)
     site.put(1)
-    assert site.there() == [1]
+    assert site.versions() == [1]
 
 
-def test_old_versions_go_but_for_the_newest_that_are_kept_and_those_in_use(site: Site) -> None:
+def test_old_versions_are_removed_unless_retained_or_in_use(site: Site) -> None:
     site.put(1, 2, 3, 4, 5)
-    site.world.engine(site.world.target("a")).make("secrets", {"Name": "by-hand", "Data": HIDDEN, "Labels": {}})
+    site.world.engine(site.world.target("a")).make("secrets", {"Name": "by-hand", "Data": SECRET_DATA, "Labels": {}})
     site.use(2, "web", "api")
     left = site.collect(besides=(5,), keep=1)
     assert left == {
@@ -121,5 +121,5 @@ def test_old_versions_go_but_for_the_newest_that_are_kept_and_those_in_use(site:
     assert {one["Spec"]["Name"] for one in site.swarm.objects["secrets"].values()} == {"by-hand"}
 
 
-def test_no_text_about_a_payload_holds_its_data(site: Site) -> None:
-    assert HIDDEN not in repr(version(1))
+def test_secret_data_is_hidden_in_repr(site: Site) -> None:
+    assert SECRET_DATA not in repr(version(1))

@@ -1,4 +1,4 @@
-"""Volumes are each node's own, and never change."""
+"""Volumes are local to each node, and immutable."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_volumes_are_found_in_mounts() -> None:
     assert volumes.declared_in(spec) == {"db": Driver(), "nfs": Driver("local", NFS)}
 
 
-def test_another_option_is_refused_by_node_and_volume_and_nodes_that_are_away_are_told(world: World) -> None:
+def test_check_refuses_changed_volume_options_and_returns_offline_nodes(world: World) -> None:
     nodes = world.targets("a", "b", "c", "d")
     world["a"].volumes["db"] = {"Driver": "local", "Options": None}
     world["b"].volumes["db"] = {"Driver": "local", "Options": NFS}
@@ -41,18 +41,18 @@ def test_another_option_is_refused_by_node_and_volume_and_nodes_that_are_away_ar
     assert "(10.0.0.1)" not in text
 
 
-def test_volumes_go_from_the_nodes_that_have_them_once_their_containers_have_ended(world: World) -> None:
+def test_volumes_are_removed_after_their_containers_stop(world: World) -> None:
     nodes = world.targets("a", "b", "c", "d")
     world["a"].volumes |= {"db": {"held_until": world.now + 20}, "other": {}}
     world["b"].volumes["cache"] = {}
     world["d"].on = False
-    began = world.now
+    start_time = world.now
     assert volumes.remove(["db", "cache"], nodes, access=world) == world.targets("d")
-    assert 20 <= world.now - began < 25
+    assert 20 <= world.now - start_time < 25
     assert [set(world[name].volumes) for name in "ab"] == [{"other"}, set()]
 
 
-def test_a_volume_that_stays_in_use_is_an_error_that_says_where(world: World) -> None:
+def test_removing_a_volume_in_use_fails_and_names_the_node(world: World) -> None:
     world["a"].volumes["db"] = {"held_until": world.now + 1e6}
     with golden.raises(SwarmError, "db", "a", "10.0.0.1", "volume is in use - [c0ffee]"):
         volumes.remove(["db"], world.targets("a", "b"), access=world)

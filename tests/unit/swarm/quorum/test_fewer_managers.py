@@ -1,4 +1,4 @@
-"""Several managers go in one plan, in health and dead: one at a time, dead ones first, and never the quorum."""
+"""A plan that removes several managers removes them one at a time, offline ones first, and keeps the quorum."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def node(world: World, swarm: FakeSwarm, name: str) -> Node:
 
 
 def remove(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> None:
-    """As a member is deleted whose last outputs name all three."""
+    """Delete a member whose last outputs list all three managers."""
     lifecycle.remove(
         Swarm(world.targets(*MANAGERS), swarm.id, world),
         MemberSpec(world.target(name), "manager"),
@@ -35,7 +35,7 @@ def remove(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> None:
 
 
 def demote(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> MemberState:
-    """As a member is updated whose node is a worker now."""
+    """Update a member that is now declared as a worker."""
     found = node(world, swarm, name)
     last = MemberState("ok", "", found.id, "manager", "active", {})
     stay = [other for other in MANAGERS if other not in leaving]
@@ -54,9 +54,9 @@ def raft(swarm: FakeSwarm) -> set[str]:
 
 
 @pytest.mark.parametrize("step", [remove, demote])
-def test_two_that_go_at_the_same_moment_wait_for_each_other(world: World, step: object) -> None:
+def test_concurrent_manager_removals_keep_the_quorum(world: World, step: object) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world.careless = True  # nothing but our own guard keeps the quorum
+    world.allows_quorum_loss = True  # only the product's guard protects the quorum
     with ThreadPoolExecutor(2) as threads:
         done = [threads.submit(step, world, swarm, name, "b", "c") for name in "bc"]  # type: ignore[arg-type]
     assert [future.exception() for future in done] == [None, None]
@@ -65,7 +65,7 @@ def test_two_that_go_at_the_same_moment_wait_for_each_other(world: World, step: 
 
 
 @pytest.mark.parametrize(("first", "then"), [("b", "c"), ("c", "b")])
-def test_a_dead_manager_goes_before_a_living_one_whichever_is_asked_first(world: World, first: str, then: str) -> None:
+def test_an_offline_and_an_online_manager_can_be_removed_in_either_order(world: World, first: str, then: str) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world["c"].on = False
     world.pass_time(20)
@@ -75,7 +75,7 @@ def test_a_dead_manager_goes_before_a_living_one_whichever_is_asked_first(world:
     assert world.quorate(swarm)
 
 
-def test_a_living_manager_is_demoted_once_a_dead_one_that_is_to_go_is_out(world: World) -> None:
+def test_an_online_manager_is_demoted_after_a_retiring_offline_manager(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world["c"].on = False
     assert demote(world, swarm, "b", "b", "c").role == "worker"
@@ -84,7 +84,7 @@ def test_a_living_manager_is_demoted_once_a_dead_one_that_is_to_go_is_out(world:
 
 
 def restart(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> None:
-    """As a manager is power-cycled or its engine restarted."""
+    """Simulate a power cycle or an engine restart of a manager."""
     stay = [other for other in MANAGERS if other not in leaving]
     maintenance.restart_engine(
         world.target(name), world.targets(*stay), lambda: None,
@@ -92,7 +92,7 @@ def restart(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> None:
     )  # fmt: skip
 
 
-def test_a_living_manager_is_taken_out_for_a_while_once_a_dead_one_that_is_to_go_is_out(world: World) -> None:
+def test_an_online_manager_restarts_after_a_retiring_offline_manager_leaves_raft(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world["c"].on = False
     restart(world, swarm, "b", "c")
@@ -100,7 +100,7 @@ def test_a_living_manager_is_taken_out_for_a_while_once_a_dead_one_that_is_to_go
     assert node(world, swarm, "b").spec["Availability"] == "active"
 
 
-def test_a_dead_manager_that_is_to_stay_keeps_a_living_one_from_being_taken_out(world: World) -> None:
+def test_a_declared_offline_manager_blocks_the_restart_of_another_manager(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world["c"].on = False
     with golden.raises(QuorumAtRisk, "b", "10.0.0.2"):
@@ -109,7 +109,9 @@ def test_a_dead_manager_that_is_to_stay_keeps_a_living_one_from_being_taken_out(
 
 
 @pytest.mark.parametrize("step", [remove, demote])
-def test_a_dead_manager_that_is_to_stay_keeps_a_living_one_from_going(world: World, step: object) -> None:
+def test_a_declared_offline_manager_blocks_the_removal_or_demotion_of_another_manager(
+    world: World, step: object
+) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world["c"].on = False
     with golden.raises(QuorumAtRisk, "1 of 2", "2") as refused:
@@ -119,10 +121,10 @@ def test_a_dead_manager_that_is_to_stay_keeps_a_living_one_from_going(world: Wor
 
 
 @pytest.mark.parametrize("step", [remove, demote, restart])
-def test_a_manager_that_died_a_moment_ago_is_not_counted_on(world: World, step: object) -> None:
-    """The leader still calls it reachable, and the engines would let the quorum go."""
+def test_a_manager_that_just_failed_does_not_count_toward_the_quorum(world: World, step: object) -> None:
+    """The leader still lists it as reachable, and the engines would allow the loss of the quorum."""
     swarm = world.build(MANAGERS, ["d"])
-    world.careless, world.notices_after = True, 4.0
+    world.allows_quorum_loss, world.detection_delay = True, 4.0
     world["c"].on = False
     with golden.raises(QuorumAtRisk, "c"):
         step(world, swarm, "b")  # type: ignore[operator]
@@ -131,9 +133,9 @@ def test_a_manager_that_died_a_moment_ago_is_not_counted_on(world: World, step: 
 
 
 @pytest.mark.parametrize("step", [remove, restart])
-def test_one_that_dies_during_the_drain_is_not_counted_on(world: World, step: object) -> None:
+def test_a_manager_that_fails_during_the_drain_does_not_count_toward_the_quorum(world: World, step: object) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world.careless, world.notices_after = True, 4.0
+    world.allows_quorum_loss, world.detection_delay = True, 4.0
 
     def die(_: str, call: str) -> None:
         world["c"].on = world["c"].on and call != "node_update"
@@ -145,18 +147,20 @@ def test_one_that_dies_during_the_drain_is_not_counted_on(world: World, step: ob
 
 
 @pytest.mark.parametrize("step", [remove, demote, restart])
-def test_a_dead_one_that_is_to_go_leaves_first_even_if_the_leader_has_not_noticed(world: World, step: object) -> None:
+def test_a_retiring_offline_manager_leaves_first_even_if_the_leader_lists_it_as_reachable(
+    world: World, step: object
+) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world.careless, world.notices_after = True, 4.0
+    world.allows_quorum_loss, world.detection_delay = True, 4.0
     world["c"].on = False
     step(world, swarm, "b", "b", "c")  # type: ignore[operator]
     assert world.quorate(swarm) and not node(world, swarm, "c").in_raft
 
 
-def test_what_a_rebuilt_manager_left_behind_is_not_counted_on(world: World) -> None:
-    """The new machine answers for it at its address, so the leader calls both reachable (moby#34722)."""
+def test_the_ghost_of_a_rebuilt_manager_does_not_count_toward_the_quorum(world: World) -> None:
+    """The new machine responds at the ghost's address, so the leader lists both as reachable (moby#34722)."""
     swarm = world.build(MANAGERS, ["d"])
-    world.careless = True
+    world.allows_quorum_loss = True
     ghost = node(world, swarm, "c").id
     world.rebuild("c")
     world.engine(world.target("c")).swarm_join(
@@ -168,7 +172,7 @@ def test_what_a_rebuilt_manager_left_behind_is_not_counted_on(world: World) -> N
         restart(world, swarm, "b")
 
 
-def test_one_that_only_we_cannot_ask_counts_once_the_leader_has_had_time_to_notice(world: World) -> None:
+def test_a_manager_unreachable_only_from_the_client_counts_after_the_detection_timeout(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
 
     def refuse(name: str, call: str) -> None:
@@ -176,24 +180,24 @@ def test_one_that_only_we_cannot_ask_counts_once_the_leader_has_had_time_to_noti
             raise Unreachable(f"asking for {call}", target=name, cause="no route to host")
 
     world.on_call = refuse
-    begun = world.now
+    start_time = world.now
     remove(world, swarm, "b")
     assert raft(swarm) == {"a", "c"}
-    assert world.now - begun > reachability.DETECTION_TIMEOUT
+    assert world.now - start_time > reachability.DETECTION_TIMEOUT
 
 
-def test_a_manager_that_is_down_leaves_raft_when_it_is_declared_a_worker_and_comes_back_as_one(world: World) -> None:
+def test_a_demoted_offline_manager_leaves_raft_and_returns_as_a_worker(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world["c"].on = False
     with pytest.raises(Unreachable, match=r"c \(10.0.0.3\)"):
         demote(world, swarm, "c", "c")
     assert raft(swarm) == {"a", "b"}
     world["c"].on = True
-    world["c"].certificate = (swarm.id, node(world, swarm, "c").id, "worker")  # the managers give it a new one
+    world["c"].certificate = (swarm.id, node(world, swarm, "c").id, "worker")  # the managers issue a new one
     assert demote(world, swarm, "c", "c").verdict == "ok"
 
 
-def test_a_worker_that_is_down_stays_as_it_is(world: World) -> None:
+def test_an_offline_worker_is_not_updated(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world["d"].on = False
     with pytest.raises(Unreachable):

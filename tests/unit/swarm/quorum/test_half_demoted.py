@@ -1,4 +1,4 @@
-"""A manager becomes a worker with its certificate; a restart before that makes a member of raft of it once more."""
+"""A demotion completes when the node gets its worker certificate. If it restarts before that, it rejoins Raft."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def declare(world: World, swarm: FakeSwarm, role: str = "worker") -> MemberState
     )
 
 
-def broken_off(world: World, swarm: FakeSwarm) -> str:
-    """Raft has let go of the node, its certificate is the old one, and dockerd restarts; the id of the node."""
+def interrupt_demotion(world: World, swarm: FakeSwarm) -> str:
+    """Restart dockerd after the node has left Raft, but before it gets its new certificate. Return the node ID."""
     node = world.node_of(world["e"])
     engine = world.engine(world.target("a"))
     engine.node_update(node.id, node.version, {**node.spec, "Role": "worker"})
@@ -53,8 +53,8 @@ def test_a_demotion_is_done_when_the_node_has_its_certificate(world: World, swar
     assert sum(node.in_raft for node in swarm.nodes.values()) == 4
 
 
-def test_what_a_restart_broke_off_is_told(world: World, swarm: FakeSwarm) -> None:
-    node_id = broken_off(world, swarm)
+def test_a_demotion_interrupted_by_a_restart_is_reported(world: World, swarm: FakeSwarm) -> None:
+    node_id = interrupt_demotion(world, swarm)
     spec = MemberSpec(world.target("e"), "worker")
     state = lifecycle.observe(Swarm(world.targets(*MANAGERS), swarm.id, world), spec, node_id)
     assert state.verdict == "not_ready"
@@ -62,23 +62,21 @@ def test_what_a_restart_broke_off_is_told(world: World, swarm: FakeSwarm) -> Non
 
 
 @pytest.mark.parametrize("role", ["worker", "manager"])
-def test_and_put_right_by_joining_anew(world: World, swarm: FakeSwarm, role: str) -> None:
-    former = broken_off(world, swarm)
+def test_an_interrupted_demotion_is_repaired_by_rejoining(world: World, swarm: FakeSwarm, role: str) -> None:
+    former = interrupt_demotion(world, swarm)
     state = declare(world, swarm, role)
     assert (state.verdict, state.role) == ("ok", role) and state.node_id != former
     assert former not in swarm.nodes
     assert sum(node.in_raft for node in swarm.nodes.values()) == (5 if role == "manager" else 4)
 
 
-def test_one_that_is_under_way_is_left_alone(world: World, swarm: FakeSwarm) -> None:
+def test_a_demotion_in_progress_keeps_the_node_id(world: World, swarm: FakeSwarm) -> None:
     node = world.node_of(world["e"])
     world.engine(world.target("a")).node_update(node.id, node.version, {**node.spec, "Role": "worker"})
     assert declare(world, swarm).node_id == node.id
 
 
-def test_a_node_that_left_raft_in_an_earlier_run_is_waited_for_until_it_has_its_certificate(
-    world: World, swarm: FakeSwarm
-) -> None:
+def test_reconcile_waits_for_the_certificate_of_a_node_that_already_left_raft(world: World, swarm: FakeSwarm) -> None:
     node = world.node_of(world["e"])
     world.engine(world.target("a")).node_update(node.id, node.version, {**node.spec, "Role": "worker"})
     while node.in_raft:

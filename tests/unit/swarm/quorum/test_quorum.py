@@ -1,4 +1,4 @@
-"""The guard that keeps a majority: its arithmetic, and any order of operations and failures on a whole swarm."""
+"""The quorum guard: its arithmetic, and random sequences of operations and failures on a swarm."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.unit.swarm.fake.world import World
 @pytest.mark.parametrize(
     ("managers_", "needed", "tolerated"), [(1, 1, 0), (2, 2, 0), (3, 2, 1), (4, 3, 1), (5, 3, 2), (7, 4, 3)]
 )
-def test_majority(managers_: int, needed: int, tolerated: int) -> None:
+def test_majority_and_margin_follow_the_manager_count(managers_: int, needed: int, tolerated: int) -> None:
     assert majority(managers_) == needed
     assert Quorum(managers_, managers_).margin == tolerated
 
@@ -44,7 +44,7 @@ def test_majority(managers_: int, needed: int, tolerated: int) -> None:
         (Quorum(4, 3), True, True),
     ],
 )
-def test_removal(quorum: Quorum, reachable: bool, allowed: bool) -> None:
+def test_can_remove_requires_a_quorum_before_and_after(quorum: Quorum, reachable: bool, allowed: bool) -> None:
     assert (can_remove(quorum, reachable=reachable) is None) is allowed
 
 
@@ -56,7 +56,7 @@ def test_a_removal_that_is_allowed_leaves_a_quorum(total: int, up: int, reachabl
 
 
 @given(st.integers(3, 9), st.integers(0, 9))
-def test_a_pause_that_is_allowed_keeps_decisions_going(total: int, up: int) -> None:
+def test_an_allowed_pause_keeps_the_quorum(total: int, up: int) -> None:
     up = min(up, total)
     if can_pause(Quorum(total, up), reachable=True) is None:
         assert up - 1 >= majority(total)
@@ -65,15 +65,15 @@ def test_a_pause_that_is_allowed_keeps_decisions_going(total: int, up: int) -> N
 @pytest.mark.parametrize(
     ("quorum", "allowed"), [(Quorum(1, 1), True), (Quorum(2, 2), True), (Quorum(2, 1), False), (Quorum(3, 2), False)]
 )
-def test_one_or_two_managers_may_pause_while_all_are_there(quorum: Quorum, allowed: bool) -> None:
+def test_one_or_two_managers_may_pause_if_all_are_reachable(quorum: Quorum, allowed: bool) -> None:
     assert (can_pause(quorum, reachable=True) is None) is allowed
 
 
 NAMES = ["a", "b", "c", "d", "e"]
 
 
-class Swarming(RuleBasedStateMachine):
-    """Machines die and come back at any moment; what we do in between never costs the swarm its quorum."""
+class QuorumMachine(RuleBasedStateMachine):
+    """Machines fail and return at any time. No operation in between may lose the quorum."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -82,7 +82,7 @@ class Swarming(RuleBasedStateMachine):
         os.environ["PROXMOX_SWARM_LOCKS"] = self.folder.name
         managers._last.clear()
         self.world = World([*NAMES, "w"])
-        self.world.careless = True
+        self.world.allows_quorum_loss = True
         self.had_quorum = True
 
     def teardown(self) -> None:
@@ -120,7 +120,7 @@ class Swarming(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES))
     def power(self, name: str) -> None:
-        """Failures are not ours to prevent; the invariant looks only at what we do."""
+        """The product cannot prevent failures, so the invariant checks only its operations."""
         self.world[name].on = not self.world[name].on
         self.world.pass_time(5)
         self.had_quorum = self.world.quorate(self.swarm)
@@ -137,7 +137,7 @@ class Swarming(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES), leaving=st.sets(st.sampled_from(NAMES)))
     def remove(self, name: str, leaving: set[str]) -> None:
-        """Alone, or with others that are to go as well."""
+        """Remove a node, alone or with other retiring managers."""
         node_id = self.member(name)
         alone = len(self.swarm.nodes) == 1
         if node_id and self.guarded(
@@ -179,12 +179,12 @@ class Swarming(RuleBasedStateMachine):
 
     @precondition(lambda self: hasattr(self, "swarm"))
     @invariant()
-    def what_we_do_never_costs_the_quorum(self) -> None:
+    def operations_keep_the_quorum(self) -> None:
         alone = not any(m.certificate and m.certificate[0] == self.swarm.id for m in self.world.machines.values())
         assert alone or not self.had_quorum or self.world.quorate(self.swarm)
 
 
-TestSwarming = Swarming.TestCase
-TestSwarming.settings = settings(max_examples=80, stateful_step_count=20, deadline=None)
+TestQuorumMachine = QuorumMachine.TestCase
+TestQuorumMachine.settings = settings(max_examples=80, stateful_step_count=20, deadline=None)
 with contextlib.suppress(AttributeError):
-    del Swarming
+    del QuorumMachine

@@ -39,7 +39,9 @@ def take(world: World, disks: Disks, names: str = "abc", **options: Any) -> back
 
 
 @pytest.mark.parametrize("managers", ["a", "ab", "abc"])
-def test_it_is_copied_from_the_first_manager_which_keeps_working(world: World, disks: Disks, managers: str) -> None:
+def test_a_backup_is_copied_from_the_first_manager_without_stopping_it(
+    world: World, disks: Disks, managers: str
+) -> None:
     swarm = world.build(list(managers), ["d"])
     specs = [dict(node.spec) for node in swarm.nodes.values()]
     manifest = take(world, disks, managers).manifest
@@ -50,7 +52,7 @@ def test_it_is_copied_from_the_first_manager_which_keeps_working(world: World, d
     assert [node.spec for node in swarm.nodes.values()] == specs
 
 
-def test_a_manager_that_is_off_is_passed_over_unless_it_is_named(world: World, disks: Disks) -> None:
+def test_an_offline_manager_is_skipped_unless_it_is_requested(world: World, disks: Disks) -> None:
     world.build(["a", "b", "c"])
     world["a"].on = False
     assert [take(world, disks, node=node).manifest.node for node in ("", "c")] == ["b", "c"]
@@ -68,7 +70,7 @@ def test_a_copy_that_lacks_the_last_change_is_taken_again(world: World, disks: D
     assert take(world, disks).manifest.commit == 62
 
 
-def test_none_is_taken_in_the_middle_of_a_recovery(world: World, disks: Disks) -> None:
+def test_a_backup_is_refused_during_a_recovery(world: World, disks: Disks) -> None:
     world.build(["a"])
     disks.recovering.add("a")
     with golden.raises(SwarmError, "recover"):
@@ -85,7 +87,7 @@ FILES = {
     "project/ü.sh": SavedFile(b"x", 0o755),
     "project/l": SavedFile(link="d"),
 }
-WHOLE = Contents(replace(SWARM.manifest, stack="prod", rotated=True), CONTENT, FILES)
+FULL_BACKUP = Contents(replace(SWARM.manifest, stack="prod", rotated=True), CONTENT, FILES)
 
 
 @pytest.fixture
@@ -94,12 +96,12 @@ def file(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def cheap(monkeypatch: pytest.MonkeyPatch) -> None:
+def fast_scrypt(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backup_file, "SCRYPT_COST", 16)
 
 
-def test_a_file_of_the_releases_opens(tmp_path: Path) -> None:
-    described = {
+def test_a_backup_file_from_an_earlier_release_can_be_read(tmp_path: Path) -> None:
+    manifest = {
         "format": 1,
         "cluster_id": "cluster",
         "node": "b",
@@ -113,17 +115,17 @@ def test_a_file_of_the_releases_opens(tmp_path: Path) -> None:
         "sha256": hashlib.sha256(CONTENT).hexdigest(),
     }
     with tarfile.open(tmp_path / "old.backup", "w") as archive:
-        for name, data in {"manifest.json": json.dumps(described).encode(), "swarm.tar.gz": CONTENT}.items():
+        for name, data in {"manifest.json": json.dumps(manifest).encode(), "swarm.tar.gz": CONTENT}.items():
             member = tarfile.TarInfo(name)
             member.size = len(data)
             archive.addfile(member, io.BytesIO(data))
     assert read_backup(tmp_path / "old.backup", "any") == SWARM
 
 
-def test_only_the_manifest_can_be_read_without_the_passphrase(tmp_path: Path, cheap: None) -> None:
-    file = write_backup(tmp_path / "one.backup", WHOLE, "right")
-    assert read_backup(file, "right") == WHOLE
-    assert read_manifest(file) == (WHOLE.manifest, True)
+def test_only_the_manifest_can_be_read_without_the_passphrase(tmp_path: Path, fast_scrypt: None) -> None:
+    file = write_backup(tmp_path / "one.backup", FULL_BACKUP, "right")
+    assert read_backup(file, "right") == FULL_BACKUP
+    assert read_manifest(file) == (FULL_BACKUP.manifest, True)
     with tarfile.open(file) as archive:
         assert archive.getnames() == ["manifest.json", "content.enc"]
         assert b"\x1f\x8b\x08" not in archive.extractfile("content.enc").read(40)
@@ -132,20 +134,20 @@ def test_only_the_manifest_can_be_read_without_the_passphrase(tmp_path: Path, ch
             read_backup(file, wrong)
 
 
-def test_a_changed_manifest_is_noticed(tmp_path: Path, cheap: None) -> None:
-    file = write_backup(tmp_path / "one.backup", WHOLE, "right")
+def test_a_changed_manifest_is_detected(tmp_path: Path, fast_scrypt: None) -> None:
+    file = write_backup(tmp_path / "one.backup", FULL_BACKUP, "right")
     file.write_bytes(file.read_bytes().replace(b'"commit": 50', b'"commit": 99'))
     with pytest.raises(BackupUnusable):
         read_backup(file, "right")
 
 
-def test_a_backup_that_does_not_read_back_gets_no_name(tmp_path: Path, cheap: None) -> None:
+def test_a_backup_that_fails_verification_leaves_no_file(tmp_path: Path, fast_scrypt: None) -> None:
     with pytest.raises(BackupUnusable):
-        write_backup(tmp_path / "one.backup", replace(WHOLE, swarm=b"not what was sent"), "right")
+        write_backup(tmp_path / "one.backup", replace(FULL_BACKUP, swarm=b"not what was sent"), "right")
     assert list(tmp_path.iterdir()) == []
 
 
-def test_the_file_is_its_owner_s_alone_and_reads_back(file: Path) -> None:
+def test_the_backup_file_is_private_and_can_be_read_back(file: Path) -> None:
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert stat.S_IMODE(file.parent.stat().st_mode) == 0o700
     assert [entry.name for entry in file.parent.iterdir()] == [file.name]
@@ -165,16 +167,16 @@ def test_an_existing_file_is_kept_and_the_new_one_gets_a_number(file: Path) -> N
     assert stat.S_IMODE(second.stat().st_mode) == 0o600
 
 
-@pytest.mark.parametrize("harm", ["cut off", "changed", "no backup", "missing", "other format"])
-def test_a_damaged_file_is_refused(file: Path, harm: str) -> None:
+@pytest.mark.parametrize("damage", ["cut off", "changed", "no backup", "missing", "other format"])
+def test_a_damaged_file_is_refused(file: Path, damage: str) -> None:
     data = file.read_bytes()
-    if harm == "cut off":
+    if damage == "cut off":
         file.write_bytes(data[:600])
-    elif harm == "changed":
+    elif damage == "changed":
         file.write_bytes(data.replace(CONTENT, b"qacked"))
-    elif harm == "no backup":
+    elif damage == "no backup":
         file.write_bytes(b"hello")
-    elif harm == "other format":
+    elif damage == "other format":
         file.write_bytes(data.replace(b'"format": 1', b'"format": 9'))
     else:
         file.unlink()

@@ -34,7 +34,7 @@ DEK = bytes(range(32))
 
 
 def record(box: bytes) -> str:
-    """A key of raft's log as its header has it: algorithm, box and nonce."""
+    """Encode a Raft log key as in the key file's header: algorithm, box and nonce."""
     return base64.b64encode(b"\x08\x01\x12" + bytes([len(box)]) + box + b"\x1a\x18" + NONCE).decode()
 
 
@@ -58,7 +58,7 @@ def locked(private: ec.EllipticCurvePrivateKey, **headers: str) -> bytes:
     return f"{first}\n{lines}\n{rest}".encode()
 
 
-def test_a_secretbox_is_the_one_that_swarmkit_writes() -> None:
+def test_secretbox_matches_the_format_that_swarmkit_writes() -> None:
     """XSalsa20 and Poly1305 with the tag first."""
     assert SecretBox(KEY).decrypt(BOX, NONCE) == CLEAR
 
@@ -78,7 +78,7 @@ def test_the_right_key_decrypts_the_private_key_and_the_log_keys(private: ec.Ell
     assert found.private_bytes(*form) == private.private_bytes(*form)
 
 
-def test_without_a_fitting_key_nothing_is_decrypted(private: ec.EllipticCurvePrivateKey) -> None:
+def test_nothing_is_decrypted_without_a_matching_key(private: ec.EllipticCurvePrivateKey) -> None:
     file = locked(private, kek_version="47", raft_dek=RECORD)
     assert decrypt_key_file(file, [unlock_key(bytes(32)), ""]) is None
     assert decrypt_key_file(file, []) is None
@@ -97,6 +97,6 @@ def test_a_damaged_log_key_is_refused(private, box: bytes) -> None:
 
 
 @pytest.mark.parametrize("content", [b"\x08\x01", b"\x08"], ids=["no box", "cut off"])
-def test_a_log_key_that_is_not_whole_is_refused(private, content: bytes) -> None:
+def test_an_incomplete_log_key_is_refused(private, content: bytes) -> None:
     file = locked(private, kek_version="47", raft_dek=base64.b64encode(content).decode())
     assert decrypt_key_file(file, [unlock_key()]) is None

@@ -29,6 +29,6 @@ def test_a_working_manager_the_only_manager_and_a_worker_are_not_changed(world, 
     assert repair(world, managers, stopped, node) == []
 
 
-def test_without_a_quorum_the_log_stays(world):
+def test_the_raft_log_is_kept_without_a_quorum(world):
     with pytest.raises(NoManager):
         repair(world, "abc", stopped="ab")

@@ -1,4 +1,4 @@
-"""A deployment that cannot work leaves the old version running, ends early, and says what runs now."""
+"""A deployment that cannot work leaves the old version running, fails early, and reports which version runs."""
 
 import pytest
 
@@ -7,22 +7,22 @@ from proxmox_swarm.swarm.services import deploy
 from proxmox_swarm.swarm.services.image_check import ImageUnavailable
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged, Serving
 from tests import golden
-from tests.unit.swarm.services.test_deploy import ON_D, declared, deploys, swarm, where, writes  # noqa: F401
+from tests.unit.swarm.services.test_deploy import ON_D, declared, deployer, swarm, task_nodes, writes  # noqa: F401
 
 ONE = {"Replicated": {"Replicas": 1}}
 HOUR = 3600 * 10**9
-# As the engine passes them on (moby daemon/server/httpstatus, docker/distribution registry/client/errors.go).
+# Registry errors from the engine (moby daemon/server/httpstatus, docker/distribution registry/client/errors.go).
 UNKNOWN_TAG = (404, "manifest unknown: manifest unknown")
 DENIED = (403, "errors:\ndenied: requested access to the resource is denied\nunauthorized: authentication required")
 NO_DNS = (500, 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io: no such host')
 
 
 @pytest.fixture
-def run(world, deploys):  # noqa: F811
+def run(world, deployer):  # noqa: F811
     """Deploys with all hosts known."""
     hosts = world.targets(*"abcde")
-    deploys.to = lambda fields, **options: deploys(fields, **{"hosts": hosts, "timeout": 600, **options})
-    return deploys
+    deployer.to = lambda fields, **options: deployer(fields, **{"hosts": hosts, "timeout": 600, **options})
+    return deployer
 
 
 def tasks(run):
@@ -47,13 +47,13 @@ def images_running(run):
 @pytest.mark.parametrize("mode", [ONE, {"Global": {}}])
 def test_an_image_that_no_node_can_get_is_refused_before_anything_stops(world, run, image, answer, kind, mode):
     run.to(declared(mode=ONE))
-    before = where(run)
+    before = task_nodes(run)
     world.refusals = {image: answer}
     with pytest.raises(ImageUnavailable) as refused:
         run.to(declared(image, mode))
     assert (refused.value.kind, refused.value.nodes) == (kind, tuple("abcde"))
     assert image in refused.value.cause and "\n" not in refused.value.cause
-    assert (writes(world), where(run)) == (["make"], before)
+    assert (writes(world), task_nodes(run)) == (["make"], before)
 
 
 @pytest.mark.parametrize("case", ["on the node", "own mirror", "rate limit", "stored login", "node not known"])
@@ -93,7 +93,7 @@ def test_a_failed_update_is_rolled_back_without_a_change_of_the_spec(world, run)
     error = failed.value
     assert (error.failure.image, error.failure.node, error.serving) == ("web:2", "d", Serving(1, 1))
     assert "web:2" in error.cause and "cannot open /data" in error.cause
-    assert run.seen().fields["image"].startswith("web:1"), "the next `up` tries again"
+    assert run.observe().fields["image"].startswith("web:1"), "the next `up` tries again"
 
 
 def test_a_declared_pause_is_obeyed_and_the_outage_is_reported(world, run):
@@ -113,27 +113,27 @@ def test_there_is_no_rollback_to_a_version_that_did_not_run(world, run):
     assert run.live()["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].startswith("web:2")
 
 
-def test_an_update_that_no_node_takes_ends_early_and_is_rolled_back(world, run):
+def test_an_unschedulable_update_fails_early_and_is_rolled_back(world, run):
     run.to(declared())
-    begun = world.now
+    start_time = world.now
     with pytest.raises(ServiceNotConverged, match="no suitable node") as failed:
         run.to(declared("web:2", Placement={"Constraints": ["node.labels.disk==nvme"]}))
-    assert world.now - begun < 40
+    assert world.now - start_time < 40
     assert images_running(run) == ["web:1"] * 2
     assert not golden.mentions(failed.value.hint, "itself")
 
 
-def test_a_task_waits_for_its_node_while_that_is_down(world, run):
+def test_a_task_waits_for_its_offline_node_until_the_timeout(world, run):
     world["d"].on = False
     world.pass_time(60)
-    begun = world.now
+    start_time = world.now
     with pytest.raises(ServiceNotConverged):
         run.to(declared(**ON_D), timeout=90)
-    assert world.now - begun >= 90
+    assert world.now - start_time >= 90
 
 
 def write(world, run, fields, **more):
-    """Deploy without waiting; the waiter, and what it reports."""
+    """Deploy without waiting. Return the waiter and the list of its reports."""
     deadline = deploy.Deadline.after(600, world.clock)
     run.fields = fields
     run.written, waiting = deploy.write(Swarm(world.targets("a"), run.swarm.id, world), fields, deadline=deadline)
@@ -155,10 +155,10 @@ def test_old_tasks_that_serve_are_counted_and_the_wait_is_reported(world, run):
     assert failed.value.serving == Serving(2, 2)
     (report,) = reports
     golden.check(report, "2 old", "no suitable node")
-    assert "2 old" in run.seen().trouble
+    assert "2 old" in run.observe().trouble
 
 
-def test_a_task_that_is_pending_from_before_beside_a_free_node_is_replaced(world, run):
+def test_a_stale_pending_task_is_replaced_if_a_node_is_free(world, run):
     run.to(declared(mode=ONE))
     tasks(run)[0].update(DesiredState="shutdown", Status={"State": "shutdown"})
     world.add_task(run.live(), None, 1, Status={"State": "pending", "Err": "no suitable node (host-mode port in use)"})
@@ -179,10 +179,10 @@ def test_a_task_without_an_address_ends_the_wait_and_its_network_is_named(world,
     for node in run.swarm.nodes.values():
         node.tasks.clear()
     world.add_task(run.live(), None, 1, Status={"State": "new"})
-    begun = world.now
+    start_time = world.now
     with pytest.raises(ServiceNotConverged) as failed:
         waiting.wait()
-    assert world.now - begun < 30
+    assert world.now - start_time < 30
     assert "network own" in failed.value.cause
     assert ("10.78.1.0/29" in failed.value.cause) is (fault == "full")
     assert ("wide (10.78.0.0/16)" in failed.value.cause) is (fault == "overlap")
@@ -191,7 +191,7 @@ def test_a_task_without_an_address_ends_the_wait_and_its_network_is_named(world,
 @pytest.mark.parametrize(
     ("known_by", "started"), [("port", True), ("last deployment", True), ("nothing", False), ("label", False)]
 )
-def test_a_server_that_ended_with_on_failure_is_started_and_a_one_shot_is_not(world, run, known_by, started):
+def test_an_exited_server_with_restart_on_failure_is_started_but_a_one_shot_is_not(world, run, known_by, started):
     ports = {"EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": 80, "Protocol": "tcp"}]}}
     fields = declared(mode=ONE, RestartPolicy={"Condition": "on-failure"}, **ports if known_by == "port" else {})
     if known_by == "label":
@@ -199,7 +199,7 @@ def test_a_server_that_ended_with_on_failure_is_started_and_a_one_shot_is_not(wo
     run.to(fields)
     tasks(run)[0].update(DesiredState="shutdown", Status={"State": "complete"})
     ran = known_by in ("last deployment", "label")
-    assert bool(run.seen(long_running=ran).trouble) is started
+    assert bool(run.observe(long_running=ran).trouble) is started
     write(world, run, fields, long_running=ran)[0].wait()
     assert images_running(run) == ["web:1"] * started
 
@@ -214,25 +214,25 @@ def test_a_failed_run_of_a_scheduled_service_is_a_warning(world, run, scheduler)
         world.add_task(
             run.live(), run.swarm.nodes[tasks(run)[0]["NodeID"]], 1, DesiredState="ready", Status={"State": "ready"}
         )
-    seen = run.seen()
-    assert not seen.trouble and "exit (3)" in seen.warning
-    begun = world.now
+    observed = run.observe()
+    assert not observed.trouble and "exit (3)" in observed.warning
+    start_time = world.now
     waiting, reports = write(world, run, fields)
     world.events.clear()
     waiting.wait()
-    assert world.now - begun < 5 and "exit (3)" in reports[0]
+    assert world.now - start_time < 5 and "exit (3)" in reports[0]
     assert run.live()["Spec"]["TaskTemplate"]["ForceUpdate"] == 0
 
 
 def test_a_first_run_that_fails_does_not_wait_an_hour_for_the_second(world, run):
     world.images = {"web:1": "crashes"}
-    begun = world.now
+    start_time = world.now
     with pytest.raises(ServiceNotConverged):
         run.to(declared(RestartPolicy={"Condition": "any", "Delay": HOUR}))
-    assert world.now - begun < 3
+    assert world.now - start_time < 3
 
 
-def test_an_update_that_pauses_because_a_one_shot_ended_well_is_resumed(world, run):
+def test_an_update_paused_by_a_successful_one_shot_is_resumed(world, run):
     once = {"mode": ONE, "RestartPolicy": {"Condition": "none"}}
     world.images = {"web:2": "ends"}
     run.to(declared(**once))
@@ -243,12 +243,12 @@ def test_an_update_that_pauses_because_a_one_shot_ended_well_is_resumed(world, r
     assert "UpdateStatus" not in run.live()
 
 
-def test_a_file_that_is_reverted_after_a_rollback_is_no_change(world, run):
+def test_a_file_reverted_after_a_rollback_shows_no_drift(world, run):
     world.images = {"web:2": "crashes"}
     run.to(declared())
     with pytest.raises(ServiceNotConverged):
         run.to(declared("web:2"))
-    assert run.seen() == deploy.Observed(declared())
+    assert run.observe() == deploy.Observed(declared())
 
 
 def test_a_server_that_waits_for_a_long_restart_delay_is_started_now(world, run):
@@ -264,13 +264,13 @@ def test_a_server_that_waits_for_a_long_restart_delay_is_started_now(world, run)
     node.tasks[:] = node.tasks[:2]
     for other in run.swarm.nodes.values():
         other.tasks[:] = other.tasks if other is node else []
-    begun = world.now
-    assert waiting.wait()[1].healthy and world.now - begun < 30
+    start_time = world.now
+    assert waiting.wait()[1].healthy and world.now - start_time < 30
 
 
-def test_a_job_s_task_waits_for_the_place_of_another_that_runs(world, run):
+def test_a_pending_job_task_waits_for_a_running_task_to_free_its_node(world, run):
     job = {"ReplicatedJob": {"MaxConcurrent": 2, "TotalCompletions": 2}}
-    begun = world.now
+    start_time = world.now
     with pytest.raises(ServiceNotConverged):
         run.to(declared(mode=job, Placement={**ON_D["Placement"], "MaxReplicas": 1}), timeout=90)
-    assert world.now - begun >= 90
+    assert world.now - start_time >= 90

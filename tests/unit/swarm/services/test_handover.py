@@ -1,4 +1,4 @@
-"""A successor gets the ports, data and subnets of what it replaces, and nothing else is touched."""
+"""A successor gets the ports, data and subnets of its predecessor, and nothing else changes."""
 
 from __future__ import annotations
 
@@ -33,19 +33,19 @@ def objects(services):
 
 class Site:
     def __init__(self, world):
-        self.world, self.swarm, self.said = world, world.build(["a"], ["b"]), []
-        self.where = Swarm(world.targets("a"), self.swarm.id, world)
+        self.world, self.swarm, self.messages = world, world.build(["a"], ["b"]), []
+        self.handle = Swarm(world.targets("a"), self.swarm.id, world)
 
     def write(self, name, more):
-        deploy.write(self.where, fields(name, more), deadline=Deadline.after(60, self.world.clock))
+        deploy.write(self.handle, fields(name, more), deadline=Deadline.after(60, self.world.clock))
 
     def change(self, before, after):
-        """As Pulumi does it: the declared services first, without any deletion."""
+        """Apply a change in Pulumi's order: write the declared services first, without any deletion."""
         for name, more in before.items():
             self.write(name, more)
         found = succession.of_services(objects(before), objects(after))
         for name, more in after.items():
-            handover.prepare_service(self.where, name, found.get(name, {}), self.said.append)
+            handover.prepare_service(self.handle, name, found.get(name, {}), self.messages.append)
             self.write(name, more)
 
     def ports(self):
@@ -54,11 +54,11 @@ class Site:
         }
 
     def network(self):
-        return networks.make(self.where, "back", network_fields({"subnet": "10.7.0.0/24"}))
+        return networks.make(self.handle, "back", network_fields({"subnet": "10.7.0.0/24"}))
 
     def free(self, network_id, *services):
         held = {"back": {"id": network_id, "services": services}}
-        handover.prepare_network(self.where, "rear", held, self.said.append)
+        handover.prepare_network(self.handle, "rear", held, self.messages.append)
 
 
 @pytest.fixture
@@ -77,7 +77,7 @@ def test_without_a_handover_the_engine_refuses_the_port(site):
 def test_a_renamed_service_gets_its_port_and_other_removals_wait(site, old, new):
     site.change({"web": port(80, mode=old), "other": port(80, protocol="udp")}, {"front": port(80, mode=new)})
     assert site.ports().keys() == {"front", "other"}
-    (line,) = site.said
+    (line,) = site.messages
     assert "web" in line and "front" in line
 
 
@@ -86,12 +86,12 @@ def test_ports_rotate_and_the_others_stay_published(site):
     assert site.ports() == {"x": ["2/tcp", "9/tcp"], "y": ["3/tcp"], "z": ["1/tcp"]}
 
 
-def test_a_port_is_waited_for_until_the_engine_has_released_it(site):
+def test_a_handover_waits_until_the_engine_releases_the_port(site):
     site.write("x", port(1))
     (live,) = site.swarm.services.values()
     live["Endpoint"] = {"Ports": live["Spec"]["EndpointSpec"]["Ports"]}
     site.world.events.append((site.world.now + 3, live["Endpoint"].clear))
-    handover.prepare_service(site.where, "y", {"ports": {"x": ["1/tcp"]}}, site.said.append)
+    handover.prepare_service(site.handle, "y", {"ports": {"x": ["1/tcp"]}}, site.messages.append)
     site.write("y", port(1))
     assert site.ports() == {"x": [], "y": ["1/tcp"]}
 
@@ -115,24 +115,24 @@ def test_only_a_new_writer_of_a_volume_takes_over():
 
 
 @pytest.mark.parametrize(("gib", "expected"), [(3, {"sql": {"removed": {"db": "reservation"}, "ports": {}}}), (1, {})])
-def test_a_removed_service_goes_first_only_if_its_reservation_is_needed(gib, expected):
+def test_a_service_is_removed_first_only_if_its_reservation_is_needed(gib, expected):
     node = DeclaredNode(name="a", role="manager", availability="active", labels={}, cpu=2, memory=4, adopted=False)
     big, small = ({"reservations": {"memory": size}} for size in (gib * 2**30, 2**20))
     before, after = objects({"db": big, "idle": {}, "api": small}), objects({"sql": big, "api": small})
     assert succession.of_services(before, after, [node]) == expected
 
 
-def test_a_network_makes_way_with_the_services_on_it(site):
-    made = site.network()
+def test_a_network_handover_removes_the_old_network_and_its_services(site):
+    network_id = site.network()
     site.write("db", {"networks": {"back": {}}})
     site.write("moved_already", {})
-    site.free(made, "db", "moved_already")
+    site.free(network_id, "db", "moved_already")
     assert site.ports().keys() == {"moved_already"}
-    assert made not in site.swarm.objects["networks"]
+    assert network_id not in site.swarm.objects["networks"]
 
 
 def test_nothing_is_removed_from_a_network_that_others_use(site):
-    made = site.network()
+    network_id = site.network()
     for name in ("db", "by_hand"):
         site.write(name, {"networks": {"back": {}}})
     site.world.node_of(site.world["b"]).tasks.append(
@@ -141,20 +141,20 @@ def test_nothing_is_removed_from_a_network_that_others_use(site):
             "DesiredState": "running",
             "Status": {"State": "running"},
             "Spec": {"Runtime": "attachment", "NetworkAttachmentSpec": {"ContainerID": "c0ffee" * 10}},
-            "NetworksAttachments": [{"Network": {"ID": made}}],
+            "NetworksAttachments": [{"Network": {"ID": network_id}}],
         }
     )
     with pytest.raises(NetworkInUse) as refused:
-        site.free(made, "db")
+        site.free(network_id, "db")
     assert refused.value.users == ("service by_hand", "container c0ffeec0ffee on b")
     assert site.ports().keys() == {"db", "by_hand"}
 
 
-def test_down_is_what_is_missing_or_has_no_task_that_it_should_have(site):
+def test_a_service_is_down_if_it_is_missing_or_runs_none_of_its_replicas(site):
     site.write("runs", {})
     site.write("idle", {"replicas": 0})
     site.world.add_service(site.swarm, "stopped", {})["Spec"]["Mode"] = {"Replicated": {"Replicas": 1}}
     site.world.pass_time(30)
     names = ["runs", "idle", "stopped", "gone"]
-    assert handover.down_services(site.where, names) == ["gone", "stopped"]
-    assert handover.down_services(site.where, [], missing=names) == ["gone"]
+    assert handover.down_services(site.handle, names) == ["gone", "stopped"]
+    assert handover.down_services(site.handle, [], missing=names) == ["gone"]

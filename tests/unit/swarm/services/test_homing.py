@@ -85,7 +85,7 @@ def test_new_data_prefers_a_data_disk(cluster, world):
     ],
     ids=["anywhere", "replicas", "global", "no local data"],
 )
-def test_services_that_get_no_home(cluster, world, declared):
+def test_opted_out_multi_task_and_stateless_services_get_no_home(cluster, world, declared):
     for node in "abc":
         cluster.fill(node, "/srv/config", "/mnt/nas/files")
         world[node].file_systems["/mnt/nas"] = "nfs"
@@ -138,7 +138,7 @@ def test_services_that_share_data_get_a_node_that_suits_all(cluster):
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_services_that_are_pinned_apart_have_their_own_copies(cluster, order):
+def test_services_pinned_to_different_nodes_have_separate_copies(cluster, order):
     declared = [fields(f"etcd-{node}", "data", on=node) for node in "abc"][::order]
     assert cluster.deploy_together(*declared) == list("abc"[::order])
     for node in "abc":
@@ -146,13 +146,13 @@ def test_services_that_are_pinned_apart_have_their_own_copies(cluster, order):
     assert cluster.deploy_together(*(fields(f"etcd-{node}", "data") for node in "abc")) == list("abc")
 
 
-def test_services_that_already_run_apart_stay_there(cluster):
+def test_services_already_on_different_nodes_stay_there(cluster):
     cluster.run_without_home(fields("one", "data"), "b")
     cluster.run_without_home(fields("two", "data"), "c")
     assert cluster.deploy_together(fields("two", "data"), fields("one", "data")) == ["c", "b"]
 
 
-def test_the_home_outlives_the_service_also_while_its_node_is_offline(cluster, world):
+def test_the_home_outlives_the_service_even_while_its_node_is_offline(cluster, world):
     cluster.deploy(fields("db", "data", on="c"))
     deploy.remove(cluster.swarm, "db")
     cluster_settings.apply(cluster.swarm, {"labels": {"site": "home"}})
@@ -176,7 +176,7 @@ def test_a_home_without_data_follows_the_constraint(cluster):
     assert cluster.deploy(fields("db", "data", on="b")) == "b"
 
 
-def test_a_restored_swarm_finds_the_copy_that_a_later_move_made(cluster):
+def test_a_restored_swarm_finds_the_copy_from_a_later_move(cluster):
     cluster.deploy(fields("db", "data", "logs", on="c"))
     cluster.fill("c", "data", "logs")
     cluster.fill("b", "data")

@@ -1,4 +1,4 @@
-"""A tag that was pushed anew: what it stands for now, rolled out and rolled back like any update of the service."""
+"""The new digest of a tag that was pushed again is rolled out and rolled back like any service update."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ def swarm(world: World) -> FakeSwarm:
 
 @pytest.fixture
 def service(world: World, swarm: FakeSwarm) -> dict[str, Any]:
-    made = world.add_service(swarm, "lemp_web", {"d": 2, "e": 1}, ContainerSpec={"Image": f"{TAG}@sha256:d1"})
+    created = world.add_service(swarm, "lemp_web", {"d": 2, "e": 1}, ContainerSpec={"Image": f"{TAG}@sha256:d1"})
     world.digests = {TAG: "d2"}
-    return made
+    return created
 
 
 def test_the_services_of_a_stack_are_found_by_its_label(world: World, swarm: FakeSwarm) -> None:
@@ -42,7 +42,7 @@ def test_the_services_of_a_stack_are_found_by_its_label(world: World, swarm: Fak
     ]
 
 
-def test_every_task_gets_what_the_tag_stands_for_now(world: World, swarm: FakeSwarm, service: dict[str, Any]) -> None:
+def test_every_task_gets_the_current_digest_of_the_tag(world: World, swarm: FakeSwarm, service: dict[str, Any]) -> None:
     before = service["Spec"]
     found = look_up(Swarm(world.targets("a", "b"), swarm.id, world), TAG, auth="login")
     assert found.image == f"{TAG}@sha256:d2"
@@ -51,7 +51,7 @@ def test_every_task_gets_what_the_tag_stands_for_now(world: World, swarm: FakeSw
     tasks = [task for node in swarm.nodes.values() for task in node.tasks if task["DesiredState"] == "running"]
     assert {task["Spec"]["ContainerSpec"]["Image"] for task in tasks} == {found.image}
     assert service["PreviousSpec"] == before, "what a rollback goes back to"
-    assert ("distribution", (TAG, "login")) in [(name, about) for _, name, about in world.calls]
+    assert ("distribution", (TAG, "login")) in [(name, detail) for _, name, detail in world.calls]
     assert swarm.objects["logins"] == {service["ID"]: "login"}
 
 

@@ -1,4 +1,4 @@
-"""Merging the lines of several nodes, of which some fail."""
+"""Merging the log lines of several nodes, some of which fail."""
 
 import threading
 from itertools import islice
@@ -18,13 +18,13 @@ def line(time, service="web", task="web.1.x"):
 
 
 class Nodes:
-    """Each node has a list of sessions; one after the last never answers."""
+    """Each node has a list of sessions. Any further session never responds."""
 
     def __init__(self, **sessions):
-        self.sessions, self.asked = sessions, []
+        self.sessions, self.requests = sessions, []
 
     def __call__(self, target, args):
-        self.asked.append((target.node, args["since"], args["tail"]))
+        self.requests.append((target.node, args["since"], args["tail"]))
         if not self.sessions[target.node]:
             threading.Event().wait()
         for message in self.sessions[target.node].pop(0):
@@ -40,14 +40,14 @@ def test_lines_are_merged_by_time_and_the_tail_counts_for_each_service(world):
     assert [(one.time, one.node, one.replica) for one in lines] == [(2, "a", ""), (3, "b", "1"), (4, "a", "1")]
 
 
-def test_following_resumes_behind_the_last_line_and_reports_an_outage_once(world, monkeypatch):
+def test_follow_resumes_after_the_last_line_and_reports_an_outage_once(world, monkeypatch):
     monkeypatch.setattr(logs, "RETRY_INTERVAL", 0)
     nodes = Nodes(a=[[line(1), READ, line(60), OFFLINE], [OFFLINE], [line(70), ["read", 80]]], b=[])
     events = logs.read(Query(["web"], tail=5, follow=True), world.targets("a"), world.targets("b"), nodes)
     seen = [event.time if isinstance(event, Line) else event.missing for event in islice(events, 5)]
     events.close()
     assert seen == [1, 60, True, 70, False]
-    assert [asked[1:] for asked in nodes.asked if asked[0] == "a"][:3] == [(0, 5), (61, None), (61, None)]
+    assert [requests[1:] for requests in nodes.requests if requests[0] == "a"][:3] == [(0, 5), (61, None), (61, None)]
 
 
 def test_an_unexpected_error_is_raised_and_not_waited_for(world):

@@ -5,7 +5,7 @@ import pytest
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.object_views import ImageManifest
 from proxmox_swarm.swarm.services import image_check, overview, rebalance
-from tests.unit.swarm.services.test_deploy import ON_D, declared, deploys, swarm, where, writes  # noqa: F401
+from tests.unit.swarm.services.test_deploy import ON_D, declared, deployer, swarm, task_nodes, writes  # noqa: F401
 
 # Images name architectures as Go does (OCI image-spec, image-index.md); nodes as `uname -m` does (moby
 # pkg/platform/platform_unix.go). The scheduler equates x86_64 with amd64 and aarch64 with arm64 (swarmkit
@@ -15,15 +15,15 @@ GLOBAL = {"Global": {}}
 
 
 @pytest.fixture
-def run(world, deploys, monkeypatch):  # noqa: F811
+def run(world, deployer, monkeypatch):  # noqa: F811
     """d and e are 64-bit Raspberry Pis with the default host name."""
     engine = type(world.engine(world.targets("a")[0]))
-    shown, distribution = engine._shown, engine.distribution
-    deploys.pis = {node.id for node in deploys.swarm.nodes.values() if node.hostname in "de"}
+    node_view, distribution = engine._node_view, engine.distribution
+    deployer.pis = {node.id for node in deployer.swarm.nodes.values() if node.hostname in "de"}
 
     def described(self, swarm, node):  # noqa: F811
-        found = shown(self, swarm, node)
-        if node.id in deploys.pis:
+        found = node_view(self, swarm, node)
+        if node.id in deployer.pis:
             found.raw["Description"]["Platform"]["Architecture"] = "aarch64"
         return found
 
@@ -32,34 +32,34 @@ def run(world, deploys, monkeypatch):  # noqa: F811
         platforms = [{"architecture": one, "os": "linux"} for one in architectures]
         return ImageManifest({**distribution(self, image, auth=auth).raw, "Platforms": platforms})
 
-    monkeypatch.setattr(engine, "_shown", described)
+    monkeypatch.setattr(engine, "_node_view", described)
     monkeypatch.setattr(engine, "distribution", published)
-    return deploys
+    return deployer
 
 
 @pytest.mark.parametrize("version", [":1", "@sha256:00"])
 @pytest.mark.parametrize(("image", "intel", "arm"), [("both", 3, 2), ("intel", 3, 0), ("pi", 0, 2), ("old-pi", 0, 2)])
 def test_tasks_run_only_where_the_image_has_the_architecture(run, image, version, intel, arm):
     run(declared(image + version, GLOBAL))
-    placed = set(where(run).values())
+    placed = set(task_nodes(run).values())
     assert (len(placed - run.pis), len(placed & run.pis)) == (intel, arm)
 
 
 def test_an_image_by_digest_keeps_its_platforms_without_the_registry(world, run):
     run(declared("intel@sha256:00", GLOBAL))
-    before = where(run)
+    before = task_nodes(run)
     world.refusals = {"intel@sha256:00": (429, "toomanyrequests")}
     run(declared("intel@sha256:00", GLOBAL))
-    assert (where(run), len(before)) == (before, 3)
+    assert (task_nodes(run), len(before)) == (before, 3)
 
 
 def test_a_new_image_for_another_architecture_is_refused_before_anything_stops(world, run):
     run(declared("both:1", **ON_D))
-    before = where(run)
+    before = task_nodes(run)
     with pytest.raises(image_check.WrongArchitecture) as refused:
         run(declared("intel:1", **ON_D))
     assert all(word in refused.value.cause for word in ("amd64", "aarch64", "intel:1"))
-    assert (writes(world), where(run)) == (["make"], before)
+    assert (writes(world), task_nodes(run)) == (["make"], before)
 
 
 def test_a_task_without_a_node_names_both_architectures(run):
@@ -67,14 +67,14 @@ def test_a_task_without_a_node_names_both_architectures(run):
     assert "amd64" in status.reason and "aarch64" in status.reason
 
 
-def test_nodes_with_one_host_name_are_told_apart(world, run):
+def test_nodes_with_the_same_host_name_are_distinguished(world, run):
     for node_id in run.pis:
         run.swarm.nodes[node_id].hostname = "raspberrypi"
     run(declared("pi:1"))
-    reached = Swarm(world.targets("a"), run.swarm.id, world)
-    assert len(overview.list_overviews(reached)[0].nodes) == 2
+    handle = Swarm(world.targets("a"), run.swarm.id, world)
+    assert len(overview.list_overviews(handle)[0].nodes) == 2
     names = dict(zip(sorted(run.pis), ("berta", "ida"), strict=True))
-    assert overview.list_overviews(reached, names=names)[0].nodes == ("berta", "ida")
+    assert overview.list_overviews(handle, names=names)[0].nodes == ("berta", "ida")
     engine = world.engine(world.targets("a")[0])
     snapshot = rebalance.Snapshot.read(engine)
     assert list(rebalance._plan(snapshot, snapshot.services[0]).spread.values()) == [1, 1]

@@ -1,4 +1,4 @@
-"""What runs, as one manager tells it, whoever of the others is away."""
+"""The service overview, which is read from one manager even if others are offline."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"], ["d", "e"])
 
 
-def test_each_service_is_told_with_what_runs_and_what_failed_last(world: World, swarm: FakeSwarm) -> None:
+def test_the_overview_lists_running_tasks_and_the_last_failure_of_each_service(world: World, swarm: FakeSwarm) -> None:
     world["a"].on = False
     world.pass_time(60)
     web = world.add_service(swarm, "lemp_web", {"d": 2, "e": 1}, ContainerSpec={"Image": "web:1@sha256:d1"})
@@ -44,7 +44,7 @@ def test_each_service_is_told_with_what_runs_and_what_failed_last(world: World, 
     assert (alone.stack, alone.since, alone.nodes, alone.failure) == ("", "", (), None)
 
 
-def test_without_a_manager_there_is_nothing_to_tell(world: World, swarm: FakeSwarm) -> None:
+def test_the_overview_fails_without_a_manager(world: World, swarm: FakeSwarm) -> None:
     for name in "abc":
         world[name].on = False
     with pytest.raises(NoManager):

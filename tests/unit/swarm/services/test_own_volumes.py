@@ -1,4 +1,4 @@
-"""Which volumes go with a stack, and when a successor may write to them."""
+"""Which volumes are removed with a stack, and when a successor may write to them."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.services import own_volumes, shared_data
 from proxmox_swarm.swarm.services.labels import STACK
-from tests.unit.swarm.services.test_deploy import declared, deploys, swarm  # noqa: F401
+from tests.unit.swarm.services.test_deploy import declared, deployer, swarm  # noqa: F401
 
 
 def mounts(*names):
@@ -20,11 +20,11 @@ def spec(listed):
     return ServiceSpec({"Name": "lemp_web", "TaskTemplate": {"ContainerSpec": {"Mounts": listed}}})
 
 
-def test_volumes_of_a_template_are_removed_and_no_others(world, deploys):  # noqa: F811
+def test_volumes_of_a_template_are_removed_and_no_others(world, deployer):  # noqa: F811
     own = mounts(
         "cache-{{.Task.Slot}}", "lemp_{{ .Node.Hostname }}-logs", "{{.Service.Name}}", '{{index .Service.Labels "x"}}'
     )
-    deploys(declared(Name="other", ContainerSpec={"Mounts": mounts("cache-{{.Task.Slot}}0", "cache-7")}))
+    deployer(declared(Name="other", ContainerSpec={"Mounts": mounts("cache-{{.Task.Slot}}0", "cache-7")}))
     gone = {"cache-1": "lemp", "cache-2": "lemp", "lemp_d-logs": None, "lemp_web": "lemp"}
     others = {"cache-3": "shop", "cache-4": None, "cache-x": "lemp", "lemp_e-logs": "lemp", "shop_web": None}
     used = {"cache-20": "lemp", "cache-7": "lemp"}
@@ -34,7 +34,7 @@ def test_volumes_of_a_template_are_removed_and_no_others(world, deploys):  # noq
     }
     world["e"].on = False
     owned, hosts = volume_names.owned_by([spec(own)]), world.targets("d", "e")
-    assert own_volumes.remove(Swarm(world.targets("a"), deploys.swarm.id, world), owned, (), hosts) == hosts[1:]
+    assert own_volumes.remove(Swarm(world.targets("a"), deployer.swarm.id, world), owned, (), hosts) == hosts[1:]
     assert world["d"].volumes.keys() == {**others, **used}.keys()
 
 
@@ -53,28 +53,28 @@ def nfs(name):
         (*[{"Type": "bind", "Source": "/var/run/docker.sock"}] * 2, False),
     ],
 )
-def test_what_counts_as_the_same_data(one, other, shared):
+def test_services_share_data_if_both_write_to_the_same_source(one, other, shared):
     assert shared_data.is_shared(spec([one]), spec([other])) is shared
 
 
 @pytest.fixture
-def stopping(deploys):  # noqa: F811
+def stopping(deployer):  # noqa: F811
     """The node of a task whose service was removed; the managers list it until its container has stopped."""
-    node = list(deploys.swarm.nodes.values())[-1]
+    node = list(deployer.swarm.nodes.values())[-1]
     task = {"ID": "old", "ServiceID": "gone", "DesiredState": "remove", "Status": {"State": "running"}}
     node.tasks.append({**task, "Spec": spec(mounts("db")).template.raw})
     return node
 
 
-def test_no_service_is_created_while_a_removed_one_writes_to_its_volume(deploys, stopping):  # noqa: F811
+def test_no_service_is_created_while_a_removed_one_writes_to_its_volume(deployer, stopping):  # noqa: F811
     with pytest.raises(SwarmError, match="lemp_web"):
-        deploys(declared(ContainerSpec={"Mounts": mounts("db")}))
-    assert deploys.swarm.services == {}
+        deployer(declared(ContainerSpec={"Mounts": mounts("db")}))
+    assert deployer.swarm.services == {}
     stopping.tasks.clear()
-    deploys(declared(ContainerSpec={"Mounts": mounts("db")}))
+    deployer(declared(ContainerSpec={"Mounts": mounts("db")}))
 
 
-def test_other_volumes_are_not_waited_for(world, stopping):
-    began = world.now
+def test_a_service_does_not_wait_for_writers_of_other_volumes(world, stopping):
+    start_time = world.now
     shared_data.wait_for_removed(world.engine(world.target("a")), spec(mounts("logs")), Deadline.after(60, world.clock))
-    assert world.now - began < 1
+    assert world.now - start_time < 1

@@ -1,4 +1,4 @@
-"""Which nodes may take a task, and which spread counts as even: swarmkit's rules."""
+"""Swarmkit's rules for which nodes may run a task, and which spread counts as even."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def spec(*constraints: str, **placement: Any) -> ServiceSpec:
         ("node.weather!=rain", False),
     ],
 )
-def test_constraints(constraint: str, allowed: bool) -> None:
+def test_constraints_match_nodes_as_in_swarmkit(constraint: str, allowed: bool) -> None:
     assert may_run(spec(constraint), node(storage="ssd")) is allowed
 
 
@@ -72,7 +72,7 @@ def test_node_ip_is_the_heartbeat_address_even_on_a_manager() -> None:
     assert may_run(spec("node.ip==192.168.4.40", "node.ip!=10.0.0.1"), manager)
 
 
-def test_all_constraints_have_to_hold() -> None:
+def test_all_constraints_must_match() -> None:
     assert not may_run(spec("node.role==worker", "node.labels.storage==tape"), node(storage="ssd"))
 
 
@@ -85,11 +85,11 @@ def test_all_constraints_have_to_hold() -> None:
         ([{"Architecture": "arm64", "OS": "linux"}], False),
     ],
 )
-def test_platforms(platforms: list[dict[str, str]], allowed: bool) -> None:
+def test_a_node_must_match_one_of_the_listed_platforms(platforms: list[dict[str, str]], allowed: bool) -> None:
     assert may_run(spec(Platforms=platforms), node()) is allowed
 
 
-def test_nodes_that_are_down_drained_or_paused_take_nothing() -> None:
+def test_down_drained_and_paused_nodes_are_not_schedulable() -> None:
     assert is_schedulable(spec(), node())
     for change in (
         {"Status": {"State": "down"}},
@@ -99,7 +99,7 @@ def test_nodes_that_are_down_drained_or_paused_take_nothing() -> None:
         assert not is_schedulable(spec(), Node({**node().raw, **change}))
 
 
-def test_room_is_what_reservations_a_maximum_and_ports_leave() -> None:
+def test_room_is_limited_by_reservations_max_replicas_and_host_ports() -> None:
     assert room(spec(), node(), []) == NO_LIMIT
     assert room(spec(MaxReplicas=2), node(), []) == 2
     reserved = ServiceSpec({"TaskTemplate": {"Resources": {"Reservations": {"MemoryBytes": 2 << 30}}}})
@@ -128,16 +128,16 @@ def test_room_is_what_reservations_a_maximum_and_ports_leave() -> None:
     ],
 )
 def test_a_spread_is_even_when_no_move_improves_it(counts: dict[str, int], rooms: dict[str, int], even: bool) -> None:
-    able = [node(name) for name in counts]
-    assert is_even(spec(), counts, dict.fromkeys(counts, NO_LIMIT) | rooms, able) is even
+    eligible = [node(name) for name in counts]
+    assert is_even(spec(), counts, dict.fromkeys(counts, NO_LIMIT) | rooms, eligible) is even
 
 
 @pytest.mark.parametrize("descriptor", ["node.labels.zone", "Node.Labels.zone"])
-def test_preferences_come_before_nodes(descriptor: str) -> None:
-    able = [node("a", zone="x"), node("b", zone="x"), node("c", zone="y")]
+def test_spread_preferences_take_priority_over_the_spread_by_node(descriptor: str) -> None:
+    eligible = [node("a", zone="x"), node("b", zone="x"), node("c", zone="y")]
     rooms = dict.fromkeys("abc", NO_LIMIT)
     by_zone = spec(Preferences=[{"Spread": {"SpreadDescriptor": descriptor}}])
-    assert is_even(by_zone, {"a": 1, "b": 1, "c": 2}, rooms, able)
-    assert not is_even(by_zone, {"a": 2, "b": 2, "c": 1}, rooms, able)
-    assert is_even(spec(), {"a": 2, "b": 2, "c": 1}, rooms, able)
-    assert not is_even(by_zone, {"a": 2, "b": 0, "c": 2}, rooms, able)
+    assert is_even(by_zone, {"a": 1, "b": 1, "c": 2}, rooms, eligible)
+    assert not is_even(by_zone, {"a": 2, "b": 2, "c": 1}, rooms, eligible)
+    assert is_even(spec(), {"a": 2, "b": 2, "c": 1}, rooms, eligible)
+    assert not is_even(by_zone, {"a": 2, "b": 0, "c": 2}, rooms, eligible)

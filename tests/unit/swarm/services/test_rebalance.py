@@ -44,13 +44,13 @@ def test_an_uneven_service_is_restarted_once_and_moved_tasks_are_counted(world: 
     done = rebalanced(world, swarm, plan)
     assert done.even
     assert done.after == dict.fromkeys("abcde", 1)
-    assert done.moved == 4  # one was on e before and is there again
+    assert done.moved == 4  # one task is scheduled on e again
     ((_, spec),) = updates(world)
     assert spec["TaskTemplate"]["ForceUpdate"] == 1
     assert planned(world, swarm)["web"].skip_reason == "even"
 
 
-def test_a_conflict_with_another_writer_is_read_again_and_forced_once(world: World, swarm: FakeSwarm) -> None:
+def test_a_version_conflict_is_retried_and_the_update_is_forced_once(world: World, swarm: FakeSwarm) -> None:
     service = world.add_service(swarm, "web", {"d": 3})
     plan = planned(world, swarm)["web"]
     world.sequence_errors = 3
@@ -68,7 +68,7 @@ def test_a_service_that_became_even_since_the_plan_is_skipped(world: World, swar
     assert updates(world) == []
 
 
-def test_what_is_skipped_and_why(world: World, swarm: FakeSwarm) -> None:
+def test_each_skipped_service_has_a_reason(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "even", {"d": 1, "e": 1})
     world.add_service(swarm, "pinned", {"d": 3}, Placement={"Constraints": ["node.hostname==d"]})
     volume = {"Type": "volume", "Source": "data"}
@@ -126,10 +126,10 @@ def test_a_failed_update_is_an_error_with_its_reason(world: World, swarm: FakeSw
 
 def test_an_update_that_does_not_end_is_an_error_at_the_deadline(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3})
-    begun = world.now
+    start_time = world.now
     with golden.raises(SwarmError, "web", "3 s", "updating"):
         rebalanced(world, swarm, planned(world, swarm)["web"], timeout=3)
-    assert world.now - begun < 6
+    assert world.now - start_time < 6
 
 
 def test_a_task_that_no_node_can_run_ends_the_wait_early(
@@ -143,13 +143,13 @@ def test_a_task_that_no_node_can_run_ends_the_wait_early(
         world.add_task(service, None, 1, Status={"State": "pending", "Err": "no suitable node"})
 
     monkeypatch.setattr(rebalance, "force_update", blocked_update)
-    begun = world.now
+    start_time = world.now
     with pytest.raises(SwarmError, match=r"rebalancing service web: .*no suitable node"):
         rebalanced(world, swarm, planned(world, swarm)["web"], timeout=600)
-    assert world.now - begun < 60
+    assert world.now - start_time < 60
 
 
-def test_a_manager_that_dies_meanwhile_is_replaced_by_another(world: World, swarm: FakeSwarm) -> None:
+def test_rebalance_continues_through_another_manager_after_a_failure(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3})
     plan = planned(world, swarm)["web"]
     world.events.append((world.now + 2, lambda: setattr(world["a"], "on", False)))
@@ -157,7 +157,7 @@ def test_a_manager_that_dies_meanwhile_is_replaced_by_another(world: World, swar
     assert not world["a"].on
 
 
-def test_a_name_that_no_service_has_is_refused(world: World, swarm: FakeSwarm) -> None:
+def test_an_unknown_service_name_is_refused(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 1})
     with golden.raises(SwarmError, "wbe", "web"):
         planned(world, swarm, "wbe")

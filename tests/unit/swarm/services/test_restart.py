@@ -1,4 +1,4 @@
-"""A restart of services: once, waited for, with the same errors as a deployment."""
+"""A service restart replaces each task once, waits for convergence, and has the same errors as a deployment."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"], ["d", "e"])
 
 
-def test_every_task_restarts_once_and_is_waited_for(world: World, swarm: FakeSwarm) -> None:
+def test_restart_replaces_every_task_once_and_waits_for_convergence(world: World, swarm: FakeSwarm) -> None:
     service = world.add_service(swarm, "web", {"d": 2, "e": 1})
     before = {task["ID"] for node in swarm.nodes.values() for task in node.tasks}
     status = restart(Swarm(world.targets("a", "b"), swarm.id, world), "web", timeout=60)

@@ -1,4 +1,4 @@
-"""Services as flat fields: named as in Compose files, and nothing of a spec is lost on the way there and back."""
+"""Services as flat fields with Compose names. The conversion from a spec and back is lossless."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.service_spec import fields_of, is_same, spec_of
 
-#: As ``docker stack deploy`` sends it (docker/cli 29.8), but for the ids of secrets and configs.
+#: As ``docker stack deploy`` sends it (docker/cli 29.8), without the IDs of secrets and configs.
 SPEC: dict[str, Any] = {
     "Name": "lemp_web",
     "Labels": {"com.docker.stack.image": "nginx:1.29.3", STACK: "lemp"},
@@ -62,7 +62,7 @@ def without_none(value: Any) -> Any:
     return [without_none(entry) for entry in value] if isinstance(value, list) else value
 
 
-def test_a_stack_services_fields_read_like_its_compose_file() -> None:
+def test_service_fields_use_compose_names() -> None:
     fields = fields_of(SPEC)
     assert fields["mode"] == "replicated"
     assert fields["replicas"] == 3
@@ -82,16 +82,16 @@ def test_a_stack_services_fields_read_like_its_compose_file() -> None:
     assert driver == {"name": "local", "options": {"type": "nfs", "Mode": "x"}}
 
 
-def test_a_spec_comes_back_whole() -> None:
+def test_a_stack_spec_round_trips_through_fields() -> None:
     assert spec_of(fields_of(SPEC)) == without_none(SPEC)
 
 
-def test_what_the_wire_does_to_values_changes_no_field() -> None:
+def test_fields_round_trip_through_the_wire_format() -> None:
     fields = fields_of(SPEC)
     assert plain(json.loads(json.dumps(fields), parse_int=float)) == fields
 
 
-def test_ids_that_the_engine_adds_are_no_fields() -> None:
+def test_ids_that_the_engine_adds_are_not_fields() -> None:
     live = json.loads(json.dumps(SPEC))
     live["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretID"] = "qqq"
     assert fields_of(live) == fields_of(SPEC)
@@ -101,7 +101,7 @@ WORDS = st.text("abcXYZ019_-. =/", min_size=1, max_size=8)
 NAMES = st.text("abcXYZ019_", min_size=1, max_size=6)
 COUNTS = st.integers(0, 2**40)
 SECONDS = st.integers(0, 10**6).map(lambda milliseconds: milliseconds * 1_000_000)
-OWN = st.dictionaries(WORDS, WORDS, max_size=3)
+LABELS = st.dictionaries(WORDS, WORDS, max_size=3)
 
 
 def entries(of: dict[str, Any], key: str) -> st.SearchStrategy[list[Any]]:
@@ -116,7 +116,7 @@ CONTAINERS = st.fixed_dictionaries(
         "Env": st.lists(st.one_of(NAMES, st.builds("{}={}".format, NAMES, WORDS)), min_size=1, max_size=4).map(
             lambda found: sorted(found, key=lambda entry: entry.partition("=")[0])
         ),
-        "Labels": OWN,
+        "Labels": LABELS,
         "Args": st.lists(WORDS, max_size=3),
         "Mounts": entries(
             {"Type": WORDS, "ReadOnly": st.booleans(), "VolumeOptions": st.just({"Labels": {"Delay": "1"}})}, "Target"
@@ -130,7 +130,7 @@ CONTAINERS = st.fixed_dictionaries(
 SPECS = st.fixed_dictionaries(
     {"Name": NAMES, "TaskTemplate": st.fixed_dictionaries({"ContainerSpec": CONTAINERS})},
     optional={
-        "Labels": OWN,
+        "Labels": LABELS,
         "Mode": st.one_of(
             st.builds(lambda count: {"Replicated": {"Replicas": count}}, COUNTS),
             st.sampled_from([{"Global": {}}, {"GlobalJob": {}}, {"Replicated": {}}]),
@@ -142,16 +142,16 @@ SPECS = st.fixed_dictionaries(
 )
 
 
-@settings(deadline=None)  # on a busy machine any time is too long
+@settings(deadline=None)  # timing is unreliable on a busy machine
 @given(SPECS)
-def test_any_spec_comes_back_whole(spec: dict[str, Any]) -> None:
+def test_any_spec_round_trips_through_fields(spec: dict[str, Any]) -> None:
     fields = fields_of(spec)
     assert spec_of(fields) == spec
     assert fields_of(spec_of(fields)) == fields
     assert plain(json.loads(json.dumps(fields), parse_int=float)) == fields
 
 
-#: As declared, and as Docker 26.1 gives it back.
+#: A service as declared, and as Docker 26.1 returns it.
 DECLARED: dict[str, Any] = {
     "name": "shop_web",
     "env": {"COLOUR": "blue", "EMPTY": ""},
@@ -178,7 +178,7 @@ LIVE: dict[str, Any] = {
 }
 
 
-def test_defaults_that_the_engine_fills_in_are_no_difference() -> None:
+def test_engine_defaults_are_not_a_difference() -> None:
     assert is_same(DECLARED, LIVE)
     job = {"max_concurrent": 1, "total_completions": 1}
     assert is_same(DECLARED, {**LIVE, **job})

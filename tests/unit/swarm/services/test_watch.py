@@ -1,4 +1,4 @@
-"""One snapshot of a swarm serves everybody who waits for its services."""
+"""All threads that wait for a swarm's services share one snapshot."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from proxmox_swarm.swarm.services.rollout.watch import watch_of
 from tests.unit.swarm.fake.world import World
 
 
-def test_a_snapshot_is_shared_and_never_older_than_asked_for(world: World) -> None:
+def test_a_snapshot_is_shared_and_never_older_than_requested(world: World) -> None:
     swarm = world.build(["a"])
     engine = world.engine(world.target("a"))
-    begun = world.now
+    start_time = world.now
     with ThreadPoolExecutor(20) as threads:
-        seen = list(threads.map(lambda _: watch_of(swarm.id).since(engine, begun, world.clock), range(20)))
+        seen = list(threads.map(lambda _: watch_of(swarm.id).since(engine, start_time, world.clock), range(20)))
     assert len({id(one) for one in seen}) == 1
     assert [name for _, name, _ in world.calls] == ["services", "nodes", "tasks"]
     later = watch_of(swarm.id).since(engine, world.now, world.clock)

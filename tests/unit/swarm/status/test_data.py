@@ -1,4 +1,4 @@
-"""Status, drains, restarts and rebalancing take the place of a service's data into account."""
+"""Status, drains, restarts and rebalancing take the location of a service's data into account."""
 
 from __future__ import annotations
 
@@ -159,7 +159,9 @@ def test_a_drained_home_is_reported_by_status_and_by_a_failed_deployment(cluster
         (Home("data", "a"), ["ineligible", "up", "volumes move data --to d"]),
     ],
 )
-def test_other_reasons_to_wait(cluster: Cluster, home: Home, advice: list[str]) -> None:
+def test_status_gives_advice_for_a_missing_moving_or_ineligible_home(
+    cluster: Cluster, home: Home, advice: list[str]
+) -> None:
     cluster.pending("node.role==worker", home=home)
     assert cluster.advice() == advice
 
@@ -172,7 +174,7 @@ def test_a_task_whose_home_is_back_is_starting_unless_it_crashes(
     assert bool(cluster.status().services[0].starting) == starting
 
 
-def test_a_service_away_from_its_home_is_unhealthy(cluster: Cluster) -> None:
+def test_a_service_running_outside_its_home_is_unhealthy(cluster: Cluster) -> None:
     cluster.record(HOME)
     cluster.run(NAMED, "e")
     assert cluster.advice() == ["away", "volumes move data --to d --existing", "volumes move data --to e --existing"]

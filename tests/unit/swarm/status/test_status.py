@@ -1,4 +1,4 @@
-"""The verdict on a swarm, and what is found wrong with it, whoever answers."""
+"""The swarm's verdict and problems, regardless of which nodes respond."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def swarm(world: World) -> FakeSwarm:
     return world.build(["a", "b", "c"], ["d", "e"])
 
 
-def seen(world: World, swarm: FakeSwarm, **change: object) -> Status:
+def read_status(world: World, swarm: FakeSwarm, **change: object) -> Status:
     return collect.look(declared(world), swarm.id, access=world, **change)  # type: ignore[arg-type]
 
 
@@ -54,9 +54,9 @@ def problems(status: Status) -> list[tuple[str, str]]:
     return [(problem.kind, problem.subject) for problem in status.problems]
 
 
-def test_a_swarm_where_all_is_well_is_whole(world: World, swarm: FakeSwarm) -> None:
+def test_a_healthy_swarm_has_no_problems(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 1, "e": 1})
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert status.verdict == "whole", status.problems
     golden.check(status.summary, "3 of 3", "1", "5 of 5", "1 of 1")
     assert status.problems == ()
@@ -64,10 +64,10 @@ def test_a_swarm_where_all_is_well_is_whole(world: World, swarm: FakeSwarm) -> N
     assert {node.engine for node in status.nodes} == {"active"}
 
 
-def test_a_manager_that_is_off_leaves_none_to_spare(world: World, swarm: FakeSwarm) -> None:
+def test_an_offline_manager_degrades_the_swarm(world: World, swarm: FakeSwarm) -> None:
     world["b"].on = False
     world.pass_time(20)
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert status.verdict == "degraded"
     golden.check(status.managers, "2 of 3")
     assert problems(status) == [("machine", "b")]
@@ -75,10 +75,10 @@ def test_a_manager_that_is_off_leaves_none_to_spare(world: World, swarm: FakeSwa
     assert status.nodes[1].state == "down unreachable"
 
 
-def test_a_machine_that_does_not_run_is_no_reachable_manager_though_the_leader_believes_so(
+def test_a_stopped_manager_vm_is_unreachable_even_if_the_leader_lists_it_as_reachable(
     world: World, swarm: FakeSwarm
 ) -> None:
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     one = status.with_power({"b": "stopped", "d": "stopped", "c": "running"})
     assert one.verdict == "whole"
     golden.check(one.managers, "2 of 3")
@@ -88,11 +88,9 @@ def test_a_machine_that_does_not_run_is_no_reachable_manager_though_the_leader_b
     assert problems(two)[0] == ("quorum", "")
 
 
-def test_without_a_majority_there_is_no_quorum_and_each_engine_tells_what_it_knows(
-    world: World, swarm: FakeSwarm
-) -> None:
+def test_status_without_a_quorum_reports_the_state_of_each_engine(world: World, swarm: FakeSwarm) -> None:
     world["b"].on = world["c"].on = False
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert status.verdict == "no-quorum"
     golden.check(status.summary, "1 of 3", "2")
     assert (status.quorum, status.services) == (None, None)
@@ -105,49 +103,51 @@ def test_without_a_majority_there_is_no_quorum_and_each_engine_tells_what_it_kno
     }
 
 
-def test_nobody_answers(world: World, swarm: FakeSwarm) -> None:
+def test_status_reports_no_quorum_if_no_node_responds(world: World, swarm: FakeSwarm) -> None:
     for name in NAMES:
         world[name].on = False
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert status.verdict == "no-quorum"
     golden.check(status.summary, "0 of 3")
     assert [node.verdict for node in status.nodes] == ["unreachable"] * 5
     assert not any(node.answers for node in status.nodes)
 
 
-def test_a_look_ends_in_its_time_whoever_hangs(world: World, swarm: FakeSwarm, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_status_returns_within_its_time_limit_if_a_host_hangs(
+    world: World, swarm: FakeSwarm, monkeypatch: pytest.MonkeyPatch
+) -> None:
     facts = world.host_facts
     monkeypatch.setattr(
         world, "host_facts", lambda target, mounts: time.sleep(5) if target.node == "e" else facts(target, mounts)
     )
-    begun = time.monotonic()
-    status = seen(world, swarm, limit=0.5)
-    assert time.monotonic() - begun < 2
+    start_time = time.monotonic()
+    status = read_status(world, swarm, limit=0.5)
+    assert time.monotonic() - start_time < 2
     assert status.nodes[4].verdict == "ok"
     assert status.nodes[4].certificate is None
     assert status.nodes[3].certificate is not None
 
 
-def test_an_engine_that_is_down_is_told_from_a_machine_that_is(world: World, swarm: FakeSwarm) -> None:
+def test_a_stopped_engine_is_distinguished_from_an_offline_machine(world: World, swarm: FakeSwarm) -> None:
     world["d"].engine_up = False
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert problems(status) == [("engine", "d")]
     golden.check(status.problems[0].text, "Docker daemon")
     world["d"].unit = "failed"
-    golden.check(seen(world, swarm).problems[0].text)
+    golden.check(read_status(world, swarm).problems[0].text)
 
 
 @pytest.mark.parametrize("state", ["locked", "pending", "error"])
-def test_an_engine_that_is_in_trouble_says_so(world: World, swarm: FakeSwarm, state: str) -> None:
+def test_a_locked_pending_or_failed_engine_is_reported(world: World, swarm: FakeSwarm, state: str) -> None:
     world["c"].state = state
     world.pass_time(20)
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert status.verdict == "degraded"
     assert problems(status) == [("locked" if state == "locked" else "member", "c")]
     assert status.nodes[2].verdict == state
 
 
-def test_nodes_that_left_were_removed_or_are_in_another_swarm_are_told_apart(world: World, swarm: FakeSwarm) -> None:
+def test_left_removed_and_foreign_nodes_have_different_verdicts(world: World, swarm: FakeSwarm) -> None:
     world.engine(world.target("d")).swarm_leave()
     e = world.node_of(world["e"])
     assert e is not None
@@ -155,13 +155,13 @@ def test_nodes_that_left_were_removed_or_are_in_another_swarm_are_told_apart(wor
     world.rebuild("c")
     other = world.engine(world.target("c"))
     other.swarm_init({"AdvertiseAddr": "10.0.0.3:2377"})
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     verdicts = {node.name: node.verdict for node in status.nodes}
     assert verdicts == {"a": "ok", "b": "ok", "c": "foreign", "d": "left", "e": "removed"}
     assert {kind for kind, _ in problems(status)} == {"member"}
 
 
-def test_a_node_that_is_not_as_declared_and_one_that_was_never_brought_up(world: World, swarm: FakeSwarm) -> None:
+def test_drifted_and_undeployed_nodes_are_reported(world: World, swarm: FakeSwarm) -> None:
     node = world.node_of(world["d"])
     assert node is not None
     node.spec["Availability"] = "pause"
@@ -172,31 +172,31 @@ def test_a_node_that_is_not_as_declared_and_one_that_was_never_brought_up(world:
     golden.check(status.problems[1].text, "pause", "active")
 
 
-def test_a_member_nobody_declared_is_told(world: World, swarm: FakeSwarm) -> None:
+def test_an_undeclared_member_is_reported(world: World, swarm: FakeSwarm) -> None:
     status = collect.look(declared(world, ("a", "b", "c", "d")), swarm.id, access=world)
     assert status.verdict == "degraded"
     assert problems(status) == [("undeclared", "e")]
     golden.check(status.nodes[-1].state, "ready")
 
 
-def test_what_an_earlier_machine_left_behind_is_told_apart_from_strangers(world: World, swarm: FakeSwarm) -> None:
+def test_a_ghost_is_distinguished_from_an_undeclared_node(world: World, swarm: FakeSwarm) -> None:
     world.rebuild("d")
     world.pass_time(20)
     world.engine(world.target("d")).swarm_join(
         {"AdvertiseAddr": "10.0.0.4:2377", "RemoteAddrs": ["10.0.0.1:2377"], "JoinToken": swarm.token("worker")}
     )
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert [node.verdict for node in status.nodes] == ["ok"] * 5 + ["ghost"]
     assert problems(status) == [("member", "d")]
     assert status.nodes[-1].state == "down, stale"
 
 
 def recorded(world: World) -> dict[str, str]:
-    """Each node's id, as the outputs of the last `up` have it."""
+    """Return each node's ID, as recorded in the outputs of the last `up`."""
     return {name: world[name].certificate[1] for name in NAMES}
 
 
-def test_a_worker_in_another_ones_name_is_told_in_the_words_of_a_refresh(world: World, swarm: FakeSwarm) -> None:
+def test_status_and_refresh_agree_on_a_worker_with_a_duplicate_identity(world: World, swarm: FakeSwarm) -> None:
     ids = recorded(world)
     world.pass_time(60)
     world["e"].certificate = world["d"].certificate
@@ -211,7 +211,7 @@ def test_a_worker_in_another_ones_name_is_told_in_the_words_of_a_refresh(world: 
     assert (e.verdict, e.detail) == (refreshed.verdict, refreshed.detail)
 
 
-def test_a_manager_whose_place_was_taken_is_told_in_the_words_of_a_refresh(world: World, swarm: FakeSwarm) -> None:
+def test_a_manager_whose_identity_was_taken_is_reported_as_removed(world: World, swarm: FakeSwarm) -> None:
     ids = recorded(world)
     world.pass_time(60)
     world["d"].certificate = world["c"].certificate
@@ -226,7 +226,7 @@ def test_a_manager_whose_place_was_taken_is_told_in_the_words_of_a_refresh(world
         assert [(n.verdict, n.entry.id) for n in status.nodes[5:] if n.entry] == [("ghost", ids["d"])]
 
 
-def test_engines_that_are_one_node_are_told_where_nothing_is_left_to_tell_whose_it_is(
+def test_engines_with_one_identity_are_twins_unless_a_recorded_id_shows_the_owner(
     world: World, swarm: FakeSwarm
 ) -> None:
     ids = recorded(world)
@@ -241,49 +241,49 @@ def test_engines_that_are_one_node_are_told_where_nothing_is_left_to_tell_whose_
     assert [node.verdict for node in unknown.nodes] == ["ok"] * 3 + ["twin"] * 2
 
 
-def test_a_member_at_another_address_than_declared_is_itself_and_no_stranger(world: World, swarm: FakeSwarm) -> None:
-    """As behind address translation: who it is, its engine says."""
+def test_a_member_listed_at_another_address_is_still_recognized(world: World, swarm: FakeSwarm) -> None:
+    """This happens behind NAT. The engine's node ID identifies the member."""
     node = world.node_of(world["d"])
     assert node is not None
     node.address = "172.16.0.9"
-    assert seen(world, swarm).verdict == "whole"
+    assert read_status(world, swarm).verdict == "whole"
 
 
-def test_a_service_that_is_not_spread_evenly_is_no_fault_and_told(world: World, swarm: FakeSwarm) -> None:
-    world["c"].expires -= 10 * 86400  # the notes name the first to expire: no tie
+def test_an_uneven_service_is_a_note_and_not_a_problem(world: World, swarm: FakeSwarm) -> None:
+    world["c"].expires -= 10 * 86400  # avoid a tie: the notes name the first certificate to expire
     world.add_service(swarm, "web", {"d": 4})
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert (status.verdict, status.uneven) == ("whole", ("web",))
     golden.check(status.notes, "web")
 
 
-def test_a_drain_by_hand_and_a_rotation_of_the_ca_are_no_faults(world: World, swarm: FakeSwarm) -> None:
-    world["c"].expires -= 10 * 86400  # the notes name the first to expire: no tie
+def test_a_manual_drain_and_a_ca_rotation_are_notes_and_not_problems(world: World, swarm: FakeSwarm) -> None:
+    world["c"].expires -= 10 * 86400  # avoid a tie: the notes name the first certificate to expire
     manual_drain.drain(Swarm(world.targets("a"), swarm.id, world), world.target("d"), "new fan", timeout=30)
     swarm.next_pem = "the next CA"
-    status = seen(world, swarm)
+    status = read_status(world, swarm)
     assert status.verdict == "whole"
     golden.check(status.nodes[3].state, "ready", "drain", "new fan")
     golden.check(status.notes, "d", "new fan", "CA")
 
 
 @pytest.mark.parametrize(
-    ("issued", "left", "said"),
+    ("issued", "left", "expected"),
     [(-80, 10, ["10 days"]), (-90, -1, []), (-70, 20, None)],
 )
-def test_a_certificate_that_was_not_renewed_in_time_is_told(
-    world: World, swarm: FakeSwarm, issued: int, left: int, said: list[str] | None
+def test_a_certificate_that_was_not_renewed_in_time_is_reported(
+    world: World, swarm: FakeSwarm, issued: int, left: int, expected: list[str] | None
 ) -> None:
     world.now = 1e9
     world["d"].issued, world["d"].expires = issued * 86400, left * 86400
-    status = seen(world, swarm)
-    assert problems(status) == ([("certificate", "d")] if said is not None else [])
-    if said is not None:
-        golden.check(status.problems[0].text, *said)
+    status = read_status(world, swarm)
+    assert problems(status) == ([("certificate", "d")] if expected is not None else [])
+    if expected is not None:
+        golden.check(status.problems[0].text, *expected)
 
 
 @pytest.mark.parametrize(
-    ("disk", "said"),
+    ("disk", "expected"),
     [
         (Disk("/", 50 * GIB, 2 * GIB), ["2.0 GiB", "4 %", "/"]),
         (Disk("/var/lib/data", 0, 0, mounted=False), ["/var/lib/data"]),
@@ -291,21 +291,21 @@ def test_a_certificate_that_was_not_renewed_in_time_is_told(
         (Disk("/", 20 * GIB, 4 * GIB), None),
     ],
 )
-def test_a_disk_short_of_room_or_not_mounted_is_told(
-    world: World, swarm: FakeSwarm, disk: Disk, said: list[str] | None
+def test_a_nearly_full_or_unmounted_disk_is_reported(
+    world: World, swarm: FakeSwarm, disk: Disk, expected: list[str] | None
 ) -> None:
     world["d"].disks = (disk,)
-    status = seen(world, swarm)
-    assert problems(status) == ([("disk", "d")] if said is not None else [])
-    if said is not None:
-        golden.check(status.problems[0].text, *said)
+    status = read_status(world, swarm)
+    assert problems(status) == ([("disk", "d")] if expected is not None else [])
+    if expected is not None:
+        golden.check(status.problems[0].text, *expected)
 
 
-def test_without_asking_hosts_the_managers_list_is_told(world: World, swarm: FakeSwarm) -> None:
+def test_status_without_host_checks_contacts_only_managers(world: World, swarm: FakeSwarm) -> None:
     world["d"].on = False
     world.pass_time(20)
     world.calls.clear()
-    status = seen(world, swarm, hosts=False)
+    status = read_status(world, swarm, hosts=False)
     assert [node.state for node in status.nodes][3:] == ["down", "ready"]
     assert problems(status) == [("member", "d")]
     assert {name for name, _, _ in world.calls} <= {"a", "b", "c"}
@@ -324,7 +324,9 @@ def test_the_first_certificate_does_not_depend_on_which_node_answered_first() ->
 
 
 @pytest.mark.parametrize("hosts", [True, False])
-def test_a_worker_that_may_be_offline_is_listed_and_is_no_problem(world: World, swarm: FakeSwarm, hosts: bool) -> None:
+def test_a_worker_that_may_be_offline_is_listed_and_is_not_a_problem(
+    world: World, swarm: FakeSwarm, hosts: bool
+) -> None:
     *others, robot = declared(world)
     robot = replace(robot, may_be_offline=True)
     new = replace(robot, name="f", address="192.0.2.99", target=None)

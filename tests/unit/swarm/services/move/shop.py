@@ -137,7 +137,7 @@ class Shop:
 
     def schedule(self) -> None:
         """Do what swarmkit's manager/orchestrator does in constraintenforcer, restart/restart.go and IsTaskDirty."""
-        shown = {node.id: self.engine._shown(self.store, node) for node in self.store.nodes.values()}
+        shown = {node.id: self.engine._node_view(self.store, node) for node in self.store.nodes.values()}
         for service in self.store.services.values():
             spec, task = Service(service).spec, self.tasks(service)[-1]
             template, node = spec.template.raw, shown.get(task["NodeID"])

@@ -16,7 +16,7 @@ WRITES = ("swarm_update", "node_update", "service_update", "copy", "place", "cle
 
 
 class Killed(BaseException):
-    """The end of the process. Every later request raises it too, so no cleanup has any effect."""
+    """Simulates a kill of the process. Every later request raises it too, so no cleanup has any effect."""
 
 
 def new_shop() -> Shop:
@@ -58,7 +58,7 @@ def assert_running(shop: Shop, node: str, text: str) -> None:
 
 @pytest.mark.parametrize("to", ["b", "a", "m"], ids=["same command", "cancel", "third node"])
 @pytest.mark.parametrize("pause", [0, 10])
-def test_after_a_kill_the_next_move_ends_with_the_last_write(to: str, pause: int) -> None:
+def test_the_next_move_after_a_kill_keeps_the_last_write(to: str, pause: int) -> None:
     for shop in interrupted(Killed()):
         shop.wait(pause)
         if node := shop.running().get("db"):
@@ -69,7 +69,7 @@ def test_after_a_kill_the_next_move_ends_with_the_last_write(to: str, pause: int
 
 
 @pytest.mark.parametrize("error", [Killed(), KeyboardInterrupt()], ids=["kill", "Ctrl-C"])
-def test_a_cancelled_move_starts_no_container_beside_one_that_is_still_stopping(error: BaseException) -> None:
+def test_a_cancelled_move_starts_no_container_while_the_old_one_is_stopping(error: BaseException) -> None:
     shop, raised = new_shop(), list[str]()
     shop.stopping = 30
 

@@ -1,4 +1,4 @@
-"""What a move takes along, what it refuses before it stops anything, and which copies it keeps."""
+"""Which data a move includes, which checks it runs before it stops a service, and which copies it keeps."""
 
 from __future__ import annotations
 
@@ -132,14 +132,14 @@ def test_a_bind_source_that_does_not_move_must_be_on_the_target(shop: Shop) -> N
 
 
 @pytest.mark.parametrize("mode", [{"Replicated": {"Replicas": 2}}, {"Global": {}}, {"ReplicatedJob": {}}], ids=str)
-def test_a_service_that_the_home_does_not_hold_is_refused(shop: Shop, mode: Any) -> None:
+def test_a_service_that_is_not_pinned_to_the_home_is_refused(shop: Shop, mode: Any) -> None:
     shop.add("db", "data")
     shop.add("web", "data", held=False)["Spec"]["Mode"] = mode
     golden.check(shop.refused(), "web")
 
 
 @pytest.mark.parametrize("node", ["a", "b"])
-def test_a_plain_container_is_refused_unless_it_only_reads_a_folder_above(shop: Shop, node: str) -> None:
+def test_a_standalone_container_is_refused_unless_it_only_reads_a_parent_folder(shop: Shop, node: str) -> None:
     shop.add("db", "/srv/db")
     shop.container(node, "exporter", "/srv", writes=False)
     shop.container(node, "editor", "/srv")
@@ -196,7 +196,7 @@ def test_a_move_onto_any_earlier_copy_keeps_and_names_that_copy(shop: Shop, key:
     assert (shop.data["a", key], shop.kept("a")) == ("x...", ["x."])
 
 
-def test_a_folder_that_no_move_has_left_is_not_renamed(shop: Shop) -> None:
+def test_a_target_folder_that_is_not_from_an_earlier_move_is_not_renamed(shop: Shop) -> None:
     shop.add("db", "/srv/my db")
     shop.put("b", "/srv/my db", "y")
     shop.refused("/srv/my db", mode="empty")
@@ -206,7 +206,9 @@ def test_a_folder_that_no_move_has_left_is_not_renamed(shop: Shop) -> None:
 
 @pytest.mark.parametrize("state", ["down", "removed"])
 @pytest.mark.parametrize(("option", "text", "kept"), [("--empty", "", ["old"]), ("--existing", "old", [])])
-def test_without_the_home_a_move_needs_an_option(shop: Shop, state: str, option: str, text: str, kept: Any) -> None:
+def test_a_move_from_an_unavailable_home_needs_empty_or_existing(
+    shop: Shop, state: str, option: str, text: str, kept: Any
+) -> None:
     shop.add("db", "data")
     shop.put("b", "data", "old")
     shop.world["a"].on = False
@@ -259,7 +261,7 @@ def test_services_without_a_home_get_one_and_move(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize("node", ["a", "b"])
-def test_the_user_chooses_the_copy_of_a_service_that_runs_away_from_its_home(shop: Shop, node: str) -> None:
+def test_the_user_chooses_the_copy_if_a_service_runs_outside_its_home(shop: Shop, node: str) -> None:
     shop.put("a", "data", "first")
     shop.put("a", "/srv", "first")
     shop.put("b", "/srv", "")
