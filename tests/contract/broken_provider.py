@@ -1,4 +1,4 @@
-"""A resource that comes to exist and does not work, for tests of how that is told."""
+"""A resource that is created but unhealthy, to test how the failure is reported."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from proxmox_swarm.providers.workarounds import init_failed
 
 
 class BrokenProvider(Provider):
-    """Made, changed and found, each time out of order."""
+    """Reports an initialization failure from create, read and update."""
 
     def on_create(self, props: dict[str, Any]) -> CreateResult:
         init_failed.report("web", {**props, "found": 1}, "service web: 0 of 1 running")

@@ -32,9 +32,9 @@ def run_job(kind, name, workspace, machine, secrets, stack="prod"):
 
     job = workflow["jobs"][name]
     for step in (step for step in job["steps"] if "run" in step):
-        given = {key: re.sub(r"\$\{\{ (\S+) }}", value, text) for key, text in step.get("env", {}).items()}
+        step_env = {key: re.sub(r"\$\{\{ (\S+) }}", value, text) for key, text in step.get("env", {}).items()}
         shell = ["sh" if "container" in job else "bash", "-e"]
-        done = _shell(shell, step["run"], workspace / step.get("working-directory", ""), machine | given)
+        done = _shell(shell, step["run"], workspace / step.get("working-directory", ""), machine | step_env)
         if done.returncode != 0:
             break
     return done

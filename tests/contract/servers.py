@@ -19,13 +19,13 @@ import pytest
 from proxmox_swarm.toolchain import gobuild
 from proxmox_swarm.toolchain.errors import SourceFailed
 
-#: What opens both, to be looked for in output.
+#: The password of both servers. Tests search the output for it.
 SECRET = "of-the-store"
 
 
 @cache
 def _s3_program() -> tempfile.TemporaryDirectory[str]:
-    """A folder with the S3 server of `rclone serve s3`, built from its module: half a minute when new. Goes at exit."""
+    """Build the S3 server of `rclone serve s3` (half a minute without a cache). Its folder is removed at exit."""
     program = gobuild.GoProgram("s3-server", str(Path(__file__).parent / "s3_server"), ".", ())
     folder = tempfile.TemporaryDirectory()
     atexit.register(folder.cleanup)
@@ -51,7 +51,7 @@ def s3() -> Iterator[str]:
 
 @contextmanager
 def postgres() -> Iterator[str]:
-    """PostgreSQL as it is installed here. Yields the backend's URL, with the password in it."""
+    """Start the locally installed PostgreSQL. Yields the backend's URL, including the password."""
     found = [*Path("/usr/lib/postgresql").glob("*/bin"), *(Path(p).parent for p in [shutil.which("initdb")] if p)]
     if not found:
         pytest.fail("These tests need PostgreSQL's initdb and pg_ctl: `apt-get install postgresql`", pytrace=False)
@@ -62,12 +62,12 @@ def postgres() -> Iterator[str]:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
 
-    with tempfile.TemporaryDirectory() as name:  # not below a folder that is closed to that account
+    with tempfile.TemporaryDirectory() as name:  # that account needs access to the parent folders
         folder = Path(name)
 
-        def run(*words: str) -> None:
+        def run(*args: str) -> None:
             subprocess.run(
-                [found[0] / words[0], *words[1:]], cwd=folder, check=True, stdout=subprocess.DEVNULL, **options
+                [found[0] / args[0], *args[1:]], cwd=folder, check=True, stdout=subprocess.DEVNULL, **options
             )  # type: ignore[call-overload]
 
         (folder / "password").write_text(SECRET)

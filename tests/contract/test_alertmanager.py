@@ -1,4 +1,4 @@
-"""What a real Alertmanager makes of the alert that `drift` keeps there: Debian's, which is in the lab's images too."""
+"""The alert of `drift` in a real Alertmanager: Debian's package, which the lab's images also use."""
 
 import socket
 import subprocess
@@ -48,18 +48,18 @@ def active(url):
     return [(alert["labels"]["stack"], alert["annotations"]["summary"]) for alert in found]
 
 
-def test_the_alert_is_one_a_stack_renewed_each_night_and_ends_with_the_drift(url):
-    there, said = receivers.find([[], [url]], {}), []
+def test_each_stack_has_one_alert_that_is_updated_and_resolves_with_the_drift(url):
+    targets, messages = receivers.find([[], [url]], {}), []
 
-    def tell(stack, title, good=False):
-        receivers.notify(there, Notice(stack, title, "node docker-app-1: labels", "up", good), said.append)
+    def notify(stack, title, good=False):
+        receivers.notify(targets, Notice(stack, title, "node docker-app-1: labels", "up", good), messages.append)
 
-    tell("prod", "no drift", good=True)
+    notify("prod", "no drift", good=True)
     assert active(url) == []
-    tell("prod", "drift")
-    tell("prod", "more drift")
-    tell("home", "drift")
+    notify("prod", "drift")
+    notify("prod", "more drift")
+    notify("home", "drift")
     assert sorted(active(url)) == [("home", "drift"), ("prod", "more drift")]
-    tell("prod", "no drift", good=True)
+    notify("prod", "no drift", good=True)
     assert active(url) == [("home", "drift")]
-    assert said == []
+    assert messages == []

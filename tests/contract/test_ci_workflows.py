@@ -54,8 +54,8 @@ def run(folder, *words, **options):
     return done.stdout
 
 
-def machine(home):
-    """A runner's environment. It has this machine's tools and its way to the package index, and no .venv on its path."""
+def runner_environment(home):
+    """A runner's environment, with this machine's tools and package index settings, and no .venv on its path."""
     home.mkdir(exist_ok=True)
     path = [folder for folder in os.get_exec_path() if Path(folder) != COMMAND.parent]
     return {
@@ -68,14 +68,14 @@ def machine(home):
     }
 
 
-def modified(state):
-    """When each file and folder of a backend was last written: a lock that came and went shows in its folder."""
+def modification_times(state):
+    """The modification times in a backend. A lock that was taken and released changes the time of its folder."""
     return {path: path.stat().st_mtime_ns for path in Path(state.removeprefix("file://")).rglob("*")}
 
 
 @pytest.fixture(scope="module")
 def proxmox(tmp_path_factory):
-    """Stands in for Proxmox VE: it notes the tokens that it gets, and knows none of the paths."""
+    """A fake Proxmox VE that records the tokens it receives and serves no API path."""
     with serve(tls=tmp_path_factory.mktemp("proxmox")) as server:
         yield server
 
@@ -107,7 +107,7 @@ def commit_and_check_out(project, proxmox):
 
 @pytest.fixture(scope="module")
 def own(tmp_path_factory, proxmox):
-    """A project made by `new`. Its jobs share one checkout, so only the first installs every package."""
+    """A project created by `new`. Its jobs share one checkout, so only the first installs every package."""
     folder = tmp_path_factory.mktemp("own")
     run(folder, COMMAND, "new", "project")
     (folder / "project/requirements.txt").write_text(f"proxmox-swarm @ {wheel.build(folder).as_uri()}\n")
@@ -125,10 +125,10 @@ def clone(tmp_path_factory, proxmox):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_fork_s_job_has_no_secrets_and_prints_the_plan(own, kind, tmp_path):
+def test_the_job_of_a_fork_has_no_secrets_and_prints_the_plan(own, kind, tmp_path):
     with serve() as forge:
         forge.read_only = True
-        job = machine(tmp_path) | forge.environment(kind, tmp_path, fork=True)
+        job = runner_environment(tmp_path) | forge.environment(kind, tmp_path, fork=True)
         job.pop("GITLAB_TOKEN", None)
         done = run_job(kind, "plan", own[0], job, {})
     assert done.returncode == 0, done.stdout
@@ -145,29 +145,33 @@ def test_a_job_with_the_secrets_reads_the_state_and_comments(layout, kind, tmp_p
         "own": {"PULUMI_CONFIG_PASSPHRASE": "of another stack", "PULUMI_CONFIG_PASSPHRASE_PROD": PASSPHRASE},
         "clone": {"PULUMI_CONFIG_PASSPHRASE": PASSPHRASE},
     }
-    before = modified(state)
+    before = modification_times(state)
     with serve(tls=tmp_path) as forge:
         secrets = {"PULUMI_BACKEND_URL": state, "CA_CERTIFICATES": forge.certificate.read_text(), **passphrases[layout]}
-        done = run_job(kind, "plan", checkout, machine(tmp_path) | forge.environment(kind, tmp_path), secrets)
+        done = run_job(
+            kind, "plan", checkout, runner_environment(tmp_path) | forge.environment(kind, tmp_path), secrets
+        )
     assert done.returncode == 0, done.stdout
     (comment,) = forge.comments.values()
     assert "manager-1" in comment and NO_STATE not in comment
     assert not [text for text in (SECRET, PASSPHRASE) if text in comment + done.stdout]
     assert run(checkout, "git", "status", "--porcelain") == ""
-    assert modified(state) == before, "credentials that can only read must be enough"
+    assert modification_times(state) == before, "credentials that can only read must be enough"
 
 
 def test_a_job_with_the_wrong_passphrase_fails(own, tmp_path):
     with serve() as forge:
         secrets = {"PULUMI_BACKEND_URL": own[1], "PULUMI_CONFIG_PASSPHRASE": "of another stack"}
-        done = run_job("github", "plan", own[0], machine(tmp_path) | forge.environment("github", tmp_path), secrets)
+        done = run_job(
+            "github", "plan", own[0], runner_environment(tmp_path) | forge.environment("github", tmp_path), secrets
+        )
     assert done.returncode == 1 and "passphrase" in done.stdout
 
 
 @pytest.mark.parametrize("kind", ["forgejo", "gitlab"])
 @pytest.mark.parametrize("name", ["drift", "up"])
-def test_the_runner_s_jobs_use_its_own_credentials(own, proxmox, kind, name, tmp_path):
-    """As far as they get without a cluster: they find the stack in the state, ask Proxmox VE, and fail."""
+def test_drift_and_up_jobs_use_the_credentials_of_the_runner(own, proxmox, kind, name, tmp_path):
+    """Without a cluster, the jobs find the stack in the state, query Proxmox VE, and fail."""
     checkout, state = own
     (tmp_path / "passphrase").write_text(PASSPHRASE)
     file = tmp_path / ".config/proxmox-swarm/prod.env"
@@ -178,8 +182,8 @@ def test_the_runner_s_jobs_use_its_own_credentials(own, proxmox, kind, name, tmp
         f"PROXMOX_VE_API_TOKEN={TOKEN}\nSSL_CERT_FILE={proxmox.certificate}\n"
     )
     proxmox.tokens.clear()
-    of_the_plan = {"PULUMI_BACKEND_URL": f"file://{tmp_path}/other", "PULUMI_CONFIG_PASSPHRASE": "of another stack"}
-    done = run_job(kind, name, checkout, machine(tmp_path), of_the_plan)
+    plan_secrets = {"PULUMI_BACKEND_URL": f"file://{tmp_path}/other", "PULUMI_CONFIG_PASSPHRASE": "of another stack"}
+    done = run_job(kind, name, checkout, runner_environment(tmp_path), plan_secrets)
     assert f"PVEAPIToken={TOKEN}" in proxmox.tokens, done.stdout
     assert done.returncode == 1, done.stdout
     assert "passphrase" not in done.stdout
@@ -223,6 +227,6 @@ def test_actionlint_accepts_the_workflow(actionlint, write, kind, tmp_path):
     run(tmp_path, actionlint, "-config-file", "labels.yaml", "-", input=text)
 
 
-def test_gitlab_s_schema_accepts_the_jobs(gitlab_schema, write, tmp_path):
+def test_the_gitlab_schema_accepts_the_jobs(gitlab_schema, write, tmp_path):
     for text in (write("gitlab"), (tmp_path / ".gitlab-ci.yml").read_text()):
         jsonschema.validate(yaml.safe_load(text), gitlab_schema)

@@ -1,6 +1,6 @@
-"""The process that Pulumi starts for our resources, spoken to as its engine does, without a CLI and without any node.
+"""The dynamic provider process, called over gRPC as Pulumi's engine calls it, without a CLI or nodes.
 
-Catches what in-process tests cannot: pickling, what the wire does to values, threads, and the shape of errors.
+Catches what in-process tests cannot: pickling, value serialization, threads, and the shape of errors.
 """
 
 from __future__ import annotations
@@ -48,12 +48,12 @@ Props = Mapping[str, Any]
 
 
 class Plugin:
-    """A running ``pulumi.dynamic``; one call a method of the resource provider protocol."""
+    """A running ``pulumi.dynamic``, with one method for each call of the resource provider protocol."""
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
         assert process.stdout is not None
         self.process = process
-        self.said: list[str] = []
+        self.stderr_lines: list[str] = []
         port = int(process.stdout.readline())
         threading.Thread(target=self._listen, daemon=True).start()
         self._stub = provider_pb2_grpc.ResourceProviderStub(grpc.insecure_channel(f"127.0.0.1:{port}"))
@@ -65,38 +65,40 @@ class Plugin:
     def _listen(self) -> None:
         assert self.process.stderr is not None
         for line in self.process.stderr:
-            self.said.append(line)
+            self.stderr_lines.append(line)
 
     def check(self, provider: Provider, olds: Props, news: Props) -> Any:
-        request = provider_pb2.CheckRequest(urn="u", olds=wired(provider, olds), news=wired(provider, news))
+        request = provider_pb2.CheckRequest(urn="u", olds=to_wire(provider, olds), news=to_wire(provider, news))
         return self._stub.Check(request, timeout=CALL_TIMEOUT)
 
     def diff(self, provider: Provider, olds: Props, news: Props) -> tuple[bool, list[str]]:
-        request = provider_pb2.DiffRequest(id="i", urn="u", olds=wired(provider, olds), news=wired(provider, news))
-        answer = self._stub.Diff(request, timeout=CALL_TIMEOUT)
-        assert answer.changes in (answer.DIFF_NONE, answer.DIFF_SOME)
-        return answer.changes == answer.DIFF_SOME, list(answer.replaces)
+        request = provider_pb2.DiffRequest(id="i", urn="u", olds=to_wire(provider, olds), news=to_wire(provider, news))
+        response = self._stub.Diff(request, timeout=CALL_TIMEOUT)
+        assert response.changes in (response.DIFF_NONE, response.DIFF_SOME)
+        return response.changes == response.DIFF_SOME, list(response.replaces)
 
     def changed_keys(self, provider: Provider, olds: Props, news: Props) -> list[str]:
-        request = provider_pb2.DiffRequest(id="i", urn="u", olds=wired(provider, olds), news=wired(provider, news))
+        request = provider_pb2.DiffRequest(id="i", urn="u", olds=to_wire(provider, olds), news=to_wire(provider, news))
         return list(self._stub.Diff(request, timeout=CALL_TIMEOUT).diffs)
 
     def create(self, provider: Provider, props: Props) -> tuple[str, dict[str, Any]]:
-        request = provider_pb2.CreateRequest(urn="u", properties=wired(provider, props))
-        answer = self._stub.Create(request, timeout=CALL_TIMEOUT)
-        return answer.id, MessageToDict(answer.properties)
+        request = provider_pb2.CreateRequest(urn="u", properties=to_wire(provider, props))
+        response = self._stub.Create(request, timeout=CALL_TIMEOUT)
+        return response.id, MessageToDict(response.properties)
 
     def read(self, provider: Provider, id_: str, props: Props) -> tuple[str, dict[str, Any], dict[str, Any]]:
-        request = provider_pb2.ReadRequest(id=id_, urn="u", properties=wired(provider, props))
-        answer = self._stub.Read(request, timeout=CALL_TIMEOUT)
-        return answer.id, MessageToDict(answer.properties), MessageToDict(answer.inputs)
+        request = provider_pb2.ReadRequest(id=id_, urn="u", properties=to_wire(provider, props))
+        response = self._stub.Read(request, timeout=CALL_TIMEOUT)
+        return response.id, MessageToDict(response.properties), MessageToDict(response.inputs)
 
     def update(self, provider: Provider, id_: str, olds: Props, news: Props) -> dict[str, Any]:
-        request = provider_pb2.UpdateRequest(id=id_, urn="u", olds=wired(provider, olds), news=wired(provider, news))
+        request = provider_pb2.UpdateRequest(
+            id=id_, urn="u", olds=to_wire(provider, olds), news=to_wire(provider, news)
+        )
         return MessageToDict(self._stub.Update(request, timeout=CALL_TIMEOUT).properties)
 
     def delete(self, provider: Provider, id_: str, props: Props) -> None:
-        request = provider_pb2.DeleteRequest(id=id_, urn="u", properties=wired(provider, props))
+        request = provider_pb2.DeleteRequest(id=id_, urn="u", properties=to_wire(provider, props))
         self._stub.Delete(request, timeout=CALL_TIMEOUT)
 
 
@@ -105,7 +107,7 @@ def struct(values: Props) -> struct_pb2.Struct:
     return message
 
 
-def wired(provider: Provider, props: Props) -> struct_pb2.Struct:
+def to_wire(provider: Provider, props: Props) -> struct_pb2.Struct:
     return struct({**props, "__provider": serialize_provider(provider)} if props else {})
 
 
@@ -137,13 +139,13 @@ def plugin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plugin]:
         process.wait(timeout=10)
 
 
-# -- what is declared for nodes that nobody answers for ----------------------------------------------------------------
+# -- inputs for unreachable nodes --------------------------------------------------------------------------------------
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAKYnp5dx6trJn0rTM0UWOuFSqsr5+X12QS2CeTCtPs6"
 
 
 def node(number: int) -> dict[str, Any]:
-    """A node on this machine's own network, where no SSH server with this key is."""
+    """A node on loopback, where no SSH server has this key."""
     return {"node": f"app-{number}", "address": f"127.0.0.{70 + number}", "user": "ops", "host_key": KEY}
 
 
@@ -164,7 +166,7 @@ MEMBER = {
     "proxmox": {"endpoints": ["https://127.0.0.71:8006"], "insecure": False, "vm_id": 4101},
     "verdict": "ok",
 }
-MEMBER_MADE = {**MEMBER, "node_id": "n2", "engine_id": "e2", "detail": ""}
+MEMBER_OUTPUTS = {**MEMBER, "node_id": "n2", "engine_id": "e2", "detail": ""}
 HOST = {
     **node(2),
     "managers": MANAGERS,
@@ -182,7 +184,7 @@ CLUSTER = {
     "join_timeout": 1,
     "verdict": "ok",
 }
-CLUSTER_MADE = {**CLUSTER, "cluster_id": "c1"}
+CLUSTER_OUTPUTS = {**CLUSTER, "cluster_id": "c1"}
 SETTINGS = {
     "managers": MANAGERS,
     "cluster_id": "c1",
@@ -199,7 +201,7 @@ CLAIM = {
     "insecure": False,
     "owner": "ours",
 }
-CLAIM_MADE = {**CLAIM, "claim": "c0ffee", "marker": "proxmox-swarm project=swarm stack=prod node=app-2 claim=c0ffee"}
+CLAIM_OUTPUTS = {**CLAIM, "claim": "c0ffee", "marker": "proxmox-swarm project=swarm stack=prod node=app-2 claim=c0ffee"}
 
 PAYLOAD = {"managers": MANAGERS, "cluster_id": "c1", "version": "0123456789ab", "labels": {"a": "b"}, "keep": 1}
 SECRET = {**PAYLOAD, "secret_name": "password", "value": "hunter2-canary"}
@@ -221,14 +223,14 @@ SERVICE = {
     "volumes": "keep",
 }
 
-#: Each kind: its provider, what is declared, what was recorded, and an input that is only known later.
+#: For each kind: the provider, its inputs, its recorded outputs, and an input that can be unknown in a preview.
 KINDS: list[tuple[Provider, Props, Props, str]] = [
     (FirstBootProvider(), BOOT, BOOT, "generation"),
-    (ClaimProvider(), CLAIM, CLAIM_MADE, "addresses"),
-    (ClusterProvider(), CLUSTER, CLUSTER_MADE, "managers"),
+    (ClaimProvider(), CLAIM, CLAIM_OUTPUTS, "addresses"),
+    (ClusterProvider(), CLUSTER, CLUSTER_OUTPUTS, "managers"),
     (ClusterSettingsProvider(), SETTINGS, SETTINGS, "cluster_id"),
     (HostStateProvider(), HOST, HOST, "host_key"),
-    (MemberProvider(), MEMBER, MEMBER_MADE, "cluster_id"),
+    (MemberProvider(), MEMBER, MEMBER_OUTPUTS, "cluster_id"),
     (SecretProvider(), SECRET, {key: value for key, value in SECRET.items() if key != "value"}, "cluster_id"),
     (ConfigProvider(), CONFIG, {key: value for key, value in CONFIG.items() if key != "data"}, "cluster_id"),
     (NetworkProvider(), NETWORK, {**NETWORK, "network_id": "n1"}, "cluster_id"),
@@ -236,71 +238,71 @@ KINDS: list[tuple[Provider, Props, Props, str]] = [
     (GeneratedProvider(), GENERATED, {**GENERATED, "value": "hunter2-canary"}, "length"),
 ]
 each_kind = pytest.mark.parametrize(
-    ("provider", "declared", "recorded", "later"), KINDS, ids=[type(kind[0]).__name__ for kind in KINDS]
+    ("provider", "declared", "recorded", "unknown_key"), KINDS, ids=[type(kind[0]).__name__ for kind in KINDS]
 )
 
 
-# -- check and diff: what a preview calls ------------------------------------------------------------------------------
+# -- check and diff, as called by a preview ----------------------------------------------------------------------------
 
 
 @each_kind
-def test_check_hands_the_inputs_on(
-    plugin: Plugin, provider: Provider, declared: Props, recorded: Props, later: str
+def test_check_returns_the_inputs_unchanged(
+    plugin: Plugin, provider: Provider, declared: Props, recorded: Props, unknown_key: str
 ) -> None:
     for olds in ({}, declared):
-        answer = plugin.check(provider, olds, declared)
-        assert not answer.failures
-        assert answer.inputs == wired(provider, declared)
+        response = plugin.check(provider, olds, declared)
+        assert not response.failures
+        assert response.inputs == to_wire(provider, declared)
 
 
 @each_kind
-def test_check_hands_unknown_inputs_on(
-    plugin: Plugin, provider: Provider, declared: Props, recorded: Props, later: str
+def test_check_preserves_unknown_inputs(
+    plugin: Plugin, provider: Provider, declared: Props, recorded: Props, unknown_key: str
 ) -> None:
-    news = {**declared, later: UNKNOWN}
-    answer = plugin.check(provider, declared, news)
-    assert not answer.failures
-    assert MessageToDict(answer.inputs)[later] == UNKNOWN
+    news = {**declared, unknown_key: UNKNOWN}
+    response = plugin.check(provider, declared, news)
+    assert not response.failures
+    assert MessageToDict(response.inputs)[unknown_key] == UNKNOWN
 
 
 @each_kind
-def test_what_was_recorded_is_no_change(
-    plugin: Plugin, provider: Provider, declared: Props, recorded: Props, later: str
+def test_diff_reports_no_change_for_the_recorded_inputs(
+    plugin: Plugin, provider: Provider, declared: Props, recorded: Props, unknown_key: str
 ) -> None:
     assert plugin.diff(provider, recorded, declared) == (False, [])
 
 
 @each_kind
 def test_an_unknown_input_is_a_change_if_it_is_watched(
-    plugin: Plugin, provider: Provider, declared: Props, recorded: Props, later: str
+    plugin: Plugin, provider: Provider, declared: Props, recorded: Props, unknown_key: str
 ) -> None:
-    watched = later in provider.watching(recorded, declared)
-    assert plugin.diff(provider, recorded, {**declared, later: UNKNOWN}) == (watched, [])
+    watched = unknown_key in provider.watching(recorded, declared)
+    assert plugin.diff(provider, recorded, {**declared, unknown_key: UNKNOWN}) == (watched, [])
 
 
 @pytest.mark.parametrize("provider", [MemberProvider(), HostStateProvider()], ids=lambda p: type(p).__name__)
-def test_a_machine_that_is_replaced_replaces_what_lives_on_it(plugin: Plugin, provider: Provider) -> None:
+def test_replacing_a_machine_replaces_its_member_and_host_state(plugin: Plugin, provider: Provider) -> None:
     declared = MEMBER if isinstance(provider, MemberProvider) else HOST
     assert plugin.diff(provider, declared, {**declared, "machine": UNKNOWN}) == (True, ["machine"])
 
 
 def test_an_unknown_host_key_that_is_kept_is_no_change(plugin: Plugin) -> None:
     kept = {**MANAGERS[0], "node": "kept"}  # other tests have had this process generate keys for the usual names
-    olds, news = {**MEMBER_MADE, "managers": [kept]}, {**MEMBER, "managers": [{**kept, "host_key": UNKNOWN}]}
+    olds, news = {**MEMBER_OUTPUTS, "managers": [kept]}, {**MEMBER, "managers": [{**kept, "host_key": UNKNOWN}]}
     assert plugin.diff(MemberProvider(), olds, news) == (False, [])
 
 
-def test_an_edit_is_a_change_in_place(plugin: Plugin) -> None:
-    assert plugin.diff(MemberProvider(), MEMBER_MADE, {**MEMBER, "labels": {"zone": "b"}}) == (True, [])
+def test_a_label_change_is_an_in_place_update(plugin: Plugin) -> None:
+    assert plugin.diff(MemberProvider(), MEMBER_OUTPUTS, {**MEMBER, "labels": {"zone": "b"}}) == (True, [])
 
 
 def test_a_diff_names_the_inputs_that_changed(plugin: Plugin) -> None:
     """`pulumi preview --diff` prints only these."""
     news = {**MEMBER, "labels": {"zone": "b"}, "user": "another"}
-    assert plugin.changed_keys(MemberProvider(), MEMBER_MADE, news) == ["labels"]
+    assert plugin.changed_keys(MemberProvider(), MEMBER_OUTPUTS, news) == ["labels"]
 
 
-def test_what_only_init_can_set_is_refused_by_check(plugin: Plugin) -> None:
+def test_check_refuses_changes_to_swarm_init_settings(plugin: Plugin) -> None:
     news = {**SETTINGS, "init": {"address_pool": ["10.9.0.0/16"], "subnet_size": 24, "data_path_port": 4790}}
     failures = plugin.check(ClusterSettingsProvider(), SETTINGS, news).failures
     assert [failure.property for failure in failures] == ["", ""]  # else Pulumi prints all of the value first
@@ -308,55 +310,55 @@ def test_what_only_init_can_set_is_refused_by_check(plugin: Plugin) -> None:
     assert re.search(r"cluster\.dataPathPort .*4789 .*4790", failures[1].reason)
 
 
-def test_a_secret_is_replaced_by_its_next_version_before_it_goes(plugin: Plugin) -> None:
+def test_a_new_version_replaces_a_secret_and_an_empty_value_is_refused(plugin: Plugin) -> None:
     recorded = {key: value for key, value in SECRET.items() if key != "value"}
     assert plugin.diff(SecretProvider(), recorded, {**SECRET, "version": "ba9876543210"}) == (True, ["version"])
     (refused,) = plugin.check(SecretProvider(), SECRET, {**SECRET, "value": ""}).failures
     assert (refused.property, refused.reason) == ("", "password is empty: its content must have 1 to 511999 bytes.")
 
 
-# -- a resource from its making to its end -----------------------------------------------------------------------------
+# -- resource lifecycle ------------------------------------------------------------------------------------------------
 
 
-def test_a_first_boot_lives_its_whole_life(plugin: Plugin) -> None:
+def test_first_boot_is_created_read_updated_and_deleted(plugin: Plugin) -> None:
     provider = FirstBootProvider()
-    id_, made = plugin.create(provider, BOOT)
+    id_, created = plugin.create(provider, BOOT)
     assert id_ == "app-1"
-    assert made["host_public_key"].startswith("ssh-ed25519 ")
-    assert made["host_private_key"].startswith("-----BEGIN OPENSSH " + "PRIVATE KEY-----\n")
-    assert made["user_data"].startswith("#cloud-config\n")
-    assert re.fullmatch("[0-9a-f]{12}", made["digest"])
-    assert made["__provider"] == serialize_provider(provider)
-    assert plugin.read(provider, id_, made)[:2] == (id_, made)
-    assert plugin.diff(provider, made, {**BOOT, "keys": ["ssh-ed25519 BBBB another"]}) == (False, [])
+    assert created["host_public_key"].startswith("ssh-ed25519 ")
+    assert created["host_private_key"].startswith("-----BEGIN OPENSSH " + "PRIVATE KEY-----\n")
+    assert created["user_data"].startswith("#cloud-config\n")
+    assert re.fullmatch("[0-9a-f]{12}", created["digest"])
+    assert created["__provider"] == serialize_provider(provider)
+    assert plugin.read(provider, id_, created)[:2] == (id_, created)
+    assert plugin.diff(provider, created, {**BOOT, "keys": ["ssh-ed25519 BBBB another"]}) == (False, [])
     news = {**BOOT, "keys": ["ssh-ed25519 BBBB another"], "generation": 2}
-    assert plugin.diff(provider, made, news) == (True, [])
-    after = plugin.update(provider, id_, made, news)
-    assert after["host_private_key"] == made["host_private_key"]
-    assert after["host_public_key"] == made["host_public_key"]
+    assert plugin.diff(provider, created, news) == (True, [])
+    after = plugin.update(provider, id_, created, news)
+    assert after["host_private_key"] == created["host_private_key"]
+    assert after["host_public_key"] == created["host_public_key"]
     assert "BBBB" in after["user_data"]
-    assert after["digest"] != made["digest"]
+    assert after["digest"] != created["digest"]
     plugin.delete(provider, id_, after)
-    assert made["host_private_key"].splitlines()[1] not in "".join(plugin.said)
+    assert created["host_private_key"].splitlines()[1] not in "".join(plugin.stderr_lines)
 
 
-def test_many_first_boots_at_once_get_keys_of_their_own(plugin: Plugin) -> None:
+def test_concurrent_first_boots_get_distinct_host_keys(plugin: Plugin) -> None:
     with ThreadPoolExecutor(8) as pool:
-        made = list(pool.map(lambda n: plugin.create(FirstBootProvider(), {**BOOT, "node": f"n{n}"}), range(8)))
-    assert [id_ for id_, _ in made] == [f"n{n}" for n in range(8)]
-    assert len({outputs["host_public_key"] for _, outputs in made}) == 8
+        created = list(pool.map(lambda n: plugin.create(FirstBootProvider(), {**BOOT, "node": f"n{n}"}), range(8)))
+    assert [id_ for id_, _ in created] == [f"n{n}" for n in range(8)]
+    assert len({outputs["host_public_key"] for _, outputs in created}) == 8
 
 
-# -- nobody answers ----------------------------------------------------------------------------------------------------
+# -- unreachable nodes -------------------------------------------------------------------------------------------------
 
 
-def test_reading_what_does_not_answer_is_a_verdict_and_never_gone(plugin: Plugin) -> None:
+def test_read_does_not_report_an_unreachable_resource_as_deleted(plugin: Plugin) -> None:
     reads: dict[str, Callable[[], tuple[str, dict[str, Any], dict[str, Any]]]] = {
-        "member": lambda: plugin.read(MemberProvider(), "app-2", MEMBER_MADE),
-        "cluster": lambda: plugin.read(ClusterProvider(), "c1", CLUSTER_MADE),
+        "member": lambda: plugin.read(MemberProvider(), "app-2", MEMBER_OUTPUTS),
+        "cluster": lambda: plugin.read(ClusterProvider(), "c1", CLUSTER_OUTPUTS),
         "settings": lambda: plugin.read(ClusterSettingsProvider(), "settings", SETTINGS),
         "host": lambda: plugin.read(HostStateProvider(), "app-2", HOST),
-        "claim": lambda: plugin.read(ClaimProvider(), "app-2", CLAIM_MADE),
+        "claim": lambda: plugin.read(ClaimProvider(), "app-2", CLAIM_OUTPUTS),
         "secret": lambda: plugin.read(SecretProvider(), "password-0123456789ab", PAYLOAD | {"secret_name": "password"}),
         "network": lambda: plugin.read(NetworkProvider(), "web", {**NETWORK, "network_id": "n1"}),
         "service": lambda: plugin.read(ServiceProvider(), "web", {**SERVICE, "written": {}}),
@@ -378,7 +380,7 @@ def test_reading_what_does_not_answer_is_a_verdict_and_never_gone(plugin: Plugin
     assert member["detail"], "why, in words"
     assert_no_secrets(member["detail"])
     recorded = ("role", "availability", "labels", "node_id", "engine_id", "managers", "cluster_id")
-    assert {key: member[key] for key in recorded} == {key: MEMBER_MADE[key] for key in recorded}
+    assert {key: member[key] for key in recorded} == {key: MEMBER_OUTPUTS[key] for key in recorded}
     assert plugin.diff(MemberProvider(), member, MEMBER) == (True, [])
 
     _, cluster, _ = found["cluster"]
@@ -415,25 +417,25 @@ def failure(call: Callable[[], object]) -> str:
     return str(raised.value.details())  # type: ignore[attr-defined]
 
 
-def test_a_create_that_fails_says_in_one_line_which_node_at_which_address(plugin: Plugin) -> None:
+def test_a_failed_create_reports_the_node_and_address_in_one_line(plugin: Plugin) -> None:
     with ThreadPoolExecutor() as pool:
         calls = [lambda p=provider, d=declared: plugin.create(p, d) for provider, declared, _ in FAILING.values()]
         texts = dict(zip(FAILING, pool.map(failure, calls), strict=True))
-    for kind, (_, _, places) in FAILING.items():
+    for kind, (_, _, addresses) in FAILING.items():
         text = texts[kind]
         assert "\n" not in text.strip(), kind
         assert "Traceback" not in text, kind
-        assert all(place in text for place in places), f"{kind}: {text}"
-    assert_no_secrets("\n".join(texts.values()) + "".join(plugin.said))
+        assert all(place in text for place in addresses), f"{kind}: {text}"
+    assert_no_secrets("\n".join(texts.values()) + "".join(plugin.stderr_lines))
 
 
-def test_an_update_or_delete_that_fails_says_so_too(plugin: Plugin) -> None:
-    unreachable = {**MEMBER_MADE, "verdict": "unreachable"}
+def test_a_failed_update_or_delete_reports_the_node_and_address_in_one_line(plugin: Plugin) -> None:
+    unreachable = {**MEMBER_OUTPUTS, "verdict": "unreachable"}
     calls = [
         lambda: plugin.update(MemberProvider(), "app-2", unreachable, MEMBER),
-        lambda: plugin.delete(MemberProvider(), "app-2", {**MEMBER_MADE, "proxmox": None}),
+        lambda: plugin.delete(MemberProvider(), "app-2", {**MEMBER_OUTPUTS, "proxmox": None}),
         lambda: plugin.update(HostStateProvider(), "app-2", HOST, HOST),
-        lambda: plugin.update(ClusterProvider(), "c1", CLUSTER_MADE, CLUSTER),
+        lambda: plugin.update(ClusterProvider(), "c1", CLUSTER_OUTPUTS, CLUSTER),
     ]
     with ThreadPoolExecutor() as pool:
         texts = list(pool.map(failure, calls))
@@ -441,11 +443,11 @@ def test_an_update_or_delete_that_fails_says_so_too(plugin: Plugin) -> None:
         assert "\n" not in text.strip()
         assert "Traceback" not in text
         assert re.search(r"app-\d \(127\.0\.0\.7\d\)", text), text
-    assert_no_secrets("\n".join(texts) + "".join(plugin.said))
+    assert_no_secrets("\n".join(texts) + "".join(plugin.stderr_lines))
 
 
 def test_a_node_is_not_removed_while_its_disks_cannot_be_checked(plugin: Plugin) -> None:
-    text = failure(lambda: plugin.delete(MemberProvider(), "app-2", MEMBER_MADE))
+    text = failure(lambda: plugin.delete(MemberProvider(), "app-2", MEMBER_OUTPUTS))
     assert "VM 4101" in text and "\n" not in text.strip()
     assert_no_secrets(text)
 
@@ -455,10 +457,10 @@ def assert_no_secrets(text: str) -> None:
         assert secret not in text
 
 
-def test_operations_that_wait_do_not_hold_up_the_others(plugin: Plugin) -> None:
+def test_waiting_operations_do_not_block_each_other(plugin: Plugin) -> None:
     """Each call returns only when all have started, which Pulumi's own four threads would never allow."""
     provider = WaitingProvider()
     plugin.check(provider, {}, {"name": "first"})  # the process loads it
     with ThreadPoolExecutor(CALLS) as pool:
-        made = pool.map(lambda number: plugin.create(provider, {"name": str(number)}), range(CALLS))
-        assert [id_ for id_, _ in made] == ["waited"] * CALLS
+        created = pool.map(lambda number: plugin.create(provider, {"name": str(number)}), range(CALLS))
+        assert [id_ for id_, _ in created] == ["waited"] * CALLS

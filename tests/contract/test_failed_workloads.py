@@ -67,7 +67,7 @@ else:
 """
 
 
-def test_a_second_run_leaves_out_what_failed_and_what_depends_on_it(project):
+def test_a_second_run_excludes_failed_services_and_their_dependents(project):
     (project / "__main__.py").write_text(PROGRAM)
     (project / "swarm").mkdir()
     if not (project / ".venv").exists():
@@ -75,11 +75,11 @@ def test_a_second_run_leaves_out_what_failed_and_what_depends_on_it(project):
 
     def up(version, *options):
         (project / "version").write_text(version)
-        said = sh(
+        output = sh(
             PROD, f"pulumi up --refresh=false --yes --skip-preview {shlex.join(options)} 2>&1 && echo 0 || echo 1"
         )
-        print(said)
-        return int(said.split()[-1])
+        print(output)
+        return int(output.split()[-1])
 
     assert up("1") == 0
     assert up("2") != 0
@@ -90,6 +90,6 @@ def test_a_second_run_leaves_out_what_failed_and_what_depends_on_it(project):
     assert up("2", *failed_workloads.options(failed)) == 0
     state = json.loads(sh(PROD, "pulumi stack export"))["deployment"]
     assert up("2", *failed_workloads.removals(failed, State(state))) == 0
-    there = {file.name: file.read_text() for file in (project / "swarm").iterdir()}
-    assert there == {"job": "1", "app": "1", "db": "2", "predecessor": "1"}
+    deployed = {file.name: file.read_text() for file in (project / "swarm").iterdir()}
+    assert deployed == {"job": "1", "app": "1", "db": "2", "predecessor": "1"}
     assert [file.read_text() for file in project.glob("job runs")] == runs

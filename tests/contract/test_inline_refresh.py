@@ -46,7 +46,7 @@ async def main():
 pulumi.run(main)
 """
 UP = ["up", "--yes", "--skip-preview"]
-DEAF = SimpleNamespace(feed=lambda line: None)
+NULL_LISTENER = SimpleNamespace(feed=lambda line: None)
 
 
 def test_a_drift_stops_the_program_and_only_up_stores_it(project):
@@ -57,13 +57,13 @@ def test_a_drift_stops_the_program_and_only_up_stores_it(project):
     stack, record = open_stack("prod", project), project / "session"
 
     def run(*words):
-        return InlineRefresh(stack.state(), DEAF, lambda: None).run(stack, record, words, DEAF)
+        return InlineRefresh(stack.state(), NULL_LISTENER, lambda: None).run(stack, record, words, NULL_LISTENER)
 
     def stored(kind):
         return [r.get("outputs", {}).get("text") for r in stack.deployment()["resources"] if r["type"] == kind]
 
     (project / "nothing").touch()
-    assert engine.run(stack, record, UP, DEAF).code == 0
+    assert engine.run(stack, record, UP, NULL_LISTENER).code == 0
     (project / "nothing").unlink()
     assert run(*UP).code == 0
     assert len(stored("pulumi:providers:pulumi-python")) == 1

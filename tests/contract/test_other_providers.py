@@ -46,7 +46,7 @@ def archive():
 def server():
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
-            self.server.asked.append(self.path)
+            self.server.requested_paths.append(self.path)
             body = archive()
             self.send_response(200)
             self.send_header("Content-Length", str(len(body)))
@@ -54,11 +54,11 @@ def server():
             self.wfile.write(body)
 
         def do_CONNECT(self):
-            self.server.asked.append(self.path)
+            self.server.requested_paths.append(self.path)
             self.send_error(403)
 
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.asked = []
+        server.requested_paths = []
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield server
         server.shutdown()
@@ -105,17 +105,17 @@ def pulumi(stack, *words, **variables):
 def test_an_installed_package_that_is_not_used_downloads_nothing(stack, server):
     (stack.project / "__main__.py").write_text("")
     assert preview_without_state(stack, toolchain.ensure(print), []) == 0
-    assert server.asked == []
+    assert server.requested_paths == []
     # The reason for the option: by default Pulumi asks for the plugin of every installed package.
     pulumi(stack, "stack", "init", "dev")
     pulumi(stack, "preview", PULUMI_OPTION_SKIP_PLUGIN_PRE_INSTALL="false")
-    assert [path for path in server.asked if "pulumi-resource-command" in path]
+    assert [path for path in server.requested_paths if "pulumi-resource-command" in path]
 
 
 def test_a_preview_without_a_state_downloads_a_plugin_once(stack, server):
     for _ in range(2):
         assert preview_without_state(stack, toolchain.ensure(print), []) == 0
-    (path,) = server.asked
+    (path,) = server.requested_paths
     assert "pulumi-resource-command" in path
 
 

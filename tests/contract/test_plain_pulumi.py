@@ -18,7 +18,7 @@ from proxmox_swarm.toolchain import versions
 
 pytestmark = pytest.mark.end_to_end
 
-#: Reads what is in the file `there`, so that a refresh has something to find.
+#: The resource's read creates the file `refreshed`, which shows that a refresh ran.
 PROGRAM = """
 import os, pathlib, pulumi
 from pulumi.dynamic import *
@@ -94,9 +94,9 @@ def test_preview_up_output_and_destroy(project: Path) -> None:
     assert "2 deleted" in sh(PROD, "pulumi destroy --yes --skip-preview")
 
 
-def test_values_stay_text_and_the_checked_cli_comes_first(project: Path) -> None:
-    said = sh(PROD, "pulumi version", 'printf %s "$PROXMOX_VE_API_TOKEN"', shell="sh")
-    version, token = said.split("\n", 1)
+def test_env_quotes_values_and_puts_the_supported_cli_first_on_path(project: Path) -> None:
+    output = sh(PROD, "pulumi version", 'printf %s "$PROXMOX_VE_API_TOKEN"', shell="sh")
+    version, token = output.split("\n", 1)
     assert versions.parse(version) >= versions.parse(versions.pinned().pulumi)
     assert token == TOKEN and not (project / "ran").exists()
 
@@ -127,22 +127,22 @@ def test_no_credentials_are_printed_to_a_terminal(project: Path) -> None:
 
 
 def test_commands_that_edit_the_state_do_not_use_an_older_cli(project: Path) -> None:
-    said = subprocess.check_output(["pulumi", "version"], env=open_stack("prod", project).environment, text=True)
-    assert versions.parse(said) >= versions.parse(versions.pinned().pulumi)
+    output = subprocess.check_output(["pulumi", "version"], env=open_stack("prod", project).environment, text=True)
+    assert versions.parse(output) >= versions.parse(versions.pinned().pulumi)
 
 
 def test_no_empty_stack_is_created_for_settings_that_have_a_state_elsewhere(project: Path) -> None:
     (project / "Pulumi.shared.yaml").write_text((project / "Pulumi.prod.yaml").read_text())
     os.environ["PROXMOX_VE_API_TOKEN"] = "a"
     backend.make_backend("shared")
-    said: list[str] = []
-    backend.create_stack("shared", said.append)
-    assert not open_stack("shared", project).exists() and "PULUMI_BACKEND_URL" in said[-1]
+    output: list[str] = []
+    backend.create_stack("shared", output.append)
+    assert not open_stack("shared", project).exists() and "PULUMI_BACKEND_URL" in output[-1]
 
 
 def test_an_interrupted_program_fails_without_a_traceback(project: Path) -> None:
     """The official language host sends SIGINT at Ctrl-C. After status 0, Pulumi would delete what was not declared yet."""
     text = (new_project.FILES / "__main__.py").read_text().replace("pulumi.run(", f"{INTERRUPTED}pulumi.run(")
     (project / "__main__.py").write_text(text)
-    said = sh(PROD, "pulumi preview 2>&1 || echo failed")
-    assert said.endswith("failed\n") and "KeyboardInterrupt" not in said
+    output = sh(PROD, "pulumi preview 2>&1 || echo failed")
+    assert output.endswith("failed\n") and "KeyboardInterrupt" not in output

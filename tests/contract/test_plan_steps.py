@@ -1,4 +1,4 @@
-"""With real Pulumi: the plan names a service that goes with its network and is not declared any more."""
+"""With real Pulumi: the plan lists a service that is deleted with its network and is no longer declared."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ def sdk_shape(annotation: Any) -> Shape:
 
 
 def schema_shape(schema: Shape, spec: Shape) -> Shape:
-    """The same for a type of a Pulumi package schema."""
+    """The shape of a type in a Pulumi package schema."""
     if "$ref" in spec:
         target = schema["types"][spec["$ref"].removeprefix("#/types/")]
         properties = {name: schema_shape(schema, field) for name, field in target["properties"].items()}
@@ -79,19 +79,19 @@ def inputs_of_schema(schema: Shape) -> dict[str, Shape]:
     }
 
 
-def refused(sent: Shape, accepted: Shape, path: str) -> list[str]:
-    """Where the plugin would not accept what the SDK sends: one line a place."""
+def mismatches(sent: Shape, accepted: Shape, path: str) -> list[str]:
+    """One line for each SDK argument that the plugin would reject."""
     if sent["type"] != accepted["type"]:
         return [f"{path}: the SDK sends {sent['type']}, the plugin accepts {accepted['type']}"]
     if sent["type"] in ("array", "map"):
-        return refused(sent["item"], accepted["item"], f"{path}[]")
-    places = []
+        return mismatches(sent["item"], accepted["item"], f"{path}[]")
+    problems = []
     for name, field in sent.get("properties", {}).items():
         if name not in accepted["properties"]:
-            places.append(f"{path}.{name}: the plugin has no such input")
+            problems.append(f"{path}.{name}: the plugin has no such input")
         else:
-            places += refused(field, accepted["properties"][name], f"{path}.{name}")
-    return places
+            problems += mismatches(field, accepted["properties"][name], f"{path}.{name}")
+    return problems
 
 
 @pytest.fixture(scope="module")
@@ -119,25 +119,25 @@ def test_the_sdk_class_sends_this_token(token: str) -> None:
 
 
 @pytest.mark.parametrize("token", IN_USE)
-def test_the_plugin_accepts_every_argument_of(token: str, accepted: dict[str, Shape]) -> None:
+def test_the_plugin_accepts_every_sdk_argument(token: str, accepted: dict[str, Shape]) -> None:
     _, arguments = IN_USE[token]
     assert token in accepted, f"the plugin has no {token}; it has {sorted(accepted)}"
-    assert refused(sdk_shape(arguments), accepted[token], token) == []
+    assert mismatches(sdk_shape(arguments), accepted[token], token) == []
 
 
-def test_arguments_are_compared_in_depth(accepted: dict[str, Shape]) -> None:
+def test_nested_arguments_are_compared(accepted: dict[str, Shape]) -> None:
     sent = sdk_shape(proxmoxve.VmLegacyArgs)
     address = sent["properties"]["initialization"]["properties"]["ipConfigs"]["item"]["properties"]["ipv4"]
     assert "address" in address["properties"]
     address["properties"]["adress"] = {"type": "string"}
     sent["properties"]["cpu"]["type"] = "array"
-    assert refused(sent, accepted["proxmoxve:index/vmLegacy:VmLegacy"], "vm") == [
+    assert mismatches(sent, accepted["proxmoxve:index/vmLegacy:VmLegacy"], "vm") == [
         "vm.cpu: the SDK sends array, the plugin accepts object",
         "vm.initialization.ipConfigs[].ipv4.adress: the plugin has no such input",
     ]
 
 
-def test_a_package_schema_is_read_the_same_way() -> None:
+def test_a_package_schema_is_converted_to_input_shapes() -> None:
     schema = {
         "types": {"p:a:B": {"properties": {"ids": {"type": "array", "items": {"type": "integer"}}}}},
         "resources": {
@@ -165,6 +165,6 @@ def test_a_package_schema_is_read_the_same_way() -> None:
     }
 
 
-def test_the_version_in_use_is_the_sdks() -> None:
+def test_the_plugin_version_matches_the_sdk() -> None:
     plugin = json.loads((Path(proxmoxve.__file__).parent / "pulumi-plugin.json").read_text())
     assert plugin["version"] == ProxmoxvePlugin().version

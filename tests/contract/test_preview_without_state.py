@@ -52,7 +52,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def test_a_plan_needs_no_passphrase_and_says_that_it_saw_no_state(project: Path) -> None:
+def test_plan_needs_no_passphrase_and_reports_the_missing_state(project: Path) -> None:
     before = (project / "Pulumi.prod.yaml").read_text()
     # As in the job of a fork's pull request, where each secret is empty.
     empty = {"PULUMI_BACKEND_URL": "", "PULUMI_CONFIG_PASSPHRASE": ""}
@@ -64,7 +64,7 @@ def test_a_plan_needs_no_passphrase_and_says_that_it_saw_no_state(project: Path)
     assert (project / "Pulumi.prod.yaml").read_text() == before
 
 
-def test_a_preview_says_so_in_its_first_line(project: Path) -> None:
+def test_preview_reports_the_missing_state_in_its_first_line(project: Path) -> None:
     done = run(project, COMMAND, "preview", "--stack", "prod")
     assert done.returncode == 0, done.stdout + done.stderr
     assert NO_STATE in done.stdout.splitlines()[0] and "VmLegacy" in done.stdout

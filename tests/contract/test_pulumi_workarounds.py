@@ -57,11 +57,11 @@ def test_unknown_outputs_a_preview_does_not_ask_the_provider() -> None:
     assert not [name for name, text in SDK.items() if "supportsPreview" in text or "supports_preview" in text]
 
 
-def test_declared_now_a_delete_gets_last_outputs_alone() -> None:
+def test_declared_now_delete_receives_only_the_last_outputs() -> None:
     assert len(inspect.signature(ResourceProvider.delete).parameters) == len(["self", "id", "last outputs"])
 
 
-def test_wire_values_whole_numbers_arrive_as_floats() -> None:
+def test_wire_values_integers_arrive_as_floats() -> None:
     assert isinstance(rpc.deserialize_properties(struct({"number": 22}))["number"], float)
 
 
@@ -118,7 +118,7 @@ def test_file_backend_no_command_lists_locks(project: Path) -> None:
     assert not re.search(r"\blocks?\b", sh(PROD, "pulumi --help", "pulumi stack --help", "pulumi state --help"))
 
 
-def told(call: Callable[[], object]) -> dict[str, Any]:
+def init_failure(call: Callable[[], object]) -> dict[str, Any]:
     """The detail of the error that a call ends with."""
     with pytest.raises(grpc.RpcError) as raised:
         call()
@@ -132,13 +132,13 @@ def told(call: Callable[[], object]) -> dict[str, Any]:
     return {key: value for key, value in MessageToDict(failed).items() if key != "reasons"}
 
 
-def test_init_failed_hands_over_what_there_is(plugin: Plugin) -> None:
-    """As the engine reads it (its provider_plugin.go, parseError)."""
+def test_init_failed_sends_the_partial_state_in_the_error(plugin: Plugin) -> None:
+    """The error is decoded as in the engine (provider_plugin.go, parseError)."""
     provider = BrokenProvider()
-    made = told(lambda: plugin.create(provider, {"size": 1}))
-    assert (made["id"], made["properties"]["size"], made["properties"]["found"]) == ("web", 1, 1)
-    assert "__provider" in made["properties"]
-    changed = told(lambda: plugin.update(provider, "web", {"size": 1}, {"size": 2}))
+    created = init_failure(lambda: plugin.create(provider, {"size": 1}))
+    assert (created["id"], created["properties"]["size"], created["properties"]["found"]) == ("web", 1, 1)
+    assert "__provider" in created["properties"]
+    changed = init_failure(lambda: plugin.update(provider, "web", {"size": 1}, {"size": 2}))
     assert (changed["id"], changed["properties"]["size"]) == ("web", 2)
-    found = told(lambda: plugin.read(provider, "web", {"size": 2}))
+    found = init_failure(lambda: plugin.read(provider, "web", {"size": 2}))
     assert (found["id"], found["properties"]["size"], found["inputs"]) == ("web", 2, {"size": 2})

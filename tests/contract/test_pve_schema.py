@@ -13,7 +13,7 @@ from proxmox_swarm.lab.pve.core import ROUTES
 from proxmox_swarm.lab.pve.schema.operations import Schema
 
 SCHEMA = Schema()
-#: What provider 0.111.1 sent for: image, snippet, VMs with an attached disk, pool, HA; then changes and destroy. Recorded.
+#: Requests recorded from provider 0.111.1: image, snippet, VMs with an attached disk, pool, HA; then changes and destroy.
 RECORDED: list[dict[str, Any]] = json.loads((Path(__file__).parent / "data" / "provider_requests.json").read_text())
 
 
@@ -26,7 +26,7 @@ def test_every_endpoint_served_is_in_the_schema(method: str, path: str) -> None:
 
 
 @pytest.mark.parametrize("request_", RECORDED, ids=lambda r: f"{r['method']} {r['path']}")
-def test_what_the_provider_sends_is_served_and_fits(request_: dict[str, Any]) -> None:
+def test_recorded_provider_requests_are_served_and_match_the_schema(request_: dict[str, Any]) -> None:
     key = (request_["method"], request_["path"])
     assert key in ROUTES
     operation = SCHEMA.operation(*key)
@@ -37,7 +37,7 @@ def test_what_the_provider_sends_is_served_and_fits(request_: dict[str, Any]) ->
 
 
 @pytest.mark.parametrize("release", ["9.1.11", "9.2"])
-def test_the_requests_fit_the_releases_before_too(release: str) -> None:
+def test_recorded_provider_requests_match_the_schemas_of_earlier_releases(release: str) -> None:
     schema = Schema(release)
     for request_ in RECORDED:
         operation = schema.operation(request_["method"], request_["path"])

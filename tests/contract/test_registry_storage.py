@@ -50,7 +50,7 @@ def package(folder: Path, name: str, files: Mapping[str, str]) -> Path:
 
 @pytest.fixture
 def storage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A registry's storage with ``some/tool:1`` in it, made of one package."""
+    """A registry's storage with ``some/tool:1`` in it, built from one package."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.setattr(declaration, "FOLDER", tmp_path / "images")
     folder = tmp_path / "images" / "some" / "tool"
@@ -63,11 +63,11 @@ def storage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         "usr/share/doc/tool/x": "read",
         "etc/tool.conf": "theirs",
     }
-    made = package(tmp_path, "tool", files)
-    monkeypatch.setattr(Packages, "fetch", lambda *_: [made])
-    said: list[str] = []
-    assert registry.ensure(["some/tool:1", "nosuch:1"], tmp_path / "storage", said.append) == ["nosuch:1"]
-    assert said and "some/tool" in said[-1]
+    deb = package(tmp_path, "tool", files)
+    monkeypatch.setattr(Packages, "fetch", lambda *_: [deb])
+    messages: list[str] = []
+    assert registry.ensure(["some/tool:1", "nosuch:1"], tmp_path / "storage", messages.append) == ["nosuch:1"]
+    assert messages and "some/tool" in messages[-1]
     return tmp_path / "storage"
 
 
@@ -95,11 +95,11 @@ def address(storage: Path, tmp_path: Path) -> Iterator[str]:
             process.terminate()
 
 
-def blob(address: str, described: Mapping[str, object]) -> bytes:
-    """A part of ``some/tool``, which is what its digest and size say."""
-    content = requests.get(f"{address}/some/tool/blobs/{described['digest']}", timeout=10).content
-    assert described["digest"] == f"sha256:{hashlib.sha256(content).hexdigest()}"
-    assert described["size"] == len(content)
+def blob(address: str, descriptor: Mapping[str, object]) -> bytes:
+    """Fetch a blob of ``some/tool``, and verify its digest and size."""
+    content = requests.get(f"{address}/some/tool/blobs/{descriptor['digest']}", timeout=10).content
+    assert descriptor["digest"] == f"sha256:{hashlib.sha256(content).hexdigest()}"
+    assert descriptor["size"] == len(content)
     return content
 
 
@@ -127,7 +127,7 @@ def test_a_client_gets_the_image_by_its_tag(address: str) -> None:
         texts = {name: archive.extractfile(entry).read().decode() for name, entry in entries.items() if entry.isreg()}  # type: ignore[union-attr]
     assert texts["usr/bin/tool"] == "runs"
     assert texts["usr/lib/tool.so"] == "library"  # /lib is a link to it
-    assert texts["etc/tool.conf"] == "ours"  # over the package's
+    assert texts["etc/tool.conf"] == "ours"  # overrides the package's file
     assert "somebody:x:7:7" in texts["etc/passwd"]
     assert "Package: tool\n" in texts["var/lib/dpkg/status"]
     assert not [name for name in entries if name.startswith("usr/share/doc")]
@@ -135,14 +135,14 @@ def test_a_client_gets_the_image_by_its_tag(address: str) -> None:
     assert entries["usr/bin/other"].linkname == "/usr/bin/tool"
 
 
-def test_nothing_is_made_twice(storage: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_stored_image_is_not_built_again(storage: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shelf, "build", lambda *_: pytest.fail("built again"))
     before = {path: path.stat().st_mtime_ns for path in storage.rglob("*")}
     assert registry.ensure(["some/tool:1"], storage, pytest.fail) == []
     assert {path: path.stat().st_mtime_ns for path in storage.rglob("*")} == before
 
 
-def test_images_take_no_room_twice(storage: Path, tmp_path: Path) -> None:
+def test_image_blobs_are_hard_linked(storage: Path, tmp_path: Path) -> None:
     data = [path for path in storage.rglob("data") if path.is_file()]
     assert len(data) == 3
     assert all(path.stat().st_nlink == 2 for path in data)

@@ -1,4 +1,4 @@
-"""``restore`` with the real Pulumi CLI: an empty backend is filled, and nothing that exists is overwritten unasked."""
+"""``restore`` with the real Pulumi CLI: it fills an empty backend, and overwrites existing data only on request."""
 
 from __future__ import annotations
 
@@ -24,13 +24,15 @@ pulumi.export("word", pulumi.Config().require_secret("word"))
 """
 
 
-def test_into_an_empty_backend_and_over_newer_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_restore_fills_an_empty_backend_and_overwrites_newer_data_only_on_request(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
     for folder in (old, new, tmp_path / "lost"):
         folder.mkdir()
-    own = {name: str(tmp_path / name) for name in ("XDG_CONFIG_HOME", "XDG_STATE_HOME", "PULUMI_HOME")}
-    own |= {"PULUMI_CONFIG_PASSPHRASE": "right", "PULUMI_BACKEND_URL": f"file://{tmp_path}/lost"}
-    monkeypatch.setattr(os, "environ", {**os.environ, **own})
+    variables = {name: str(tmp_path / name) for name in ("XDG_CONFIG_HOME", "XDG_STATE_HOME", "PULUMI_HOME")}
+    variables |= {"PULUMI_CONFIG_PASSPHRASE": "right", "PULUMI_BACKEND_URL": f"file://{tmp_path}/lost"}
+    monkeypatch.setattr(os, "environ", {**os.environ, **variables})
     toolchain.ensure(print).link_plugins(tmp_path / "PULUMI_HOME")
     (old / "Pulumi.yaml").write_text(
         f"name: proof\nruntime: {{name: python, options: {{virtualenv: {Path(__file__).parents[2] / '.venv'}}}}}\n"

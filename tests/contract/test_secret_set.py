@@ -1,4 +1,4 @@
-"""`secret set` with the real Pulumi, which is also asked for what it has stored."""
+"""`secret set` with the real Pulumi CLI, which also reads the stored values back."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def test_secrets_of_the_project_file_are_not_hidden(project: Project) -> None:
     assert done.returncode == 1 and b"Pulumi.yaml" in done.stderr
 
 
-def test_the_lab_need_not_have_run(project: Project) -> None:
+def test_secret_set_works_before_the_lab_is_first_started(project: Project) -> None:
     lab = project.folder / ".lab"
     done = project.run(COMMAND, "secret", "set", "token", "-s", "lab", piped=b"hunter2", PROXMOX_SWARM_LAB=str(lab))
     assert done.returncode == 0, done.stderr

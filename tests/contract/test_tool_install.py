@@ -28,16 +28,16 @@ def installers(tmp_path_factory):
 
 
 @pytest.mark.parametrize("installer", ["uv tool install", "pipx install --backend pip"])
-def test_an_installed_tool_makes_and_previews_a_project(installer, installers, tmp_path):
+def test_an_installed_tool_creates_and_previews_a_project(installer, installers, tmp_path):
     name, *words = installer.split()
-    places = {
+    install_dirs = {
         **dict.fromkeys(["UV_TOOL_BIN_DIR", "PIPX_BIN_DIR"], tmp_path / "bin"),
         **dict.fromkeys(["UV_TOOL_DIR", "PIPX_HOME"], tmp_path / "tools"),
         "PIPX_MAN_DIR": tmp_path / "man",
         "UV_CACHE_DIR": installers / "cache",
     }
     source = f"git+{ROOT.as_uri()}"
-    run(installers / "bin" / name, *words, "--python", sys.executable, source, env={**os.environ, **places})
+    run(installers / "bin" / name, *words, "--python", sys.executable, source, env={**os.environ, **install_dirs})
 
     shell = {
         "PATH": f"{tmp_path / 'bin'}:/usr/bin:/bin",

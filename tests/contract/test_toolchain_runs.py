@@ -142,14 +142,14 @@ def test_a_dynamic_provider_by_reference_is_created_and_updated(pulumi: Run, tmp
     pulumi("destroy", "--yes", "--skip-preview")
 
 
-def test_a_state_in_a_file_is_read_as_the_cli_tells_it(pulumi: Run, tmp_path: Path) -> None:
+def test_reading_the_state_file_matches_the_cli_output(pulumi: Run, tmp_path: Path) -> None:
     (tmp_path / "__main__.py").write_text(OUTPUTS)
     stack = Stack("proof", tmp_path, {"PULUMI_BACKEND_URL": (tmp_path / "state").as_uri()})
     assert (stack.deployment().get("resources"), stack.outputs()) == (None, {})
     pulumi("up", "--yes", "--skip-preview")
-    told = json.loads(pulumi("stack", "output", "--json"))
-    assert told == {"plain": {"a": [1, 2.5, None]}, "hidden": "[secret]", "inside": {"of": ["[secret]"]}}
-    assert stack.outputs() == told
+    cli_outputs = json.loads(pulumi("stack", "output", "--json"))
+    assert cli_outputs == {"plain": {"a": [1, 2.5, None]}, "hidden": "[secret]", "inside": {"of": ["[secret]"]}}
+    assert stack.outputs() == cli_outputs
     assert stack.deployment() == json.loads(pulumi("stack", "export"))["deployment"]
 
 
@@ -169,12 +169,12 @@ def test_the_plugin_plans_every_resource_in_use(pulumi: Run, tmp_path: Path) -> 
     }
 
 
-def test_the_cli_goes_without_logs(pulumi: Run, tmp_path: Path) -> None:
+def test_the_cli_writes_no_logs(pulumi: Run, tmp_path: Path) -> None:
     pulumi("stack", "ls")
     assert (tmp_path / "home" / "logs").read_bytes() == b""
 
 
-def test_the_cli_knows_the_linked_plugin(pulumi: Run) -> None:
+def test_the_cli_lists_the_linked_plugin(pulumi: Run) -> None:
     plugins = {(plugin["name"], plugin["version"]) for plugin in json.loads(pulumi("plugin", "ls", "--json"))}
     assert plugins == {("proxmoxve", versions.pinned().proxmoxve)}
 

@@ -1,4 +1,4 @@
-"""The wheel: whoever installs it gets all that the packages need, without a checkout."""
+"""The wheel contains every file that the packages need, so it works without a checkout."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def files(folder: Path) -> set[str]:
-    """The files below a folder that belong to the package: nothing made by running it, nothing of git's own."""
+    """The package's files below a folder, without bytecode caches and git files."""
     found = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
     return {str(path) for path in found if not any(part.startswith((".", "__pycache__")) for part in path.parts)}
 
@@ -74,13 +74,13 @@ def test_the_commands_work_from_the_wheel_alone(installed: Path, module: str) ->
     assert "Usage:" in run("-c", code, PYTHONPATH=str(installed))
 
 
-def test_the_lab_makes_the_same_image_from_the_wheel(installed: Path) -> None:
-    """The image is named by all that makes it, whether it may be executed included."""
+def test_the_lab_image_has_the_same_fingerprint_from_the_wheel(installed: Path) -> None:
+    """The fingerprint covers all inputs of the image, including their executable bits."""
     code = "from proxmox_swarm.lab.image.recipe import fingerprint as f; print(f())"
     assert run("-c", code, PYTHONPATH=str(installed)) == run("-c", code, PYTHONPATH=str(ROOT / "src"))
 
 
-def test_the_tools_are_built_from_the_wheels_own_modules(installed: Path) -> None:
+def test_the_go_modules_of_the_toolchain_are_in_the_wheel(installed: Path) -> None:
     code = (
         "from pathlib import Path; from proxmox_swarm import toolchain; "
         "print(*Path(toolchain.__file__).parent.glob('modules/*/go.mod'))"

@@ -1,4 +1,4 @@
-"""A provider whose create waits: importable by the provider process, so pickled by reference as ours are."""
+"""A provider whose create waits. The provider process can import it, so it is pickled by reference like the real ones."""
 
 from __future__ import annotations
 
