@@ -1,4 +1,4 @@
-"""What commands show, advise and refuse for a node that is not a VM."""
+"""Command output, hints and refusals for a node that is not a VM."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from proxmox_swarm.runner.scope.exclusions import Exclusions, require_excludable
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.swarm.engine.node_view import Node
 from tests import golden
-from tests.unit.cli.output.test_next_step import OFF, node, whole, without_quorum
+from tests.unit.cli.output.test_next_step import OFF, healthy, node, without_quorum
 from tests.unit.settings.test_existing_hosts import host, only_hosts
 from tests.unit.state.records import record, state_of
 
@@ -41,7 +41,7 @@ def pi():
     return replace(one, entry=Node({**one.entry.raw, "Description": description}))
 
 
-def test_status_shows_a_host_s_own_name_and_architecture():
+def test_status_shows_the_hostname_and_architecture_of_a_host():
     table = nodes_table([node("vm"), pi()])
     assert [row[table.columns.index("HOST")] for row in table.rows] == ["pve01", "raspberrypi (aarch64)"]
     found = status_command._node(pi())
@@ -53,8 +53,8 @@ def test_status_shows_a_host_s_own_name_and_architecture():
     ]
 
 
-@pytest.mark.parametrize("status", [replace(whole(), nodes=(node("w1", **OFF),)), without_quorum("m1", "m2")])
-def test_the_next_step_for_a_silent_host_is_not_to_start_it_with_up(status):
+@pytest.mark.parametrize("status", [replace(healthy(), nodes=(node("w1", **OFF),)), without_quorum("m1", "m2")])
+def test_the_next_step_for_an_unreachable_host_is_status_and_not_up(status):
     step = next_step(on_hosts(status), "robots")
     assert step.startswith("proxmox-swarm status")
     golden.check(step)

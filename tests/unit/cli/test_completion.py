@@ -1,4 +1,4 @@
-"""What a shell is offered, by the protocol of the completion script."""
+"""Shell completion, through the protocol of the completion script."""
 
 import os
 import shutil
@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[3]
 
 
 @pytest.fixture
-def offered(tmp_path, monkeypatch, capsys):
+def complete(tmp_path, monkeypatch, capsys):
     shutil.copy(ROOT / "Pulumi.prod.yaml", tmp_path)
     (tmp_path / "Pulumi.broken.yaml").write_text("config: [")
     (tmp_path / "Pulumi.$(id).yaml").touch()
@@ -23,7 +23,7 @@ def offered(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(sys.modules["__main__"], "__package__", None)  # or Click names the program `python -m pytest`
     os.environ.update(XDG_CONFIG_HOME=str(tmp_path), PROXMOX_SWARM_LAB=str(tmp_path / ".lab"))
 
-    def offered(line):
+    def complete(line):
         words = ["proxmox-swarm", *line.split(" ")]
         os.environ.update({completion.VARIABLE: "complete_bash"}, COMP_WORDS="\n".join(words))
         os.environ["COMP_CWORD"] = str(len(words) - 1)
@@ -33,7 +33,7 @@ def offered(tmp_path, monkeypatch, capsys):
         assert (ended.value.code, err) == (0, "")
         return out.split()
 
-    return offered
+    return complete
 
 
 @pytest.mark.parametrize(
@@ -53,13 +53,13 @@ def offered(tmp_path, monkeypatch, capsys):
         ("drain ", []),
     ],
 )
-def test_words(offered, line, words):
-    assert offered(line) == words
+def test_completion_offers_commands_options_and_names(complete, line, words):
+    assert complete(line) == words
 
 
-def test_names_come_from_the_default_stack(offered):
+def test_names_come_from_the_default_stack(complete):
     os.environ["PROXMOX_SWARM_STACK"] = "prod"
-    assert offered("connect docker-app-2") == ["docker-app-2"]
+    assert complete("connect docker-app-2") == ["docker-app-2"]
 
 
 def test_the_script_completes_in_bash():

@@ -17,7 +17,7 @@ from proxmox_swarm.operations.lab.enter import enter_lab
 from proxmox_swarm.runner.shell import exports
 from proxmox_swarm.runner.stack import Stack
 
-#: Released commands that change a cluster, or hand out the means to.
+#: Released commands that change a cluster, or provide the access to change it.
 CHANGING = [
     "destroy --yes", "destroy --confirm lab", "exec -- pulumi destroy --yes", "converge", "refresh",
     "connect node -- reboot", "drain node --reason x", "undrain node", "start node", "update", "rebalance", "backup",
@@ -26,7 +26,7 @@ CHANGING = [
     "state move --to file://other", "restore file --overwrite-state", "restore file --overwrite-settings",
     "selftest --clean", "volumes move data --to node",
 ]  # fmt: skip
-ASKING = ["up", "destroy", "stacks down"]
+PROMPTING = ["up", "destroy", "stacks down"]
 READING = ["status", "plan", "drift", "preview", "doctor", "stacks status"]
 
 
@@ -74,7 +74,7 @@ def project(tmp_path, monkeypatch):
 
 
 def test_without_a_real_stack_the_lab_is_the_default_silently(project, capsys):
-    assert {project.stack(line) for line in [*CHANGING, *ASKING, *READING]} == {"lab"}
+    assert {project.stack(line) for line in [*CHANGING, *PROMPTING, *READING]} == {"lab"}
     assert capsys.readouterr().err == ""
 
 
@@ -83,13 +83,13 @@ def test_without_a_real_stack_the_lab_is_the_default_silently(project, capsys):
 def test_changes_go_to_the_lab_even_after_it_was_taken_down(project, runs, terminal):
     project.set_up("prod")
     project.lab(runs=runs)
-    assert {project.stack(line, terminal=terminal) for line in [*CHANGING, *ASKING, "down"]} == {"lab"}
+    assert {project.stack(line, terminal=terminal) for line in [*CHANGING, *PROMPTING, "down"]} == {"lab"}
 
 
 @pytest.mark.parametrize(
     ("runs", "terminal", "stack"), [(True, True, "lab"), (False, False, "lab"), (False, True, "prod")]
 )
-def test_only_a_person_reads_the_real_stack_beside_a_stopped_lab(project, runs, terminal, stack):
+def test_read_commands_prefer_the_real_stack_to_a_stopped_lab_only_at_a_terminal(project, runs, terminal, stack):
     project.set_up("prod")
     project.lab(runs=runs)
     assert {project.stack(line, terminal=terminal) for line in READING} == {stack}
@@ -98,7 +98,7 @@ def test_only_a_person_reads_the_real_stack_beside_a_stopped_lab(project, runs, 
 def test_the_only_stack_is_the_default_and_is_named_on_standard_error(project, capsys):
     project.set_up("prod")
     project.lab(runs=True, stack="other")  # a lab without its own stack is not in use
-    for line, terminal in [*((line, False) for line in READING), *((line, True) for line in ASKING)]:
+    for line, terminal in [*((line, False) for line in READING), *((line, True) for line in PROMPTING)]:
         assert project.stack(line, terminal=terminal) == "prod"
         out, err = capsys.readouterr()
         assert (out, "prod" in err) == ("", True)
@@ -115,7 +115,7 @@ def test_a_stack_that_was_not_named_is_not_changed_without_consent(project, line
     assert len(project.questions) == terminal
 
 
-def test_up_without_a_question_asks_which_stack_is_meant(project):
+def test_up_with_yes_still_requires_confirming_the_default_stack(project):
     project.set_up("prod")
     with pytest.raises(StackNotChosen):
         project.stack("up --yes", terminal=True)
@@ -133,14 +133,14 @@ def test_a_script_can_start_and_stop_its_first_lab(project, line):
     assert project.stack(line) == "lab"
 
 
-def test_several_stacks_are_named(project):
+def test_an_ambiguous_default_is_refused_with_the_list_of_stacks(project):
     project.set_up("prod", "staging")
     with pytest.raises(StackNotChosen) as refused:
         project.stack("plan", terminal=True)
     assert refused.value.stacks == ["prod", "staging"]
 
 
-def test_the_option_wins_over_the_variable_and_that_over_the_lab(project, capsys):
+def test_the_option_overrides_the_variable_which_overrides_the_lab(project, capsys):
     project.lab(runs=True)
     os.environ[default_stack.VARIABLE] = "prod"
     assert project.stack("up --yes") == "prod"
@@ -171,7 +171,7 @@ def test_a_hint_names_the_lab_where_another_stack_can_be_the_default(project):
     assert hints.command("lab", "status").endswith("--stack lab")
 
 
-def test_no_command_has_a_default_of_its_own():
+def test_commands_share_the_default_of_the_stack_option():
     def defaults(command, path):
         yield from ((path, option.default) for option in command.params if option.name == "stack")
         for name, subcommand in getattr(command, "commands", {}).items():
@@ -195,7 +195,7 @@ def test_an_error_about_the_lab_names_the_real_stacks_and_not_up(project, monkey
     assert "up`" not in f"{stopped.value}{missing}"
 
 
-def test_a_stack_that_the_backend_lacks_is_reported_with_what_to_run(project):
+def test_a_stack_missing_from_the_backend_is_reported_with_a_hint(project):
     project.set_up("prod")
 
     def error(name):
@@ -206,7 +206,7 @@ def test_a_stack_that_the_backend_lacks_is_reported_with_what_to_run(project):
     assert "lab, prod" in error("prdo")
 
 
-def test_a_refused_env_takes_the_shell_off_its_previous_stack_and_fails(project):
+def test_a_refused_env_unsets_the_previous_stack_and_fails(project):
     project.set_up("prod")
     os.environ.update(dict(line.removeprefix("export ").split("=") for line in exports({"TOKEN": "x"}, {}, {})))
     result = CliRunner().invoke(main.app, ["env"])
@@ -221,7 +221,7 @@ def test_env_stays_on_a_lab_that_was_taken_down(project):
     assert "PULUMI_STACK=lab" in CliRunner().invoke(main.app, ["env"]).stdout
 
 
-def test_a_monitor_does_not_take_a_missing_choice_for_a_degraded_cluster(project, monkeypatch):
+def test_status_exits_as_unknown_when_no_stack_is_chosen(project, monkeypatch):
     project.set_up("prod", "staging")
     monkeypatch.setattr("sys.argv", ["proxmox-swarm", "status"])
     with pytest.raises(SystemExit) as ended:
@@ -229,14 +229,14 @@ def test_a_monitor_does_not_take_a_missing_choice_for_a_degraded_cluster(project
     assert ended.value.code == EXIT_UNKNOWN
 
 
-def test_a_bare_shell_in_the_labs_network_gets_the_labs_state(project, monkeypatch):
+def test_a_bare_shell_in_the_lab_network_gets_the_lab_backend(project, monkeypatch):
     for name, answer in {"running": True, "entered": True, "environment": {"PULUMI_BACKEND_URL": "file://lab"}}.items():
         monkeypatch.setattr(f"proxmox_swarm.lab.Lab.{name}", lambda _, answer=answer: answer)
     enter_lab()
     assert os.environ["PULUMI_BACKEND_URL"] == "file://lab"
 
 
-def test_a_stack_without_a_backend_is_not_sent_to_pulumi_cloud(project):
-    said = "error: PULUMI_ACCESS_TOKEN must be set for login during non-interactive CLI sessions"
-    error = str(Stack("prod", Path.cwd(), {}).failed("stack", said))
+def test_a_stack_without_a_backend_suggests_setup(project):
+    stderr = "error: PULUMI_ACCESS_TOKEN must be set for login during non-interactive CLI sessions"
+    error = str(Stack("prod", Path.cwd(), {}).failed("stack", stderr))
     assert all(part in error for part in ("setup --stack prod", "prod.env", "PULUMI_BACKEND_URL"))

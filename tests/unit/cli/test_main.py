@@ -1,4 +1,4 @@
-"""Errors are told in words, and only unforeseen ones show where they came from."""
+"""Help and error output. Only unexpected errors show a traceback."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from proxmox_swarm.toolchain import ToolchainError
 
 
 @pytest.mark.parametrize("kind", [CommandError, LabError, ImageError, PrerequisiteError, ProxmoxError, ToolchainError])
-def test_foreseen_errors_are_one_line_without_a_traceback(
+def test_expected_errors_are_one_line_without_a_traceback(
     kind: type[Exception], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def fail(*_: object, **__: object) -> None:
@@ -38,7 +38,7 @@ def test_foreseen_errors_are_one_line_without_a_traceback(
     assert capsys.readouterr().err == "error: what to do now\n"
 
 
-def test_an_unforeseen_error_is_not_hidden(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unexpected_error_is_not_hidden(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: object, **__: object) -> None:
         raise ZeroDivisionError
 

@@ -1,4 +1,4 @@
-"""Commands and options by the names they had before: still taken, and doing what they did."""
+"""The old names of commands and options are still accepted and behave as before."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from proxmox_swarm.cli import main, options
 from proxmox_swarm.cli.commands import import_swarm, lab, recovery
 from proxmox_swarm.operations import context, plan
-from proxmox_swarm.operations import context as reach
+from proxmox_swarm.operations import context as stack_context
 from proxmox_swarm.operations.lab import bring_up
 from proxmox_swarm.runner.operations import destroy as destroy_operation
 from proxmox_swarm.runner.operations import refresh as refresh_operation
@@ -26,48 +26,48 @@ Calls = list[tuple[str, tuple[Any, ...], dict[str, Any]]]
 
 @pytest.fixture
 def calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
-    """What commands hand on, by name; nothing of it is done."""
-    made: Calls = []
+    """Record the operations that commands call, without running them."""
+    recorded: Calls = []
 
-    def note(module: Any, name: str, result: object = None, label: str = "") -> None:
-        def call(*arguments: Any, **named: Any) -> object:
-            made.append((label or name, arguments, named))
+    def record_calls(module: Any, name: str, result: object = None, label: str = "") -> None:
+        def call(*arguments: Any, **kwargs: Any) -> object:
+            recorded.append((label or name, arguments, kwargs))
             return result
 
         monkeypatch.setattr(module, name, call)
 
-    note(up_operation, "up", label="run_up")
-    note(destroy_operation, "destroy", label="run_destroy")
-    note(bring_up, "bring_up")
-    note(refresh_operation, "refresh", 3)
-    note(plan, "preview_stack", 4)
-    note(lab, "down")
-    note(lab, "prepare")
-    note(recovery, "take_backup")
-    note(recovery, "recover")
-    note(recovery, "restore")
+    record_calls(up_operation, "up", label="run_up")
+    record_calls(destroy_operation, "destroy", label="run_destroy")
+    record_calls(bring_up, "bring_up")
+    record_calls(refresh_operation, "refresh", 3)
+    record_calls(plan, "preview_stack", 4)
+    record_calls(lab, "down")
+    record_calls(lab, "prepare")
+    record_calls(recovery, "take_backup")
+    record_calls(recovery, "recover")
+    record_calls(recovery, "restore")
     monkeypatch.setattr(recovery, "check_stack", lambda *_: None)
-    note(import_swarm, "import_swarm", True)
+    record_calls(import_swarm, "import_swarm", True)
     for module in (context, recovery, import_swarm):
         monkeypatch.setattr(module, "enter_stack", lambda _: None)
     monkeypatch.setattr(context, "prepare_run", lambda name, _, **__: Stack(name, Path.cwd(), {}))
-    return made
+    return recorded
 
 
 def run(*words: str) -> int:
     return CliRunner().invoke(main.app, [*words], catch_exceptions=False).exit_code
 
 
-def test_up_in_the_lab_with_nodes_left_alone(calls: Calls) -> None:
+def test_leave_is_an_alias_of_exclude(calls: Calls) -> None:
     assert run("up", "--leave", "a", "--leave", "b") == 0
     assert run("up", "--exclude", "a", "--", "--target", "x") == 0
     assert [name for name, _, _ in calls] == ["bring_up", "run_up"] * 2
-    [_, first, _, second] = [named for _, _, named in calls]
+    [_, first, _, second] = [kwargs for _, _, kwargs in calls]
     assert (first["exclude"], first["options"], first["confirm"]) == (["a", "b"], [], None)
     assert (second["exclude"], second["options"]) == (["a"], ["--target", "x"])
 
 
-def test_a_stack_that_is_in_the_lab_alone_is_brought_up_there(
+def test_up_uses_the_lab_for_a_stack_that_exists_only_in_the_lab(
     calls: Calls, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PROXMOX_SWARM_LAB", str(tmp_path))
@@ -82,7 +82,7 @@ def test_a_stack_that_is_in_the_lab_alone_is_brought_up_there(
     assert [name for name, _, _ in calls] == ["bring_up", "run_up", "run_up", "bring_up", "run_up"]
 
 
-def test_what_make_and_the_lab_run(calls: Calls) -> None:
+def test_prepare_converge_destroy_and_down_call_their_operations(calls: Calls) -> None:
     assert [run(*words.split()) for words in ("prepare", "converge --leave a", "destroy", "down --stack lab")] == [
         0
     ] * 4
@@ -99,7 +99,7 @@ def test_what_make_and_the_lab_run(calls: Calls) -> None:
     assert (calls[2][2]["ask"], calls[2][2]["confirmed"]) == (None, None)
 
 
-def test_around_is_the_old_name_of_three(calls: Calls) -> None:
+def test_around_is_an_alias_of_preview_refresh_and_up(calls: Calls) -> None:
     assert run("around", "-s", "prod", "preview", "--json") == 4
     assert run("around", "-s", "prod", "--leave", "a", "--", "refresh", "--yes") == 3
     assert run("around", "--stack", "prod", "up", "--refresh", "--yes") == 0
@@ -110,12 +110,12 @@ def test_around_is_the_old_name_of_three(calls: Calls) -> None:
     assert isinstance(CliRunner().invoke(main.app, ["around", "-s", "prod", "destroy"]).exception, options.CommandError)
 
 
-def test_preview_hands_on_options_without_a_dash_before_them(calls: Calls) -> None:
+def test_preview_passes_options_through_without_a_double_dash(calls: Calls) -> None:
     assert run("preview", "--stack", "prod", "--diff", "--json") == 4
     assert calls[0][1] == ("prod", [], ["--diff", "--json"])
 
 
-def test_adoption_is_import(calls: Calls) -> None:
+def test_adoption_is_an_alias_of_import(calls: Calls) -> None:
     assert [run("adoption", "10.0.0.1", "-s", "prod"), run("import", "10.0.0.1", "-s", "prod")] == [0, 0]
     assert [arguments[:1] + arguments[2:3] for _, arguments, _ in calls] == [("prod", "10.0.0.1")] * 2
 
@@ -127,7 +127,7 @@ def test_a_backup_accepts_the_options_that_it_no_longer_needs(calls: Calls, opti
 
 
 @pytest.mark.parametrize("option", ["--others-are-gone", "--confirm-others-offline"])
-def test_a_persons_word_that_the_others_are_off(calls: Calls, option: str) -> None:
+def test_both_names_of_confirm_others_offline_are_accepted(calls: Calls, option: str) -> None:
     assert run("recover", "--yes", option) == 0
     assert run("restore", "file", "--node", "a", option) == 0
     assert [
@@ -138,7 +138,7 @@ def test_a_persons_word_that_the_others_are_off(calls: Calls, option: str) -> No
     ]
 
 
-OLD = {
+RELEASED_OPTIONS = {
     "start": {"--stack", "-s"},
     "rebalance": {"--service", "--dry-run", "--timeout", "--stack"},
     "connect": {"--stack"},
@@ -153,12 +153,16 @@ OLD = {
     "forget-host": {"--stack", "--yes"},
     "known-hosts": {"--stack"},
 }
-OLD_OF_STACKS = {"up": {"--stack", "--yes"}, "down": {"--volumes", "--stack", "--yes"}, "restart": {"--stack"}}
+RELEASED_STACKS_OPTIONS = {
+    "up": {"--stack", "--yes"},
+    "down": {"--volumes", "--stack", "--yes"},
+    "restart": {"--stack"},
+}
 
 
-def test_no_option_is_gone() -> None:
+def test_released_options_still_exist() -> None:
     commands = main._Commands()
-    groups = [(OLD, commands), (OLD_OF_STACKS, commands["stacks"].commands)]
+    groups = [(RELEASED_OPTIONS, commands), (RELEASED_STACKS_OPTIONS, commands["stacks"].commands)]
     for wanted, found in groups:
         for name, names in wanted.items():
             assert names <= {option for parameter in found[name].params for option in parameter.opts}, name
@@ -169,11 +173,11 @@ def test_old_names_are_not_in_the_help() -> None:
     assert not {"around", "converge", "prepare", "adoption"} & set(shown.split())
 
 
-# -- a person agrees ---------------------------------------------------------------------------------------------------
+# -- confirmation ------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("command", ["up", "destroy"])
-def test_without_a_terminal_a_stack_that_is_not_the_labs_needs_yes(calls: Calls, command: str) -> None:
+def test_a_real_stack_needs_yes_without_a_terminal(calls: Calls, command: str) -> None:
     os.environ["PULUMI_BACKEND_URL"] = "file:///mine"
     refused = CliRunner().invoke(main.app, [command, "--stack", "prod"])
     assert isinstance(refused.exception, options.CommandError) and "--yes" in str(refused.exception)
@@ -182,12 +186,12 @@ def test_without_a_terminal_a_stack_that_is_not_the_labs_needs_yes(calls: Calls,
     assert not any(calls[0][2].get(name) for name in ("confirm", "ask", "confirmed"))
 
 
-def test_a_script_names_the_stack_that_it_destroys(calls: Calls) -> None:
+def test_destroy_with_confirm_does_not_prompt(calls: Calls) -> None:
     assert run("destroy", "--stack", "prod", "--confirm", "prod") == 0
     assert (calls[0][2]["ask"], calls[0][2]["confirmed"]) == (None, "prod")
 
 
-def test_at_a_terminal_it_asks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_real_stack_prompts_for_confirmation_at_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(options.sys.stdin, "isatty", lambda: True, raising=False)
     confirm = options.confirmation("prod", yes=False)
     assert confirm is not None and options.confirmation("lab", yes=False) is None
@@ -196,17 +200,17 @@ def test_at_a_terminal_it_asks(monkeypatch: pytest.MonkeyPatch) -> None:
         confirm("so?")
 
 
-def test_a_stray_word_is_no_option_for_pulumi(calls: Calls) -> None:
+def test_unknown_arguments_are_not_passed_to_pulumi(calls: Calls) -> None:
     assert run("up", "prod") == 2
     assert run("up", "--exlude", "a") == 2
     assert calls == []
 
 
-def test_the_stacks_environment_is_there_for_every_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_enter_stack_loads_the_environment_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = tmp_path / "proxmox-swarm" / "prod.env"
     file.parent.mkdir()
     file.touch(mode=0o600)
     file.write_text("PROXMOX_VE_API_TOKEN=x\n")
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    reach.enter_stack("prod")
+    stack_context.enter_stack("prod")
     assert os.environ["PROXMOX_VE_API_TOKEN"] == "x"

@@ -1,4 +1,4 @@
-"""What is refused on which system, and what macOS needs to be different."""
+"""Unsupported platforms, and behavior specific to macOS."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def run(folder: Path, platform: str, module: str, *words: str) -> subprocess.Com
 
 
 @pytest.mark.parametrize("module", ["cli.main", "lab.cli", "toolchain.__main__"])
-def test_an_unsupported_platform_is_refused_at_once(tmp_path: Path, module: str) -> None:
+def test_an_unsupported_platform_is_refused_at_startup(tmp_path: Path, module: str) -> None:
     done = run(tmp_path, "win32", module, "--help")
     assert done.returncode == 1 and len(done.stderr.splitlines()) == 1
     assert "win32" in done.stderr and "WSL" in done.stderr
@@ -67,7 +67,7 @@ def test_sockets_avoid_a_long_temporary_folder(monkeypatch: pytest.MonkeyPatch, 
 
 
 @pytest.mark.parametrize(("platform", "expected"), [("darwin", ["first", "second"]), ("linux", [])])
-def test_only_macos_needs_the_authorities_in_the_keychain(monkeypatch, tmp_path, platform, expected) -> None:
+def test_only_macos_needs_the_ca_certificates_in_the_keychain(monkeypatch, tmp_path, platform, expected) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "with space"))
     credentials.save_bundle("prod", "")
     with monkeypatch.context() as other:

@@ -35,7 +35,7 @@ def test_only_a_single_line_from_a_pipe_loses_its_newline(monkeypatch, piped, va
     assert read_secret("token") == value
 
 
-def test_a_file_is_taken_byte_for_byte(monkeypatch, tmp_path):
+def test_a_file_is_read_byte_for_byte(monkeypatch, tmp_path):
     (tmp_path / "file").write_bytes(b"pw\r\n")
     assert read_secret("token", tmp_path / "file") == b"pw\r\n"
     pipe(monkeypatch, b"pw\n")
@@ -43,7 +43,7 @@ def test_a_file_is_taken_byte_for_byte(monkeypatch, tmp_path):
 
 
 class Keyboard(io.StringIO):
-    """Stands for standard error, and types the next answer at each prompt."""
+    """A fake standard error that types the next answer at each prompt."""
 
     def __init__(self, master: int) -> None:
         super().__init__()

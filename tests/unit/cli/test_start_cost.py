@@ -1,4 +1,4 @@
-"""What is loaded before Pulumi starts delays every run."""
+"""Modules that are imported before Pulumi starts delay every run."""
 
 import subprocess
 import sys
@@ -12,7 +12,7 @@ def loaded(code):
 
 
 @pytest.mark.parametrize("module", ["operations.plan", "operations.stacks.lifecycle"])
-def test_up_and_preview_do_not_load_pulumis_sdk(module):
+def test_up_and_preview_do_not_load_the_pulumi_sdk(module):
     assert "pulumi" not in loaded(f"import proxmox_swarm.{module}")
 
 

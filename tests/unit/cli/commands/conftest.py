@@ -1,4 +1,4 @@
-"""A Pulumi that says what a test wants."""
+"""A fake Pulumi preview with configurable output."""
 
 import json
 import os
@@ -13,16 +13,16 @@ from proxmox_swarm.settings.run_options import RunOptions
 
 
 @pytest.fixture
-def answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
-    """What Pulumi says, and its exit status; behind them the options that it got, and those of the run."""
-    told: list[object] = ["", 0]
+def preview_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
+    """Pulumi's output and exit status. Each call appends its CLI options and its run options."""
+    result: list[object] = ["", 0]
 
     def preview(_name: str, _exclude: list[str], options: list[str], output: IO[bytes], refresh: object, **_) -> int:
         if refresh is not None:
             refresh.obstacle = os.environ.get("OBSTACLE", "")
-        output.write(str(told[0]).encode())
-        told.extend((options, RunOptions.of(os.environ)))
-        return int(str(told[1]))
+        output.write(str(result[0]).encode())
+        result.extend((options, RunOptions.of(os.environ)))
+        return int(str(result[1]))
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
@@ -35,4 +35,4 @@ def answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
         state.write_text(json.dumps({"version": 3, "checkpoint": {"latest": {"resources": [root]}}}))
     monkeypatch.setattr(operation, "preview_stack", preview)
     monkeypatch.setattr(plan, "enter_stack", lambda _: None)
-    return told
+    return result

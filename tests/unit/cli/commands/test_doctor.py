@@ -1,4 +1,4 @@
-"""`doctor`: a line for each thing, what to do under what is wrong, and an exit status for scripts."""
+"""`doctor` prints a line for each check and a fix for each problem, and sets an exit status for scripts."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from proxmox_swarm.common.finding import Finding
 
 
 @pytest.mark.parametrize(("problem", "status"), [("", 0), ("not there", 1)])
-def test_it_says_what_to_do_and_ends_with_one_where_something_is_wrong(
+def test_doctor_prints_the_fix_and_exits_with_1_for_a_problem(
     problem: str, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "enter_stack", lambda _: None)

@@ -1,4 +1,4 @@
-"""`proxmox-swarm exec`: a command as it was typed, with what `up` has."""
+"""`proxmox-swarm exec` runs a command unchanged, in the environment of `up`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from proxmox_swarm.runner.stack import Stack
 from tests import golden
 
 
-def test_options_of_the_command_are_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_exec_passes_options_through_to_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
     ran: list[tuple[str, list[str], dict[str, str]]] = []
     monkeypatch.setattr(module, "prepare_pulumi", lambda name, _: Stack(name, Path(), {"A": "1"}))
     monkeypatch.setattr(os, "execvpe", lambda *call: ran.append(call))
@@ -24,16 +24,16 @@ def test_options_of_the_command_are_its_own(monkeypatch: pytest.MonkeyPatch) -> 
     assert ran == [("pulumi", ["pulumi", "stack", "--show-urns"], {"A": "1", "PULUMI_STACK": "prod"})]
 
 
-@pytest.mark.parametrize(("words", "told"), [([], []), (["--", "/no/such"], ["/no/such"])])
-def test_what_cannot_be_run_is_told(monkeypatch: pytest.MonkeyPatch, words: list[str], told: list[str]) -> None:
+@pytest.mark.parametrize(("words", "expected"), [([], []), (["--", "/no/such"], ["/no/such"])])
+def test_exec_reports_a_missing_command(monkeypatch: pytest.MonkeyPatch, words: list[str], expected: list[str]) -> None:
     monkeypatch.setattr(module, "prepare_pulumi", lambda name, _: Stack(name, Path(), {}))
     failed = CliRunner().invoke(main.app, ["exec", "--stack", "prod", *words]).exception
     assert isinstance(failed, CommandError)
-    golden.check(str(failed), *told)
+    golden.check(str(failed), *expected)
 
 
 @pytest.mark.parametrize("words", [["no_such_web", "ls", "a b"], ["-it", "no_such_web", "--", "ls", "a b"]])
-def test_a_services_name_leads_to_shell(monkeypatch: pytest.MonkeyPatch, words: list[str]) -> None:
+def test_exec_with_a_service_name_suggests_shell(monkeypatch: pytest.MonkeyPatch, words: list[str]) -> None:
     monkeypatch.setattr(module, "prepare_pulumi", lambda name, _: Stack(name, Path(), {}))
     failed = CliRunner().invoke(main.app, ["exec", "--stack", "prod", *words]).exception
     assert "`proxmox-swarm shell no_such_web --stack prod -- ls 'a b'`" in str(failed)

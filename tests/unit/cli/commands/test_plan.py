@@ -1,4 +1,4 @@
-"""`plan` and `drift` by their exit status, and where Pulumi gives no plan."""
+"""The exit status of `plan` and `drift`, and their output when Pulumi returns no plan."""
 
 from __future__ import annotations
 
@@ -21,30 +21,30 @@ CREATED = {
 
 
 @pytest.mark.parametrize(
-    ("said", "status", "plan", "drift"),
+    ("output", "status", "plan", "drift"),
     [({"steps": []}, 0, 0, 0), ({"steps": [CREATED]}, 0, 0, 2), ({"steps": [], "diagnostics": [ERROR]}, 1, 1, 1)],
 )
-def test_the_exit_status_says_what_was_found(
-    said: object, status: int, plan: int, drift: int, answer: list[object]
+def test_plan_and_drift_exit_statuses_reflect_the_preview(
+    output: object, status: int, plan: int, drift: int, preview_result: list[object]
 ) -> None:
-    answer[:] = [json.dumps(said), status]
+    preview_result[:] = [json.dumps(output), status]
     assert CliRunner().invoke(module.app, ["plan"]).exit_code == plan
     assert CliRunner().invoke(module.app, ["drift", "--format", "json"]).exit_code == drift
-    assert ["--refresh" in words for words in answer[2:] if isinstance(words, list)] == [False, True]
-    assert [run.rules_refuse for run in answer[2:] if isinstance(run, RunOptions)] == [True, False]
+    assert ["--refresh" in words for words in preview_result[2:] if isinstance(words, list)] == [False, True]
+    assert [run.rules_refuse for run in preview_result[2:] if isinstance(run, RunOptions)] == [True, False]
 
 
-def test_what_pulumi_says_instead_of_a_plan_is_told(answer: list[object]) -> None:
-    answer[:] = ["error: no passphrase", 255]
+def test_a_pulumi_error_without_a_plan_is_reported(preview_result: list[object]) -> None:
+    preview_result[:] = ["error: no passphrase", 255]
     with pytest.raises(module.CommandError, match="no passphrase"):
         make_plan("prod", [], say=print)
 
 
 @pytest.mark.parametrize("form", ["text", "markdown"])
 def test_the_first_line_says_whether_the_state_was_missing(
-    form: str, answer: list[object], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    form: str, preview_result: list[object], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    answer[:] = [json.dumps({"steps": [CREATED]}), 0]
+    preview_result[:] = [json.dumps({"steps": [CREATED]}), 0]
     assert NO_STATE not in CliRunner().invoke(module.app, ["plan", "--format", form]).stdout
     monkeypatch.delenv("PULUMI_BACKEND_URL")
     monkeypatch.setenv("PULUMI_HOME", str(tmp_path))
@@ -52,8 +52,8 @@ def test_the_first_line_says_whether_the_state_was_missing(
 
 
 @pytest.mark.parametrize("form", ["text", "markdown"])
-def test_the_first_line_says_why_there_was_no_refresh(form, answer, monkeypatch):
-    answer[:] = [json.dumps({"steps": []}), 0]
+def test_the_first_line_says_why_there_was_no_refresh(form, preview_result, monkeypatch):
+    preview_result[:] = [json.dumps({"steps": []}), 0]
     refreshed = CliRunner().invoke(module.app, ["plan", "--format", form]).stdout
     monkeypatch.setenv("OBSTACLE", "xyzzy")
     done = CliRunner().invoke(module.app, ["plan", "--format", form])

@@ -47,16 +47,16 @@ def board(now):
 def terminal(board, monkeypatch):
     for name, value in {"TERM": "xterm", "COLUMNS": "40", "LINES": "10"}.items():
         monkeypatch.setenv(name, value)
-    made = Terminal()
-    with board.shown_on(display.Screen(made)):
-        yield made
+    stream = Terminal()
+    with board.shown_on(display.Screen(stream)):
+        yield stream
 
 
 @pytest.fixture
 def log(board):
-    made = io.StringIO()
-    with board.shown_on(display.Lines(made, board.clock)):
-        yield made
+    stream = io.StringIO()
+    with board.shown_on(display.Lines(stream, board.clock)):
+        yield stream
 
 
 def test_a_terminal_shows_each_running_step_with_its_time(board, terminal, now):
@@ -85,7 +85,7 @@ def test_the_table_erases_no_other_output_and_leaves_nothing(board, terminal):
     assert terminal.rows() == ["line-0", "line-1", "line-2"]
 
 
-def test_nothing_is_drawn_over_a_question(board, terminal):
+def test_nothing_is_drawn_over_a_prompt(board, terminal):
     with board.phase("up", "working"), board.paused():
         with board.paused():
             print("sure?", end="", file=terminal)
@@ -108,7 +108,7 @@ def test_a_summary_line_is_not_padded_beyond_a_narrow_terminal(monkeypatch):
 
 
 @pytest.mark.parametrize("kind", ["terminal", "log"])
-def test_a_services_text_stays_text(board, request, kind):
+def test_markup_and_control_characters_from_a_service_are_not_interpreted(board, request, kind):
     stream = request.getfixturevalue(kind)
     board.start(1, Step("[red]a", ":x:\x1b]0;t\x07\x9b2J\r\n[/b]"))
     board.draw()
@@ -151,7 +151,7 @@ def test_a_log_is_never_silent_for_ten_seconds(board, log, now):
 
 
 @pytest.mark.parametrize("interrupt", [KeyboardInterrupt, interrupts.Terminated, typer.Abort])
-def test_an_interrupt_ends_with_what_was_done_and_what_to_run(capsys, interrupt):
+def test_an_interrupt_prints_the_completed_steps_and_the_next_command(capsys, interrupt):
     ending = typer.Exit if interrupt is typer.Abort else interrupt
     with pytest.raises(ending), display.showing("up", "prod", lambda: "the-command"), BOARD.phase("apply", "x"):
         for node in ("a-1", "a-2"):

@@ -28,7 +28,7 @@ def no_signals(monkeypatch):
 
 
 @pytest.mark.parametrize(("events", "code"), [([], 0), ([LINE, Notice("b", "off")], 0), ([Notice("b", "off")], 1)])
-def test_a_pipe_gets_the_lines_as_they_are(capsys, events, code):
+def test_a_pipe_gets_the_log_lines_unchanged(capsys, events, code):
     assert log_lines.print_logs(events, timestamps=False) == code
     assert capsys.readouterr().out == (f"shop_web.2@a | {LINE.text}\n" if LINE in events else "")
 

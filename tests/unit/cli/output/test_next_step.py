@@ -1,4 +1,4 @@
-"""The command that status ends with: one that can be pasted, and that helps with what was found."""
+"""The next step that `status` suggests: a command that can be pasted and that addresses the problem."""
 
 from __future__ import annotations
 
@@ -40,17 +40,17 @@ def node(name: str, role: str = "worker", **change: Any) -> NodeStatus:
     declared = ExpectedNode(name, "10.0.0.1", "pve01", 100, role, "active", {}, None)  # type: ignore[arg-type]
     leader = name == "m1"
     entry = listed_node(f"id-{name}", name, "10.0.0.1", role, "active", "ready", "reachable", leader, "29.8.2", {})
-    made = NodeStatus(name, "10.0.0.1", role, declared, entry, "ok", "", engine="active", answers=True)
-    return replace(made, **change)
+    status = NodeStatus(name, "10.0.0.1", role, declared, entry, "ok", "", engine="active", answers=True)
+    return replace(status, **change)
 
 
-def whole() -> Status:
+def healthy() -> Status:
     managers = [node(f"m{i}", "manager") for i in (1, 2, 3)]
     return Status("c" * 25, (*managers, node("w1"), node("w2")), Quorum(3, 3), (), False)
 
 
 def with_node(name: str, **change: Any) -> Status:
-    status = whole()
+    status = healthy()
     return replace(status, nodes=tuple(replace(n, **change) if n.name == name else n for n in status.nodes))
 
 
@@ -58,7 +58,7 @@ OFF = {"verdict": "unreachable", "detail": "no answer", "engine": "", "answers":
 
 
 def without_quorum(*off: str, **change: Any) -> Status:
-    status = whole()
+    status = healthy()
     nodes = tuple(
         replace(n, entry=None, **(OFF | change)) if n.name in off else replace(n, entry=None, verdict="leaderless")
         for n in status.nodes
@@ -75,12 +75,12 @@ NO_SWARM = {"verdict": "left", "engine": "inactive", "answers": True}
 BROKEN = ServiceStatus("s", "web", "replicated", 1, 3, 0, False, "rejected")
 
 
-#: What is found, and the command that helps with it.
-FOUND = [
-    (whole(), None),
+#: Each status and its suggested command.
+NEXT_STEPS = [
+    (healthy(), None),
     (with_node("w1", drain_reason="new fan"), "proxmox-swarm undrain w1 --stack prod"),
-    (replace(whole(), ca_rotation=True), "proxmox-swarm status --stack prod"),
-    (replace(whole(), uneven=("web",)), "proxmox-swarm rebalance --stack prod"),
+    (replace(healthy(), ca_rotation=True), "proxmox-swarm status --stack prod"),
+    (replace(healthy(), uneven=("web",)), "proxmox-swarm rebalance --stack prod"),
     (with_node("w1", **OFF, power="stopped"), "proxmox-swarm start w1 --stack prod"),
     (with_node("w1", **OFF, power="running"), "proxmox-swarm status --stack prod"),
     (with_node("w1", **OFF), "proxmox-swarm up --stack prod"),
@@ -106,7 +106,7 @@ FOUND = [
         "proxmox-swarm connect w1 --stack prod -- systemctl --failed --type mount",
     ),
     (
-        replace(whole(), services=(BROKEN,)),
+        replace(healthy(), services=(BROKEN,)),
         "proxmox-swarm connect m1 --stack prod -- docker service ps --no-trunc web",
     ),
     (
@@ -130,35 +130,35 @@ FOUND = [
 
 
 @pytest.mark.parametrize("status", [only_manager(**NO_SWARM), only_manager(power="absent")])
-def test_a_lost_only_manager_needs_a_backup(status: Status) -> None:
+def test_losing_the_only_manager_suggests_restore(status: Status) -> None:
     step = next_step(status, "prod")
     assert "restore BACKUP --node m1" in step
     assert "recover" not in step and "systemctl" not in step
 
 
-@pytest.mark.parametrize(("status", "step"), FOUND)
-def test_what_helps_with_it(status: Status, step: str | None) -> None:
-    said = next_step(status, "prod")
+@pytest.mark.parametrize(("status", "step"), NEXT_STEPS)
+def test_the_next_step_matches_the_problem(status: Status, step: str | None) -> None:
+    suggestion = next_step(status, "prod")
     if step:
-        assert said.split("    ")[0] == step
+        assert suggestion.split("    ")[0] == step
     else:
-        golden.check(said, without=["proxmox-swarm"])
+        golden.check(suggestion, without=["proxmox-swarm"])
 
 
-def test_a_member_nobody_declared_is_removed_as_declared_where_that_is_declared() -> None:
-    stranger = with_node("w2", declared=None, verdict="undeclared")
-    golden.check(next_step(stranger, "lab", undeclared="remove"), "make up", "w2")
-    assert next_step(stranger, "lab").startswith("proxmox-swarm connect m1 -- docker node ")
-    nowhere = with_node("w2", declared=None, verdict="undeclared", address="")
-    assert next_step(nowhere, "lab", undeclared="remove").startswith("proxmox-swarm connect m1 -- docker node ")
+def test_the_next_step_for_an_undeclared_member_follows_the_undeclared_setting() -> None:
+    undeclared = with_node("w2", declared=None, verdict="undeclared")
+    golden.check(next_step(undeclared, "lab", undeclared="remove"), "make up", "w2")
+    assert next_step(undeclared, "lab").startswith("proxmox-swarm connect m1 -- docker node ")
+    no_address = with_node("w2", declared=None, verdict="undeclared", address="")
+    assert next_step(no_address, "lab", undeclared="remove").startswith("proxmox-swarm connect m1 -- docker node ")
 
 
-def test_nothing_is_asked_of_a_leader_that_nobody_declared() -> None:
-    stranger = with_node("m1", declared=None, verdict="undeclared")
-    assert next_step(stranger, "lab").startswith("proxmox-swarm connect m2 -- docker node demote id-m1")
+def test_an_undeclared_leader_is_demoted_through_another_manager() -> None:
+    undeclared = with_node("m1", declared=None, verdict="undeclared")
+    assert next_step(undeclared, "lab").startswith("proxmox-swarm connect m2 -- docker node demote id-m1")
 
 
-def test_what_needs_a_quorum_is_no_step_without_one() -> None:
+def test_up_is_not_suggested_without_a_quorum() -> None:
     failed = {"answers": True, "unit": "failed"}
     assert "make up" in next_step(with_node("w1", **OFF | failed), "lab")
     assert "make up" not in next_step(without_quorum("m2", "m3", **failed), "lab")
@@ -169,14 +169,14 @@ def test_commands_of_the_lab_need_no_stack() -> None:
     assert next_step(with_node("w1", drain_reason="x"), "lab").startswith("proxmox-swarm undrain w1    ")
 
 
-def test_nodes_nobody_heard_after_an_election_are_looked_at_again() -> None:
-    entry = whole().nodes[3].entry
+def test_an_unknown_node_state_after_an_election_suggests_checking_again() -> None:
+    entry = healthy().nodes[3].entry
     assert entry is not None
     status = with_node("w1", verdict="not_ready", entry=Node({**entry.raw, "Status": {"State": "unknown"}}))
     golden.check(next_step(status, "lab"))
 
 
-def test_the_most_urgent_comes_first() -> None:
+def test_the_most_urgent_problem_comes_first() -> None:
     status = replace(with_node("w1", verdict="drifted"), services=(BROKEN,))
     status = replace(status, nodes=tuple(replace(n, **OFF) if n.name == "w2" else n for n in status.nodes))
     assert [problem.kind for problem in status.problems] == ["machine", "service", "drifted"]
@@ -184,22 +184,22 @@ def test_the_most_urgent_comes_first() -> None:
 
 
 def test_the_first_line_has_the_verdict_and_the_margin() -> None:
-    golden.check(verdict_line(whole()), "HEALTHY", "cccc", "3 of 3", "1", "5 of 5")
+    golden.check(verdict_line(healthy()), "HEALTHY", "cccc", "3 of 3", "1", "5 of 5")
     lost = replace(with_node("m2", **OFF), quorum=Quorum(3, 2))
     golden.check(verdict_line(lost), "DEGRADED", "cccc", "2 of 3", "4 of 5")
     golden.check(verdict_line(without_quorum("m2", "m3")), "NO QUORUM", "cccc", "1 of 3", "2")
-    a_moment_ago = replace(whole(), quorum=Quorum(3, 1))
-    golden.check(verdict_line(a_moment_ago), "NO QUORUM", "cccc", "1 of 3", "2")
+    quorum_just_lost = replace(healthy(), quorum=Quorum(3, 1))
+    golden.check(verdict_line(quorum_just_lost), "NO QUORUM", "cccc", "1 of 3", "2")
 
 
-def test_every_kind_of_status_is_json() -> None:
-    for status in (whole(), without_quorum("m2", "m3"), with_node("w2", declared=None, verdict="undeclared")):
-        told = json.loads(json.dumps(status_command.as_data(status, "lab", next_step(status, "lab"))))
-        assert told["exit"] == status_command.EXIT[status.verdict]
-        assert {n["name"] for n in told["nodes"]} == {"m1", "m2", "m3", "w1", "w2"}
+def test_every_kind_of_status_serializes_to_json() -> None:
+    for status in (healthy(), without_quorum("m2", "m3"), with_node("w2", declared=None, verdict="undeclared")):
+        data = json.loads(json.dumps(status_command.as_data(status, "lab", next_step(status, "lab"))))
+        assert data["exit"] == status_command.EXIT[status.verdict]
+        assert {n["name"] for n in data["nodes"]} == {"m1", "m2", "m3", "w1", "w2"}
 
 
-def test_a_node_is_known_by_the_id_that_the_outputs_record() -> None:
+def test_the_node_id_comes_from_the_stack_outputs() -> None:
     recorded = {"name": "docker-app-1", "id": "id-1", "address": "192.168.4.30", "role": "manager", "vmId": 4100}
 
     def expected(nodes: list[dict] | None) -> list[ExpectedNode]:
@@ -211,9 +211,7 @@ def test_a_node_is_known_by_the_id_that_the_outputs_record() -> None:
     assert not any(node.node_id for node in expected(None))
 
 
-def test_settings_that_cannot_be_used_have_an_exit_status_of_their_own(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_status_exits_with_3_without_usable_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     done = CliRunner().invoke(app, ["status", "--stack", "prod", "--json"])
     assert done.exit_code == 3
@@ -221,7 +219,7 @@ def test_settings_that_cannot_be_used_have_an_exit_status_of_their_own(
     assert '"verdict": "unknown"' in done.output
 
 
-def test_connect_trusts_the_pinned_key_alone_and_keeps_words_apart() -> None:
+def test_connect_trusts_only_the_pinned_key_and_quotes_arguments() -> None:
     target = Target("w1", "10.0.0.4", "ansible", "ssh-ed25519 AAAA", 2222)
     environment = {"PROXMOX_SWARM_SSH_KEY": "/k", "PROXMOX_SWARM_SSH_JUMP": "me@gate:22"}
     words = ssh_command(target, ["echo", "two  words"], environment, terminal=True)
@@ -236,7 +234,7 @@ def test_connect_trusts_the_pinned_key_alone_and_keeps_words_apart() -> None:
 
 
 class Proxmox:
-    """Three machines of ours, one of somebody else. Of the first and the third the list does not know the latest."""
+    """Three VMs of the stack and an unrelated one. The listed status of the first and the third is stale."""
 
     def __init__(self) -> None:
         self.started: list[int] = []
@@ -264,18 +262,18 @@ class Proxmox:
         self.started.append(guest.vm_id)
 
 
-def test_start_starts_what_is_off_and_ours(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_start_starts_only_stopped_vms_of_the_stack(monkeypatch: pytest.MonkeyPatch) -> None:
     proxmox = Proxmox()
     monkeypatch.setattr(machines, "open_client", lambda _: proxmox)
-    said: list[str] = []
-    start_command.start("prod", ROOT, ["docker-app-1", "docker-app-3"], said.append)
+    messages: list[str] = []
+    start_command.start("prod", ROOT, ["docker-app-1", "docker-app-3"], messages.append)
     assert proxmox.started == [4102]
-    golden.check([line.split(" (")[0] for line in said], "docker-app-1", "docker-app-3")
+    golden.check([line.split(" (")[0] for line in messages], "docker-app-1", "docker-app-3")
     with pytest.raises(CommandError) as refused:
         start_command.start(
-            "prod", ROOT, ["docker-app-2", "docker-infra-1", "docker-infra-2", "docker-app-3"], said.append
+            "prod", ROOT, ["docker-app-2", "docker-infra-1", "docker-infra-2", "docker-app-3"], messages.append
         )
     golden.check(refused.value, "no quorum on pve02", "docker-infra-1", "4201")
     assert proxmox.started == [4102, 4102]
     with golden.raises(CommandError, "nobody"):
-        start_command.start("prod", ROOT, ["nobody"], said.append)
+        start_command.start("prod", ROOT, ["nobody"], messages.append)

@@ -1,4 +1,4 @@
-"""`proxmox-swarm stacks`: one line a service, the same for programs, and an exit status that a monitor can use."""
+"""`proxmox-swarm stacks`: one row per service, JSON output, and an exit status for monitoring."""
 
 from __future__ import annotations
 
@@ -46,48 +46,50 @@ def services(monkeypatch: pytest.MonkeyPatch) -> list[ServiceOverview]:
     return found
 
 
-def shown(capsys: pytest.CaptureFixture[str], *names: str) -> tuple[int, list[list[str]]]:
+def print_rows(capsys: pytest.CaptureFixture[str], *names: str) -> tuple[int, list[list[str]]]:
     code = stack_status.print_services("prod", Path(), names, as_json=False)
     return code, [line.split() for line in capsys.readouterr().out.splitlines()]
 
 
-def test_a_line_says_what_runs_since_when_and_what_failed(
+def test_a_service_row_shows_replicas_image_age_and_last_failure(
     services: list[ServiceOverview], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    code, (_, web) = shown(capsys, "shop")
+    code, (_, web) = print_rows(capsys, "shop")
     assert code == 0
     assert web[:7] == ["shop", "shop_web", "2", "of", "2", "running", "shop_web:1"]
     assert web[7] == "c" * 12
     assert web[9:12] == ["d", "app-1", "app-2"]
     assert web[13:] == ["d", "ago", "on", "app-1:", '"non-zero', "exit", '(1)"']
     services[0] = overview("shop", "shop_web", running=1, failed=True)
-    code, (_, web) = shown(capsys, "shop")
+    code, (_, web) = print_rows(capsys, "shop")
     assert (code, web[-2:]) == (1, ["1", "pending"])
 
 
-def test_all_services_are_listed_and_a_stack_that_is_down_is_told(
+def test_all_services_are_listed_and_a_stack_that_is_down_is_reported(
     services: list[ServiceOverview], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    code, (_, _, alone, absent) = shown(capsys)
+    code, (_, _, standalone, absent) = print_rows(capsys)
     assert code == 1
-    assert alone[:2] == ["-", "alone"]
+    assert standalone[:2] == ["-", "alone"]
     golden.check(" ".join(absent), "core", "proxmox-swarm stacks up core --stack prod")
     with golden.raises(CommandError, "nginx"):
-        shown(capsys, "nginx")
+        print_rows(capsys, "nginx")
 
 
-def test_programs_get_the_same(services: list[ServiceOverview], monkeypatch: pytest.MonkeyPatch) -> None:
-    told = CliRunner().invoke(commands.app, ["stacks", "--json", "--stack", "prod"])
-    found: dict[str, Any] = json.loads(told.stdout)
-    assert (told.exit_code, found["exit"], found["absent"]) == (1, 1, ["core"])
+def test_json_output_has_the_services_errors_and_exit_status(
+    services: list[ServiceOverview], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    result = CliRunner().invoke(commands.app, ["stacks", "--json", "--stack", "prod"])
+    found: dict[str, Any] = json.loads(result.stdout)
+    assert (result.exit_code, found["exit"], found["absent"]) == (1, 1, ["core"])
     assert found["services"][0]["digest"] == "c" * 64
     assert found["services"][0]["lastFailure"]["node"] == "app-1"
     assert found["services"][1]["stack"] is None
 
-    def silent(*_: object) -> None:
+    def no_manager(*_: object) -> None:
         raise NoManager("looking for a manager", cause="none answers")
 
-    monkeypatch.setattr(operation.overview, "list_overviews", silent)
-    told = CliRunner().invoke(commands.app, ["stacks", "status", "--json"])
-    assert told.exit_code == 3
-    assert "none answers" in json.loads(told.stdout)["error"]
+    monkeypatch.setattr(operation.overview, "list_overviews", no_manager)
+    result = CliRunner().invoke(commands.app, ["stacks", "status", "--json"])
+    assert result.exit_code == 3
+    assert "none answers" in json.loads(result.stdout)["error"]
