@@ -1,4 +1,4 @@
-"""`doctor` judges a stack of VMs as the program of `plan` and `up` does, on the state of a release."""
+"""`doctor` checks a stack of VMs as the program of `plan` and `up` does, on the state of a release."""
 
 from pathlib import Path
 from types import SimpleNamespace
@@ -39,9 +39,9 @@ def stack(monkeypatch):
 )
 def test_doctor_reports_the_changes_that_up_refuses(stack, generation, nodes, count):
     stack.state.first_boots[PLAIN].outputs["generation"] = generation
-    of_up = offline(declared(nodes), stack.state)
-    assert len(of_up) == count
-    assert [f"{line}. Nothing was changed" for line in stack.refusals(declared(nodes))] == of_up
+    up_refusals = offline(declared(nodes), stack.state)
+    assert len(up_refusals) == count
+    assert [f"{line}. Nothing was changed" for line in stack.refusals(declared(nodes))] == up_refusals
 
 
 def test_doctor_accepts_a_renamed_host_which_up_records(stack):

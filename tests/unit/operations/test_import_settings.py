@@ -1,4 +1,4 @@
-"""From what was found of a cluster to settings that the program accepts and that describe it as it is."""
+"""Converting an inspected cluster into valid settings that describe it."""
 
 from __future__ import annotations
 
@@ -47,21 +47,21 @@ NODE = FoundNode("app-1.example.org", "192.168.4.30", "manager", "active", {"por
 SWARM = FoundSwarm("mryw", ("10.0.0.0/8",), 24, 4789, False, (NODE,))
 
 
-def seen(**changes: Any) -> InspectedNode:
+def inspected(**changes: Any) -> InspectedNode:
     return replace(InspectedNode(NODE, KEY, {}, Machine(GUEST, CONFIG, {})), **changes)
 
 
-def told(one: InspectedNode) -> ImportedNode:
+def import_node(one: InspectedNode) -> ImportedNode:
     return declare(one, DRAFT.networks, DRAFT.proxmox.hosts if DRAFT.proxmox else {})
 
 
-def with_config(told_by_agent: dict[str, set[str]] | None = None, **changes: Any) -> InspectedNode:
+def with_config(agent_addresses: dict[str, set[str]] | None = None, **changes: Any) -> InspectedNode:
     config = {key: value for key, value in {**CONFIG, **changes}.items() if value is not None}
-    return seen(machine=Machine(GUEST, config, told_by_agent))
+    return inspected(machine=Machine(GUEST, config, agent_addresses))
 
 
-def test_a_node_is_described_as_it_is() -> None:
-    found = told(seen())
+def test_imported_settings_describe_the_inspected_node() -> None:
+    found = import_node(inspected())
     assert (found.name, found.notes) == ("app-1", ())
     assert found.settings == {
         "role": "manager",
@@ -79,8 +79,8 @@ def test_a_node_is_described_as_it_is() -> None:
     }
 
 
-def test_what_is_printed_is_accepted_as_settings_and_fits_the_machine() -> None:
-    found = told(seen())
+def test_the_printed_settings_are_valid_and_match_the_vm() -> None:
+    found = import_node(inspected())
     written = yaml.safe_load("\n".join(lines(SWARM, [found], [{}], DRAFT.networks)))
     settings = resolve({**SETTINGS, "nodes": written["swarm:nodes"]}, project="swarm", stack="prod")
     node = settings.nodes["app-1"]
@@ -95,35 +95,35 @@ def test_what_is_printed_is_accepted_as_settings_and_fits_the_machine() -> None:
         "",
     )
 
-    class Silent:
+    class NoGuestAgent:
         def addresses(self, guest: Guest) -> None:
             return None
 
-    assert list(differences(Silent(), "app-1", GUEST, CONFIG, found.wanted)) == []  # type: ignore[arg-type]
+    assert list(differences(NoGuestAgent(), "app-1", GUEST, CONFIG, found.wanted)) == []  # type: ignore[arg-type]
 
 
 def test_one_octet_is_enough_where_it_is_the_same_on_all_networks() -> None:
-    assert told(with_config(ipconfig0="ip=172.30.0.30/21")).settings["ip"] == 30
+    assert import_node(with_config(ipconfig0="ip=172.30.0.30/21")).settings["ip"] == 30
 
 
-def test_the_guest_agent_tells_what_cloud_init_does_not() -> None:
-    found = told(with_config({OTHER_MAC: {"172.17.0.1", "172.30.1.30"}}, ipconfig0=None, ipconfig1="ip=dhcp"))
+def test_the_guest_agent_supplies_addresses_that_cloud_init_lacks() -> None:
+    found = import_node(with_config({OTHER_MAC: {"172.17.0.1", "172.30.1.30"}}, ipconfig0=None, ipconfig1="ip=dhcp"))
     assert found.settings["ip"] == {"main": 30, "storage": "172.30.1.30"}
     assert found.notes == ()
 
 
-def test_fractions_of_memory_other_datastores_and_availability_are_said() -> None:
-    found = told(with_config(memory="current=768", scsi0="local-lvm:vm-4100-disk-0,size=1T"))
+def test_fractional_memory_other_datastores_and_availability_are_imported() -> None:
+    found = import_node(with_config(memory="current=768", scsi0="local-lvm:vm-4100-disk-0,size=1T"))
     assert (found.settings["memory"], found.settings["boot"], found.settings["datastore"]) == (0.75, 1024, "local-lvm")
-    assert told(seen(node=replace(NODE, availability="drain"))).settings["availability"] == "drain"
+    assert import_node(inspected(node=replace(NODE, availability="drain"))).settings["availability"] == "drain"
     assert "availability" not in found.settings
 
 
 @pytest.mark.parametrize(
     ("one", "words"),
     [
-        (seen(machine=None), ["app-1", "192.168.4.30"]),
-        (seen(trouble="logging in: refused", host_key=""), ["refused"]),
+        (inspected(machine=None), ["app-1", "192.168.4.30"]),
+        (inspected(trouble="logging in: refused", host_key=""), ["refused"]),
         (
             with_config(net0=f"virtio={OTHER_MAC},bridge=vmbr1"),
             ["net0", "vmbr1", "VLAN"],
@@ -131,16 +131,16 @@ def test_fractions_of_memory_other_datastores_and_availability_are_said() -> Non
         (with_config(ipconfig0=None), ["net0", "storage"]),
         (with_config(net1=None), ["192.168.4.30"]),
         (
-            seen(machine=Machine(replace(GUEST, host="pve09"), CONFIG, None)),
+            inspected(machine=Machine(replace(GUEST, host="pve09"), CONFIG, None)),
             ["pve09", "proxmox.hosts"],
         ),
     ],
 )
-def test_what_a_person_has_to_see_to_is_said(one: InspectedNode, words: list[str]) -> None:
-    golden.check(" ".join(told(one).notes), *words)
+def test_problems_that_need_manual_action_are_reported_as_notes(one: InspectedNode, words: list[str]) -> None:
+    golden.check(" ".join(import_node(one).notes), *words)
 
 
-def test_nodes_come_in_natural_order_and_only_what_differs_from_docker_is_said_of_the_swarm() -> None:
+def test_nodes_are_sorted_naturally_and_only_non_default_swarm_settings_are_printed() -> None:
     found = [ImportedNode(name, {"id": 1}, None, ()) for name in ("app-10", "app-2")]
     assert lines(SWARM, found, [], DRAFT.networks) == ["  swarm:nodes:", "    app-2: {id: 1}", "    app-10: {id: 1}"]
     other = replace(SWARM, address_pool=("10.201.0.0/16",), subnet_size=26, data_path_port=4790, autolock=True)
@@ -149,7 +149,7 @@ def test_nodes_come_in_natural_order_and_only_what_differs_from_docker_is_said_o
     ]
 
 
-def test_of_daemon_json_only_what_all_have_alike_and_settings_accept_is_declared() -> None:
+def test_only_supported_daemon_json_options_common_to_all_nodes_are_declared() -> None:
     one = {"mtu": 1400, "debug": True, "data-root": "/srv/docker", "log-opts": {"max-size": "50m"}}
     two = {"mtu": 1400, "debug": False, "data-root": "/srv/docker", "log-opts": {"max-size": "50m"}}
     assert common_daemon([one, two]) == {"log-opts": {"max-size": "50m"}, "mtu": 1400}
@@ -157,6 +157,6 @@ def test_of_daemon_json_only_what_all_have_alike_and_settings_accept_is_declared
     assert common_daemon([]) == {}
 
 
-def test_an_address_pool_that_overlaps_a_network_of_the_nodes_is_said_to_be_meant() -> None:
+def test_an_overlapping_address_pool_is_explicitly_allowed() -> None:
     other = replace(SWARM, address_pool=("192.168.0.0/16",))
     golden.check(lines(other, [], [], DRAFT.networks), "{overlappingAddressPool: true}")

@@ -1,4 +1,4 @@
-"""A program called ``pulumi`` with a backend of files, which does what it is told to and writes down how it was called."""
+"""A fake ``pulumi`` executable with a file backend. It returns configured responses and records its calls."""
 
 from __future__ import annotations
 
@@ -60,12 +60,12 @@ sys.exit(tell["codes"].get(words[0], 0))
 
 
 class FakePulumi:
-    """``state`` is what the stack's state holds; None: there is no such stack."""
+    """Controls the fake executable. The stack does not exist until it is created or ``state`` is set."""
 
     def __init__(self, folder: Path, name: str = "prod") -> None:
         self.name = name
         self.codes: dict[str, int] = {}
-        self.says: dict[str, str] = {}
+        self.stderr: dict[str, str] = {}
         self.events = ""
         self.preview: dict[str, Any] = {"steps": [{"op": "update", "urn": "urn:x::any"}]}
         self.outputs: dict[str, Any] = {"sshKnownHosts": ["192.168.4.30 ssh-ed25519 A"]}
@@ -87,17 +87,17 @@ class FakePulumi:
             "PULUMI_HOME": str(folder / "pulumi-home"),
             "PROXMOX_VE_API_TOKEN": "a@b!c=d",
         }
-        self.tell()
+        self.write_responses()
 
-    def tell(self) -> None:
-        """Have the program answer as it is said here now."""
-        told = {"codes": self.codes, "says": self.says, "events": self.events, "outputs": self.outputs}
-        (self.bin / "tell.json").write_text(json.dumps({**told, "preview": self.preview}))
+    def write_responses(self) -> None:
+        """Write the configured responses for the executable to read."""
+        responses = {"codes": self.codes, "says": self.stderr, "events": self.events, "outputs": self.outputs}
+        (self.bin / "tell.json").write_text(json.dumps({**responses, "preview": self.preview}))
 
     @property
     def stack(self) -> Stack:
         """The stack, as commands open it."""
-        self.tell()
+        self.write_responses()
         return Stack(self.name, self.project, self.environment)
 
     @property
@@ -117,10 +117,10 @@ class FakePulumi:
 
     @property
     def calls(self) -> list[dict[str, Any]]:
-        """Every call: its words, environment, folder, and the state as it was."""
+        """Every call, with its arguments, environment, working directory and starting state."""
         return [json.loads(line) for line in (self.bin / "log").read_text().splitlines()]
 
-    def did(self, *commands: str) -> list[str]:
+    def command_lines(self, *commands: str) -> list[str]:
         """The command lines of these commands, by default of those that change or show something."""
         wanted = commands or ("up", "preview", "refresh", "destroy", "cancel")
         lines = [" ".join(call["words"]) for call in self.calls if call["words"][0] in wanted]

@@ -1,11 +1,11 @@
-"""Stack states as the CLI exports them, made small: what a resource is, where it is, what it depends on."""
+"""Minimal stack states in the CLI's export format, with each resource's type, host and dependencies."""
 
 from __future__ import annotations
 
 from typing import Any
 
 PREFIX = "urn:pulumi:prod::swarm::swarm:index:SwarmCluster"
-OURS = "pulumi-python:dynamic/swarm:"
+DYNAMIC_PREFIX = "pulumi-python:dynamic/swarm:"
 VM = "proxmoxve:index/vmLegacy:VmLegacy"
 SNIPPET = "proxmoxve:index/fileLegacy:FileLegacy"
 IMAGE = "proxmoxve:download/file:File"
@@ -19,29 +19,29 @@ def urn(kind: str, name: str, *, parent: str = "") -> str:
     return f"{PREFIX}{f'${parent}' if parent else ''}${kind}::{name}"
 
 
-def of_node(name: str, host: str, *, after: str | None = None, data: bool = False) -> list[Json]:
+def node_resources(name: str, host: str, *, after: str | None = None, data: bool = False) -> list[Json]:
     """All resources of one node; ``after`` is the node before it in the rolling order."""
     component = f"{PREFIX}${MACHINE}::{name}"
     vm_id = 4000 + sum(map(ord, name))
-    member = urn(f"{OURS}Member", name, parent="swarm:index:WorkerPool")
+    member = urn(f"{DYNAMIC_PREFIX}Member", name, parent="swarm:index:WorkerPool")
     before = [member.replace(f"::{name}", f"::{after}")] if after is not None else []
     claim, snippet, vm, holder, state = (
         urn(kind, named, parent=MACHINE)
         for kind, named in (
-            (f"{OURS}Claim", name),
+            (f"{DYNAMIC_PREFIX}Claim", name),
             (SNIPPET, name),
             (VM, name),
             (VM, f"{name}-data"),
-            (f"{OURS}HostState", name),
+            (f"{DYNAMIC_PREFIX}HostState", name),
         )
     )
-    first_boot, image = urn(f"{OURS}FirstBoot", name), urn(IMAGE, f"image-{host}")
+    first_boot, image = urn(f"{DYNAMIC_PREFIX}FirstBoot", name), urn(IMAGE, f"image-{host}")
 
     def resource(
         at: str, kind: str, depends: list[str], inputs: Json, parent: str = component, **by: list[str]
     ) -> Json:
-        made = {"urn": at, "type": kind, "custom": True, "parent": parent, "inputs": inputs, "outputs": dict(inputs)}
-        return {**made, "dependencies": depends, "propertyDependencies": by} if depends else made
+        record = {"urn": at, "type": kind, "custom": True, "parent": parent, "inputs": inputs, "outputs": dict(inputs)}
+        return {**record, "dependencies": depends, "propertyDependencies": by} if depends else record
 
     holders = [
         resource(holder, VM, [claim, *before], {"nodeName": host, "vmId": vm_id + 500}, description=[claim])
@@ -49,8 +49,8 @@ def of_node(name: str, host: str, *, after: str | None = None, data: bool = Fals
     on_node = {"node": name, "address": f"10.0.4.{vm_id % 250}"}
     return [
         {"urn": component, "type": MACHINE, "custom": False, "parent": PREFIX + "::prod"},
-        resource(first_boot, f"{OURS}FirstBoot", [], on_node, parent=PREFIX + "::prod"),
-        resource(claim, f"{OURS}Claim", [], {**on_node, "claim": f"word-{name}"}),
+        resource(first_boot, f"{DYNAMIC_PREFIX}FirstBoot", [], on_node, parent=PREFIX + "::prod"),
+        resource(claim, f"{DYNAMIC_PREFIX}Claim", [], {**on_node, "claim": f"word-{name}"}),
         resource(snippet, SNIPPET, [claim, first_boot], {"nodeName": host}, sourceRaw=[first_boot]),
         *holders,
         resource(
@@ -61,10 +61,12 @@ def of_node(name: str, host: str, *, after: str | None = None, data: bool = Fals
             disks=[image, *([holder] * data)],
             name=[],
         ),
-        resource(state, f"{OURS}HostState", [vm, first_boot, *before], on_node, machine=[vm], host_key=[first_boot]),
+        resource(
+            state, f"{DYNAMIC_PREFIX}HostState", [vm, first_boot, *before], on_node, machine=[vm], host_key=[first_boot]
+        ),
         resource(
             member,
-            f"{OURS}Member",
+            f"{DYNAMIC_PREFIX}Member",
             [vm, state, first_boot, *before],
             {
                 **on_node,
@@ -98,15 +100,15 @@ def find(state: Json, kind: str, name: str) -> Json:
 
 
 def references(resource: Json) -> set[str]:
-    """What a resource depends on, for order or by a property."""
+    """A resource's ordering and property dependencies."""
     by_property = (resource.get("propertyDependencies") or {}).values()
     return {*(resource.get("dependencies") or []), *(urn for urns in by_property for urn in urns or [])}
 
 
 def dangling(state: Json) -> set[str]:
-    """References to resources that are not there: the CLI refuses such a state."""
-    there, missing = set(), set()
+    """References to missing resources. The CLI refuses such a state."""
+    seen, missing = set(), set()
     for resource in state["resources"]:
-        missing |= references(resource) - there
-        there.add(resource["urn"])
+        missing |= references(resource) - seen
+        seen.add(resource["urn"])
     return missing

@@ -1,4 +1,4 @@
-"""Where the state is: what counts as a backend, and what is set up at a terminal."""
+"""Detecting the state backend, and setting one up at a terminal."""
 
 from __future__ import annotations
 
@@ -27,22 +27,24 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.parametrize(("login", "counts"), [("{}", False), ('{"current": "https://api.pulumi.com"}', True)])
-def test_a_login_counts_until_the_logout(project: Path, tmp_path: Path, login: str, counts: bool) -> None:
+def test_a_pulumi_login_counts_as_a_backend_until_logout(
+    project: Path, tmp_path: Path, login: str, counts: bool
+) -> None:
     (tmp_path / "credentials.json").write_text(login)
     assert has_backend(project, {"PULUMI_HOME": str(tmp_path)}) is counts
 
 
 @pytest.mark.parametrize("name", ["PULUMI_BACKEND_URL", "PULUMI_ACCESS_TOKEN"])
-def test_so_does_the_environment(project: Path, name: str) -> None:
+def test_an_environment_variable_counts_as_a_backend(project: Path, name: str) -> None:
     assert has_backend(project, {name: "x"})
 
 
-def test_so_does_the_project(project: Path) -> None:
+def test_a_url_in_the_project_file_counts_as_a_backend(project: Path) -> None:
     (project / "Pulumi.yaml").write_text("name: swarm\nbackend: {url: s3://bucket}\n")
     assert has_backend(project, {})
 
 
-def test_without_a_terminal_it_says_what_to_set_and_where(project: Path, tmp_path: Path) -> None:
+def test_without_a_terminal_the_error_names_the_missing_variables(project: Path, tmp_path: Path) -> None:
     with pytest.raises(CommandError, match=r"PULUMI_BACKEND_URL.*/\.config/proxmox-swarm/prod\.env"):
         require_backend("prod", project, terminal=False, set_up=True)
     os.environ["PULUMI_BACKEND_URL"] = "file:///there"
@@ -52,14 +54,14 @@ def test_without_a_terminal_it_says_what_to_set_and_where(project: Path, tmp_pat
 
 
 @pytest.mark.parametrize("url", ["https://api.pulumi.com", "s3://bucket"])
-def test_a_passphrase_is_wanted_only_where_it_is_used(project: Path, url: str) -> None:
+def test_other_secrets_providers_need_no_passphrase(project: Path, url: str) -> None:
     os.environ["PULUMI_BACKEND_URL"] = url
     with (project / "Pulumi.prod.yaml").open("a") as file:
         file.write("secretsprovider: awskms://alias/swarm\n" if url.startswith("s3") else "")
     require_backend("prod", project, terminal=False, set_up=True)
 
 
-def test_at_a_terminal_all_of_it_is_set_up_for_nobody_else_to_read(
+def test_at_a_terminal_the_backend_is_set_up_with_private_permissions(
     project: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(typer, "confirm", lambda _: True)

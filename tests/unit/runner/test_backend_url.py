@@ -1,4 +1,4 @@
-"""The address of a backend: no password in it once the environment is complete."""
+"""The backend URL contains no password after the environment is prepared."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ from tests import golden
         ("file://~?metadata=skip&a=b", "file://~?metadata=skip&a=b", "of the environment"),
     ],
 )
-def test_a_password_moves_to_where_nothing_prints_it(url: str, kept: str, password: str) -> None:
+def test_a_password_moves_from_the_url_to_pgpassword(url: str, kept: str, password: str) -> None:
     environment = {"PULUMI_BACKEND_URL": url, "PGPASSWORD": "of the environment"}
     prepare(environment)
     assert environment == {"PULUMI_BACKEND_URL": kept, "PGPASSWORD": password}
 
 
 @pytest.mark.parametrize("password", ["se#cret", "se/cret", "12/cret", "se?cret", "12#cret"])
-def test_an_address_that_its_password_breaks_is_not_repeated(password: str) -> None:
+def test_a_url_with_an_unescaped_password_is_refused_and_not_printed(password: str) -> None:
     with golden.raises(CommandError, "PGPASSWORD") as refused:
         prepare({"PULUMI_BACKEND_URL": f"postgres://me:{password}@db/pulumi"})
     assert "cret" not in str(refused.value)
 
 
-def test_a_store_of_ones_own_is_not_looked_for_at_a_cloud() -> None:
+def test_a_custom_s3_endpoint_disables_the_ec2_metadata_lookup() -> None:
     own = {"PULUMI_BACKEND_URL": "s3://state?endpoint=https://nas:9000"}
     prepare(own)
     assert own["AWS_EC2_METADATA_DISABLED"] == "true"

@@ -12,7 +12,7 @@ from tests.upgrade.compare import recorded
 
 
 @pytest.mark.parametrize(("name", "index"), [("docker-infra-1", 1), ("docker-infra-1-data", 0)])
-def test_a_blank_entry_gets_its_slot_back(monkeypatch, name, index):
+def test_the_interface_of_a_blank_disk_entry_is_restored(monkeypatch, name, index):
     monkeypatch.setattr(state_updates.machines, "replacement_endpoint", lambda *_: None)
     state = copy.deepcopy(recorded("state.json.gz")["deployment"])
     vm = State(state).vms[name].record

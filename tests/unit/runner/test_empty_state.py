@@ -1,4 +1,4 @@
-"""A preview from nothing leaves nothing."""
+"""A preview without a state leaves no files behind."""
 
 from __future__ import annotations
 
@@ -30,44 +30,44 @@ def pulumi(tmp_path: Path) -> FakePulumi:
     return fake
 
 
-def test_backend_home_and_passphrase_are_made_for_this_one_run(pulumi: FakePulumi) -> None:
+def test_backend_home_and_passphrase_are_temporary(pulumi: FakePulumi) -> None:
     before = {path.name: path.read_text() for path in pulumi.project.iterdir()}
     pulumi.codes, tools = {"preview": 7}, Tools()
     assert preview_without_state(pulumi.stack, tools, ["--json"]) == 7
     preview_without_state(pulumi.stack, tools, [])
-    made, shown, again, _ = pulumi.calls
-    folder = Path(made["cwd"])
-    assert made["words"] == ["stack", "init", "prod", "--non-interactive"]
-    assert shown["words"][:3] == ["preview", "--stack", "prod"] and shown["words"][-1] == "--json"
-    assert str(folder / "Pulumi.prod.yaml") in shown["words"], "the salt is written into a copy"
-    assert shown["cwd"] == str(pulumi.project), "the program and what it includes are the project's"
-    environment = shown["environment"]
+    init_call, preview_call, second_init, _ = pulumi.calls
+    folder = Path(init_call["cwd"])
+    assert init_call["words"] == ["stack", "init", "prod", "--non-interactive"]
+    assert preview_call["words"][:3] == ["preview", "--stack", "prod"] and preview_call["words"][-1] == "--json"
+    assert str(folder / "Pulumi.prod.yaml") in preview_call["words"], "the salt is written into a copy"
+    assert preview_call["cwd"] == str(pulumi.project), "the program and what it includes are the project's"
+    environment = preview_call["environment"]
     assert environment["PULUMI_BACKEND_URL"] == f"file://{folder / 'state'}"
     assert environment["PULUMI_HOME"] == str(folder / "home") == str(tools.linked[0])
     assert environment["PROXMOX_VE_API_TOKEN"] == PLACEHOLDER_TOKEN
     assert not RunOptions.of(environment).import_machines
     phrase = environment["PULUMI_CONFIG_PASSPHRASE"]
-    assert phrase != again["environment"]["PULUMI_CONFIG_PASSPHRASE"]
+    assert phrase != second_init["environment"]["PULUMI_CONFIG_PASSPHRASE"]
     assert not any(phrase in word for call in pulumi.calls for word in call["words"])
     assert not folder.exists()
     assert {path.name: path.read_text() for path in pulumi.project.iterdir()} == before
 
 
-def test_credentials_that_are_there_are_used(pulumi: FakePulumi) -> None:
+def test_existing_credentials_are_used(pulumi: FakePulumi) -> None:
     pulumi.environment |= {"PROXMOX_VE_USERNAME": "root@pam", "PROXMOX_VE_PASSWORD": "x"}
     preview_without_state(pulumi.stack, Tools(), [])
     assert "PROXMOX_VE_API_TOKEN" not in pulumi.calls[-1]["environment"]
 
 
-def test_a_throw_away_stack_that_cannot_be_made_says_why(pulumi: FakePulumi) -> None:
-    pulumi.codes, pulumi.says = {"stack": 255}, {"stack": "what it said"}
+def test_a_failure_to_create_the_temporary_stack_is_reported(pulumi: FakePulumi) -> None:
+    pulumi.codes, pulumi.stderr = {"stack": 255}, {"stack": "what it said"}
     with golden.raises(CommandError) as failed:
         preview_without_state(pulumi.stack, Tools(), [])
     assert failed.value.detail == "what it said"
     assert len(pulumi.calls) == 1
 
 
-def test_a_stack_that_is_not_declared_is_named(pulumi: FakePulumi) -> None:
+def test_a_missing_stack_file_is_reported(pulumi: FakePulumi) -> None:
     (pulumi.project / "Pulumi.prod.yaml").unlink()
     with golden.raises(CommandError, "Pulumi.prod.yaml"):
         preview_without_state(pulumi.stack, Tools(), [])

@@ -1,4 +1,4 @@
-"""What a stack's environment file adds to a shell, and where Pulumi comes from."""
+"""Loading and saving a stack's environment file, and locating Pulumi."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ from tests import golden
 @pytest.fixture
 def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    made = tmp_path / "proxmox-swarm" / "prod.env"
-    made.parent.mkdir()
-    made.touch(mode=0o600)
-    return made
+    path = tmp_path / "proxmox-swarm" / "prod.env"
+    path.parent.mkdir()
+    path.touch(mode=0o600)
+    return path
 
 
-def used(file: Path, text: str, **shell: str) -> dict[str, str]:
+def load_environment(file: Path, text: str, **shell: str) -> dict[str, str]:
     file.write_text(text)
     use_environment("prod", shell)
     return shell
 
 
-def test_the_shell_goes_before_the_file(file: Path) -> None:
+def test_the_shell_overrides_the_environment_file(file: Path) -> None:
     text = "# state\nexport PULUMI_BACKEND_URL='file:///there?metadata=skip'\nSSL_CERT_FILE=\"/a b\"\n\n"
-    assert used(file, text, SSL_CERT_FILE="/mine") == {
+    assert load_environment(file, text, SSL_CERT_FILE="/mine") == {
         "PULUMI_BACKEND_URL": "file:///there?metadata=skip",
         "SSL_CERT_FILE": "/mine",
     }
@@ -46,25 +46,25 @@ def test_the_shell_goes_before_the_file(file: Path) -> None:
         ("PROXMOX_VE_USERNAME", "PROXMOX_VE_API_TOKEN"),
     ],
 )
-def test_so_it_does_where_the_file_says_the_same_thing_otherwise(file: Path, shell: str, other: str) -> None:
-    """Pulumi and the provider would take what the file says before what the shell says."""
-    assert used(file, f"{other}=x\n", **{shell: "mine"}) == {shell: "mine"}
+def test_the_shell_overrides_equivalent_variables_in_the_file(file: Path, shell: str, other: str) -> None:
+    """Otherwise Pulumi and the provider would prefer the file's variable to the shell's."""
+    assert load_environment(file, f"{other}=x\n", **{shell: "mine"}) == {shell: "mine"}
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o666])
 def test_a_file_that_others_can_read_is_refused(file: Path, mode: int) -> None:
     file.chmod(mode)
     with golden.raises(CommandError, f"chmod 600 {file}"):
-        used(file, "PROXMOX_VE_API_TOKEN=secret\n")
+        load_environment(file, "PROXMOX_VE_API_TOKEN=secret\n")
 
 
-def test_a_line_that_says_nothing_is_named_without_what_is_in_it(file: Path) -> None:
+def test_a_malformed_line_is_reported_without_its_content(file: Path) -> None:
     with pytest.raises(CommandError, match="line 2") as refused:
-        used(file, "A=1\nPROXMOX_VE_API_TOKEN s3cret\n")
+        load_environment(file, "A=1\nPROXMOX_VE_API_TOKEN s3cret\n")
     assert "s3cret" not in str(refused.value)
 
 
-def test_other_stacks_and_the_lab_have_nothing_of_it(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_stacks_and_the_lab_do_not_load_the_file(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file.write_text("A=1\n")
     shell: dict[str, str] = {}
     use_environment("staging", shell)
@@ -79,7 +79,7 @@ class Tools:
         return {"PATH": "/tools"}
 
 
-def test_tools_come_first_on_the_path_and_much_is_done_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_use_tools_sets_the_path_and_the_default_parallelism(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(toolchain, "locate", lambda **_: Tools())
     shell = {"PATH": "/bin"}
     use_tools(shell)
@@ -89,8 +89,8 @@ def test_tools_come_first_on_the_path_and_much_is_done_at_once(monkeypatch: pyte
     assert shell["PULUMI_PARALLEL"] == "4"
 
 
-def test_in_the_lab_the_path_is_the_labs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its own ssh is in front: it knows the nodes' keys."""
+def test_the_path_is_unchanged_in_the_lab(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The lab's ssh must stay first on the path, because it has the nodes' host keys."""
     monkeypatch.setenv("PROXMOX_SWARM_LAB", "/lab")
     monkeypatch.setenv("HOME", "/lab/home")
     monkeypatch.setattr(toolchain, "locate", lambda **_: Tools())
@@ -99,13 +99,13 @@ def test_in_the_lab_the_path_is_the_labs(monkeypatch: pytest.MonkeyPatch) -> Non
     assert shell["PATH"] == "/lab/bin:/bin"
 
 
-def test_without_tools_it_says_how_to_get_them(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_tools_suggest_make_toolchain(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(toolchain, "locate", lambda **_: None)
     with pytest.raises(CommandError, match="make toolchain"):
         use_tools({})
 
 
-def test_a_project_with_its_own_makefile_is_not_sent_to_make(tmp_path, monkeypatch):
+def test_make_is_not_suggested_in_a_project_with_its_own_makefile(tmp_path, monkeypatch):
     (tmp_path / "Makefile").touch()
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(toolchain, "locate", lambda **_: None)
@@ -140,7 +140,7 @@ def test_a_loopback_that_is_down_is_brought_up(monkeypatch: pytest.MonkeyPatch) 
 def test_a_password_without_a_user_name_does_not_hide_the_token(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`setup` takes the password of its one login from there."""
+    """`setup` reads the password for its single login from this variable."""
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     save_variables("prod", {"PROXMOX_VE_API_TOKEN": "swarm@pve!pulumi=1"})
     shell = {"PROXMOX_VE_PASSWORD": "root's"}
@@ -151,13 +151,13 @@ def test_a_password_without_a_user_name_does_not_hide_the_token(
 @pytest.mark.parametrize("password", ["a${b}c", "${b:-x}", "it's ${b}\\", 'a="${b}" #c', "two\n${lines}", "Müller"])
 def test_a_saved_value_is_read_back_unchanged(file: Path, password: str) -> None:
     save_variables("prod", {"P": password})
-    assert used(file, file.read_text()) == {"P": password}
+    assert load_environment(file, file.read_text()) == {"P": password}
 
 
 def test_variables_are_expanded_except_in_single_quotes(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OUTER", "o")
     text = "export A = '${OUTER}' # literal\nB=${OUTER}/${A}\nC=\"${UNSET:-x}='${OUTER}'\"\n"
-    assert used(file, text) == {"A": "${OUTER}", "B": "o/${OUTER}", "C": "x='o'"}
+    assert load_environment(file, text) == {"A": "${OUTER}", "B": "o/${OUTER}", "C": "x='o'"}
 
 
 def test_saving_follows_a_link_and_keeps_the_other_lines(file: Path, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""`up` starts Pulumi once where the refresh finds nothing, and decides from a refreshed state where it finds something."""
+"""`up` starts Pulumi once if the refresh finds no drift. Otherwise it plans from the refreshed state."""
 
 import asyncio
 import json
@@ -20,7 +20,7 @@ from proxmox_swarm.state import Kind, Resource
 from proxmox_swarm.state.resource import SIGNATURE
 from proxmox_swarm.state.urn import DYNAMIC
 from tests.unit.runner.fake_pulumi import FakePulumi
-from tests.unit.runner.states import find, of_node, urn
+from tests.unit.runner.states import find, node_resources, urn
 
 NODE = "docker-app-1"
 
@@ -76,7 +76,7 @@ class Engine:
 @pytest.fixture
 def pulumi(tmp_path, monkeypatch):
     fake = FakePulumi(tmp_path)
-    state = {"resources": of_node(NODE, "pve01")}
+    state = {"resources": node_resources(NODE, "pve01")}
     vm = find(state, Kind.VM, NODE)
     vm["inputs"]["vmId"] = 4100
     record_option(Resource(vm), UNREFERENCED, False)
@@ -98,11 +98,11 @@ def fake(pulumi, monkeypatch):
     def end(status):
         raise SystemExit(status)
 
-    made = Engine(pulumi)
-    monkeypatch.setattr(engine, "run", made.run)
+    fake_engine = Engine(pulumi)
+    monkeypatch.setattr(engine, "run", fake_engine.run)
     monkeypatch.setattr(silent_exit, "os", SimpleNamespace(_exit=end))
     monkeypatch.setattr(refresh_verdict, "TIMEOUT", 0)
-    return made
+    return fake_engine
 
 
 def runs(pulumi, fake):
@@ -120,28 +120,28 @@ def test_without_drift_pulumi_runs_once(pulumi, fake):
     assert len(fake.deployed_with) == 1
 
 
-def test_the_phase_on_display_is_the_refresh_until_all_is_read(pulumi, fake, monkeypatch):
+def test_the_refresh_phase_is_displayed_until_all_resources_are_read(pulumi, fake, monkeypatch):
     phases, wait = [], refresh_verdict.wait
 
-    def note(passed_on):
+    def record_phase(value):
         phases.append([step.subject for step in BOARD.running.values() if step.phase][-1])
-        return passed_on
+        return value
 
-    fake.world = note
-    monkeypatch.setattr(refresh_verdict, "wait", lambda options: note(wait(options)))
+    fake.world = record_phase
+    monkeypatch.setattr(refresh_verdict, "wait", lambda options: record_phase(wait(options)))
     up(pulumi.stack, print)
     assert phases == ["refresh"] * len(pulumi.state["resources"]) + ["apply"]
 
 
 def test_the_refresh_counts_the_nodes_that_exist(pulumi, fake):
-    said = []
-    up(pulumi.stack, said.append)
+    messages = []
+    up(pulumi.stack, messages.append)
     assert len(read_settings(pulumi.project, pulumi.name).nodes) > 1
-    assert said[0].split()[:4] == ["refresh", "refreshed", "1", "node"]
+    assert messages[0].split()[:4] == ["refresh", "refreshed", "1", "node"]
 
 
 @pytest.mark.parametrize("more", [{"networkInterfaceNames": ["eth0", "veth1"]}, {"__meta": '{"private_state":"e30="}'}])
-def test_the_interfaces_of_containers_and_a_providers_own_notes_are_no_drift(pulumi, fake, more):
+def test_container_interfaces_and_provider_metadata_are_not_drift(pulumi, fake, more):
     fake.world = lambda r: {**r, "outputs": {**r["outputs"], **more}} if r["type"] == Kind.VM else r
     up(pulumi.stack, print)
     assert runs(pulumi, fake) == ["up --refresh"]
@@ -169,7 +169,7 @@ def test_any_difference_stops_the_first_program(pulumi, fake, world):
     assert [options.refresh_verdict for options in fake.deployed_with] == [None]
 
 
-def test_with_a_question_pulumi_runs_twice(pulumi, fake):
+def test_with_a_prompt_pulumi_runs_twice(pulumi, fake):
     asked = []
     fake.steps = [("update", find(pulumi.state, Kind.MEMBER, NODE))]
     up(pulumi.stack, print, confirm=lambda _: asked.append([*fake.runs]))
@@ -177,7 +177,7 @@ def test_with_a_question_pulumi_runs_twice(pulumi, fake):
     assert runs(pulumi, fake) == ["preview --refresh", "up"]
 
 
-def test_the_question_is_about_the_refreshed_state(pulumi, fake):
+def test_the_prompt_is_based_on_the_refreshed_state(pulumi, fake):
     asked = []
     fake.world = changing(Kind.MEMBER, outputs={"node": NODE, "verdict": "left"})
     fake.steps = [("update", find(pulumi.state, Kind.MEMBER, NODE))]
@@ -226,14 +226,14 @@ def test_a_refresh_that_fails_is_reported_with_its_reason(pulumi, fake):
     ],
     ids=["unhealthy", "half-rebuilt", "rebuild", "no-swarm"],
 )
-def test_a_state_that_needs_attention_is_refreshed_by_itself(pulumi, fake, kind, values):
+def test_a_state_that_needs_attention_gets_a_separate_refresh(pulumi, fake, kind, values):
     pulumi.state = {"resources": [changing(kind, **values)(resource) for resource in pulumi.state["resources"]]}
     up(pulumi.stack, print)
     assert "refresh" in runs(pulumi, fake) and "up --refresh" not in runs(pulumi, fake)
 
 
 @pytest.mark.parametrize(("verdict", "continues"), [(CONTINUE, True), (STOP, False), (None, False)])
-def test_the_program_continues_only_when_it_is_told_to(tmp_path, monkeypatch, verdict, continues):
+def test_the_program_continues_only_on_the_continue_verdict(tmp_path, monkeypatch, verdict, continues):
     statuses = []
     monkeypatch.setattr(silent_exit, "os", SimpleNamespace(_exit=statuses.append))
     monkeypatch.setattr(refresh_verdict, "TIMEOUT", 0)
@@ -251,7 +251,7 @@ def test_a_state_that_is_not_in_a_local_file_is_exported_once_before_and_once_af
     assert seen == [pulumi.outputs, pulumi.state]
 
 
-def test_pulumi_is_asked_once_where_it_is_logged_in(tmp_path, monkeypatch):
+def test_pulumi_whoami_runs_only_once(tmp_path, monkeypatch):
     asked = []
     answer = SimpleNamespace(returncode=0, stdout=json.dumps({"url": "s3://states"}))
     monkeypatch.setattr(Stack, "_run_unscoped", lambda _, *words: asked.append(words[0]) or answer)
@@ -260,7 +260,7 @@ def test_pulumi_is_asked_once_where_it_is_logged_in(tmp_path, monkeypatch):
     assert asked == ["whoami"]
 
 
-def test_a_null_that_a_refresh_leaves_out_is_no_drift(pulumi, fake):
+def test_a_null_that_a_refresh_omits_is_not_drift(pulumi, fake):
     """A provider that returns the outputs as it got them, as for an offline worker, has lost their nulls."""
     stored = changing(Kind.CLUSTER, outputs={"wanted": {"prune": None, "daemon": {}}})
     pulumi.state = {"resources": [stored(resource) for resource in pulumi.state["resources"]]}

@@ -38,8 +38,8 @@ def wait_for(condition: Callable[[], bool]) -> None:
 PROJECT = "swarm"
 
 
-class Locked(Stack):
-    """A stack with locks in a backend of files; its subcommands are only written down."""
+class LockedStack(Stack):
+    """A stack with locks in a file backend. Its subcommands are recorded, not run."""
 
     def __init__(self, folder: Path) -> None:
         (folder / "Pulumi.yaml").write_text(f"name: {PROJECT}\nruntime: python\n")
@@ -47,7 +47,7 @@ class Locked(Stack):
         self.folder = folder / "state" / ".pulumi" / "locks" / "organization" / PROJECT / "lab"
         self.ran: list[tuple[str, ...]] = []
 
-    def take(self, pid: int, hostname: str = "") -> None:
+    def add_lock(self, pid: int, hostname: str = "") -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
         lock = {
             "pid": pid,
@@ -65,13 +65,13 @@ class Locked(Stack):
 
 
 @pytest.fixture
-def stack(tmp_path: Path) -> Locked:
-    return Locked(tmp_path)
+def stack(tmp_path: Path) -> LockedStack:
+    return LockedStack(tmp_path)
 
 
 @pytest.fixture
 def cli(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
-    """A living process by the CLI's name."""
+    """A running process named `pulumi`."""
     program = tmp_path / "pulumi"
     shutil.copy(shutil.which("sleep") or "/bin/sleep", program)
     process = subprocess.Popen([program, "60"])
@@ -80,19 +80,19 @@ def cli(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
     process.wait(timeout=5)
 
 
-def dead() -> int:
+def dead_pid() -> int:
     process = subprocess.Popen(["true"])
     process.wait()
     return process.pid
 
 
-def test_no_lock_is_nothing_to_cancel(stack: Locked) -> None:
+def test_cancel_is_not_run_without_a_lock(stack: LockedStack) -> None:
     release_lock(stack)
     assert stack.ran == []
 
 
-def test_a_living_owner_keeps_its_lock(stack: Locked, cli: subprocess.Popen[bytes]) -> None:
-    stack.take(cli.pid)
+def test_the_lock_of_a_running_process_is_kept(stack: LockedStack, cli: subprocess.Popen[bytes]) -> None:
+    stack.add_lock(cli.pid)
     with golden.raises(
         CommandError, "root", str(cli.pid), volatile=rf"\b{cli.pid}\b|\b{re.escape(socket.gethostname())}\b"
     ):
@@ -100,38 +100,38 @@ def test_a_living_owner_keeps_its_lock(stack: Locked, cli: subprocess.Popen[byte
     assert stack.ran == []
 
 
-def test_a_dead_owners_lock_is_cancelled(stack: Locked) -> None:
-    stack.take(dead())
+def test_a_stale_lock_is_cancelled(stack: LockedStack) -> None:
+    stack.add_lock(dead_pid())
     release_lock(stack)
     assert stack.ran == [("cancel", "--yes")]
 
 
-def test_a_killed_owner_that_nobody_reaped_is_dead(stack: Locked, cli: subprocess.Popen[bytes]) -> None:
-    stack.take(cli.pid)
+def test_the_lock_of_a_zombie_process_is_cancelled(stack: LockedStack, cli: subprocess.Popen[bytes]) -> None:
+    stack.add_lock(cli.pid)
     cli.kill()
     wait_for(lambda: Path(f"/proc/{cli.pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z")
     release_lock(stack)
     assert stack.ran == [("cancel", "--yes")]
 
 
-def test_an_owner_whose_id_went_to_another_program_is_dead(stack: Locked) -> None:
-    stack.take(os.getpid())
+def test_a_lock_whose_pid_was_reused_is_cancelled(stack: LockedStack) -> None:
+    stack.add_lock(os.getpid())
     release_lock(stack)
     assert stack.ran == [("cancel", "--yes")]
 
 
-def test_one_living_owner_among_dead_ones_keeps_all(stack: Locked, cli: subprocess.Popen[bytes]) -> None:
-    """`pulumi cancel` takes every lock away, also those of the living."""
-    for pid in (dead(), cli.pid, dead()):
-        stack.take(pid)
+def test_no_lock_is_cancelled_while_one_owner_is_running(stack: LockedStack, cli: subprocess.Popen[bytes]) -> None:
+    """`pulumi cancel` removes every lock, including those of running processes."""
+    for pid in (dead_pid(), cli.pid, dead_pid()):
+        stack.add_lock(pid)
     with golden.raises(CommandError, str(cli.pid), volatile=rf"\b{cli.pid}\b|\b{re.escape(socket.gethostname())}\b"):
         release_lock(stack)
     assert stack.ran == []
 
 
-def test_a_lock_of_another_machine_is_not_judged(stack: Locked) -> None:
-    pid = dead()
-    stack.take(pid, hostname="elsewhere")
+def test_a_lock_of_another_machine_is_kept(stack: LockedStack) -> None:
+    pid = dead_pid()
+    stack.add_lock(pid, hostname="elsewhere")
     with golden.raises(CommandError, "root", "elsewhere", str(pid), volatile=rf"\b{pid}\b"):
         release_lock(stack)
     assert stack.ran == []
@@ -141,20 +141,20 @@ def test_a_lock_of_another_machine_is_not_judged(stack: Locked) -> None:
 
 VM = "proxmoxve:index/vmLegacy:VmLegacy"
 PARENT = "urn:pulumi:prod::swarm::swarm:index:SwarmCluster$swarm:index:VirtualMachine"
-OURS = "c1a1m"
+CLAIM = "c1a1m"
 
 
 def urn(name: str, kind: str = VM) -> str:
     return f"{PARENT}${kind}::{name}"
 
 
-def state(*pending: dict[str, Any], made: tuple[dict[str, Any], ...] = ()) -> dict[str, Any]:
+def state(*pending: dict[str, Any], recorded: tuple[dict[str, Any], ...] = ()) -> dict[str, Any]:
     claim = "pulumi-python:dynamic/swarm:Claim"
     resources = [
-        {"urn": urn("docker-app-1", claim), "type": claim, "outputs": {"claim": OURS}},
+        {"urn": urn("docker-app-1", claim), "type": claim, "outputs": {"claim": CLAIM}},
         {"urn": urn("docker-app-2", claim), "type": claim, "inputs": {}},
         {"urn": "urn:pulumi:prod::swarm::pulumi:pulumi:Stack::swarm-prod", "type": "pulumi:pulumi:Stack"},
-        *made,
+        *recorded,
     ]
     return {"resources": resources, "pending_operations": list(pending)}
 
@@ -164,7 +164,7 @@ def pending(name: str, kind: str = "creating", of: str = VM) -> dict[str, Any]:
 
 
 class Proxmox:
-    """A Proxmox VE: guests with their descriptions, and what was done to whom in which order."""
+    """A fake Proxmox VE that has guests with descriptions, and records the operations in order."""
 
     def __init__(self) -> None:
         self.descriptions: dict[Guest, str] = {}
@@ -172,7 +172,7 @@ class Proxmox:
         self.read: list[str] = []
         self.waited: list[tuple[set[str], set[int], float]] = []
 
-    def has(self, vm_id: int, name: str, description: str) -> None:
+    def add_guest(self, vm_id: int, name: str, description: str) -> None:
         self.descriptions[Guest(vm_id, name, "pve01", "qemu", "stopped", ())] = description
 
     def guests(self) -> tuple[Guest, ...]:
@@ -205,26 +205,24 @@ def proxmox(monkeypatch: pytest.MonkeyPatch) -> Proxmox:
     return fake
 
 
-def marked(claim: str = OURS, node: str = "docker-app-1") -> str:
+def marked(claim: str = CLAIM, node: str = "docker-app-1") -> str:
     return str(Marker("swarm", "prod", node, claim))
 
 
-def test_a_half_made_machine_of_ours_is_removed_once_its_lock_is_free(proxmox: Proxmox, settings: Settings) -> None:
-    proxmox.has(4100, "docker-app-1", marked())
+def test_an_unfinished_vm_of_the_stack_is_removed_once_it_is_unlocked(proxmox: Proxmox, settings: Settings) -> None:
+    proxmox.add_guest(4100, "docker-app-1", marked())
     assert machines.remove_unfinished(State(state(pending("docker-app-1"))), settings) == ["docker-app-1"]
     boot = settings.deadlines.boot
     assert proxmox.done == [("unlocked", "docker-app-1", boot), ("destroy", "docker-app-1", boot)]
 
 
-def test_a_machine_that_was_just_made_has_no_name_in_the_list_and_is_found_by_its_id(
-    proxmox: Proxmox, settings: Settings
-) -> None:
-    """Left there, it would be taken for whole by the run that comes now."""
-    proxmox.has(4100, "", marked())
-    proxmox.has(4200, "", "")
-    making = pending("docker-app-1")
-    making["resource"]["inputs"] = {"vmId": 4100.0}
-    assert machines.remove_unfinished(State(state(making)), settings) == ["docker-app-1"]
+def test_an_unfinished_vm_without_a_listed_name_is_found_by_its_id(proxmox: Proxmox, settings: Settings) -> None:
+    """If the VM remained, the next run would treat it as complete."""
+    proxmox.add_guest(4100, "", marked())
+    proxmox.add_guest(4200, "", "")
+    creating = pending("docker-app-1")
+    creating["resource"]["inputs"] = {"vmId": 4100.0}
+    assert machines.remove_unfinished(State(state(creating)), settings) == ["docker-app-1"]
     assert [step for step, _, _ in proxmox.done] == ["unlocked", "destroy"]
     assert len(proxmox.read) == 1, "and no other is asked about"
 
@@ -237,45 +235,45 @@ def test_a_machine_that_was_just_made_has_no_name_in_the_list_and_is_found_by_it
 def test_a_machine_without_a_claim_in_state_is_not_touched(
     proxmox: Proxmox, settings: Settings, description: str
 ) -> None:
-    proxmox.has(4100, "docker-app-1", description)
+    proxmox.add_guest(4100, "docker-app-1", description)
     assert machines.remove_unfinished(State(state(pending("docker-app-1"))), settings) == []
     assert proxmox.done == []
 
 
-def test_a_machine_that_was_not_being_made_is_not_even_asked_about(proxmox: Proxmox, settings: Settings) -> None:
-    proxmox.has(4101, "docker-app-2", marked())
-    proxmox.has(100, "web", "")
+def test_a_vm_without_a_pending_create_is_not_queried(proxmox: Proxmox, settings: Settings) -> None:
+    proxmox.add_guest(4101, "docker-app-2", marked())
+    proxmox.add_guest(100, "web", "")
     assert machines.remove_unfinished(State(state(pending("docker-app-1"))), settings) == []
     assert proxmox.read == []
 
 
 @pytest.mark.parametrize("operation", ["updating", "deleting", "reading", "importing"])
-def test_an_operation_that_was_interrupted_on_a_machine_costs_no_machine(
+def test_pending_operations_other_than_create_remove_no_vm(
     proxmox: Proxmox, settings: Settings, operation: str
 ) -> None:
-    proxmox.has(4700, "docker-infra-1-data", marked())
+    proxmox.add_guest(4700, "docker-infra-1-data", marked())
     assert machines.remove_unfinished(State(state(pending("docker-infra-1-data", operation))), settings) == []
     assert proxmox.done == []
 
 
-def test_a_data_holder_that_state_holds_is_never_removed(proxmox: Proxmox, settings: Settings) -> None:
-    """Its replacement could not be made under the same id: what is there is the old one, with the data."""
-    proxmox.has(4700, "docker-infra-1-data", marked())
-    made = ({"urn": urn("docker-infra-1-data"), "type": VM, "outputs": {}},)
-    assert machines.remove_unfinished(State(state(pending("docker-infra-1-data"), made=made)), settings) == []
+def test_a_holder_vm_in_the_state_is_never_removed(proxmox: Proxmox, settings: Settings) -> None:
+    """A replacement could not be created with the same ID, so the existing VM is the old one, with the data."""
+    proxmox.add_guest(4700, "docker-infra-1-data", marked())
+    recorded = ({"urn": urn("docker-infra-1-data"), "type": VM, "outputs": {}},)
+    assert machines.remove_unfinished(State(state(pending("docker-infra-1-data"), recorded=recorded)), settings) == []
     assert proxmox.done == []
 
 
 @pytest.mark.parametrize("mark", ["pendingReplacement", "delete"])
-def test_a_half_made_successor_of_a_machine_that_is_gone_is_removed(
-    proxmox: Proxmox, settings: Settings, mark: str
-) -> None:
-    proxmox.has(4100, "docker-app-1", marked())
-    made = ({"urn": urn("docker-app-1"), "type": VM, "outputs": {}, mark: True},)
-    assert machines.remove_unfinished(State(state(pending("docker-app-1"), made=made)), settings) == ["docker-app-1"]
+def test_an_unfinished_replacement_vm_is_removed(proxmox: Proxmox, settings: Settings, mark: str) -> None:
+    proxmox.add_guest(4100, "docker-app-1", marked())
+    recorded = ({"urn": urn("docker-app-1"), "type": VM, "outputs": {}, mark: True},)
+    assert machines.remove_unfinished(State(state(pending("docker-app-1"), recorded=recorded)), settings) == [
+        "docker-app-1"
+    ]
 
 
-def test_without_a_pending_machine_proxmox_is_not_asked(settings: Settings, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_proxmox_is_not_queried_without_a_pending_vm(settings: Settings, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: Any, **__: Any) -> None:
         raise AssertionError("asked")
 
@@ -286,23 +284,21 @@ def test_without_a_pending_machine_proxmox_is_not_asked(settings: Settings, monk
     assert machines.remove_unfinished(State(), settings) == []
 
 
-def test_tasks_of_machines_that_are_recorded_or_were_being_made_are_waited_for(
-    proxmox: Proxmox, settings: Settings
-) -> None:
-    """But for those on hosts that are away; before it is asked what is there."""
-    made = tuple(
+def test_wait_for_tasks_covers_recorded_and_pending_vms(proxmox: Proxmox, settings: Settings) -> None:
+    """Offline hosts are skipped. The wait comes before the VMs are listed."""
+    recorded = tuple(
         {"urn": urn(str(vm_id)), "type": VM, "inputs": {"nodeName": host}, "outputs": {"vmId": vm_id, "nodeName": host}}
         for host, vm_id in (("pve01", 4100), ("pve01", 4101), ("pve03", 4102))
     )
-    making = pending("docker-infra-1")
-    making["resource"]["inputs"] = {"vmId": 4200, "nodeName": "pve02"}
-    machines.wait_for_tasks(State(state(making, made=made)), settings, {"pve03": "offline"})
+    creating = pending("docker-infra-1")
+    creating["resource"]["inputs"] = {"vmId": 4200, "nodeName": "pve02"}
+    machines.wait_for_tasks(State(state(creating, recorded=recorded)), settings, {"pve03": "offline"})
     assert proxmox.waited == [({"pve01", "pve02"}, {4100, 4101, 4102, 4200}, settings.deadlines.boot)]
     machines.wait_for_tasks(State(state()), settings)
     assert len(proxmox.waited) == 1
 
 
-def test_unfinished_names_every_pending_operation() -> None:
+def test_the_state_lists_every_pending_operation() -> None:
     found = [
         resource.urn for resource in State(state(pending("docker-app-1"), pending("docker-app-2", "updating"))).pending
     ]

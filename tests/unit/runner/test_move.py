@@ -1,4 +1,4 @@
-"""A state is moved only where nothing of it can be lost."""
+"""A state is moved only if no data can be lost."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
     return fake
 
 
-def test_the_same_place_by_another_name_keeps_its_state(pulumi: FakePulumi) -> None:
-    said: list[str] = []
-    move(pulumi.stack, f"file://{pulumi.backend}/", said.append)
+def test_moving_to_the_same_backend_keeps_the_state(pulumi: FakePulumi) -> None:
+    messages: list[str] = []
+    move(pulumi.stack, f"file://{pulumi.backend}/", messages.append)
     assert pulumi.state == STATE
-    golden.check(said[-1])
+    golden.check(messages[-1])
 
 
-def test_another_stack_of_the_same_name_stays(pulumi: FakePulumi, tmp_path: Path) -> None:
+def test_another_stack_of_the_same_name_is_not_overwritten(pulumi: FakePulumi, tmp_path: Path) -> None:
     other = tmp_path / "other" / ".pulumi" / "stacks" / "swarm" / "prod.json"
     other.parent.mkdir(parents=True)
     other.write_text('{"version": 3, "checkpoint": {"latest": {"resources": [{"type": "x", "urn": "y::z"}]}}}')
@@ -40,8 +40,8 @@ def test_another_stack_of_the_same_name_stays(pulumi: FakePulumi, tmp_path: Path
     assert (other.read_text(), pulumi.state) == (before, STATE)
 
 
-def test_what_a_killed_run_left_is_cleared_first(pulumi: FakePulumi, tmp_path: Path) -> None:
-    """An import forgets what was being made, and with it the half-made machine."""
+def test_move_is_refused_with_pending_operations(pulumi: FakePulumi, tmp_path: Path) -> None:
+    """An import drops pending operations, and with them the only record of an unfinished VM."""
     pulumi.state = {**STATE, "pending_operations": [{"type": "creating", "resource": {"urn": "d::e", "type": "f"}}]}
     with pytest.raises(CommandError, match="`proxmox-swarm repair --stack prod`"):
         move(pulumi.stack, f"file://{tmp_path}/other", print)

@@ -73,12 +73,12 @@ def test_an_ssh_key_is_all_that_a_preview_needs_to_refresh(pulumi, file, obstacl
 
 
 def test_progress_plan_and_destroy_describe_hosts(pulumi):
-    said = []
-    progress = Progress(read_settings(pulumi.project, "prod"), said.append)
+    messages = []
+    progress = Progress(read_settings(pulumi.project, "prod"), messages.append)
     for name in ("ida", "otto"):
         metadata = {"op": "create", "type": Kind.HOST_STATE, "urn": f"urn::{Kind.HOST_STATE}::{name}"}
         progress.feed(json.dumps({"resOutputsEvent": {"metadata": metadata}}))
-    assert "2 of 2" in said[0]
+    assert "2 of 2" in messages[0]
     new = of_node("ida", [Step("create", Kind.MEMBER, "ida", {}, INPUTS, on_existing_host=True)], [])
     removed = of_node(
         "ida", [Step("delete", Kind.MEMBER, "ida", INPUTS, {}, on_existing_host=True)], [], lambda: ["shop_db"]
@@ -87,7 +87,7 @@ def test_progress_plan_and_destroy_describe_hosts(pulumi):
     assert "ida.test" in new.words and "shop_db" in removed.words
     rows = deletion.summary(state_of(record(Kind.MEMBER, "ida", INPUTS)), [])
     assert "ida" in rows[0]
-    assert not FOR_VMS.findall("\n".join([*said, new.words, removed.words, *rows]))
+    assert not FOR_VMS.findall("\n".join([*messages, new.words, removed.words, *rows]))
 
 
 def test_the_doctor_checks_hosts_before_the_first_up_and_not_proxmox(pulumi, monkeypatch):

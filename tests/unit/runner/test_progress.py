@@ -59,7 +59,7 @@ def done(operation: str, kind: str, name: str) -> str:
 
 
 def replaced(kind: str, name: str) -> list[str]:
-    """The steps of a replacement that deletes first, in the order the CLI tells them."""
+    """The steps of a delete-before-replace, in the order that the CLI emits them."""
     return [done(operation, kind, name) for operation in ("delete-replaced", "replace", "create-replacement")]
 
 
@@ -78,18 +78,18 @@ def settings() -> Settings:
 
 
 class Watcher:
-    """A progress and the lines it has said, without the seconds."""
+    """A ``Progress`` and its output lines, without the durations."""
 
     def __init__(self, settings: Settings) -> None:
-        self.said: list[str] = []
-        self.progress = Progress(settings, self.said.append)
+        self.messages: list[str] = []
+        self.progress = Progress(settings, self.messages.append)
 
     def feed(self, *lines: str) -> list[str]:
-        """What is said while these events come in."""
-        before = len(self.said)
+        """Feed the events and return the new output lines."""
+        before = len(self.messages)
         for entry in lines:
             self.progress.feed(entry)
-        return [re.sub(r" +\d+ s$", "", entry) for entry in self.said[before:]]
+        return [re.sub(r" +\d+ s$", "", entry) for entry in self.messages[before:]]
 
 
 @pytest.fixture
@@ -97,7 +97,7 @@ def watcher(settings: Settings) -> Watcher:
     return Watcher(settings)
 
 
-def test_a_bring_up_is_three_lines(watcher: Watcher) -> None:
+def test_a_first_up_prints_three_lines(watcher: Watcher) -> None:
     vm = "proxmoxve:index/vmLegacy:VmLegacy"
     assert watcher.feed(PRELUDE, DEBUG, INFO) == []
     for node in NODES[:-1]:
@@ -116,7 +116,7 @@ def test_a_bring_up_is_three_lines(watcher: Watcher) -> None:
     assert not watcher.progress.failed
 
 
-def test_nodes_that_were_there_before_are_told_as_adopted(settings: Settings) -> None:
+def test_existing_nodes_are_reported_as_adopted(settings: Settings) -> None:
     before = {name: node.model_copy(update={"host_key": "ssh-ed25519 AAAA"}) for name, node in settings.nodes.items()}
     before["docker-infra-2"] = settings.nodes["docker-infra-2"]
     watcher = Watcher(replace(settings, nodes=before))
@@ -128,31 +128,31 @@ def test_nodes_that_were_there_before_are_told_as_adopted(settings: Settings) ->
     )
 
 
-def test_what_is_said_of_the_swarm_as_a_whole_is_told_when_it_happens(watcher: Watcher) -> None:
-    told = watcher.feed(
+def test_swarm_messages_are_printed_immediately(watcher: Watcher) -> None:
+    lines = watcher.feed(
         diagnostic("info#err", "swarm: unlock key rotated\n"), diagnostic("info#err", "app-1: manager active\n")
     )
-    assert told == ["swarm     unlock key rotated"]
+    assert lines == ["swarm     unlock key rotated"]
 
 
-def test_phases_are_told_in_their_order_whatever_comes_first(watcher: Watcher) -> None:
+def test_phases_are_printed_in_order_regardless_of_event_order(watcher: Watcher) -> None:
     assert watcher.feed(*(done("create", "Member", node) for node in NODES)) == []
-    said = watcher.feed(*(done("create", "HostState", node) for node in NODES))
-    assert [entry.split()[0] for entry in said] == ["machines", "managers", "workers"]
+    messages = watcher.feed(*(done("create", "HostState", node) for node in NODES))
+    assert [entry.split()[0] for entry in messages] == ["machines", "managers", "workers"]
 
 
-def test_no_change_says_nothing(watcher: Watcher) -> None:
+def test_nothing_is_printed_without_changes(watcher: Watcher) -> None:
     for kind in ("FirstBoot", "Claim", "HostState", "Member"):
         assert watcher.feed(*(done("same", kind, node) for node in NODES)) == []
     assert watcher.progress.changed == 0
 
 
-def test_what_pulumi_makes_for_itself_is_no_change(watcher: Watcher) -> None:
+def test_a_default_provider_is_not_counted_as_a_change(watcher: Watcher) -> None:
     watcher.feed(done("create", "pulumi:providers:pulumi", "default"))
     assert watcher.progress.changed == 0
 
 
-def test_a_replacement_is_done_when_the_new_one_is_there(watcher: Watcher) -> None:
+def test_a_replacement_is_reported_when_the_new_resource_is_created(watcher: Watcher) -> None:
     watcher.feed(*(done("same", "HostState", node) for node in NODES if node != "docker-app-2"))
     deleted, replacing, created = replaced("HostState", "docker-app-2")
     assert watcher.feed(deleted, replacing) == [], "it was told before the machine was there"
@@ -163,23 +163,23 @@ def test_a_replacement_is_done_when_the_new_one_is_there(watcher: Watcher) -> No
     golden.check(watcher.feed(created), "managers", "docker-app-2")
 
 
-def test_only_what_was_touched_is_told(watcher: Watcher) -> None:
-    said = watcher.feed(
+def test_only_changed_nodes_are_reported(watcher: Watcher) -> None:
+    messages = watcher.feed(
         *(done("update" if node == "docker-app-3" else "same", "HostState", node) for node in NODES),
         *(done("same", "Member", node) for node in MANAGERS),
         *(done("update", "Member", node) for node in WORKERS[:2]),
         *(done("same", "Member", node) for node in WORKERS[2:]),
     )
-    golden.check(said, "machines", "docker-app-3", "workers", "docker-infra-1", "docker-infra-2")
+    golden.check(messages, "machines", "docker-app-3", "workers", "docker-infra-1", "docker-infra-2")
 
 
-def test_a_node_that_is_removed_finishes_nothing(watcher: Watcher) -> None:
+def test_a_removed_node_does_not_complete_a_phase(watcher: Watcher) -> None:
     watcher.feed(*(done("create", "HostState", node) for node in NODES[:-1]))
     assert watcher.feed(done("delete", "HostState", NODES[-1])) == []
     assert watcher.progress.changed == 7
 
 
-def test_managers_that_join_a_swarm_that_stands_are_not_told_as_init(watcher: Watcher) -> None:
+def test_managers_that_join_an_existing_swarm_are_reported_as_joined(watcher: Watcher) -> None:
     watcher.feed(*(done("same", "HostState", node) for node in NODES), done("same", "Cluster", "managers"))
     golden.check(
         watcher.feed(*(done("create", "Member", node) for node in MANAGERS)),
@@ -187,34 +187,34 @@ def test_managers_that_join_a_swarm_that_stands_are_not_told_as_init(watcher: Wa
     )
 
 
-def test_a_failure_is_told_at_once_and_once(watcher: Watcher) -> None:
+def test_a_failure_is_reported_immediately_and_only_once(watcher: Watcher) -> None:
     assert watcher.feed(ERROR) == ["error: docker-app-2: docker-app-2: cannot\nsecond line"]
     assert watcher.feed(ERROR, FAILED, UPDATE_FAILED) == []
     assert watcher.progress.errors == ["docker-app-2: cannot\nsecond line"]
     assert [*watcher.progress.failed] == ["docker-app-2"]
 
 
-def test_what_proxmox_refuses_is_told_once_without_the_providers_wrapping(watcher: Watcher) -> None:
-    # Both are of one failure, recorded from `pulumi up --event-log`.
-    why = "#1: received an HTTP 500 response - Reason: unable to open file '/etc/pve/nodes/p/4300.conf' - Permission denied"
+def test_a_proxmox_error_is_reported_once_without_the_provider_wrapping(watcher: Watcher) -> None:
+    # Both messages come from one failure, recorded from `pulumi up --event-log`.
+    text = "#1: received an HTTP 500 response - Reason: unable to open file '/etc/pve/nodes/p/4300.conf' - Permission denied"
     machine = "urn:pulumi:lab::swarm::swarm:index:SwarmCluster$proxmoxve:index/vmLegacy:VmLegacy::app-1"
     messages = (
-        f"sdk-v2/provider2.go:572: sdk.helper_schema: All attempts fail:\n{why}: provider=proxmox@8.3.0",
-        f"updating {machine}: 1 error occurred:\n\t* All attempts fail:\n{why}\n\n",
+        f"sdk-v2/provider2.go:572: sdk.helper_schema: All attempts fail:\n{text}: provider=proxmox@8.3.0",
+        f"updating {machine}: 1 error occurred:\n\t* All attempts fail:\n{text}\n\n",
     )
     events = [diagnostic("error", message, urn=machine) for message in messages]
-    said, what_to_do = watcher.feed(*events)
-    assert said == f"error: app-1: {why.removeprefix('#1: ')}"
-    golden.check(what_to_do, "pvecm status")
+    error, hint = watcher.feed(*events)
+    assert error == f"error: app-1: {text.removeprefix('#1: ')}"
+    golden.check(hint, "pvecm status")
 
 
-def test_warnings_are_told_and_the_rest_is_not(watcher: Watcher) -> None:
+def test_warnings_are_printed_but_info_and_debug_are_not(watcher: Watcher) -> None:
     assert watcher.feed(diagnostic("warning", "mind this\n")) == ["warning: mind this"]
     assert watcher.feed(diagnostic("info", "a provider says\n"), diagnostic("info#err", "on stderr\n"), DEBUG) == []
     assert watcher.progress.errors == []
 
 
-def test_a_plugin_that_answers_late_at_the_end_is_no_error(watcher: Watcher) -> None:
+def test_a_plugin_that_closes_late_is_not_an_error(watcher: Watcher) -> None:
     """Pulumi gives all providers together five seconds to close, too few on a busy machine."""
     text = (
         "Detected that /home/me/plugins/pulumi-resource-proxmoxve exited prematurely. \n       This is *always* a bug in the"
@@ -225,33 +225,33 @@ def test_a_plugin_that_answers_late_at_the_end_is_no_error(watcher: Watcher) -> 
     assert crash.endswith("panic: runtime error") and len(watcher.progress.errors) == 1
 
 
-def test_colours_are_taken_out(watcher: Watcher) -> None:
+def test_color_markup_is_removed(watcher: Watcher) -> None:
     text = "<{%fg 1%}>red<{%reset%}> and <{%bold%}>bold<{%reset%}>"
     assert watcher.feed(diagnostic("error", text)) == ["error: red and bold"]
 
 
-def test_bytes_are_taken_as_the_file_holds_them(watcher: Watcher) -> None:
+def test_events_are_accepted_as_utf_8_bytes(watcher: Watcher) -> None:
     watcher.progress.feed(diagnostic("error", "2377/tcp docker-app-2 → docker-app-1: closed").encode())
     assert watcher.progress.errors == ["2377/tcp docker-app-2 → docker-app-1: closed"]
 
 
-def test_lines_stand_below_each_other() -> None:
+def test_progress_lines_are_aligned() -> None:
     assert progress_line("lab", "pve01-03", 2.4) == "lab       pve01-03" + " " * 47 + "   2 s"
     assert len(progress_line("machines", "7 of 7 booted", 14)) == len(progress_line("workers", "x", 2000))
 
 
-def test_a_stack_is_told_when_all_of_it_runs(settings: Settings) -> None:
-    said = Watcher(settings).feed(
+def test_a_stack_is_reported_when_all_its_services_are_deployed(settings: Settings) -> None:
+    messages = Watcher(settings).feed(
         done("create", "Service", "shop_web"),
         done("create", "Service", "shop_db"),
         done("same", "Service", "other_web"),
         done("create", "swarm:index:Stack", "shop"),
         done("same", "swarm:index:Stack", "other"),
     )
-    golden.check(said, "shop", "db, web")
+    golden.check(messages, "shop", "db, web")
 
 
-def test_the_reason_of_a_service_that_does_not_stand_comes_first(settings: Settings) -> None:
+def test_a_service_error_is_reported_without_the_pulumi_wrapping(settings: Settings) -> None:
     text = "1 error occurred:\n\t* deploying service shop_web: rejected\n\n"
     event = {"diagnosticEvent": {"urn": "urn:x::shop_web", "message": text, "severity": "error"}}
     assert Watcher(settings).feed(json.dumps(event)) == ["error: shop_web: deploying service shop_web: rejected"]
@@ -271,12 +271,10 @@ def test_the_reason_of_a_service_that_does_not_stand_comes_first(settings: Setti
         ("can't lock file '/var/lock/qemu-server/lock-4101.conf' - got timeout", None),
     ],
 )
-def test_an_answer_of_proxmox_that_does_not_say_what_to_do_is_explained(
-    watcher: Watcher, answer: str, names: list[str] | None
-) -> None:
+def test_known_proxmox_errors_get_a_hint(watcher: Watcher, answer: str, names: list[str] | None) -> None:
     text = f"error updating VM: received an HTTP 500 response - Reason: {answer}"
-    said, *more = watcher.feed(diagnostic("error", text, urn="urn:x::app-1"))
-    assert said == f"error: app-1: {text}"
+    error, *more = watcher.feed(diagnostic("error", text, urn="urn:x::app-1"))
+    assert error == f"error: app-1: {text}"
     assert len(more) == (names is not None)
     if names is not None:
         golden.check(more, *names)
@@ -288,14 +286,14 @@ def test_log_lines_and_warnings_of_a_service_are_shown(settings, text):
     assert Watcher(settings).feed(diagnostic("info#err", f"shop_web: {text}\n")) == [f"shop_web: {text}"]
 
 
-def test_a_job_that_has_ended_is_not_called_running(settings):
+def test_a_finished_job_is_reported_as_completed(settings):
     job = json.loads(done("create", "Service", "shop_migrate"))
     job["resOutputsEvent"]["metadata"]["new"] = {"outputs": {"written": {"deployed": {"outcome": "completed"}}}}
     events = json.dumps(job), done("create", "Service", "shop_web"), done("create", "swarm:index:Stack", "shop")
     golden.check(Watcher(settings).feed(*events), "migrate completed", "web applied")
 
 
-def test_an_offline_worker_without_steps_holds_back_no_line(watcher: Watcher) -> None:
+def test_a_skipped_offline_worker_does_not_delay_the_summary_line(watcher: Watcher) -> None:
     watcher.feed(*(recorded(Effect("node", name, Impact.CHANGE, "", Topic.SKIPPED)) for name in WORKERS[-2:]))
     (line,) = watcher.feed(*(done("create", "HostState", node) for node in NODES[:-2]))
     assert "5 of 5" in line

@@ -12,9 +12,9 @@ from proxmox_swarm.common.steps import BOARD, LEAVING
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.runner.stack_settings import read_settings
-from tests.unit.runner.states import OURS, VM, urn
+from tests.unit.runner.states import DYNAMIC_PREFIX, VM, urn
 
-MEMBER = f"{OURS}Member"
+MEMBER = f"{DYNAMIC_PREFIX}Member"
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +48,7 @@ def message(text, severity="info#err", **more):
 
 
 @pytest.mark.parametrize("op", ["create", "update", "create-replacement", "delete-replaced"])
-@pytest.mark.parametrize("kind", [VM, MEMBER, f"{OURS}Service", f"{OURS}Mount"])
+@pytest.mark.parametrize("kind", [VM, MEMBER, f"{DYNAMIC_PREFIX}Service", f"{DYNAMIC_PREFIX}Mount"])
 def test_a_change_has_a_start_and_an_end(feed, op, kind):
     assert [line.split()[:2] for line in feed(*step(op, kind, "x"))] == [["start", "x:"], ["done", "x:"]]
     assert not BOARD.running
@@ -62,29 +62,33 @@ def test_a_removed_node_is_drained_leaves_and_is_deleted(feed):
     assert "drained, left" in lines[1] and "deleted" in lines[3]
 
 
-def test_a_member_that_is_deleted_with_its_cluster_is_not_called_drained(feed):
+def test_a_member_deleted_with_its_cluster_is_not_reported_as_drained(feed):
     assert "drained" not in " ".join(feed(*step("delete", MEMBER, "worker-2")))
 
 
-def test_a_vm_that_is_kept_is_not_called_deleted(feed):
+def test_a_retained_vm_is_not_reported_as_deleted(feed):
     assert feed(*step("delete", VM, "worker-2", retainOnDelete=True)) == []
 
 
-@pytest.mark.parametrize("kind", [VM, MEMBER, f"{OURS}Service", f"{OURS}Secret"])
-def test_what_a_refresh_finds_missing_is_not_called_removed(feed, kind):
+@pytest.mark.parametrize("kind", [VM, MEMBER, f"{DYNAMIC_PREFIX}Service", f"{DYNAMIC_PREFIX}Secret"])
+def test_a_resource_that_a_refresh_finds_missing_is_not_reported_as_removed(feed, kind):
     """Pulumi ends the refresh of a missing resource with the operation `delete`."""
     assert feed(step("refresh", kind, "x")[0], step("delete", kind, "x")[1]) == []
 
 
 @pytest.mark.parametrize("about", ["resource '{}': property image value {{a:1}}", "resource '{}'"])
 def test_a_providers_refusal_is_printed_without_the_resources_type(feed, about):
-    kind = f"{OURS}Service"
+    kind = f"{DYNAMIC_PREFIX}Service"
     events = [message(f"{kind} {about.format(n)} has a problem: xyzzy", "error", urn=urn(kind, n)) for n in "ab"]
     assert feed(*events) == ["error: a: xyzzy", "error: b: xyzzy"]
 
 
-def test_a_providers_message_is_what_the_step_waits_for(feed):
-    feed(step("create", f"{OURS}HostState", "a")[0], step("create", f"{OURS}HostState", "b")[0], message("b: xyzzy\n"))
+def test_a_provider_message_becomes_the_status_of_its_step(feed):
+    feed(
+        step("create", f"{DYNAMIC_PREFIX}HostState", "a")[0],
+        step("create", f"{DYNAMIC_PREFIX}HostState", "b")[0],
+        message("b: xyzzy\n"),
+    )
     assert [running.doing for running in BOARD.running.values()] == ["booting", "xyzzy"]
 
 

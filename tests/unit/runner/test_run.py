@@ -1,4 +1,4 @@
-"""What every run begins with: alone, after what a killed one left."""
+"""Every run first locks the stack and cleans up after a killed run."""
 
 from __future__ import annotations
 
@@ -42,17 +42,17 @@ def lock(pulumi: FakePulumi, hostname: str = "") -> int:
     process.wait()
     folder = pulumi.backend / ".pulumi" / "locks" / "organization" / "swarm" / "prod"
     folder.mkdir(parents=True)
-    who = {
+    owner = {
         "pid": process.pid,
         "username": "me",
         "hostname": hostname or socket.gethostname(),
         "timestamp": "2026-11-21T10:18:19.295236011Z",
     }
-    (folder / "0.json").write_text(json.dumps(who))
+    (folder / "0.json").write_text(json.dumps(owner))
     return process.pid
 
 
-def test_a_second_run_beside_a_living_one_is_refused(pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_concurrent_run_is_refused(pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch) -> None:
     def ended(_: Path) -> None:
         raise AssertionError("the processes of the living one were taken for leftovers")
 
@@ -73,12 +73,12 @@ def test_a_second_run_beside_a_living_one_is_refused(pulumi: FakePulumi, monkeyp
     assert folder.stat().st_mode & 0o777 == 0o700
 
 
-def test_stacks_of_the_same_name_in_two_projects_go_side_by_side(tmp_path: Path) -> None:
+def test_stacks_of_the_same_name_in_two_projects_have_separate_run_folders(tmp_path: Path) -> None:
     folders = {run.run_folder(Stack("prod", tmp_path / name, {})) for name in ("one", "two")}
     assert len(folders) == 2
 
 
-def test_the_lab_keeps_the_record_of_its_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_run_folders_of_lab_stacks_are_in_the_lab_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PROXMOX_SWARM_LAB", str(tmp_path))
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     assert run.run_folder(Stack("lab", tmp_path, {})) == tmp_path / "run"
@@ -89,26 +89,26 @@ def test_the_lab_keeps_the_record_of_its_runs(tmp_path: Path, monkeypatch: pytes
 
 def test_the_lock_of_a_dead_run_is_released(pulumi: FakePulumi) -> None:
     lock(pulumi)
-    said: list[str] = []
-    with run.lock_stack(pulumi.stack, said.append) as begun:
-        assert begun is not None
-    assert pulumi.did() == ["cancel --yes --stack prod --non-interactive"]
-    assert said[0].startswith("lock")
+    messages: list[str] = []
+    with run.lock_stack(pulumi.stack, messages.append) as active_run:
+        assert active_run is not None
+    assert pulumi.command_lines() == ["cancel --yes --stack prod --non-interactive"]
+    assert messages[0].startswith("lock")
 
 
-def test_the_lock_of_another_machine_is_not_and_who_holds_it_is_told(pulumi: FakePulumi) -> None:
+def test_the_lock_of_another_machine_is_kept_and_its_holder_is_reported(pulumi: FakePulumi) -> None:
     pid = lock(pulumi, "elsewhere")
     names = ["me", "elsewhere", "proxmox-swarm exec --stack prod -- pulumi cancel"]
     refused = golden.raises(CommandError, *names, volatile=rf"\b{pid}\b")
     with refused, run.lock_stack(pulumi.stack, print):
         pass
-    assert pulumi.did() == []
+    assert pulumi.command_lines() == []
 
 
-def test_where_nobody_can_see_whether_a_run_lives_a_person_has_to_say(
+def test_pending_operations_in_pulumi_cloud_require_the_cancelled_option(
     pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its machines are half made because it is making them."""
+    """The locks are not visible, and the unfinished VMs may belong to a run that is still creating them."""
     pulumi.state = {"pending_operations": [{"type": "creating", "resource": {"urn": "a::b", "type": "c"}}]}
     monkeypatch.setattr(Stack, "exists", lambda _: True)
     monkeypatch.setattr(Stack, "state_folder", lambda _: None)
@@ -116,18 +116,18 @@ def test_where_nobody_can_see_whether_a_run_lives_a_person_has_to_say(
     names = ["Pulumi Cloud", "pulumi cancel", "proxmox-swarm repair --cancelled --stack prod"]
     with golden.raises(CommandError, *names), run.lock_stack(pulumi.stack, print):
         pass
-    with run.lock_stack(pulumi.stack, print, cancelled=True) as begun:
-        assert begun is not None
+    with run.lock_stack(pulumi.stack, print, cancelled=True) as active_run:
+        assert active_run is not None
 
 
 def test_a_refresh_is_a_session_that_the_next_run_can_end(tmp_path: Path) -> None:
-    """Killing what started it leaves it at work, with the stack's lock: the next `up` must know of it."""
+    """If its parent is killed, the refresh keeps running and holds the stack's lock. The next `up` must find it."""
     record = tmp_path / "session"
 
     class Refreshing(Stack):
         def command(self, *words: str) -> list[str]:
-            told = f"cp {record} {tmp_path}/told; ps -o sid= $$ > {tmp_path}/sid; echo error: no; exit 3"
-            return ["sh", "-c", f"while [ ! -e {record} ]; do sleep 0.01; done; {told}"]
+            script = f"cp {record} {tmp_path}/told; ps -o sid= $$ > {tmp_path}/sid; echo error: no; exit 3"
+            return ["sh", "-c", f"while [ ! -e {record} ]; do sleep 0.01; done; {script}"]
 
     ended = engine.run(Refreshing("lab", tmp_path, {}), record, ["refresh", "--yes"], None)
     assert (ended.code, ended.output) == (3, "error: no\n")

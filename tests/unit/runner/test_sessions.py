@@ -17,14 +17,14 @@ from proxmox_swarm.runner import sessions
 from proxmox_swarm.runner.sessions import end_session, record_session
 from tests import golden
 
-TWO = "sleep 60 & sleep 60 & wait"
+TWO_CHILDREN = "sleep 60 & sleep 60 & wait"
 
 Start = Callable[[str], "subprocess.Popen[bytes]"]
 
 
 @pytest.fixture
 def start() -> Iterator[Start]:
-    """Start a shell script in a session of its own; whatever is left of it afterwards is ended."""
+    """Start a shell script in a new session. Remaining processes are killed after the test."""
     leaders: list[subprocess.Popen[bytes]] = []
 
     def begin(script: str) -> subprocess.Popen[bytes]:
@@ -39,7 +39,7 @@ def start() -> Iterator[Start]:
         leader.wait(timeout=5)
 
 
-def living(session: int) -> list[int]:
+def running_pids(session: int) -> list[int]:
     """The processes of a session that have not ended."""
     found = []
     for stat in Path("/proc").glob("[0-9]*/stat"):
@@ -65,79 +65,81 @@ def record(tmp_path: Path) -> Path:
 # -- processes ---------------------------------------------------------------------------------------------------------
 
 
-def test_all_of_a_session_is_ended_and_forgotten(start: Start, record: Path) -> None:
-    leader = start(TWO)
-    wait_for(lambda: len(living(leader.pid)) == 3)
+def test_end_session_stops_all_processes_and_removes_the_record(start: Start, record: Path) -> None:
+    leader = start(TWO_CHILDREN)
+    wait_for(lambda: len(running_pids(leader.pid)) == 3)
     record_session(record, leader.pid)
     end_session(record)
-    assert living(leader.pid) == []
+    assert running_pids(leader.pid) == []
     assert not record.exists()
 
 
-def test_what_its_dead_leader_left_running_is_ended(start: Start, record: Path) -> None:
+def test_children_of_a_killed_leader_are_stopped(start: Start, record: Path) -> None:
     leader = start("sleep 60 & wait")  # as a CLI that was killed leaves its plugins
-    wait_for(lambda: len(living(leader.pid)) == 2)
+    wait_for(lambda: len(running_pids(leader.pid)) == 2)
     record_session(record, leader.pid)
     leader.kill()
     leader.wait()
-    assert len(living(leader.pid)) == 1
+    assert len(running_pids(leader.pid)) == 1
     end_session(record)
-    assert living(leader.pid) == []
+    assert running_pids(leader.pid) == []
 
 
-def test_who_does_not_listen_is_killed(start: Start, record: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_process_that_ignores_sigterm_is_killed(start: Start, record: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sessions, "GRACE_PERIOD", 0.2)
     leader = start("trap '' TERM; echo deaf; while :; do sleep 60; done")
     assert leader.stdout is not None
     assert leader.stdout.readline() == b"deaf\n"
     record_session(record, leader.pid)
     end_session(record)
-    assert living(leader.pid) == []
+    assert running_pids(leader.pid) == []
 
 
-def test_another_session_is_left_alone(start: Start, record: Path) -> None:
-    ours, other = start(TWO), start(TWO)
-    wait_for(lambda: len(living(other.pid)) == 3)
-    record_session(record, ours.pid)
+def test_another_session_keeps_running(start: Start, record: Path) -> None:
+    own, other = start(TWO_CHILDREN), start(TWO_CHILDREN)
+    wait_for(lambda: len(running_pids(other.pid)) == 3)
+    record_session(record, own.pid)
     end_session(record)
-    assert len(living(other.pid)) == 3
+    assert len(running_pids(other.pid)) == 3
 
 
-def test_a_process_id_that_was_given_out_anew_is_left_alone(start: Start, record: Path) -> None:
-    leader = start(TWO)
-    wait_for(lambda: len(living(leader.pid)) == 3)
-    for earlier in (-1, +1):
+def test_a_process_with_a_reused_pid_keeps_running(start: Start, record: Path) -> None:
+    leader = start(TWO_CHILDREN)
+    wait_for(lambda: len(running_pids(leader.pid)) == 3)
+    for offset in (-1, +1):
         record_session(record, leader.pid)
         session, started, boot = record.read_text().split()
-        record.write_text(f"{session} {int(started) + earlier} {boot}")
+        record.write_text(f"{session} {int(started) + offset} {boot}")
         end_session(record)
-        assert len(living(leader.pid)) == 3
+        assert len(running_pids(leader.pid)) == 3
         assert not record.exists()
 
 
-def test_a_record_from_before_a_reboot_names_nobody(start: Start, record: Path) -> None:
-    leader = start(TWO)
-    wait_for(lambda: len(living(leader.pid)) == 3)
+def test_a_record_from_before_a_reboot_stops_no_process(start: Start, record: Path) -> None:
+    leader = start(TWO_CHILDREN)
+    wait_for(lambda: len(running_pids(leader.pid)) == 3)
     record_session(record, leader.pid)
     session, started, _ = record.read_text().split()
     record.write_text(f"{session} {started} 00000000-0000-0000-0000-000000000000")
     end_session(record)
-    assert len(living(leader.pid)) == 3
+    assert len(running_pids(leader.pid)) == 3
     assert not record.exists()
 
 
 @pytest.mark.parametrize("text", ["", "4711", "4711 17"])
-def test_a_record_that_was_never_finished_is_forgotten(record: Path, text: str) -> None:
+def test_an_incomplete_record_is_removed(record: Path, text: str) -> None:
     record.write_text(text)
     end_session(record)
     assert not record.exists()
 
 
-def test_nothing_to_end(record: Path) -> None:
+def test_end_session_accepts_a_missing_record(record: Path) -> None:
     end_session(record)
 
 
-def test_what_will_not_end_is_named(start: Start, record: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_process_that_cannot_be_stopped_is_reported(
+    start: Start, record: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sessions, "GRACE_PERIOD", 0.05)
     monkeypatch.setattr(sessions, "_signal", lambda *_: None)
     leader = start("exec sleep 60")
@@ -159,8 +161,8 @@ with session(Path(sys.argv[1]), ["sh", "-c", script], Path("/"), {"PATH": "/bin:
 """
 
 
-def test_ctrl_c_lets_what_has_begun_be_finished(record: Path) -> None:
-    """In a session of its own the CLI does not see the terminal's."""
+def test_ctrl_c_lets_the_process_finish_its_cleanup(record: Path) -> None:
+    """The CLI runs in its own session, so it does not receive the terminal's SIGINT."""
     with subprocess.Popen([sys.executable, "-c", INTERRUPTED, str(record)], stdout=subprocess.PIPE) as outer:
         assert outer.stdout is not None
         assert outer.stdout.readline() == b"begun\n"
@@ -177,7 +179,7 @@ def test_ctrl_c_while_the_process_is_started_leaves_none_running(record: Path, m
         signal.raise_signal(signal.SIGINT)
         return started[0]
 
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell in the background has it ignored
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
     monkeypatch.setattr(sessions, "subprocess", SimpleNamespace(Popen=interrupted, DEVNULL=subprocess.DEVNULL))
     try:
         with (
@@ -192,9 +194,9 @@ def test_ctrl_c_while_the_process_is_started_leaves_none_running(record: Path, m
     assert not record.exists()
 
 
-# -- plugins whose CLI is dead ------------------------------------------------------------------------------------------
+# -- orphaned plugins --------------------------------------------------------------------------------------------------
 
-#: A plugin as the CLI starts it: in the project's folder. Without a CLI above, nobody writes down what it does.
+#: A plugin runs in the project's folder. Without a parent CLI, its changes are not recorded in the state.
 PLUGIN = "import os, time; print(os.getpid(), flush=True); time.sleep(60)"
 
 
@@ -206,7 +208,7 @@ def project(tmp_path: Path) -> Path:
 
 
 def plugin(folder: Path, *words: str) -> subprocess.Popen[str]:
-    """A process by a plugin's name whose parent is gone, or (with words) lives and is called as they say."""
+    """Start a process named like a plugin: an orphan, or a child of the given command."""
     program = folder.parent / "pulumi-resource-thing"
     if not program.exists():
         program.symlink_to(sys.executable)
@@ -221,40 +223,40 @@ def pid_of(process: subprocess.Popen[str]) -> int:
     return int(process.stdout.readline())
 
 
-def lives(pid: int) -> bool:
+def is_running(pid: int) -> bool:
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except OSError:
         return False
 
 
-def test_what_a_killed_run_left_working_in_the_project_is_ended(project: Path) -> None:
+def test_orphaned_plugins_of_the_project_are_stopped(project: Path) -> None:
     orphan = plugin(project)
     pid = pid_of(orphan)
     orphan.wait()
     assert sessions.end_orphans(project) == [pid]
     limit = time.monotonic() + 5  # a process that is ending has no command line any more, and is listed a moment longer
-    while lives(pid) and time.monotonic() < limit:
+    while is_running(pid) and time.monotonic() < limit:
         time.sleep(0.01)
-    assert not lives(pid)
+    assert not is_running(pid)
     assert sessions.end_orphans(project) == []
 
 
-def test_plugins_of_a_living_run_and_of_other_projects_go_on(project: Path, tmp_path: Path) -> None:
+def test_plugins_of_an_active_run_and_of_other_projects_keep_running(project: Path, tmp_path: Path) -> None:
     other = tmp_path / "other"
     other.mkdir()
     elsewhere = plugin(other)
-    stranger = pid_of(elsewhere)
+    other_pid = pid_of(elsewhere)
     program = tmp_path / "pulumi"
     program.write_text('#!/bin/sh\n"$@"\n')
     program.chmod(0o755)
     working = plugin(project, str(program))
-    ours = pid_of(working)
+    own = pid_of(working)
     try:
         assert sessions.end_orphans(project) == []
-        assert lives(ours) and lives(stranger)
+        assert is_running(own) and is_running(other_pid)
     finally:
-        for pid in (ours, stranger):
+        for pid in (own, other_pid):
             os.kill(pid, 9)
         working.wait()
         elsewhere.wait()

@@ -1,4 +1,4 @@
-"""What goes around an endpoint that was recorded and is gone, and what is told of a command that failed."""
+"""``Stack``: the errors of failed commands, reading the state, and creating a stack."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from proxmox_swarm.state import UnreadableState
 from tests import golden
 
 
-def test_of_a_failed_command_only_its_errors_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_the_errors_of_a_failed_command_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PROXMOX_SWARM_DEBUG", raising=False)
-    said = "Refreshing (lab):\n ~ x refreshing\nDiagnostics:\n    error: refreshing x: 1 error:\n    \t* no route\nOutputs:\n"
-    assert module._errors(said + said) == "error: refreshing x: 1 error:\n* no route"
+    text = "Refreshing (lab):\n ~ x refreshing\nDiagnostics:\n    error: refreshing x: 1 error:\n    \t* no route\nOutputs:\n"
+    assert module._errors(text + text) == "error: refreshing x: 1 error:\n* no route"
     assert module._errors("what is this") == "what is this"
     locked = module._errors("error: VM is locked (backup)")
     golden.check(locked, "error: VM is locked (backup)")
     monkeypatch.setenv("PROXMOX_SWARM_DEBUG", "1")
-    assert module._errors(said) == said
+    assert module._errors(text) == text
 
 
 @pytest.mark.parametrize(("url", "expected"), [("file://./there", "{project}/there"), ("file:///a/b?x=1", "/a/b")])
-def test_where_a_backend_of_files_is(tmp_path: Path, url: str, expected: str) -> None:
+def test_the_state_folder_comes_from_the_file_backend_url(tmp_path: Path, url: str, expected: str) -> None:
     stack = Stack("prod", tmp_path, {"PULUMI_BACKEND_URL": url})
     assert stack.state_folder() == Path(expected.format(project=tmp_path))
 
 
-def test_a_backend_in_the_home_is_that_of_the_account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As the CLI reads it: not that of HOME."""
+def test_a_tilde_in_the_backend_url_is_the_home_of_the_account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The CLI also ignores HOME here."""
     import pwd
 
     monkeypatch.setenv("HOME", "/elsewhere")
@@ -42,24 +42,24 @@ def test_a_backend_in_the_home_is_that_of_the_account(tmp_path: Path, monkeypatc
 
 
 @pytest.mark.parametrize(
-    "kept", [None, b"\x1f\x8b", b'{"version": 4, "checkpoint": {}}', b'{"version": 3, "deployment": {}}']
+    "content", [None, b"\x1f\x8b", b'{"version": 4, "checkpoint": {}}', b'{"version": 3, "deployment": {}}']
 )
-def test_a_state_that_is_kept_in_another_way_is_asked_of_the_cli(
-    kept: bytes | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_state_in_an_unknown_format_is_read_through_the_cli(
+    content: bytes | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "Pulumi.yaml").write_text("name: swarm\n")
     file = tmp_path / "state" / ".pulumi/stacks" / "swarm" / "prod.json"
     file.parent.mkdir(parents=True)
-    if kept is not None:
-        file.write_bytes(kept)
-    told = {"export": '{"deployment": {"resources": []}}', "output": '{"a": 1}'}
-    monkeypatch.setattr(Stack, "run", lambda _stack, *words: told[words[1]])
+    if content is not None:
+        file.write_bytes(content)
+    responses = {"export": '{"deployment": {"resources": []}}', "output": '{"a": 1}'}
+    monkeypatch.setattr(Stack, "run", lambda _stack, *words: responses[words[1]])
     stack = Stack("prod", tmp_path, {"PULUMI_BACKEND_URL": (tmp_path / "state").as_uri()})
     assert (stack.deployment(), stack.outputs()) == ({"resources": []}, {"a": 1})
 
 
-def test_a_new_stack_is_named_once(tmp_path: Path) -> None:
-    """The CLI refuses a name that comes as an option as well."""
+def test_stack_init_gets_the_name_only_once(tmp_path: Path) -> None:
+    """The CLI refuses a name that is also passed as an option."""
     (tmp_path / "pulumi").write_text('#!/bin/sh\necho "$@" >said\n')
     (tmp_path / "pulumi").chmod(0o755)
     Stack("prod", tmp_path, {"PATH": f"{tmp_path}:{os.environ['PATH']}"}).create()

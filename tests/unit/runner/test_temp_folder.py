@@ -1,4 +1,4 @@
-"""What a provider writes to temporary files does not outlive an `up` that is killed."""
+"""A provider's temporary files are removed after `up` is killed."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ def killed_up(pulumi: FakePulumi, victims: str) -> Path:
     return temporary
 
 
-def test_nothing_stays_of_a_killed_pulumi(pulumi: FakePulumi) -> None:
+def test_a_killed_pulumi_leaves_no_temporary_files(pulumi: FakePulumi) -> None:
     assert list(killed_up(pulumi, "$$").iterdir()) == []
 
 
-def test_where_the_command_was_killed_too_the_next_run_clears_up(pulumi: FakePulumi) -> None:
+def test_the_next_run_removes_the_temporary_files_of_a_killed_command(pulumi: FakePulumi) -> None:
     temporary = killed_up(pulumi, "$PPID $$")
     assert [left.stat().st_mode & 0o777 for left in temporary.iterdir()] == [0o700]
     with run.lock_stack(pulumi.stack, print):
@@ -53,7 +53,7 @@ def test_where_the_command_was_killed_too_the_next_run_clears_up(pulumi: FakePul
 
 
 @pytest.mark.parametrize("taken", [False, True])
-def test_after_a_reboot_the_folder_is_gone_and_its_name_is_anybodys(pulumi: FakePulumi, taken: bool) -> None:
+def test_cleanup_ignores_a_folder_that_is_missing_or_replaced_by_a_link(pulumi: FakePulumi, taken: bool) -> None:
     [left] = killed_up(pulumi, "$PPID $$").iterdir()
     shutil.rmtree(left)
     if taken:

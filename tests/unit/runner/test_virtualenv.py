@@ -14,7 +14,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project.new_project import FILES
 from proxmox_swarm.runner.virtualenv import require_virtualenv
 
-OURS = metadata.distribution("proxmox-swarm")
+INSTALLED = metadata.distribution("proxmox-swarm")
 
 
 @pytest.fixture
@@ -33,33 +33,33 @@ def install(venv: Path, version: str, source: str) -> None:
 
 
 @pytest.mark.parametrize("dangling", [False, True])
-def test_a_missing_one_is_linked(venv: Path, dangling: bool) -> None:
+def test_a_missing_virtualenv_is_linked(venv: Path, dangling: bool) -> None:
     if dangling:
         venv.symlink_to("/no/such/folder")
     require_virtualenv(venv.parent)
     assert venv.resolve() == Path(sys.prefix).resolve()
 
 
-def test_another_one_with_the_same_package_is_accepted(venv: Path) -> None:
-    install(venv, OURS.version, OURS.read_text("direct_url.json") or "{}")
+def test_another_virtualenv_with_the_same_package_is_accepted(venv: Path) -> None:
+    install(venv, INSTALLED.version, INSTALLED.read_text("direct_url.json") or "{}")
     require_virtualenv(venv.parent)
     assert not venv.is_symlink()
 
 
-def test_another_commit_is_refused(venv: Path) -> None:
-    install(venv, OURS.version, json.dumps({"url": "https://example.org/r", "vcs_info": {"commit_id": "abc"}}))
+def test_a_virtualenv_with_another_commit_is_refused(venv: Path) -> None:
+    install(venv, INSTALLED.version, json.dumps({"url": "https://example.org/r", "vcs_info": {"commit_id": "abc"}}))
     with pytest.raises(CommandError, match=f"{venv}/bin/proxmox-swarm"):
         require_virtualenv(venv.parent)
 
 
-def test_one_that_pip_left_empty_is_refused(venv: Path) -> None:
+def test_an_empty_virtualenv_is_refused(venv: Path) -> None:
     (venv / "bin").mkdir(parents=True)
     (venv / "bin" / "python").symlink_to(sys.executable)
     with pytest.raises(CommandError, match=f"venv {venv}"):
         require_virtualenv(venv.parent)
 
 
-def test_a_project_that_names_none_gets_none(venv: Path) -> None:
+def test_no_virtualenv_is_linked_if_the_project_declares_none(venv: Path) -> None:
     (venv.parent / "Pulumi.yaml").write_text("name: swarm\nruntime: python\n")
     require_virtualenv(venv.parent)
     assert not venv.exists()

@@ -13,7 +13,7 @@ from proxmox_swarm.operations.lab.bring_up import bring_up
 
 @pytest.fixture
 def steps(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
-    """What is done, in order; nothing is missing on this machine."""
+    """Record the steps in order. All prerequisites are installed."""
     done: list[Any] = []
 
     class Lab:
@@ -42,12 +42,12 @@ def test_production_is_refused_before_anything_is_done(steps: list[Any]) -> None
     assert steps == []
 
 
-def test_tools_lab_and_then_into_its_network(steps: list[Any]) -> None:
+def test_bring_up_gets_the_toolchain_starts_the_lab_and_enters_its_network(steps: list[Any]) -> None:
     bring_up("lab", Path("/project"), print)
     assert steps == ["toolchain", "lab", ("images", "lab", Path("/project")), "inside"]
 
 
-def test_what_is_missing_is_installed_first(steps: list[Any], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_prerequisites_are_installed_first(steps: list[Any], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module.prerequisites, "missing", lambda: ["systemd-container"])
     bring_up("lab", Path("/project"), print)
     assert steps[0] == "install"

@@ -1,4 +1,4 @@
-"""`update` goes from node to node: workers before managers, the leader last, and no further where one fails."""
+"""`update` handles one node at a time, workers before managers and the leader last, and stops at a failure."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ TARGETS = {name: Target(name, f"10.0.4.{at}", "ops", "") for at, name in enumera
 
 
 @pytest.fixture
-def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What is done, in turn. app-1 leads; all of them want a reboot, from which infra-2 does not come back."""
+def actions(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Record the steps in order. app-1 is the leader. All nodes need a reboot, after which infra-2 is unreachable."""
     done: list[str] = []
     nodes = SimpleNamespace(
         swarm=None,
@@ -37,7 +37,7 @@ def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         declared=lambda name: SimpleNamespace(name=name),
     )
 
-    def look(conn: Target, *, install: bool, security: bool) -> Updated:
+    def fake_update(conn: Target, *, install: bool, security: bool) -> Updated:
         done.append(f"{'update' if install else 'look at'} {conn.node}")
         return Updated({"openssl": ("1", "2")}, reboot=True)
 
@@ -49,23 +49,23 @@ def did(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(update, "read_inventory", lambda *_: nodes)
     monkeypatch.setattr(update, "connect", lambda target, _: nullcontext(target))
     monkeypatch.setattr(update.leadership, "address_of_leader", lambda *_: TARGETS["app-1"].address)
-    monkeypatch.setattr(update.system_update, "update", look)
+    monkeypatch.setattr(update.system_update, "update", fake_update)
     monkeypatch.setattr(update, "_reboot", reboot)
     monkeypatch.setattr(update.glusterfs, "wait_for_healing", lambda target, *_: done.append(f"copies {target.node}"))
     return done
 
 
-def test_each_node_is_back_before_the_next_and_the_leader_is_the_last(did: list[str]) -> None:
+def test_nodes_are_updated_one_at_a_time_with_the_leader_last(actions: list[str]) -> None:
     update.update("prod", Path(), [*MANAGERS, "infra-1"], print, security=False, dry_run=False)
-    turns = ("infra-1", "app-2", "app-3", "app-1")
-    steps = [step for name in turns for step in (f"update {name}", f"reboot {name}")]
-    assert did == ["copies infra-1", steps[0], "copies infra-1", *steps[1:]], "one alone keeps files for others"
+    order = ("infra-1", "app-2", "app-3", "app-1")
+    steps = [step for name in order for step in (f"update {name}", f"reboot {name}")]
+    assert actions == ["copies infra-1", steps[0], "copies infra-1", *steps[1:]], "one alone keeps files for others"
 
 
-def test_one_that_does_not_come_back_is_the_last(did: list[str]) -> None:
+def test_update_stops_at_a_node_that_is_unreachable_after_its_reboot(actions: list[str]) -> None:
     with pytest.raises(Unreachable, match="infra-2"):
         update.update("prod", Path(), [], print, security=False, dry_run=False)
-    assert did == [
+    assert actions == [
         "copies infra-1",
         "update infra-1",
         "copies infra-1",
@@ -75,21 +75,21 @@ def test_one_that_does_not_come_back_is_the_last(did: list[str]) -> None:
     ]
 
 
-def test_a_dry_run_only_looks(did: list[str]) -> None:
+def test_a_dry_run_installs_nothing(actions: list[str]) -> None:
     update.update("prod", Path(), ["infra-2"], print, security=False, dry_run=True)
-    assert did == ["look at infra-2"]
+    assert actions == ["look at infra-2"]
 
 
-def test_a_dry_run_warns_that_a_reboot_stops_a_host_s_own_containers(did: list[str]) -> None:
-    said: list[str] = []
-    update.update("prod", Path(), WORKERS, said.append, security=False, dry_run=True)
-    assert ["containers" in line for line in said] == [False, True]
+def test_a_dry_run_warns_that_a_reboot_stops_the_containers_of_an_existing_host(actions: list[str]) -> None:
+    messages: list[str] = []
+    update.update("prod", Path(), WORKERS, messages.append, security=False, dry_run=True)
+    assert ["containers" in line for line in messages] == [False, True]
 
 
-def test_a_window_that_closes_lets_the_node_finish_and_names_the_rest(did: list[str]) -> None:
+def test_a_closing_update_window_finishes_the_current_node_and_lists_the_rest(actions: list[str]) -> None:
     update.read_inventory().settings.os.update_window = SimpleNamespace(
-        written="02:00-03:00", is_open=lambda _: not did
+        written="02:00-03:00", is_open=lambda _: not actions
     )
     with pytest.raises(CommandError, match=r"02:00-03:00.*update app-3 app-1 --security .*--now"):
         update.update("prod", Path(), MANAGERS, print, security=True, dry_run=False)
-    assert did == ["update app-2", "reboot app-2"]
+    assert actions == ["update app-2", "reboot app-2"]

@@ -1,4 +1,4 @@
-"""A stack whose swarm has lost two of its three managers: what is declared now, what was recorded, what was said."""
+"""A fake stack whose swarm has lost two of its three managers."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ VM_ID = {FIRST: 4100, SECOND: 4101, THIRD: 4102}
 
 
 class Lost:
-    """A swarm of three managers, two of which are off; what is declared now, recorded, and said."""
+    """A swarm with two of three managers offline, its settings and recorded state, and the command's output."""
 
     def __init__(self, folder: Path) -> None:
         self.settings: Settings = read_settings(ROOT, "prod")
@@ -50,9 +50,9 @@ class Lost:
         self.keys = {name: self.world.target(name).host_key for name in self.settings.nodes}
         self.addresses = {name: self.world.target(name).address for name in self.settings.nodes}
         self.file = folder / "kept.backup"
-        self.said: list[str] = []
-        self.asked: list[str] = []
-        self.while_asking: Callable[[], None] = lambda: None
+        self.messages: list[str] = []
+        self.prompts: list[str] = []
+        self.during_prompt: Callable[[], None] = lambda: None
         self.answer = self.swarm.id[:4]
 
     def outputs(self) -> dict[str, Any]:
@@ -65,7 +65,7 @@ class Lost:
         }
 
     def declare(self, name: str, **change: Any) -> None:
-        """Another declaration of a node since the last `up`; without one it is taken out."""
+        """Change a node's settings after the last `up`. Without changes, remove the node."""
         nodes = dict(self.settings.nodes)
         if change:
             nodes[name] = nodes[name].model_copy(update=change)
@@ -74,18 +74,18 @@ class Lost:
         self.settings = replace(self.settings, nodes=nodes)
 
     def ask(self, question: str) -> str:
-        self.asked.append(question)
-        self.while_asking()
+        self.prompts.append(question)
+        self.during_prompt()
         return self.answer
 
     def recover(self, **chosen: Any) -> None:
-        module.recover("prod", ROOT, self.file, Choices(**chosen), self.said.append, self.ask)
+        module.recover("prod", ROOT, self.file, Choices(**chosen), self.messages.append, self.ask)
 
     def restore(self, **chosen: Any) -> None:
-        restore("prod", ROOT, self.file, THIRD, Choices(**chosen), self.said.append, self.ask)
+        restore("prod", ROOT, self.file, THIRD, Choices(**chosen), self.messages.append, self.ask)
 
-    def all_but_a_backup(self) -> None:
-        """The last manager is an empty machine now, and there is a backup of what it was."""
+    def back_up_and_rebuild(self) -> None:
+        """Back up the last manager, then replace it with an empty machine."""
         identity = self.world[THIRD].certificate
         assert identity is not None
         content = f"state of {THIRD}".encode()
@@ -103,11 +103,11 @@ class Lost:
 
     @property
     def text(self) -> str:
-        return "\n".join(self.said)
+        return "\n".join(self.messages)
 
 
 def lost_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Lost:
-    """A stack of its own, which ``recover``, ``restore`` and ``backup`` take for the one they are told."""
+    """Create a fake stack, and patch ``recover``, ``restore`` and ``backup`` to use it."""
     lost = Lost(folder)
     monkeypatch.setattr(lock, "lock_folder", lambda: folder)
     monkeypatch.setattr(managers, "_last", {})
@@ -120,12 +120,12 @@ def lost_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Lost:
         "power_of",
         lambda vm_ids, *_, **__: {name: lost.power.get(vm_id, "absent") for name, vm_id in vm_ids.items()},
     )
-    here = {"access": lost.world, "files": lost.disks}
+    fakes = {"access": lost.world, "files": lost.disks}
     monkeypatch.setattr(module, "survey", in_world(functools.partial(module.survey, files=lost.disks), lost.world))
     monkeypatch.setattr(module.homing, "other_copies", in_world(module.homing.other_copies, lost.world))
-    monkeypatch.setattr(restoring, "put", functools.partial(restoring.put, **here))
+    monkeypatch.setattr(restoring, "put", functools.partial(restoring.put, **fakes))
     for name in ("force", "finish"):
-        monkeypatch.setattr(steps, name, functools.partial(getattr(steps, name), **here))
+        monkeypatch.setattr(steps, name, functools.partial(getattr(steps, name), **fakes))
     monkeypatch.setattr(steps, "was_forced", functools.partial(steps.was_forced, access=lost.world))
     monkeypatch.setattr(steps, "abort", functools.partial(steps.abort, files=lost.disks))
     return lost

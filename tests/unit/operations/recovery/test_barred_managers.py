@@ -1,4 +1,4 @@
-"""Recovery never makes a manager of a node whose label forbids it."""
+"""Recovery never uses a node as a manager if its label forbids it."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def test_another_manager_is_chosen_although_its_state_is_older(lost):
     assert [found.survivor(barred).target.node for barred in ((), {THIRD})] == [THIRD, SECOND]
 
 
-def test_no_backup_is_restored_on_it(lost):
-    lost.all_but_a_backup()
+def test_restore_refuses_a_barred_node(lost):
+    lost.back_up_and_rebuild()
     lost.declare(THIRD, **BARRED)
     with pytest.raises(CommandError, match=THIRD):
         lost.restore(yes=True)

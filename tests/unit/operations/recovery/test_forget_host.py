@@ -1,4 +1,4 @@
-"""`proxmox-swarm forget-host`: what has to be so before anything is changed, what is told, and what is kept."""
+"""`proxmox-swarm forget-host`: its preconditions, its output, and the saved copy of the state."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from proxmox_swarm.swarm.engine.errors import NoManager, QuorumAtRisk
 from proxmox_swarm.swarm.quorum.majority import Quorum
 from proxmox_swarm.swarm.status.node_list import NodeList
 from tests import golden
-from tests.unit.runner.states import OURS, VM, Json, find, image, of_node
+from tests.unit.runner.states import DYNAMIC_PREFIX, VM, Json, find, image, node_resources
 from tests.unit.swarm.fake.views import listed_node
 
 ROOT = Path(__file__).parents[4]
@@ -28,15 +28,15 @@ NODES = {"docker-app-1": "pve01", "docker-app-2": "pve02", "docker-infra-2": "pv
 
 
 class Pulumi(Stack):
-    """A stack whose state is in here."""
+    """A stack with an in-memory state."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__("prod", folder, {})
         resources = [image(host) for host in ("pve01", "pve02", "pve03")]
         for name, host in NODES.items():
-            resources += of_node(name, host, data=name == "docker-infra-2")
+            resources += node_resources(name, host, data=name == "docker-infra-2")
         for resource in resources:
-            if resource["type"] == f"{OURS}Member":
+            if resource["type"] == f"{DYNAMIC_PREFIX}Member":
                 role = "manager" if "-app-" in resource["inputs"]["node"] else "worker"
                 resource["inputs"] |= {"user": "ansible", "host_key": "ssh-ed25519 A", "cluster_id": "c1", "role": role}
         self.document: Json = {"resources": resources}
@@ -55,7 +55,7 @@ class Pulumi(Stack):
 
 
 class World:
-    """What Proxmox VE, the swarm and the network say."""
+    """Fake responses of Proxmox VE, the swarm and the network."""
 
     endpoint = "https://pve01:8006"
 
@@ -65,7 +65,7 @@ class World:
         self.ready = {"id-docker-app-1", "id-docker-app-3"}
         self.answering: set[str] = set()
         self.managers_answer = True
-        self.refuses: Exception | None = None
+        self.remove_error: Exception | None = None
         self.removed: list[str] = []
         monkeypatch.setattr(module, "open_client", lambda *_, **__: self)
         monkeypatch.setattr(
@@ -84,8 +84,8 @@ class World:
         assert handle.id == "c1" and {target.node for target in handle.managers} == {"docker-app-1", "docker-app-3"}
         assert spec.role == ("manager" if "app" in node_id else "worker")
         assert deadlines.keys() == {"drain_timeout", "role_timeout"}
-        if self.refuses is not None:
-            raise self.refuses
+        if self.remove_error is not None:
+            raise self.remove_error
         self.removed.append(node_id)
 
     def _node_list(self, handle: Any) -> NodeList:
@@ -118,28 +118,28 @@ Forget = Callable[..., list[str]]
 
 @pytest.fixture
 def forget(pulumi: Pulumi) -> Forget:
-    """Forget a host, with the person's answer; returns what was said."""
+    """Forget a host with the given answer to the prompt, and return the output."""
 
     def run(host: str = "pve02", *, answer: bool = True) -> list[str]:
-        said: list[str] = []
-        forget_host(pulumi, host, said.append, lambda _: answer)
-        return said
+        output: list[str] = []
+        forget_host(pulumi, host, output.append, lambda _: answer)
+        return output
 
     return run
 
 
-def test_it_leaves_the_state_and_the_state_before_is_kept_for_its_owner(
+def test_forget_host_removes_its_nodes_and_saves_a_private_copy_of_the_state(
     pulumi: Pulumi, world: World, forget: Forget, tmp_path: Path
 ) -> None:
     before, ids = pulumi.document, {name: find(pulumi.document, VM, name)["inputs"]["vmId"] for name in NODES}
     holder = find(pulumi.document, VM, "docker-infra-2-data")["inputs"]["vmId"]
     world.listed = [Guest(int(ids["docker-app-2"]), "", "pve02", "qemu", "unknown", ())]
 
-    said = forget()
+    output = forget()
 
-    golden.check(said[0], "pve02", "prod")
+    golden.check(output[0], "pve02", "prod")
     golden.check(
-        said,
+        output,
         "docker-app-2",
         str(ids["docker-app-2"]),
         "docker-infra-2",
@@ -149,20 +149,20 @@ def test_it_leaves_the_state_and_the_state_before_is_kept_for_its_owner(
         "2 of 3",
         "2",
     )
-    (hint,) = [line for line in said if "pvecm" in line]
+    (hint,) = [line for line in output if "pvecm" in line]
     golden.check(hint, str(ids["docker-app-2"]), "pve02", "pvecm delnode pve02", "rm -r /etc/pve/nodes/pve02")
-    golden.check(said[-1], "Pulumi.prod.yaml", "docker-app-2, docker-infra-2")
+    golden.check(output[-1], "Pulumi.prod.yaml", "docker-app-2, docker-infra-2")
     assert world.removed == ["id-docker-app-2", "id-docker-infra-2"]
-    assert any(line.startswith("docker-infra-2 ") for line in said[:-2])
+    assert any(line.startswith("docker-infra-2 ") for line in output[:-2])
     machines = {r["urn"].rpartition("::")[2] for r in pulumi.document["resources"] if r["type"] == VM}
     assert machines == {"docker-app-1", "docker-app-3"}
     (kept,) = (tmp_path / "state" / "proxmox-swarm").iterdir()
-    golden.check(said[-2], f"{kept}")
+    golden.check(output[-2], f"{kept}")
     assert json.loads(kept.read_text())["deployment"] == before
     assert (stat.S_IMODE(kept.stat().st_mode), stat.S_IMODE(kept.parent.stat().st_mode)) == (0o600, 0o700)
 
 
-def test_a_second_time_there_is_nothing_to_do(pulumi: Pulumi, world: World, forget: Forget) -> None:
+def test_forget_host_is_idempotent(pulumi: Pulumi, world: World, forget: Forget) -> None:
     forget()
     golden.check(forget(), "prod", "pve02")
     assert pulumi.imports == 1
@@ -176,34 +176,34 @@ def refused(pulumi: Pulumi, forget: Forget, **options: Any) -> str:
     return str(raised.value)
 
 
-def test_a_host_nobody_knows_is_refused(pulumi: Pulumi, world: World, forget: Forget) -> None:
+def test_an_unknown_host_is_refused(pulumi: Pulumi, world: World, forget: Forget) -> None:
     golden.check(refused(pulumi, forget, host="pve22"), "prod", "pve22", "pve01, pve02, pve03")
 
 
 @pytest.mark.parametrize("state", ["online", "unknown"])
-def test_a_host_that_proxmox_does_not_call_offline_is_refused(
+def test_a_host_that_proxmox_does_not_report_as_offline_is_refused(
     pulumi: Pulumi, world: World, forget: Forget, state: str
 ) -> None:
     world.states["pve02"] = state
     golden.check(refused(pulumi, forget), "pve02", state, "https://pve01:8006")
 
 
-def test_a_host_that_is_out_of_the_cluster_already_is_gone_as_well(world: World, forget: Forget) -> None:
+def test_a_host_already_removed_from_the_proxmox_cluster_is_accepted(world: World, forget: Forget) -> None:
     del world.states["pve02"]
-    said = forget()
-    golden.check(said[0], "pve02")
-    assert not [line for line in said if "still lists" in line]
+    output = forget()
+    golden.check(output[0], "pve02")
+    assert not [line for line in output if "still lists" in line]
 
 
-def test_a_machine_that_the_swarm_hears_is_not_gone(pulumi: Pulumi, world: World, forget: Forget) -> None:
+def test_a_host_with_a_ready_swarm_node_is_refused(pulumi: Pulumi, world: World, forget: Forget) -> None:
     world.ready.add("id-docker-infra-2")
-    said = refused(pulumi, forget)
-    assert said.startswith("docker-infra-2 (")
-    golden.check(said, "docker-infra-2")
+    output = refused(pulumi, forget)
+    assert output.startswith("docker-infra-2 (")
+    golden.check(output, "docker-infra-2")
 
 
-def test_a_machine_that_answers_is_not_gone(pulumi: Pulumi, world: World, forget: Forget) -> None:
-    world.answering.add(find(pulumi.document, f"{OURS}Member", "docker-app-2")["inputs"]["address"])
+def test_a_host_with_a_reachable_vm_is_refused(pulumi: Pulumi, world: World, forget: Forget) -> None:
+    world.answering.add(find(pulumi.document, f"{DYNAMIC_PREFIX}Member", "docker-app-2")["inputs"]["address"])
     assert refused(pulumi, forget).startswith("docker-app-2 (")
 
 
@@ -215,8 +215,8 @@ def test_without_a_quorum_nothing_is_changed(pulumi: Pulumi, world: World, forge
     assert pulumi.document is before and world.removed == []
 
 
-def test_what_the_swarm_does_not_let_go_stays_in_the_state(pulumi: Pulumi, world: World, forget: Forget) -> None:
-    world.refuses = QuorumAtRisk("taking a manager out", cause="it would cost the quorum", hint="Bring it back.")
+def test_the_state_is_unchanged_if_removing_a_member_is_refused(pulumi: Pulumi, world: World, forget: Forget) -> None:
+    world.remove_error = QuorumAtRisk("taking a manager out", cause="it would cost the quorum", hint="Bring it back.")
     before = pulumi.document
     with pytest.raises(QuorumAtRisk):
         forget()
@@ -224,10 +224,10 @@ def test_what_the_swarm_does_not_let_go_stays_in_the_state(pulumi: Pulumi, world
 
 
 def test_machines_that_never_joined_need_no_swarm(pulumi: Pulumi, world: World, forget: Forget) -> None:
-    pulumi.document["resources"] = [r for r in pulumi.document["resources"] if r["type"] != f"{OURS}Member"]
+    pulumi.document["resources"] = [r for r in pulumi.document["resources"] if r["type"] != f"{DYNAMIC_PREFIX}Member"]
     world.managers_answer = False
-    said = forget()
-    assert [line for line in said if line.endswith("never joined")]
+    output = forget()
+    assert [line for line in output if line.endswith("never joined")]
     assert world.removed == [] and pulumi.imports == 1
 
 
@@ -237,7 +237,7 @@ def test_without_consent_nothing_is_changed(pulumi: Pulumi, world: World, forget
     assert not (tmp_path / "state").exists()
 
 
-def test_nodes_that_are_declared_elsewhere_already_need_no_more_words(
+def test_the_next_step_is_up_if_the_nodes_are_already_declared_on_another_host(
     pulumi: Pulumi, world: World, forget: Forget, tmp_path: Path
 ) -> None:
     file = tmp_path / "Pulumi.prod.yaml"
@@ -246,11 +246,13 @@ def test_nodes_that_are_declared_elsewhere_already_need_no_more_words(
     assert forget()[-1] == "next: `proxmox-swarm up --stack prod`"
 
 
-def test_what_high_availability_has_started_elsewhere_is_not_lost(pulumi: Pulumi, world: World, forget: Forget) -> None:
+def test_a_host_whose_vm_high_availability_restarted_elsewhere_is_refused(
+    pulumi: Pulumi, world: World, forget: Forget
+) -> None:
     world.listed = [Guest(4201, "docker-infra-2", "pve03", "qemu", "running", ("swarm-prod",))]
     with pytest.raises(CommandError) as raised:
         forget()
-    told = str(raised.value)
-    assert "`pvecm delnode pve02`" in told
-    golden.check(told, "docker-infra-2", "pve03")
+    error = str(raised.value)
+    assert "`pvecm delnode pve02`" in error
+    golden.check(error, "docker-infra-2", "pve03")
     assert not world.removed and not pulumi.imports

@@ -1,4 +1,4 @@
-"""``recover`` and ``restore``: by which managers they judge, that a person is asked and when, and the files they keep."""
+"""``recover`` and ``restore``: confirmation, the managers that they check, and backup files."""
 
 from __future__ import annotations
 
@@ -31,28 +31,28 @@ def lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Lost:
     return lost_stack(tmp_path, monkeypatch)
 
 
-# A person is asked
+# Confirmation
 
 
 def test_a_restore_names_data_that_may_have_moved_since_the_backup(lost: Lost, monkeypatch) -> None:
     monkeypatch.setattr(homing, "other_copies", lambda *_: {Home("shop_data", "old-home"): ["new-home"]})
-    lost.all_but_a_backup()
+    lost.back_up_and_rebuild()
     lost.restore(yes=True)
     assert golden.mentions(lost.text, "old-home", "new-home", "volumes move shop_data", "--existing")
 
 
-def test_a_person_says_yes(lost: Lost) -> None:
+def test_recover_proceeds_after_confirmation(lost: Lost) -> None:
     lost.recover()
-    golden.check(lost.asked, lost.answer)
+    golden.check(lost.prompts, lost.answer)
     assert lost.raft == [THIRD]
-    assert [line.split()[0] for line in lost.said[:3]] == [*MANAGERS]
-    golden.check(lost.said[3:], THIRD)
-    golden.check(lost.said[0], FIRST, "192.168.4.30", "no answer", "stopped")
+    assert [line.split()[0] for line in lost.messages[:3]] == [*MANAGERS]
+    golden.check(lost.messages[3:], THIRD)
+    golden.check(lost.messages[0], FIRST, "192.168.4.30", "no answer", "stopped")
     assert read_backup(lost.file).swarm == f"state of {THIRD}".encode()
 
 
 @pytest.mark.parametrize("answer", ["", "no", "yes", "abc"])
-def test_a_person_says_anything_else(lost: Lost, answer: str) -> None:
+def test_recover_changes_nothing_after_a_wrong_confirmation(lost: Lost, answer: str) -> None:
     lost.answer = answer
     with golden.raises(CommandError):
         lost.recover()
@@ -60,90 +60,90 @@ def test_a_person_says_anything_else(lost: Lost, answer: str) -> None:
     assert len(lost.raft) == 3
 
 
-def test_yes_by_option_asks_nobody_and_says_the_same(lost: Lost) -> None:
+def test_recover_with_yes_prints_the_report_without_a_prompt(lost: Lost) -> None:
     lost.recover(yes=True)
-    assert lost.asked == []
+    assert lost.prompts == []
     assert lost.raft == [THIRD]
-    golden.check(lost.said, THIRD)
-    assert lost.said[0].startswith(FIRST)
+    golden.check(lost.messages, THIRD)
+    assert lost.messages[0].startswith(FIRST)
 
 
-def test_without_a_terminal_what_was_found_is_told_and_nothing_done(
+def test_recover_without_a_terminal_prints_the_report_and_changes_nothing(
     lost: Lost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sys, "stdin", open("/dev/null"))  # noqa: SIM115, PTH123
     with golden.raises(CommandError, "--yes"):
-        module.recover("prod", ROOT, lost.file, Choices(), lost.said.append, options.ask)
+        module.recover("prod", ROOT, lost.file, Choices(), lost.messages.append, options.ask)
     golden.check(lost.text, THIRD)
     assert lost.disks.log == []
 
 
-def test_at_a_terminal_the_question_is_put_there(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ask_prompts_at_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True, raising=False)
     monkeypatch.setattr(typer, "prompt", lambda question: f"answer to {question}")
     assert options.ask("this") == "answer to this"
 
 
-def test_the_cluster_s_lock_is_free_while_a_person_is_asked(lost: Lost) -> None:
+def test_the_cluster_lock_is_not_held_during_the_prompt(lost: Lost) -> None:
     taken: list[str] = []
 
-    def other() -> None:
+    def take_lock() -> None:
         with lock.cluster_lock(lost.swarm.id, "another operation", timeout=0):
             taken.append("free")
 
-    def at_the_same_time() -> None:
-        thread = threading.Thread(target=other)
+    def lock_in_thread() -> None:
+        thread = threading.Thread(target=take_lock)
         thread.start()
         thread.join()
 
-    lost.while_asking = at_the_same_time
+    lost.during_prompt = lock_in_thread
     lost.recover()
     assert taken == ["free"]
 
 
-def test_what_came_back_while_a_person_was_asked_is_seen(lost: Lost) -> None:
-    def back() -> None:
+def test_recover_is_refused_if_managers_return_during_the_prompt(lost: Lost) -> None:
+    def start_managers() -> None:
         lost.world[FIRST].on = lost.world[SECOND].on = True
 
-    lost.while_asking = back
+    lost.during_prompt = start_managers
     with golden.raises(RecoveryRefused, "docker-app-1", "192.168.4.30"):
         lost.recover()
     assert lost.disks.log == []
 
 
-def test_nobody_is_forced_whom_the_person_was_not_asked_about(lost: Lost) -> None:
+def test_recover_is_refused_if_the_survivor_changes_during_the_prompt(lost: Lost) -> None:
     lost.world[SECOND].on, lost.world[SECOND].engine_up = True, False
     lost.world.quorate = lambda _: False
     lost.disks.positions = {THIRD: (60, 2, 60)}
 
-    def newer() -> None:
+    def advance_second_manager() -> None:
         lost.disks.positions[SECOND] = (90, 3, 90)
 
-    lost.while_asking = newer
+    lost.during_prompt = advance_second_manager
     with golden.raises(CommandError, SECOND):
         lost.recover()
     assert lost.disks.log == []
 
 
-def test_a_recovery_that_was_forced_before_is_finished_without_asking(lost: Lost) -> None:
+def test_an_interrupted_recovery_is_finished_without_a_prompt(lost: Lost) -> None:
     lost.disks.fail_at = "finish"
     with pytest.raises(HostError):
         lost.recover()
     lost.disks.fail_at = ""
-    lost.asked.clear()
+    lost.prompts.clear()
     lost.recover()
-    assert lost.asked == []
+    assert lost.prompts == []
     assert not lost.disks.recovering
     golden.check(lost.text, "docker-app-1", "192.168.4.30", "docker-app-2")
 
 
-# By whom it is judged
+# Managers that are checked
 
 
 @pytest.mark.parametrize("engine_up", [True, False])
 @pytest.mark.parametrize("edit", ["taken out", "demoted"])
-def test_managers_edited_away_since_the_last_up_count(lost: Lost, edit: str, engine_up: bool) -> None:
-    """They run unseen, with a quorum of their own: a force would split the swarm."""
+def test_running_managers_that_are_no_longer_declared_block_recovery(lost: Lost, edit: str, engine_up: bool) -> None:
+    """They are unreachable but have their own quorum, so forcing a new cluster would split the swarm."""
     for name in (FIRST, SECOND):
         lost.declare(name, **({} if edit == "taken out" else {"role": "worker"}))
         lost.power[VM_ID[name]] = "running"
@@ -153,28 +153,28 @@ def test_managers_edited_away_since_the_last_up_count(lost: Lost, edit: str, eng
     assert lost.disks.log == []
 
 
-def test_managers_edited_away_that_are_off_are_no_obstacle(lost: Lost) -> None:
+def test_stopped_managers_that_are_no_longer_declared_do_not_block_recovery(lost: Lost) -> None:
     lost.declare(FIRST)
     lost.declare(SECOND, role="worker")
     lost.recover(yes=True)
     assert lost.raft == [THIRD]
 
 
-def test_a_survivor_that_was_edited_away_is_still_the_survivor(lost: Lost) -> None:
+def test_recover_uses_a_survivor_that_is_no_longer_declared(lost: Lost) -> None:
     lost.declare(THIRD)
     lost.recover(yes=True)
     assert lost.raft == [THIRD]
 
 
-def test_where_only_its_declaration_tells_its_address_for_overlay_traffic_it_has_to_be_declared(lost: Lost) -> None:
+def test_the_survivor_must_be_declared_if_the_swarm_has_a_data_path_network(lost: Lost) -> None:
     lost.settings = replace(lost.settings, cluster=lost.settings.cluster.model_copy(update={"data_path": "storage"}))
     lost.declare(THIRD)
     with golden.raises(CommandError, THIRD, "Pulumi.prod.yaml"):
         lost.recover()
-    assert lost.disks.log == [] and lost.asked == []
+    assert lost.disks.log == [] and lost.prompts == []
 
 
-def test_an_edited_machine_id_does_not_hide_the_machine_that_runs(lost: Lost) -> None:
+def test_recover_checks_both_the_old_and_the_new_vm_id(lost: Lost) -> None:
     lost.declare(FIRST, vm_id=9100)
     lost.power[4100] = "running"
     with golden.raises(RecoveryRefused, FIRST, "running"):
@@ -187,7 +187,7 @@ def test_an_edited_machine_id_does_not_hide_the_machine_that_runs(lost: Lost) ->
     assert lost.raft == [THIRD]
 
 
-def test_a_manager_whose_address_was_edited_is_asked_at_both(lost: Lost) -> None:
+def test_recover_checks_both_the_old_and_the_new_address_of_a_manager(lost: Lost) -> None:
     nic = lost.settings.nodes[FIRST].nics[0]
     lost.declare(FIRST, nics=(replace(nic, address="192.168.4.99"),))
     lost.declare(THIRD, nics=(replace(nic, address="192.168.4.98"),))
@@ -202,7 +202,7 @@ def test_a_manager_whose_address_was_edited_is_asked_at_both(lost: Lost) -> None
     assert lost.disks.log == []
 
 
-def test_a_declared_manager_whose_machine_runs_and_that_was_never_brought_up_is_not_shown_to_be_off(lost: Lost) -> None:
+def test_a_running_manager_that_is_declared_but_not_recorded_blocks_recovery(lost: Lost) -> None:
     """An `up` that was killed may have joined it."""
     lost.declare("docker-infra-2", role="manager")
     del lost.keys["docker-infra-2"]
@@ -214,7 +214,7 @@ def test_a_declared_manager_whose_machine_runs_and_that_was_never_brought_up_is_
     assert lost.raft == [THIRD]
 
 
-# The files
+# Backup files
 
 
 def test_a_recovery_run_again_keeps_the_first_backup_and_names_the_second(lost: Lost) -> None:
@@ -231,7 +231,7 @@ def test_a_recovery_run_again_keeps_the_first_backup_and_names_the_second(lost: 
 
 
 @pytest.mark.parametrize("typed", ["right", "mistyped"])
-def test_the_survivor_s_backup_opens_with_the_stack_s_passphrase(
+def test_the_backup_of_the_survivor_opens_with_the_stack_passphrase(
     lost: Lost, monkeypatch: pytest.MonkeyPatch, typed: str
 ) -> None:
     def run(*_: str) -> str:
@@ -247,10 +247,10 @@ def test_the_survivor_s_backup_opens_with_the_stack_s_passphrase(
     assert backup_file.read_manifest(lost.file)[1] == (typed == "right")
 
 
-def test_a_backup_onto_a_file_that_is_there_is_refused_before_anything_is_stopped(lost: Lost) -> None:
+def test_backup_refuses_an_existing_file_before_anything_is_stopped(lost: Lost) -> None:
     lost.file.write_text("the only one")
     with golden.raises(CommandError, f"{lost.file}"):
-        backup_command.take_backup("prod", ROOT, lost.file, "", say=lost.said.append)
+        backup_command.take_backup("prod", ROOT, lost.file, "", say=lost.messages.append)
     assert lost.file.read_text() == "the only one" and lost.disks.log == []
 
 
@@ -258,34 +258,34 @@ def test_a_backup_onto_a_file_that_is_there_is_refused_before_anything_is_stoppe
 
 
 @pytest.fixture
-def kept(lost: Lost) -> Lost:
-    lost.all_but_a_backup()
+def backed_up(lost: Lost) -> Lost:
+    lost.back_up_and_rebuild()
     return lost
 
 
-def test_a_backup_is_put_back_when_a_person_says_yes(kept: Lost) -> None:
-    kept.restore()
-    assert len(kept.asked) == 1
-    assert kept.disks.log == [("put", THIRD), ("force", THIRD), ("finish", THIRD)]
-    assert kept.text.count("2026-01-01") == 1
-    golden.check(kept.text, THIRD)
+def test_restore_proceeds_after_confirmation(backed_up: Lost) -> None:
+    backed_up.restore()
+    assert len(backed_up.prompts) == 1
+    assert backed_up.disks.log == [("put", THIRD), ("force", THIRD), ("finish", THIRD)]
+    assert backed_up.text.count("2026-01-01") == 1
+    golden.check(backed_up.text, THIRD)
 
 
-def test_a_backup_is_not_put_back_when_a_person_does_not(kept: Lost) -> None:
-    kept.answer = "no"
+def test_restore_changes_nothing_without_confirmation(backed_up: Lost) -> None:
+    backed_up.answer = "no"
     with golden.raises(CommandError):
-        kept.restore()
-    assert kept.disks.log == []
+        backed_up.restore()
+    assert backed_up.disks.log == []
 
 
-def test_no_backup_is_put_back_while_managers_edited_away_may_run(kept: Lost) -> None:
-    kept.declare(FIRST)
-    kept.power[VM_ID[FIRST]] = "running"
+def test_running_managers_that_are_no_longer_declared_block_restore(backed_up: Lost) -> None:
+    backed_up.declare(FIRST)
+    backed_up.power[VM_ID[FIRST]] = "running"
     with golden.raises(RecoveryRefused, FIRST):
-        kept.restore(yes=True)
-    assert kept.disks.log == []
+        backed_up.restore(yes=True)
+    assert backed_up.disks.log == []
 
 
-def test_without_any_state_recover_names_the_backup(kept: Lost) -> None:
+def test_recover_suggests_restore_when_no_manager_has_raft_state(backed_up: Lost) -> None:
     with golden.raises(NoManager, "proxmox-swarm restore"):
-        kept.recover(yes=True)
+        backed_up.recover(yes=True)

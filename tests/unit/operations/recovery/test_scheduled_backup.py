@@ -1,4 +1,4 @@
-"""``backup`` with a declared schedule: what is saved, when it waits, what is deleted, and who hears of a failure."""
+"""``backup`` with a declared schedule: contents, waiting, retention and failure notices."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from proxmox_swarm.swarm.recovery.backup_file import Contents, Manifest, read_ba
 from tests.unit.operations.recovery.backed_up import declare
 
 MANIFEST = Manifest("id", "a", "10.0.0.1", "n", "29", "", 5, False, {}, hashlib.sha256(b"raft").hexdigest())
-ELSEWHERE = Lock(1, "ci", "runner", "today")
+REMOTE_LOCK = Lock(1, "ci", "runner", "today")
 
 
 class Site:
@@ -44,7 +44,7 @@ class Site:
         self.project, self.nas = declare(folder / "project", {"folder": "../nas", "keep": 2}), folder / "nas"
         self.nas.mkdir()
         self.now, self.copies, self.state, self.cluster_id = 0.0, 0, 1, "id"
-        self.locked_until, self.lock, self.offline_until = 0.0, ELSEWHERE, 0.0
+        self.locked_until, self.lock, self.offline_until = 0.0, REMOTE_LOCK, 0.0
         self.while_copying = lambda: None
         self.wrong_passphrase = False
         self.records: list[backup_record.Record] = []
@@ -94,11 +94,11 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
     return site
 
 
-def test_it_has_the_state_and_the_project_but_no_key(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_backup_has_the_state_and_the_project_but_no_key(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, variable in {"own": passphrase.FILE_VARIABLE, "id_ed25519": "PROXMOX_SWARM_SSH_KEY"}.items():
         (site.project / name).write_text("its own\n")
         monkeypatch.setenv(variable, str(site.project / name))
-    site.wrong_passphrase = True  # the stack's is not needed then
+    site.wrong_passphrase = True  # the stack's passphrase is not needed
     site.back_up()
     [file] = site.nas.iterdir()
     files = read_backup(file, "its own").files
@@ -107,7 +107,7 @@ def test_it_has_the_state_and_the_project_but_no_key(site: Site, monkeypatch: py
     assert site.records[0].file.endswith(file.name)
 
 
-def test_retention_deletes_only_the_oldest_of_its_own(site: Site) -> None:
+def test_retention_deletes_only_the_oldest_rotated_backups_of_this_swarm(site: Site) -> None:
     site.back_up(site.nas / "swarm-prod-a-20260101T033000Z.backup")
     site.cluster_id = "a swarm of the same name"
     site.back_up()
@@ -122,7 +122,7 @@ def test_retention_deletes_only_the_oldest_of_its_own(site: Site) -> None:
     assert site.days == [1, 1, 2, 3, 6, 7] and (site.nas / "swarm-prod-notes").exists()
 
 
-def test_the_new_one_stays_when_the_clock_went_back(site: Site) -> None:
+def test_retention_keeps_the_new_backup_after_the_clock_is_set_back(site: Site) -> None:
     site.copies = 20
     site.back_up(), site.back_up()
     site.copies = 0
@@ -152,7 +152,7 @@ def test_a_folder_that_is_not_mounted_is_not_created(site: Site, scheduled: bool
     assert not site.nas.exists()
 
 
-def test_backups_are_left_out_by_their_content_and_not_by_their_name(site: Site) -> None:
+def test_earlier_backups_are_excluded_by_content_and_not_by_name(site: Site) -> None:
     (site.project / "db.backup").mkdir()
     (site.project / "db.backup" / "site.conf.backup").write_text("the user's")
     site.back_up(site.project / "saved" / "monday.tar")
@@ -171,7 +171,7 @@ def test_without_a_passphrase_only_the_old_command_line_works(site: Site, monkey
     assert read_backup(site.nas / "old.backup").files == {} and site.records == []
 
 
-def test_it_waits_for_an_up_and_names_one_that_does_not_end(site: Site) -> None:
+def test_backup_waits_for_up_and_names_the_lock_holder_on_timeout(site: Site) -> None:
     site.locked_until = 600
     site.back_up()
     assert (site.now, site.copies) == (600, 1)
@@ -181,13 +181,13 @@ def test_it_waits_for_an_up_and_names_one_that_does_not_end(site: Site) -> None:
     assert site.copies == 1
 
 
-def test_the_lock_of_a_dead_process_is_no_obstacle(site: Site) -> None:
+def test_a_stale_lock_does_not_block_a_backup(site: Site) -> None:
     site.lock, site.locked_until = Lock(2**22 + 1, "me", socket.gethostname(), "today"), 10**6
     site.back_up()
     assert site.now == 0 and site.days == [1]
 
 
-def test_it_starts_again_after_an_up_in_between(site: Site) -> None:
+def test_backup_starts_again_if_the_state_changes_during_the_copy(site: Site) -> None:
     site.while_copying = lambda: setattr(site, "state", 2)
     site.back_up()
     [file] = site.nas.iterdir()
@@ -195,7 +195,7 @@ def test_it_starts_again_after_an_up_in_between(site: Site) -> None:
     assert json.loads(read_backup(file, "right").files["state.json"].data)["deployment"]["resources"] == [{"urn": 2}]
 
 
-def test_only_a_scheduled_one_waits_for_the_network(site: Site) -> None:
+def test_only_a_scheduled_backup_waits_for_the_network(site: Site) -> None:
     site.offline_until = 60
     with pytest.raises(NoManager):
         site.back_up(scheduled=False)
@@ -203,7 +203,7 @@ def test_only_a_scheduled_one_waits_for_the_network(site: Site) -> None:
     assert site.days == [1]
 
 
-def test_a_folder_with_other_files_is_not_made_a_project(site: Site) -> None:
+def test_restore_refuses_a_non_project_folder_with_other_files(site: Site) -> None:
     site.back_up()
     [file] = site.nas.iterdir()
     (site.nas / "letter.txt").touch()
@@ -245,7 +245,9 @@ def test_a_failure_is_sent_and_a_success_resolves_the_alert(site: Site, monkeypa
         ({"maxAge": "4d"}, 49, False),
     ],
 )
-def test_the_warning_of_status(site: Site, declared: dict | None, hours: int | None, warns: bool) -> None:
+def test_status_warns_of_a_missing_or_overdue_backup(
+    site: Site, declared: dict | None, hours: int | None, warns: bool
+) -> None:
     declare(site.project, None if declared is None else {"folder": "nas", **declared})
     if hours is not None:
         site.records.append(backup_record.Record(datetime.now(UTC) - timedelta(hours=hours), "desk:/nas/a"))
@@ -255,6 +257,6 @@ def test_the_warning_of_status(site: Site, declared: dict | None, hours: int | N
 
 
 @pytest.mark.parametrize("wrong", [{"keep": 0}, {"at": "25:00"}, {"schedule": "often"}, {"folder": "a\nb"}])
-def test_a_wrong_setting_is_named(tmp_path: Path, wrong: dict) -> None:
+def test_an_invalid_backup_setting_is_reported(tmp_path: Path, wrong: dict) -> None:
     with pytest.raises(CommandError, match=f"cluster.backup.{next(iter(wrong))}"):
         read_settings(declare(tmp_path, {"folder": "nas", **wrong}), "prod")

@@ -1,4 +1,4 @@
-"""``proxmox-swarm unlock``: whose key it takes, and that it is seen by nobody on the way."""
+"""``proxmox-swarm unlock`` chooses the unlock key and does not expose it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ HOST_KEYS = {f"docker-app-{n}": f"ssh-ed25519 {n}" for n in (1, 2, 3)}
 
 @pytest.fixture
 def commands(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
-    """The Pulumi commands that were run; secrets are shown to those who ask."""
+    """The Pulumi commands that were run. Secrets are returned only with --show-secrets."""
     ran: list[tuple[str, ...]] = []
 
     def run(self: Stack, *words: str) -> str:
@@ -39,7 +39,7 @@ def commands(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
 
 @pytest.fixture
 def tried(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
-    """What the managers were unlocked with."""
+    """The keys passed to ``unlock_managers``."""
     found: list[Any] = []
 
     def unlock_managers(handle: Any, keys: list[str]) -> list[str]:
@@ -53,13 +53,13 @@ def tried(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     return found
 
 
-def test_the_stacks_keys_are_tried_the_present_one_first(commands: list[Any], tried: list[Any]) -> None:
+def test_unlock_tries_the_current_key_before_the_previous_key(commands: list[Any], tried: list[Any]) -> None:
     assert module.unlock("prod", ROOT, None) == ["docker-app-2"]
     assert tried == [["SWMKEY-1-now", "SWMKEY-1-before"]]
     assert commands == [("stack", "output", "--json", "--show-secrets")]
 
 
-def test_a_key_of_ones_own_needs_no_secret_of_the_stack(commands: list[Any], tried: list[Any]) -> None:
+def test_unlock_with_a_given_key_reads_no_stack_secrets(commands: list[Any], tried: list[Any]) -> None:
     module.unlock("prod", ROOT, "SWMKEY-1-mine")
     assert tried == [["SWMKEY-1-mine"]]
     assert commands == []
@@ -71,7 +71,7 @@ def test_no_key_on_standard_input_is_an_error(commands: list[Any], tried: list[A
     assert tried == commands == []
 
 
-def test_a_stack_from_before_there_were_keys_has_none(tried: list[Any], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unlock_accepts_a_stack_without_key_outputs(tried: list[Any], monkeypatch: pytest.MonkeyPatch) -> None:
     outputs = {"clusterId": "c1", "sshHostKeys": HOST_KEYS}
     monkeypatch.setattr(Stack, "outputs", lambda *_, **__: outputs)
     monkeypatch.setattr(module, "open_stack", lambda name, project: Stack(name, project, {}))

@@ -1,4 +1,4 @@
-"""`stacks add` in a project made by `new`, with the real Docker CLI as the reader of the Compose files."""
+"""`stacks add` in a project created by `new`. The real Docker CLI reads the Compose files."""
 
 import difflib
 import os
@@ -32,7 +32,7 @@ STORAGE |= {("pools", "manager", "networks"): ["main", "storage"], ("pools", "ma
 
 class Project:
     def __init__(self, folder):
-        self.folder, self.file, self.said, self.encrypted = folder, folder / "Pulumi.lab.yaml", [], {}
+        self.folder, self.file, self.messages, self.encrypted = folder, folder / "Pulumi.lab.yaml", [], {}
         new_project.write(folder)
         (folder / ".venv").unlink()
         self.include()
@@ -56,7 +56,7 @@ class Project:
         self.set({("secrets", name): {"secure": "v1:ciphertext"}})
 
     def add(self, *names, **answers):
-        operation.add("lab", self.folder, names, Answers(**answers), self.said.append)
+        operation.add("lab", self.folder, names, Answers(**answers), self.messages.append)
         return read_settings(self.folder, "lab")
 
     def refused(self, error, *names, **answers):
@@ -74,9 +74,9 @@ class Project:
 def project(tmp_path, monkeypatch):
     monkeypatch.delenv("PROXMOX_SWARM_LAB", raising=False)
     monkeypatch.chdir(tmp_path)
-    made = Project(tmp_path)
-    monkeypatch.setattr(operation, "set_secret", made.set_secret)
-    return made
+    project = Project(tmp_path)
+    monkeypatch.setattr(operation, "set_secret", project.set_secret)
+    return project
 
 
 def answer(question):
@@ -111,7 +111,7 @@ def test_every_shipped_stack_can_be_added_to_a_new_project(project, name):
     assert project.content() == content
 
 
-def test_required_stacks_come_along_and_their_secrets_are_generated(project):
+def test_required_stacks_are_added_and_their_secrets_are_generated(project):
     settings = project.add("edge", env={"DB_NODE": "manager-2", "HTTP_PORT": "81"})
     assert [name for name in settings.stacks_in_order if name != "web"] == ["storage", "core", "edge"]
     assert (settings.stacks["storage"].env, settings.stacks["edge"].env) == (
@@ -121,15 +121,15 @@ def test_required_stacks_come_along_and_their_secrets_are_generated(project):
     assert [secret.generate for secret in settings.secrets.values()] == [1, 1]
 
 
-def test_a_typed_secret_is_only_handed_to_the_encryption(project):
+def test_an_entered_secret_is_only_stored_encrypted(project):
     project.add("traefik", **TRAEFIK)
     assert project.encrypted == {"dns_credentials": b"TOKEN=private\n"}
-    assert "private" not in project.file.read_text() + "".join(project.said)
+    assert "private" not in project.file.read_text() + "".join(project.messages)
     project.add("traefik", **{**TRAEFIK, "secrets": {"dns_credentials": "other"}})
     assert project.encrypted == {"dns_credentials": b"TOKEN=private\n"}
 
 
-def test_all_missing_and_wrong_values_are_named_at_once(project):
+def test_all_missing_and_invalid_values_are_reported_together(project):
     given = {"env": {"DOMAIN": "a", "PORTAINER_NODE": "nowhere"}, "secrets": {"portainer_admin_password": "tiny"}}
     error = project.refused(Incomplete, "traefik", "portainer", "storage", **given)
     assert error.missing == ["DOMAINS", "DNS_PROVIDER", "dns_credentials", "DB_NODE"]
@@ -150,11 +150,11 @@ def test_nodes_get_their_label_address_and_data_path_from_the_settings(project):
     assert [node.labels for node in settings.nodes.values()] == [{"storage": "ssd"}] * 3
 
 
-def test_servers_without_a_password_get_no_address_on_the_main_network_unasked(project):
+def test_servers_without_a_password_do_not_default_to_the_main_network(project):
     assert project.refused(Incomplete, "seaweedfs").missing == ["ADDRESS_1", "DATA_PATH", "ADDRESS_2", "ADDRESS_3"]
 
 
-def test_a_node_that_has_the_label_is_the_one(project):
+def test_the_node_that_already_has_the_label_is_chosen(project):
     project.set({("nodes", "manager-2", "labels"): {"portainer.data": "true"}})
     secrets = {"portainer_admin_password": "twelve letters\n"}
     project.refused(Incomplete, "portainer", env={"PORTAINER_NODE": "manager-1"}, secrets=secrets)
@@ -163,7 +163,7 @@ def test_a_node_that_has_the_label_is_the_one(project):
     assert project.encrypted == {"portainer_admin_password": b"twelve letters"}
 
 
-def test_what_an_included_file_declares_is_not_added_again(project):
+def test_settings_from_an_included_file_are_not_added_again(project):
     stacks = {"traefik": {"env": TRAEFIK["env"]}}  # declared as the manual says, but its files are missing
     project.include(overlays={"traefik": {"mtu": 1400}}, secrets={"dns_credentials": "x"}, stacks=stacks)
     before = project.file.read_text()
@@ -172,17 +172,17 @@ def test_what_an_included_file_declares_is_not_added_again(project):
     assert (project.folder / "stacks/traefik/plugin/.traefik.yml").exists()
 
 
-def test_the_users_files_are_kept(project):
+def test_existing_files_are_kept(project):
     project.write("stacks/common/daily.sh", "mine")
     project.write("stacks/storage/start.sh", "mine too")
     project.add("storage", ask=answer)
     assert (project.folder / "stacks/common/daily.sh").read_text() == "mine"
     assert (project.folder / "stacks/storage/start.sh").read_text() == "mine too"
-    assert sum("daily.sh" in line or "start.sh" in line for line in project.said) == 2
+    assert sum("daily.sh" in line or "start.sh" in line for line in project.messages) == 2
 
 
 @pytest.mark.parametrize("name", ["shop", "backup"])
-def test_a_stack_of_the_users_own_is_declared(project, name):
+def test_a_custom_stack_is_declared(project, name):
     project.write(f"stacks/{name}/compose.yaml", "services: {a: {image: 'a:${TAG}'}}")
     assert "TAG" in str(project.refused(operation.Invalid, name))
     settings = project.add(name, env={"TAG": "1.10"})
@@ -202,7 +202,7 @@ def test_a_network_that_the_engine_cannot_encrypt_is_refused_as_in_a_plan(projec
     assert "shop_default is encrypted" in str(project.refused(operation.Invalid, "shop"))
 
 
-def test_a_port_that_is_taken_changes_nothing(project):
+def test_a_port_conflict_changes_nothing(project):
     error = project.refused(operation.Invalid, "traefik", "edge", ask=answer)
     assert all(word in str(error) for word in ("traefik_traefik", "edge_gateway", "80"))
     assert project.encrypted == {}
@@ -210,12 +210,12 @@ def test_a_port_that_is_taken_changes_nothing(project):
 
 @pytest.mark.parametrize("failure", [CommandError("no passphrase"), KeyboardInterrupt()])
 def test_a_failure_after_the_first_secret_changes_nothing(project, monkeypatch, failure):
-    def once(*arguments):
+    def fail_on_second_secret(*arguments):
         if project.encrypted:
             raise failure
         project.set_secret(*arguments)
 
-    monkeypatch.setattr(operation, "set_secret", once)
+    monkeypatch.setattr(operation, "set_secret", fail_on_second_secret)
     project.refused(type(failure), "backup", ask=answer)
 
 
@@ -235,7 +235,7 @@ def test_an_unknown_name_is_refused(project, name, hint):
 def test_in_a_clone_only_the_settings_change(project):
     (project.folder / "stacks" / "mirror").symlink_to(ROOT / "stacks" / "mirror")
     assert "mirror" in project.add("mirror", ask=answer).stacks
-    assert not any("stacks/" in line for line in project.said)
+    assert not any("stacks/" in line for line in project.messages)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -267,7 +267,7 @@ def test_a_docker_compose_folder_is_added_unedited(project):
     container = stack.services["mine_db"]["TaskTemplate"]["ContainerSpec"]
     assert (container["Image"], container["User"], stack.warnings) == ("a:2", "7", ())
     project.add("mine")
-    assert [sum(name in line for line in project.said) for name in ("mine-db", "mine_dir.data")] == [1, 1]
+    assert [sum(name in line for line in project.messages) for name in ("mine-db", "mine_dir.data")] == [1, 1]
 
 
 def test_compose_file_in_the_env_file_selects_the_files(project):

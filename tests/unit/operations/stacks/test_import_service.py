@@ -1,4 +1,4 @@
-"""`proxmox-swarm stacks import`: the file, and what is said about it."""
+"""`proxmox-swarm stacks import`: the Compose file and the report."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from proxmox_swarm.operations.stacks.import_service import Options
 from proxmox_swarm.swarm.services.labels import STACK
 from tests import golden
 
-MARK = {STACK: "shop"}
+STACK_LABELS = {STACK: "shop"}
 WEB = {
     "name": "shop_web",
     "mode": "replicated",
     "image": "nginx:1.29@sha256:ab",
-    "labels": MARK,
-    "container_labels": MARK,
+    "labels": STACK_LABELS,
+    "container_labels": STACK_LABELS,
     "env": {"DB_PASSWORD": "hunter2-canary"},
     "networks": {"shop_default": {"aliases": ["web"]}},
     "privileges": {"NoNewPrivileges": False},
@@ -36,7 +36,7 @@ NETWORK: dict[str, Any] = {
     "mtu": 0,
     "subnets": {},
     "options": {},
-    "labels": MARK,
+    "labels": STACK_LABELS,
 }
 
 
@@ -52,10 +52,10 @@ class Swarm:
             import_service.running, "read_running", lambda *_: Running(self.services, {"shop_default": NETWORK})
         )
 
-    def take(self, *names: str, **options: Any) -> str:
-        said: list[str] = []
-        import_service.import_stacks("prod", self.project, names, said.append, Options(**options))
-        return "\n".join(said)
+    def run_import(self, *names: str, **options: Any) -> str:
+        output: list[str] = []
+        import_service.import_stacks("prod", self.project, names, output.append, Options(**options))
+        return "\n".join(output)
 
 
 @pytest.fixture
@@ -63,37 +63,37 @@ def swarm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Swarm:
     return Swarm(tmp_path, monkeypatch)
 
 
-def test_the_file_is_written_and_passwords_are_named_but_never_told(swarm: Swarm) -> None:
-    said = swarm.take("shop")
+def test_import_writes_the_file_and_names_passwords_without_their_values(swarm: Swarm) -> None:
+    output = swarm.run_import("shop")
     file = swarm.project / "stacks/shop/compose.yaml"
     assert yaml.safe_load(file.read_text()) == {
         "services": {"web": {"image": "nginx:1.29", "environment": {"DB_PASSWORD": "hunter2-canary"}}}
     }
     assert file.stat().st_mode & 0o777 == 0o600
     assert [path.name for path in file.parent.iterdir()] == [file.name]
-    golden.check(said, "shop", "1", "stacks/shop/compose.yaml", "swarm:stacks:\n    shop: {}")
-    assert "secret set DB_PASSWORD --env shop --stack prod" in said
-    assert "hunter2" not in said
-    assert "anew" not in said
+    golden.check(output, "shop", "1", "stacks/shop/compose.yaml", "swarm:stacks:\n    shop: {}")
+    assert "secret set DB_PASSWORD --env shop --stack prod" in output
+    assert "hunter2" not in output
+    assert "anew" not in output
 
 
-def test_no_file_is_overwritten_without_being_told(swarm: Swarm) -> None:
-    swarm.take("shop")
+def test_import_overwrites_a_file_only_on_request(swarm: Swarm) -> None:
+    swarm.run_import("shop")
     with golden.raises(CommandError, "stacks/shop/compose.yaml", "--to FOLDER", "--overwrite"):
-        swarm.take("shop")
-    golden.check(swarm.take("shop", folder="apps/shop"), "apps/shop/compose.yaml")
+        swarm.run_import("shop")
+    golden.check(swarm.run_import("shop", folder="apps/shop"), "apps/shop/compose.yaml")
     swarm.services = {"shop_web": {**WEB, "env": {}}}
     swarm.declared["shop"] = None
     with golden.raises(CommandError, "shop", "Pulumi.prod.yaml"):
-        swarm.take("shop", folder="elsewhere")
-    swarm.take("shop", overwrite=True)
+        swarm.run_import("shop", folder="elsewhere")
+    swarm.run_import("shop", overwrite=True)
     file = swarm.project / "stacks/shop/compose.yaml"
     assert "hunter2" not in file.read_text()
     assert file.stat().st_mode & 0o777 == 0o644
 
 
-def test_what_compose_cannot_say_is_told_with_its_value_and_consequence(swarm: Swarm) -> None:
+def test_fields_that_compose_cannot_express_are_reported_with_their_consequence(swarm: Swarm) -> None:
     swarm.services = {"shop_web": {**WEB, "groups": ["video"], "env": {"BARE": False, "A": "secret-a"}}}
-    said = swarm.take("shop")
-    golden.check(said, "shop_web", "up", "groups", "[video]", "env", "BARE")
-    assert "secret-a" not in said
+    output = swarm.run_import("shop")
+    golden.check(output, "shop_web", "up", "groups", "[video]", "env", "BARE")
+    assert "secret-a" not in output

@@ -1,4 +1,4 @@
-"""`proxmox-swarm stacks`: which resources Pulumi is sent to, in which order, and what becomes of volumes."""
+"""`proxmox-swarm stacks`: Pulumi targets, stack order and volume removal."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ ROOT = Path(__file__).parents[4]
 
 
 def agree(_: str) -> None:
-    """Stands for a person who agrees."""
+    """Accept the confirmation prompt."""
 
 
-AROUND = "urn:pulumi:prod::swarm::swarm:index:Workloads"
+WORKLOADS_URN = "urn:pulumi:prod::swarm::swarm:index:Workloads"
 VOLUME = {"Type": "volume", "Source": "storage_db", "Target": "/db", "VolumeOptions": {"Labels": {"a": "b"}}}
 DECLARED = """
   swarm:stacks:
@@ -41,19 +41,21 @@ DECLARED = """
 """
 
 
-class Recorded(Stack):
-    """A stack whose state names these stacks; ``lines`` are the options of each destroy, which removes what it is to."""
+class FakeStack(Stack):
+    """A stack whose state has four Docker stacks. Each destroy removes its targets and adds its options to ``lines``."""
 
     def __init__(self, project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         super().__init__("prod", project, {"PATH": "/nowhere"})
-        self.there = ["edge", "core", "storage", "other"]
+        self.deployed = ["edge", "core", "storage", "other"]
         self.lines: list[list[str]] = []
         self.fails = False
         monkeypatch.setattr(stacks, "destroy", self._destroy)
 
     def deployment(self) -> dict[str, Any]:
         kind = "swarm:index:Stack"
-        return {"resources": [{"type": kind, "custom": False, "urn": f"{AROUND}${kind}::{n}"} for n in self.there]}
+        return {
+            "resources": [{"type": kind, "custom": False, "urn": f"{WORKLOADS_URN}${kind}::{n}"} for n in self.deployed]
+        }
 
     def _destroy(self, _: Stack, __: object, *, options: list[str], confirm: object) -> None:
         assert confirm is agree
@@ -61,7 +63,7 @@ class Recorded(Stack):
         if self.fails:
             raise CommandError("failed")
         gone = {target.rpartition("::")[2] for target in targets(options)}
-        self.there = [name for name in self.there if name not in gone]
+        self.deployed = [name for name in self.deployed if name not in gone]
 
 
 def targets(words: Sequence[str]) -> list[str]:
@@ -69,7 +71,7 @@ def targets(words: Sequence[str]) -> list[str]:
 
 
 @pytest.fixture
-def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Recorded:
+def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
     shutil.copy(ROOT / "Pulumi.yaml", tmp_path)
     text = (ROOT / "Pulumi.prod.yaml").read_text().partition("  swarm:stacks:")[0]
     (tmp_path / "Pulumi.prod.yaml").write_text(text.rstrip() + DECLARED)
@@ -84,7 +86,7 @@ def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Recorded:
         for name in ("edge", "core", "storage", "other")
     }
     monkeypatch.setattr(stacks, "read_compose_files", lambda *_: specs)
-    return Recorded(tmp_path, monkeypatch)
+    return FakeStack(tmp_path, monkeypatch)
 
 
 @pytest.fixture
@@ -104,41 +106,41 @@ def removed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return found
 
 
-def test_down_takes_along_what_comes_after(stack: Recorded, removed: list[str]) -> None:
-    said: list[str] = []
-    stacks.down(stack, ["core"], said.append, agree, remove_volumes=False)
+def test_down_also_removes_dependent_stacks(stack: FakeStack, removed: list[str]) -> None:
+    messages: list[str] = []
+    stacks.down(stack, ["core"], messages.append, agree, remove_volumes=False)
     (line,) = stack.lines
     assert line[0] == "--target-dependents"
     assert [target.rpartition("::")[2] for target in targets(line)] == ["core", "edge"]
-    golden.check(said, "edge", "core, edge")
+    golden.check(messages, "edge", "core, edge")
     assert removed == []
 
 
-def test_down_again_only_finishes_what_was_begun(stack: Recorded, removed: list[str]) -> None:
-    said: list[str] = []
-    stack.there = []
-    stacks.down(stack, [], said.append, agree, remove_volumes=True)
+def test_a_second_down_only_removes_the_remaining_volumes(stack: FakeStack, removed: list[str]) -> None:
+    messages: list[str] = []
+    stack.deployed = []
+    stacks.down(stack, [], messages.append, agree, remove_volumes=True)
     assert stack.lines == []
     assert removed == ["storage_db"]
-    golden.check(said[0], "storage_db")
-    golden.check(said[1], "d")
+    golden.check(messages[0], "storage_db")
+    golden.check(messages[1], "d")
 
 
-def test_down_keeps_a_volume_that_another_declared_stack_mounts(stack: Recorded, removed: list[str]) -> None:
+def test_down_keeps_a_volume_that_another_declared_stack_mounts(stack: FakeStack, removed: list[str]) -> None:
     specs = stacks.read_compose_files()
     specs["other"].services["other_db"] = specs["storage"].services["storage_db"]
     stacks.down(stack, ["storage"], print, agree, remove_volumes=True)
     assert removed == []
 
 
-def test_no_volume_goes_while_its_stack_is_there(stack: Recorded, removed: list[str]) -> None:
+def test_volumes_are_kept_if_down_fails(stack: FakeStack, removed: list[str]) -> None:
     stack.fails = True
     with pytest.raises(CommandError, match="failed"):
         stacks.down(stack, [], print, agree, remove_volumes=True)
     assert removed == []
 
 
-def test_up_brings_back_what_is_named_and_what_that_needs(stack: Recorded, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_up_deploys_the_named_stacks_and_their_dependencies(stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
     runs: list[tuple[str, ...] | None] = []
 
     def up(used: Stack, _: object, *, confirm: object, report: object, describe: object) -> None:
@@ -146,23 +148,21 @@ def test_up_brings_back_what_is_named_and_what_that_needs(stack: Recorded, monke
         runs.append(RunOptions.of(used.environment).stacks)
 
     monkeypatch.setattr(stacks, "up_all", up)
-    said: list[str] = []
-    stack.there = ["other", "gone"]
-    stacks.up(stack, [], said.append, agree)
-    stacks.up(stack, ["core"], said.append, agree)
+    messages: list[str] = []
+    stack.deployed = ["other", "gone"]
+    stacks.up(stack, [], messages.append, agree)
+    stacks.up(stack, ["core"], messages.append, agree)
     assert runs == [None, ("core", "other", "storage")]
-    golden.check(said, "storage")
+    golden.check(messages, "storage")
 
 
-def test_a_stack_that_nobody_declared_is_refused(stack: Recorded) -> None:
+def test_an_undeclared_stack_is_refused(stack: FakeStack) -> None:
     with golden.raises(CommandError, "nginx", "Pulumi.prod.yaml", "edge"):
         stacks.up(stack, ["nginx"], print, None)
     assert stack.lines == []
 
 
-def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
-    stack: Recorded, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_restart_follows_the_stack_order_and_skips_jobs(stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
     services = {
         "storage": [StackService("storage_db"), StackService("storage_migrate", is_job=True)],
         "core": [StackService("core_php")],
@@ -180,11 +180,11 @@ def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
     monkeypatch.setattr(stacks, "read_inventory", lambda *_: nodes)
     monkeypatch.setattr(stacks, "services_of", lambda _swarm, name: services.get(name, []))
     monkeypatch.setattr(stacks.domain, "restart", restart)
-    said: list[str] = []
-    stacks.restart("prod", stack.project, ["edge", "core", "storage"], said.append)
+    messages: list[str] = []
+    stacks.restart("prod", stack.project, ["edge", "core", "storage"], messages.append)
     assert done == ["storage_db", "core_php"]
-    golden.check(said, "storage_migrate")
-    golden.check(said[-1], "edge", "proxmox-swarm stacks up edge --stack prod")
+    golden.check(messages, "storage_migrate")
+    golden.check(messages[-1], "edge", "proxmox-swarm stacks up edge --stack prod")
 
 
 @pytest.mark.parametrize(
@@ -198,7 +198,7 @@ def test_restart_goes_by_the_order_of_the_stacks_and_runs_no_job_again(
         ("status web -s prod", ("status", "prod")),
     ],
 )
-def test_the_stack_may_be_named_in_front_of_the_command_and_no_command_is_status(
+def test_the_stack_option_may_precede_the_subcommand_which_defaults_to_status(
     monkeypatch: pytest.MonkeyPatch, words: str, run: tuple[str, str]
 ) -> None:
     runs: list[tuple[str, str]] = []
@@ -209,11 +209,11 @@ def test_the_stack_may_be_named_in_front_of_the_command_and_no_command_is_status
     assert runs == [run]
 
 
-def test_down_asks_before_it_deletes_the_volumes_of_a_stack_that_is_down(stack: Recorded, removed: list[str]) -> None:
+def test_down_asks_before_it_deletes_the_volumes_of_a_stack_that_is_down(stack: FakeStack, removed: list[str]) -> None:
     def decline(_: str) -> None:
         raise CommandError("declined")
 
-    stack.there = []
+    stack.deployed = []
     with pytest.raises(CommandError):
         stacks.down(stack, ["storage"], print, decline, remove_volumes=True)
     assert removed == []

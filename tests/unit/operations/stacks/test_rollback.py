@@ -1,4 +1,4 @@
-"""`stacks rollback`: which services go back, and when none does."""
+"""`stacks rollback`: which services are rolled back, and when it is refused."""
 
 import copy
 from datetime import UTC, datetime, timedelta
@@ -29,7 +29,7 @@ class Shop(Stack):
         self.site, self.world = site, site.world
         self.swarm = Swarm(self.world.targets(*"abc"), site.swarm.id, self.world)
         self.engine = self.world.engine(self.world.target("a"))
-        self.outputs_of, self.said, self.runs = {}, [], 0
+        self.outputs_of, self.messages, self.runs = {}, [], 0
 
     def exists(self):
         return True
@@ -56,8 +56,8 @@ class Shop(Stack):
     def live(self, name):
         return next(s for s in self.site.swarm.services.values() if s["Spec"]["Name"] == f"shop_{name}")
 
-    def by_hand(self, name, image=None, replicas=None):
-        live, begun = self.live(name), self.now()
+    def update_manually(self, name, image=None, replicas=None):
+        live, started = self.live(name), self.now()
         spec = copy.deepcopy(live["Spec"])
         if image:
             spec["TaskTemplate"]["ContainerSpec"]["Image"] = image
@@ -67,10 +67,10 @@ class Shop(Stack):
         self.world.pass_time(8)
         live["UpdatedAt"] = self.now()
         if image:
-            live["UpdateStatus"].update(StartedAt=begun, CompletedAt=self.now())
+            live["UpdateStatus"].update(StartedAt=started, CompletedAt=self.now())
 
-    def back(self, name="shop", confirm=None, **options):
-        rollback(self, self.site.declared, name, self.said.append, confirm, **options)
+    def roll_back(self, name="shop", confirm=None, **options):
+        rollback(self, self.site.declared, name, self.messages.append, confirm, **options)
         for live in self.site.swarm.services.values():
             if Service(live).update.is_rollback:
                 live["UpdateStatus"].setdefault("StartedAt", self.now())
@@ -92,24 +92,24 @@ def shop(cluster):  # noqa: F811
 def test_only_the_last_deployment_is_undone_and_only_once(shop):
     shop.up(web="web:2", api="api:2", new="new:1")
     for _ in range(2):
-        assert shop.back() == ["api:1", "db:2", "new:1", "web:1"]
-    assert shop.back("web") == ["api:1", "db:2", "new:1", "web:1"]
+        assert shop.roll_back() == ["api:1", "db:2", "new:1", "web:1"]
+    assert shop.roll_back("web") == ["api:1", "db:2", "new:1", "web:1"]
     statuses = health.compute_statuses(shop.engine.services(), shop.engine.tasks({}), shop.engine.nodes())
     assert [status.name for status in statuses if status.rolled_back and status.note] == ["shop_api", "shop_web"]
 
 
 def test_a_partial_rollback_is_completed(shop):
     shop.up(web="web:2", api="api:2")
-    assert shop.back("shop_web") == ["api:2", "db:2", "web:1"]
-    assert shop.back() == ["api:1", "db:2", "web:1"]
+    assert shop.roll_back("shop_web") == ["api:2", "db:2", "web:1"]
+    assert shop.roll_back() == ["api:1", "db:2", "web:1"]
 
 
-def test_changes_outside_of_up_are_a_deployment_of_their_own(shop):
+def test_manual_changes_count_as_a_separate_deployment(shop):
     shop.up(db="db:3", api="api:2")
-    shop.by_hand("web", "web:5")
-    shop.by_hand("api", "api:5")
+    shop.update_manually("web", "web:5")
+    shop.update_manually("api", "api:5")
     for _ in range(2):
-        assert shop.back() == ["api:2", "db:3", "web:1"]
+        assert shop.roll_back() == ["api:2", "db:3", "web:1"]
 
 
 def test_a_state_without_runs_is_grouped_by_time(shop):
@@ -117,41 +117,41 @@ def test_a_state_without_runs_is_grouped_by_time(shop):
     shop.up(web="web:2", api="api:2")
     for outputs in shop.outputs_of.values():
         outputs["written"]["deployed"] = {"at": outputs["written"]["deployed"]["change"]["at"]}
-    assert shop.back() == ["api:1", "db:2", "web:1"]
+    assert shop.roll_back() == ["api:1", "db:2", "web:1"]
 
 
 def test_secret_values_are_neither_needed_nor_shown(shop):
     shop.up({"ContainerSpec": {"Env": ["TOKEN=hunter2"]}}, web="web:2", api="api:2")
     shop.outputs_of["shop_web"]["env"] = {"TOKEN": {SIGNATURE: "1b", "ciphertext": "v1:x"}}
-    assert shop.back() == ["api:1", "db:2", "web:1"]
-    assert "TOKEN" in str(shop.said) and "hunter2" not in str(shop.said)
+    assert shop.roll_back() == ["api:1", "db:2", "web:1"]
+    assert "TOKEN" in str(shop.messages) and "hunter2" not in str(shop.messages)
 
 
 def refused(shop):
     before = copy.deepcopy(shop.site.swarm.services)
     with pytest.raises(RollbackRefused) as error:
-        shop.back()
+        shop.roll_back()
     assert shop.site.swarm.services == before
     return error.value.services
 
 
 @pytest.mark.parametrize("replicas", [None, 5])
-def test_a_restart_or_scaling_has_overwritten_the_previous_version(shop, replicas):
+def test_rollback_is_refused_after_a_restart_or_scaling_overwrote_the_previous_spec(shop, replicas):
     shop.up(web="web:2", api="api:2")
-    shop.by_hand("web", replicas=replicas)
+    shop.update_manually("web", replicas=replicas)
     assert refused(shop) == ["shop_web"]
 
 
 def test_a_restart_after_a_rollback_does_not_bring_the_bad_version_back(shop):
     shop.up(web="web:2")
-    shop.back()
-    shop.by_hand("web")
+    shop.roll_back()
+    shop.update_manually("web")
     assert refused(shop) == ["shop_web"]
 
 
 def test_a_deployment_that_only_scaled_is_undone(shop):
     shop.up({"mode": {"Replicated": {"Replicas": 1}}}, web="web:1")
-    shop.back()
+    shop.roll_back()
     assert Service(shop.live("web")).spec.replicas == 2
 
 
@@ -163,7 +163,7 @@ def test_a_removed_secret_or_config_stops_the_whole_rollback(shop, key):
     shop.up(web="web:2", api="api:2")
     shop.engine.remove(kind, "token-1")
     assert refused(shop) == ["shop_web"]
-    assert "token-1" in str(shop.said)
+    assert "token-1" in str(shop.messages)
 
 
 def test_a_port_that_another_service_took_stops_the_rollback(shop):
@@ -172,11 +172,11 @@ def test_a_port_that_another_service_took_stops_the_rollback(shop):
     shop.up(web="web:2")
     shop.up(port, api="api:2")
     with pytest.raises(RollbackRefused):
-        shop.back("web")
-    assert "80/tcp" in str(shop.said)
+        shop.roll_back("web")
+    assert "80/tcp" in str(shop.messages)
 
 
-def test_a_first_deployment_has_nothing_to_go_back_to(shop):
+def test_a_first_deployment_cannot_be_rolled_back(shop):
     shop.up(new="new:1")
     assert refused(shop) == ["shop_new"]
 
@@ -189,27 +189,27 @@ def test_a_job_is_not_run_again(shop):
     assert refused(shop) == ["shop_job"]
 
 
-def test_nothing_changes_without_consent_in_a_dry_run_or_beside_another_run(shop):
-    def no(_question):
+def test_nothing_changes_without_consent_in_a_dry_run_or_during_another_run(shop):
+    def decline(_question):
         raise CommandError("no")
 
     before = shop.running()
-    assert shop.back(dry_run=True) == before
+    assert shop.roll_back(dry_run=True) == before
     with pytest.raises(CommandError):
-        shop.back(confirm=no)
+        shop.roll_back(confirm=decline)
     with lock_stack(shop, print), pytest.raises(CommandError):
-        shop.back()
+        shop.roll_back()
     assert shop.running() == before
 
 
-def test_a_service_that_changes_during_the_question_is_left_alone(shop):
+def test_a_service_that_changes_during_the_prompt_is_not_rolled_back(shop):
     with pytest.raises(SwarmError, match="shop_db"):
-        shop.back(confirm=lambda _: shop.by_hand("db", "db:3"))
+        shop.roll_back(confirm=lambda _: shop.update_manually("db", "db:3"))
     assert "db:3" in shop.running()
 
 
 def test_an_old_version_that_fails_is_an_error(shop):
     shop.world.images = {"db:1": "missing"}
     with pytest.raises(CommandError) as failed:
-        shop.back()
+        shop.roll_back()
     assert "shop_db" in failed.value.detail and "db:1" in failed.value.detail

@@ -84,7 +84,7 @@ def test_without_a_quorum_all_nodes_are_asked_for_logs(site):
 @pytest.mark.parametrize(
     ("text", "ago"), [("90s", 90), ("1h30m", 5400), ("2d", 172800), ("2026-01-01T13:00+02:00", 3600)]
 )
-def test_since(text, ago):
+def test_since_accepts_durations_and_timestamps(text, ago):
     now = datetime(2026, 1, 1, 12, tzinfo=UTC).timestamp()
     assert parse_since(text, now) == (now - ago) * 1e9
 
@@ -109,12 +109,12 @@ def test_shell_chooses_a_container(site, name, options, chosen):
 
 
 @pytest.mark.parametrize("seconds", [0, 60])
-def test_shell_passes_over_an_offline_node(site, seconds):
+def test_shell_skips_an_offline_node(site, seconds):
     switch_off(site, "d", seconds)
     assert find_container(site.declared, "shop_web").target.node == "e"
 
 
-def test_shell_says_what_there_is_instead(site):
+def test_shell_errors_list_the_candidates_or_the_task_failure(site):
     with pytest.raises(UnknownName) as several:
         find_container(site.declared, "shop")
     assert several.value.candidates == ("shop_db", "shop_web")
@@ -126,7 +126,7 @@ def test_shell_says_what_there_is_instead(site):
 
 
 @pytest.mark.parametrize("terminal", [False, True])
-def test_the_command_follows_the_container_unchanged(site, terminal):
+def test_shell_passes_the_command_to_the_container_unchanged(site, terminal):
     container = find_container(site.declared, "db")
     words = exec_command(container, ["echo", "a b", "--tty"], terminal=terminal)
     assert words[-4:] == [container.id, "echo", "a b", "--tty"]
@@ -174,7 +174,7 @@ def test_paths_are_listed_with_their_storage_home_and_copies(site):
     }
 
 
-def test_volumes_with_their_users_and_an_offline_node(site):
+def test_volumes_are_listed_with_their_users_while_a_node_is_offline(site):
     site.world["e"].volumes = {"shop_data": volume(size=7), "own": volume("")}
     site.world["e"].containers = [container("shop_db", "shop_data"), container("", "own")]
     site.world["d"].volumes = {"shop_data": volume(size=3)}
@@ -192,7 +192,7 @@ def test_volumes_with_their_users_and_an_offline_node(site):
 
 
 @pytest.mark.parametrize(("off", "state"), [("", "idle"), ("ab", "unknown")])
-def test_a_volume_that_may_be_needed_is_not_called_left_behind(site, off, state):
+def test_a_volume_that_may_be_needed_is_not_reported_as_left_behind(site, off, state):
     site.world["e"].volumes = {"shop_data": volume()}
     switch_off(site, off)
     assert [one.state for one in list_volumes(site.declared).volumes] == [state]

@@ -1,4 +1,4 @@
-"""`proxmox-swarm stacks update`: which services are updated, with which login, and what is said of the others."""
+"""`proxmox-swarm stacks update`: which services are updated, with which login, and how the others are reported."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from tests import golden
 from tests.unit.state.records import state_of
 
-#: What the registry has, by tag.
+#: The digests in the registry, by tag.
 TAGS = {"app:stable": "b" * 64, "db:17": "a" * 64}
 
 
@@ -35,7 +35,7 @@ def recorded(name: str, image: str, login: str = "") -> dict[str, Any]:
 
 
 class Swarm:
-    """Two stacks; ``done`` has what was rolled out, and the login it was done with."""
+    """Two stacks. ``done`` records each rollout with its image and registry login."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         old = f"@sha256:{'a' * 64}"
@@ -53,12 +53,12 @@ class Swarm:
             recorded("shop_fixed", f"app:stable{old}"),
         ]
         self.done: list[tuple[str, str, str]] = []
-        self.said: list[str] = []
+        self.messages: list[str] = []
         stacks = {name: SimpleNamespace(timeout=600) for name in self.services}
         settings = SimpleNamespace(stack="prod", stacks=stacks, stacks_in_order=["storage", "shop"])
         nodes = SimpleNamespace(swarm=None, settings=settings, targets={})
-        self.losing = {}
-        monkeypatch.setattr(command.local_data, "prepare_restart", lambda *_: self.losing)
+        self.lost_mounts = {}
+        monkeypatch.setattr(command.local_data, "prepare_restart", lambda *_: self.lost_mounts)
         monkeypatch.setattr(command, "read_inventory", lambda *_: nodes)
         monkeypatch.setattr(command, "open_stack", lambda *_: self)
         monkeypatch.setattr(command, "services_of", lambda _swarm, stack: self.services[stack])
@@ -66,8 +66,8 @@ class Swarm:
         monkeypatch.setattr(command.domain, "roll_out", self._roll_out)
 
     def update(self, *names: str, **options: Any) -> list[str]:
-        self.said = []
-        command.update("prod", Path(), names, self.said.append, **options)
+        self.messages = []
+        command.update("prod", Path(), names, self.messages.append, **options)
         return [name for name, _, _ in self.done]
 
     def state(self) -> State:
@@ -98,16 +98,16 @@ def swarm(monkeypatch: pytest.MonkeyPatch) -> Swarm:
 
 def test_an_update_names_the_anonymous_volume_that_it_empties(monkeypatch):
     swarm = Swarm(monkeypatch)
-    swarm.losing = {"shop_app": [Mount("anonymous", "", "/uploads")]}
+    swarm.lost_mounts = {"shop_app": [Mount("anonymous", "", "/uploads")]}
     swarm.update("shop")
-    assert any("shop_app" in line and "/uploads" in line for line in swarm.said)
+    assert any("shop_app" in line and "/uploads" in line for line in swarm.messages)
 
 
-def test_what_has_a_new_image_is_rolled_out_with_its_login_and_the_rest_is_told(swarm: Swarm) -> None:
+def test_new_images_are_rolled_out_with_their_login_and_other_services_are_reported(swarm: Swarm) -> None:
     swarm.update()
     assert swarm.done == [("shop_app", f"app:stable@sha256:{'b' * 64}", "a login")]
     golden.check(
-        swarm.said[:5],
+        swarm.messages[:5],
         "storage_db",
         "db:17",
         "aaaaaaaaaaaa",
@@ -117,33 +117,33 @@ def test_what_has_a_new_image_is_rolled_out_with_its_login_and_the_rest_is_told(
         "bbbbbbbbbbbb",
         "shop_fixed",
     )
-    golden.check(swarm.said[3], "shop_app", "2 of 2")
-    golden.check(swarm.said[5:], "shop_by_hand", "up")
+    golden.check(swarm.messages[3], "shop_app", "2 of 2")
+    golden.check(swarm.messages[5:], "shop_by_hand", "up")
 
 
 def test_a_dry_run_changes_nothing(swarm: Swarm) -> None:
     assert swarm.update("shop", dry_run=True) == []
-    assert swarm.said[0] == "shop_app: app:stable aaaaaaaaaaaa → bbbbbbbbbbbb"
+    assert swarm.messages[0] == "shop_app: app:stable aaaaaaaaaaaa → bbbbbbbbbbbb"
 
 
-def test_only_what_is_asked_for_is_updated(swarm: Swarm) -> None:
+def test_only_the_selected_services_are_updated(swarm: Swarm) -> None:
     assert swarm.update("storage") == []
     assert swarm.update(services=["db"]) == []
-    golden.check(swarm.said, "storage_db", "db:17", "aaaaaaaaaaaa")
+    golden.check(swarm.messages, "storage_db", "db:17", "aaaaaaaaaaaa")
     assert swarm.update(auto=True) == ["shop_app"]
-    assert len(swarm.said) == 2
+    assert len(swarm.messages) == 2
     swarm.update("storage", auto=True)
-    golden.check(swarm.said, "proxmox-swarm.auto-update", "true")
+    golden.check(swarm.messages, "proxmox-swarm.auto-update", "true")
     with golden.raises(CommandError, "web", "shop_app"):
         swarm.update("shop", services=["web"])
 
 
-def test_a_registry_that_does_not_answer_fails_the_command_after_the_others_are_done(swarm: Swarm) -> None:
+def test_a_registry_error_fails_the_command_after_the_other_services_are_updated(swarm: Swarm) -> None:
     swarm.records[0] = recorded("storage_db", "gone:1")
     with golden.raises(CommandError, "storage_db"):
         swarm.update()
     assert [name for name, _, _ in swarm.done] == ["shop_app"]
-    golden.check(swarm.said[0], "storage_db", "gone:1", "denied")
+    golden.check(swarm.messages[0], "storage_db", "gone:1", "denied")
 
 
 def test_auto_does_not_bring_back_an_image_that_was_rolled_back(swarm: Swarm) -> None:

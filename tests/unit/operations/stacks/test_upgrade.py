@@ -1,4 +1,4 @@
-"""`stacks upgrade` on the copies that earlier releases made."""
+"""`stacks upgrade` on copies from earlier releases."""
 
 import json
 import re
@@ -78,7 +78,7 @@ def test_an_edit_that_returns_to_an_earlier_text_is_kept(tmp_path):
     assert file.read_text() == before
 
 
-def test_the_users_own_stack_with_a_shipped_name_is_left_alone(tmp_path):
+def test_a_custom_stack_with_a_shipped_name_is_not_upgraded(tmp_path):
     copy(tmp_path, "backup").write_text("services:\n  borg:\n    image: borg\n")
     assert list(catalog.examine(tmp_path)) == []
     with pytest.raises(CommandError, match="stacks/backup"):

@@ -1,4 +1,4 @@
-"""A preview leaves out what is away, and touches nothing."""
+"""A preview excludes offline hosts and changes nothing."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from proxmox_swarm.runner.operations.preview import preview
 from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
-from tests.unit.runner.states import VM, find, of_node, references
+from tests.unit.runner.states import VM, find, node_resources, references
 
 NODES = {
     "docker-app-1": "pve01", "docker-app-2": "pve02", "docker-app-3": "pve03", "docker-infra-1": "pve01",
@@ -24,30 +24,30 @@ NODES = {
 
 
 @pytest.fixture
-def hosts(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """The hosts that are away, for tests to change."""
-    gone = {"pve02": "is offline"}
+def offline_hosts(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """The offline hosts. Tests can change them."""
+    offline = {"pve02": "is offline"}
     monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
-    monkeypatch.setattr(machines, "unavailable_hosts", lambda *_: gone)
-    return gone
+    monkeypatch.setattr(machines, "unavailable_hosts", lambda *_: offline)
+    return offline
 
 
 @pytest.fixture
-def pulumi(tmp_path: Path, hosts: dict[str, str]) -> FakePulumi:
+def pulumi(tmp_path: Path, offline_hosts: dict[str, str]) -> FakePulumi:
     fake = FakePulumi(tmp_path)
     resources, before = [], None
     for name, host in NODES.items():
-        resources += of_node(name, host, after=before)
+        resources += node_resources(name, host, after=before)
         before = name
     fake.state = {"resources": resources}
     return fake
 
 
-def test_what_is_away_is_excluded_in_a_copy_of_the_state(pulumi: FakePulumi) -> None:
-    before, said = pulumi.state, []
+def test_an_offline_host_is_excluded_in_a_copy_of_the_state(pulumi: FakePulumi) -> None:
+    before, messages = pulumi.state, []
     pulumi.codes = {"preview": 7}
-    assert preview(pulumi.stack, said.append, options=["--json"]) == 7
-    golden.check(said, "pve02", "docker-app-2, docker-infra-2")
+    assert preview(pulumi.stack, messages.append, options=["--json"]) == 7
+    golden.check(messages, "pve02", "docker-app-2, docker-infra-2")
     (call,) = [call for call in pulumi.calls if call["words"][0] == "preview"]
     assert call["words"][-1] == "--json" and "**::swarm:index:SwarmCluster$**::docker-infra-2" in call["words"]
     assert not [urn for urn in references(find(call["state"]["deployment"], VM, "docker-infra-2")) if "infra-1" in urn]
@@ -57,39 +57,41 @@ def test_what_is_away_is_excluded_in_a_copy_of_the_state(pulumi: FakePulumi) -> 
     assert "encryptionsalt" not in (pulumi.project / "Pulumi.prod.yaml").read_text()
 
 
-def test_with_every_host_there_the_state_is_not_even_read(pulumi: FakePulumi, hosts: dict[str, str]) -> None:
-    hosts.clear()
+def test_pulumi_runs_only_the_preview_when_all_hosts_are_online(
+    pulumi: FakePulumi, offline_hosts: dict[str, str]
+) -> None:
+    offline_hosts.clear()
     assert preview(pulumi.stack, print, options=["--diff"]) == 0
     assert [call["words"] for call in pulumi.calls] == [["preview", "--stack", "prod", "--diff"]]
 
 
-def test_a_node_is_excluded_on_request(pulumi: FakePulumi, hosts: dict[str, str]) -> None:
-    hosts.clear()
-    said: list[str] = []
-    preview(pulumi.stack, said.append, exclude=["docker-infra-1"])
-    golden.check(said, "docker-infra-1")
+def test_a_node_is_excluded_on_request(pulumi: FakePulumi, offline_hosts: dict[str, str]) -> None:
+    offline_hosts.clear()
+    messages: list[str] = []
+    preview(pulumi.stack, messages.append, exclude=["docker-infra-1"])
+    golden.check(messages, "docker-infra-1")
 
 
-def test_the_program_is_told_what_is_excluded(pulumi):
+def test_the_program_receives_the_excluded_nodes(pulumi):
     preview(pulumi.stack, print)
     (call,) = [call for call in pulumi.calls if call["words"][0] == "preview"]
     assert RunOptions.of(call["environment"]).excluded == ("docker-app-2", "docker-infra-2")
 
 
-def test_without_credentials_nobody_is_asked_and_the_provider_gets_a_placeholder(pulumi: FakePulumi) -> None:
+def test_without_credentials_the_provider_gets_a_placeholder_token(pulumi: FakePulumi) -> None:
     del pulumi.environment["PROXMOX_VE_API_TOKEN"]
     preview(pulumi.stack, print)
     (call,) = pulumi.calls
     assert call["environment"]["PROXMOX_VE_API_TOKEN"] == PLACEHOLDER_TOKEN
 
 
-def test_a_proxmox_that_does_not_answer_is_told_and_no_obstacle(
+def test_unreachable_proxmox_is_reported_and_does_not_block_the_preview(
     pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_: object, **__: object) -> None:
         raise ProxmoxError("no endpoint answered")
 
     monkeypatch.setattr(machines, "open_client", refuse)
-    said: list[str] = []
-    assert preview(pulumi.stack, said.append) == 0
-    assert "no endpoint answered" in said[0] and json.dumps(pulumi.did()).count("--exclude") == 0
+    messages: list[str] = []
+    assert preview(pulumi.stack, messages.append) == 0
+    assert "no endpoint answered" in messages[0] and json.dumps(pulumi.command_lines()).count("--exclude") == 0

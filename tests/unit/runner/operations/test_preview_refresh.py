@@ -1,4 +1,4 @@
-"""A plan's preview refreshes where it can, and else gives the reason."""
+"""A plan's preview refreshes if it can, and otherwise reports the reason."""
 
 import socket
 from types import SimpleNamespace
@@ -13,7 +13,7 @@ from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from tests.unit.runner.fake_pulumi import FakePulumi
-from tests.unit.runner.states import of_node
+from tests.unit.runner.states import node_resources
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl"
 
@@ -25,7 +25,7 @@ def pulumi(tmp_path, monkeypatch):
     monkeypatch.setattr(reachability, "unreachable", lambda _: [])
     monkeypatch.setattr(State, "booted", [Target(name, "127.0.0.1", "u", KEY) for name in "ab"])
     fake = FakePulumi(tmp_path)
-    fake.state = {"resources": of_node("docker-app-1", "pve01")}
+    fake.state = {"resources": node_resources("docker-app-1", "pve01")}
     return fake
 
 
@@ -37,16 +37,16 @@ def outcome(pulumi, stack=None):
     return "--refresh" in call["words"], refresh.obstacle
 
 
-def test_it_refreshes_in_memory(pulumi):
+def test_preview_refreshes_in_memory(pulumi):
     assert outcome(pulumi) == (True, "")
 
 
-def test_not_without_credentials(pulumi):
+def test_refresh_is_skipped_without_credentials(pulumi):
     bare = {key: value for key, value in pulumi.stack.environment.items() if not key.startswith("PROXMOX_VE")}
     assert outcome(pulumi, Stack("prod", pulumi.project, bare)) == (False, reachability.NO_CREDENTIALS)
 
 
-def test_not_without_proxmox(pulumi, monkeypatch):
+def test_refresh_is_skipped_if_proxmox_is_unreachable(pulumi, monkeypatch):
     def fail(*_):
         raise ProxmoxError("no route")
 
@@ -54,7 +54,7 @@ def test_not_without_proxmox(pulumi, monkeypatch):
     assert outcome(pulumi) == (False, reachability.NO_PROXMOX)
 
 
-def test_not_without_a_login(pulumi, monkeypatch):
+def test_refresh_is_skipped_without_an_ssh_login(pulumi, monkeypatch):
     monkeypatch.setattr(reachability, "unreachable", lambda nodes: [node.node for node in nodes])
     assert outcome(pulumi) == (False, reachability.NO_LOGIN)
 
@@ -65,7 +65,7 @@ def test_a_node_that_is_down_comes_first_as_in_up(pulumi, monkeypatch):
     assert RunOptions.of(pulumi.calls[-1]["environment"]).first == ("b",)
 
 
-def test_a_closed_port_is_no_login():
+def test_a_node_with_a_closed_ssh_port_is_unreachable():
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         assert reachability.unreachable([Target("a", "127.0.0.1", "u", KEY, closed.getsockname()[1])]) == ["a"]

@@ -24,12 +24,12 @@ from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
-from tests.unit.runner.states import VM, find, of_node, references
+from tests.unit.runner.states import VM, find, node_resources, references
 from tests.unit.state.records import record
 
 ROOT = Path(__file__).parents[4]
 MEMBER = "pulumi-python:dynamic/swarm:Member"
-NOTHING = Exclusions()
+NO_EXCLUSIONS = Exclusions()
 
 
 @pytest.fixture(scope="module")
@@ -58,13 +58,13 @@ def test_members_whose_recorded_verdict_is_not_ok_come_first() -> None:
     assert unhealthy_nodes(State()) == []
 
 
-def test_those_that_are_drifted_come_after_those_that_are_dead() -> None:
-    """A run that ended between draining a manager and demoting it leaves it drifted: taking it out first would be refused."""
+def test_drifted_members_come_after_failed_members() -> None:
+    """A run that ended between draining a manager and demoting it leaves it drifted: removing it first would be refused."""
     resources = [member("app-1", verdict="drifted"), member("app-2", verdict="left"), member("app-3", verdict="ok")]
     assert unhealthy_nodes(State({"resources": resources})) == ["app-2", "app-1"]
 
 
-def test_a_state_without_a_swarm_gets_the_shape_of_bring_up_whatever_its_outputs_say(tmp_path: Path) -> None:
+def test_a_state_without_a_swarm_is_not_established(tmp_path: Path) -> None:
     machine = {"type": "proxmoxve:index/vmLegacy:VmLegacy", "urn": "urn"}
     swarm = record(Kind.CLUSTER, "managers")
     stack = Stack("prod", tmp_path, {"PROXMOX_SWARM_FIRST": "app-9"})
@@ -78,7 +78,7 @@ def test_a_state_without_a_swarm_gets_the_shape_of_bring_up_whatever_its_outputs
 
 # -- following the CLI -------------------------------------------------------------------------------------------------
 
-#: Writes what it is given, piece by piece, as slowly as a reader can stand, then ends as it is told.
+#: Writes the event log in pieces, with a pause for the reader after each, then exits with the given code.
 CLI = """
 import json, os, sys, time
 _, pieces, code, *words = sys.argv
@@ -106,14 +106,14 @@ class Scripted(Stack):
 
 
 def up(
-    stack: Stack, settings: Settings, folder: Path, first: list[str] | None = None, left: Exclusions = NOTHING
+    stack: Stack, settings: Settings, folder: Path, first: list[str] | None = None, excluded: Exclusions = NO_EXCLUSIONS
 ) -> tuple[Progress, list[str]]:
-    said: list[str] = []
-    progress = Progress(settings, said.append)
+    messages: list[str] = []
+    progress = Progress(settings, messages.append)
     environment = RunOptions(first=tuple(first or [])).added_to(stack.environment)
     stack.environment = environment
-    apply._pulumi_up(Run(stack, folder / "session", State(), said.append), progress, left, [])
-    return progress, said
+    apply._pulumi_up(Run(stack, folder / "session", State(), messages.append), progress, excluded, [])
+    return progress, messages
 
 
 def error(text: str, node: str, operation: str = "create") -> bytes:
@@ -125,19 +125,19 @@ def error(text: str, node: str, operation: str = "create") -> bytes:
     return "".join(json.dumps(event, ensure_ascii=False) + "\n" for event in events).encode()
 
 
-def test_events_are_read_whole_however_they_are_written(
+def test_events_split_across_writes_are_reassembled(
     settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(engine, "POLL_INTERVAL", 0.01)
     data = error("2377/tcp app-2 → app-1: closed", "docker-app-2")
     arrow = data.index("→".encode()) + 1
     pieces = [data[:10], data[10:arrow], data[arrow : arrow + 30], data[arrow + 30 :]]
-    progress, said = up(Scripted(tmp_path, pieces), settings, tmp_path)
-    assert said == ["error: docker-app-2: 2377/tcp app-2 → app-1: closed"]
+    progress, messages = up(Scripted(tmp_path, pieces), settings, tmp_path)
+    assert messages == ["error: docker-app-2: 2377/tcp app-2 → app-1: closed"]
     assert len(progress.failed) == 1
 
 
-def test_a_failure_names_what_failed_and_says_it_once(settings: Settings, tmp_path: Path) -> None:
+def test_a_failed_up_names_the_failed_nodes(settings: Settings, tmp_path: Path) -> None:
     stack = Scripted(tmp_path, [error("cannot", "docker-app-2"), error("no", "docker-app-1")], code=255)
     with pytest.raises(CommandError) as failed:
         up(stack, settings, tmp_path)
@@ -145,25 +145,25 @@ def test_a_failure_names_what_failed_and_says_it_once(settings: Settings, tmp_pa
     golden.check(failed.value, "docker-app-1, docker-app-2")
 
 
-def test_a_node_that_was_there_can_be_left_alone_meanwhile(settings: Settings, tmp_path: Path) -> None:
+def test_a_failed_update_of_an_existing_node_suggests_excluding_it(settings: Settings, tmp_path: Path) -> None:
     stack = Scripted(tmp_path, [error("no", "docker-app-2"), error("No route", "docker-app-1", "update")], code=255)
     with pytest.raises(CommandError, match='`make up EXCLUDE="docker-infra-2 docker-app-1"`'):
-        up(stack, settings, tmp_path, left=Exclusions(requested=("docker-infra-2",)))
+        up(stack, settings, tmp_path, excluded=Exclusions(requested=("docker-infra-2",)))
 
 
-def test_the_clis_own_words_are_told_when_nothing_else_was(settings: Settings, tmp_path: Path) -> None:
+def test_the_cli_output_is_reported_if_there_is_no_error_event(settings: Settings, tmp_path: Path) -> None:
     with pytest.raises(CommandError) as failed:
         up(Scripted(tmp_path, [], code=1), settings, tmp_path, first=["app-2", "app-3"])
     golden.check(failed.value, "pulumi up")
     assert failed.value.detail == "first: app-2 app-3 debug: 1"
 
 
-def test_a_killed_cli_is_told_as_such(settings: Settings, tmp_path: Path) -> None:
+def test_a_killed_cli_is_reported_with_its_signal(settings: Settings, tmp_path: Path) -> None:
     with golden.raises(CommandError, "9", "make up"):
         up(Scripted(tmp_path, [], code=-9), settings, tmp_path)
 
 
-def test_nothing_of_a_run_outlives_it(settings: Settings, tmp_path: Path) -> None:
+def test_no_child_process_outlives_a_run(settings: Settings, tmp_path: Path) -> None:
     class Forking(Scripted):
         """Leaves a child behind, as a killed CLI leaves its plugins."""
 
@@ -177,14 +177,17 @@ def test_nothing_of_a_run_outlives_it(settings: Settings, tmp_path: Path) -> Non
     assert not (tmp_path / "session").exists()
 
 
-# -- the whole of it, for a stack that is not the lab's ------------------------------------------------------------------
+# -- a complete `up` of a production stack -----------------------------------------------------------------------------
 
 
 @pytest.fixture
 def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
-    """Stack prod as it stands, all of its hosts there."""
+    """The deployed stack prod, with all hosts online."""
     fake = FakePulumi(tmp_path)
-    resources = [*of_node("docker-app-1", "pve01"), *of_node("docker-app-2", "pve02", after="docker-app-1")]
+    resources = [
+        *node_resources("docker-app-1", "pve01"),
+        *node_resources("docker-app-2", "pve02", after="docker-app-1"),
+    ]
     for name, vm_id in (("docker-app-1", 4100), ("docker-app-2", 4101)):
         find({"resources": resources}, VM, name)["inputs"]["vmId"] = vm_id
     fake.state = {"resources": resources}
@@ -198,21 +201,19 @@ def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
 def test_state_is_refreshed_first_and_keys_are_pinned_and_nodes_printed_last(
     pulumi: FakePulumi, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    said: list[str] = []
-    module.up(pulumi.stack, said.append, options=["--target", "this"], report=lambda *_: print("the table"))
-    refreshed, changed = pulumi.did()
+    messages: list[str] = []
+    module.up(pulumi.stack, messages.append, options=["--target", "this"], report=lambda *_: print("the table"))
+    refreshed, changed = pulumi.command_lines()
     assert refreshed.startswith("refresh --yes --skip-preview --clear-pending-creates")
     assert changed.startswith("up --yes --skip-preview") and "--target this" in changed
-    assert [line.split()[0] for line in said] == ["refresh", "up"]
-    golden.check(said[1])
+    assert [line.split()[0] for line in messages] == ["refresh", "up"]
+    golden.check(messages[1])
     assert "192.168.4.30" in (tmp_path / ".ssh" / "known_hosts").read_text()
     assert capsys.readouterr().out == "the table\n"
     assert not list(tmp_path.glob("**/session")), "nobody has to be ended by the next run"
 
 
-def test_after_a_failure_the_keys_of_the_nodes_that_are_there_are_pinned_too(
-    pulumi: FakePulumi, tmp_path: Path
-) -> None:
+def test_host_keys_of_booted_nodes_are_pinned_after_a_failure(pulumi: FakePulumi, tmp_path: Path) -> None:
     inputs = {"node": "docker-app-1", "address": "192.168.4.30", "user": "ops", "host_key": "ssh-ed25519 NEW"}
     booted = {"type": "pulumi-python:dynamic/swarm:HostState", "urn": "urn:x::docker-app-1", "inputs": inputs}
     pulumi.state = {"resources": [booted]}
@@ -222,12 +223,14 @@ def test_after_a_failure_the_keys_of_the_nodes_that_are_there_are_pinned_too(
     assert (tmp_path / ".ssh" / "known_hosts").read_text() == "192.168.4.30 ssh-ed25519 NEW\n"
 
 
-def test_a_backend_that_is_gone_hides_no_reason(pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch) -> None:
-    def gone(*_: object) -> None:
+def test_an_unreachable_backend_does_not_hide_the_original_error(
+    pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def backend_down(*_: object) -> None:
         raise CommandError("the backend does not answer")
 
     def fail(*_: object) -> None:
-        monkeypatch.setattr(Stack, "deployment", gone)
+        monkeypatch.setattr(Stack, "deployment", backend_down)
         raise CommandError("pulumi up failed at docker-app-1")
 
     monkeypatch.setattr(apply, "_pulumi_up", fail)
@@ -235,143 +238,145 @@ def test_a_backend_that_is_gone_hides_no_reason(pulumi: FakePulumi, monkeypatch:
         module.up(pulumi.stack, print)
 
 
-def test_the_owner_of_a_data_disk_that_a_backup_has_started_is_not_found_running(
+def test_a_holder_vm_started_by_a_backup_is_excluded_from_the_refresh(
     pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is never on: taken for running, it would be stopped, which the backup refuses."""
+    """A holder VM is normally stopped. If recorded as running, `up` would stop it, which the backup lock refuses."""
     nodes = [("docker-infra-1", "pve01"), ("docker-infra-2", "pve02")]
-    pulumi.state = {"resources": [resource for node in nodes for resource in of_node(*node, data=True)]}
-    owners = [
+    pulumi.state = {"resources": [resource for node in nodes for resource in node_resources(*node, data=True)]}
+    holders = [
         Guest(vm_id, "", "pve01", "qemu", "running", (), lock=lock)
         for vm_id, lock in ((4700, "backup"), (4701, ""), (4100, "backup"))
     ]
-    monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=lambda: owners))
-    said: list[str] = []
-    module.up(pulumi.stack, said.append)
-    refreshed, changed = pulumi.did("refresh", "up")
+    monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=lambda: holders))
+    messages: list[str] = []
+    module.up(pulumi.stack, messages.append)
+    refreshed, changed = pulumi.command_lines("refresh", "up")
     assert refreshed.count("--exclude") == 1 and "**::docker-infra-1-data" in refreshed
     assert "--exclude" not in changed
-    golden.check(said[0], "docker-infra-1-data")
+    golden.check(messages[0], "docker-infra-1-data")
 
 
-def test_a_stack_that_is_not_there_is_made_and_the_salt_of_its_secrets_kept(pulumi: FakePulumi) -> None:
+def test_a_missing_stack_is_created_in_the_project_folder(pulumi: FakePulumi) -> None:
     pulumi._file.unlink()
     module.up(pulumi.stack, print)
-    (made,) = [call for call in pulumi.calls if call["words"][:2] == ["stack", "init"]]
-    assert made["cwd"] == str(pulumi.project), "where its file is: the salt goes there"
-    assert [line.split()[0] for line in pulumi.did()] == ["up"]
+    (init_call,) = [call for call in pulumi.calls if call["words"][:2] == ["stack", "init"]]
+    assert init_call["cwd"] == str(pulumi.project), "where its file is: the salt goes there"
+    assert [line.split()[0] for line in pulumi.command_lines()] == ["up"]
 
 
-def test_a_person_sees_the_preview_before_anything_is_changed(pulumi: FakePulumi) -> None:
+def test_the_preview_runs_before_the_prompt_and_any_change(pulumi: FakePulumi) -> None:
     def refuse(question: str) -> None:
         assert "prod" in question
-        assert [line.split()[0] for line in pulumi.did()] == ["refresh", "preview"]
+        assert [line.split()[0] for line in pulumi.command_lines()] == ["refresh", "preview"]
         raise CommandError("no")
 
     with pytest.raises(CommandError, match="no"):
         module.up(pulumi.stack, print, options=["--yes", "--target", "this"], confirm=refuse)
-    [preview] = pulumi.did("preview")
+    [preview] = pulumi.command_lines("preview")
     assert "--target this" in preview and "--yes" not in preview
-    assert not pulumi.did("up")
+    assert not pulumi.command_lines("up")
 
 
-def test_a_preview_that_fails_ends_it(pulumi: FakePulumi) -> None:
+def test_a_failed_preview_stops_up(pulumi: FakePulumi) -> None:
     pulumi.codes = {"preview": 255}
     with golden.raises(CommandError):
         module.up(pulumi.stack, print, confirm=lambda _: pytest.fail("asked"))
 
 
-def test_somebody_who_began_after_we_had_looked_is_named(pulumi: FakePulumi) -> None:
+def test_a_lock_taken_after_the_lock_check_is_reported_with_its_holder(pulumi: FakePulumi) -> None:
     pulumi.codes = {"up": 255}
-    pulumi.says = {"up": "error: locked\n  s3://a/b.json: created by anna@desk (pid 4711) at 2026-12-23T01:03:24Z"}
+    pulumi.stderr = {"up": "error: locked\n  s3://a/b.json: created by anna@desk (pid 4711) at 2026-12-23T01:03:24Z"}
     with golden.raises(CommandError, "anna", "desk", "4711"):
         module.up(pulumi.stack, print)
 
 
-def test_what_is_away_is_excluded_and_its_order_taken_out_of_the_state(
+def test_nodes_of_an_offline_host_are_excluded_and_lose_their_ordering_dependencies(
     pulumi: FakePulumi, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(machines, "unavailable_hosts", lambda *_: {"pve02": "is offline"})
-    said: list[str] = []
-    module.up(pulumi.stack, said.append)
-    golden.check(said[0], "pve02", "docker-app-2")
-    assert "`proxmox-swarm up --stack prod`" in said[-1] and "forget-host" in said[-1]
-    for line in pulumi.did("refresh", "up"):
+    messages: list[str] = []
+    module.up(pulumi.stack, messages.append)
+    golden.check(messages[0], "pve02", "docker-app-2")
+    assert "`proxmox-swarm up --stack prod`" in messages[-1] and "forget-host" in messages[-1]
+    for line in pulumi.command_lines("refresh", "up"):
         assert "--exclude **::swarm:index:SwarmCluster$**::docker-app-2" in line
     assert not [urn for urn in references(find(pulumi.state, VM, "docker-app-2")) if "docker-app-1" in urn]
 
 
-def test_a_node_that_does_not_answer_is_named_before_it_is_waited_for(pulumi: FakePulumi) -> None:
-    silent = member("docker-app-2", verdict="unreachable")
-    pulumi.state = {"resources": [*(r for r in pulumi.state["resources"] if r["type"] != MEMBER), silent]}
-    said: list[str] = []
-    module.up(pulumi.stack, said.append)
-    without = "`proxmox-swarm up --stack prod --exclude docker-app-2`"
-    golden.check(said[1], "docker-app-2", without)
-    module.up(pulumi.stack, said.append, exclude=["docker-app-2"])
-    assert len([line for line in said if without in line]) == 1
+def test_an_unreachable_node_is_reported_before_up_waits_for_it(pulumi: FakePulumi) -> None:
+    unreachable = member("docker-app-2", verdict="unreachable")
+    pulumi.state = {"resources": [*(r for r in pulumi.state["resources"] if r["type"] != MEMBER), unreachable]}
+    messages: list[str] = []
+    module.up(pulumi.stack, messages.append)
+    exclude_hint = "`proxmox-swarm up --stack prod --exclude docker-app-2`"
+    golden.check(messages[1], "docker-app-2", exclude_hint)
+    module.up(pulumi.stack, messages.append, exclude=["docker-app-2"])
+    assert len([line for line in messages if exclude_hint in line]) == 1
 
 
-def test_workers_that_answer_are_not_called_silent_and_the_only_manager_cannot_be_excluded(pulumi):
+def test_leaderless_workers_are_not_reported_as_unreachable_and_the_only_manager_cannot_be_excluded(pulumi):
     manager = member("docker-app-1", verdict="unreachable")
     worker = member("docker-infra-1", verdict="unreachable")
     manager["outputs"] |= {"role": "manager"}
     worker["outputs"] |= {"role": "worker", "leaderless": True}
     pulumi.state = {"resources": [*(r for r in pulumi.state["resources"] if r["type"] != MEMBER), manager, worker]}
-    said = []
-    module.up(pulumi.stack, said.append)
-    golden.check(said[1], "docker-app-1", without=["docker-infra-1", "--exclude"])
+    messages = []
+    module.up(pulumi.stack, messages.append)
+    golden.check(messages[1], "docker-app-1", without=["docker-infra-1", "--exclude"])
 
 
 def test_a_run_that_deletes_a_vm_does_not_start_if_its_preview_fails(pulumi):
-    pulumi.state = {"resources": of_node("docker-infra-9", "pve01")}
+    pulumi.state = {"resources": node_resources("docker-infra-9", "pve01")}
     pulumi.codes = {"preview": 255}
     with pytest.raises(CommandError):
         module.up(pulumi.stack, print)
-    assert [line.split()[0] for line in pulumi.did()] == ["refresh", "preview"]
+    assert [line.split()[0] for line in pulumi.command_lines()] == ["refresh", "preview"]
 
 
 def waiting_lines(pulumi, settings, verdicts, stopped=()):
     resources = [member(name, role="manager", **outputs) for name, outputs in verdicts.items()]
     resources += [{"type": VM, "urn": f"urn::{VM}::{name}", "outputs": {"started": False}} for name in stopped]
-    said = []
-    report_unreachable(settings, State({"resources": resources}), pulumi.stack, NOTHING, said.append)
-    return "\n".join(said)
+    messages = []
+    report_unreachable(settings, State({"resources": resources}), pulumi.stack, NO_EXCLUSIONS, messages.append)
+    return "\n".join(messages)
 
 
-OK, SILENT = {"verdict": "ok"}, {"verdict": "unreachable"}
+OK, UNREACHABLE = {"verdict": "ok"}, {"verdict": "unreachable"}
 
 
 def test_after_recover_one_of_three_declared_managers_has_the_quorum(pulumi, settings):
-    said = waiting_lines(pulumi, settings, {"m-1": OK, "m-2": SILENT, "m-3": SILENT})
-    golden.check(said, "--exclude m-2 --exclude m-3", without=["quorum"])
+    messages = waiting_lines(pulumi, settings, {"m-1": OK, "m-2": UNREACHABLE, "m-3": UNREACHABLE})
+    golden.check(messages, "--exclude m-2 --exclude m-3", without=["quorum"])
 
 
 def test_after_recover_the_quorum_is_lost_with_the_only_raft_member(pulumi, settings):
-    waits = {**SILENT, "leaderless": True}
-    said = waiting_lines(pulumi, settings, {"m-1": SILENT, "m-2": waits, "m-3": waits}, stopped=["m-1"])
-    golden.check(said, "m-1", "quorum", without=["--exclude"])
+    leaderless = {**UNREACHABLE, "leaderless": True}
+    messages = waiting_lines(
+        pulumi, settings, {"m-1": UNREACHABLE, "m-2": leaderless, "m-3": leaderless}, stopped=["m-1"]
+    )
+    golden.check(messages, "m-1", "quorum", without=["--exclude"])
 
 
 def test_a_locked_manager_counts_toward_the_quorum(pulumi, settings):
     locked = {"verdict": "locked"}
-    assert "quorum" not in waiting_lines(pulumi, settings, {"m-1": locked, "m-2": locked, "m-3": SILENT})
-    assert "quorum" in waiting_lines(pulumi, settings, {"m-1": locked, "m-2": SILENT, "m-3": SILENT})
+    assert "quorum" not in waiting_lines(pulumi, settings, {"m-1": locked, "m-2": locked, "m-3": UNREACHABLE})
+    assert "quorum" in waiting_lines(pulumi, settings, {"m-1": locked, "m-2": UNREACHABLE, "m-3": UNREACHABLE})
 
 
 def test_a_vm_that_up_starts_is_not_waited_for(pulumi, settings):
-    said = waiting_lines(pulumi, settings, {"m-1": OK, "m-2": SILENT, "m-3": SILENT}, stopped=["m-2"])
-    golden.check(said, "--exclude m-3", without=["m-2"])
+    messages = waiting_lines(pulumi, settings, {"m-1": OK, "m-2": UNREACHABLE, "m-3": UNREACHABLE}, stopped=["m-2"])
+    golden.check(messages, "--exclude m-3", without=["m-2"])
 
 
 def test_a_known_hosts_file_that_cannot_be_written_is_only_a_warning(pulumi, tmp_path, monkeypatch):
     link = tmp_path / ".ssh" / "known_hosts"
     link.parent.mkdir()
     link.symlink_to(tmp_path / "unmounted" / "known_hosts")
-    said = []
-    module.up(pulumi.stack, said.append, report=lambda *_: said.append("the table"))
-    assert link.is_symlink() and said[-1] == "the table"
-    assert said[-2].startswith("warning: ") and "PROXMOX_SWARM_KNOWN_HOSTS" in said[-2]
+    messages = []
+    module.up(pulumi.stack, messages.append, report=lambda *_: messages.append("the table"))
+    assert link.is_symlink() and messages[-1] == "the table"
+    assert messages[-2].startswith("warning: ") and "PROXMOX_SWARM_KNOWN_HOSTS" in messages[-2]
     monkeypatch.setenv("PROXMOX_SWARM_KNOWN_HOSTS", str(tmp_path / "writable"))
     module.up(pulumi.stack, print)
     assert "192.168.4.30" in (tmp_path / "writable").read_text()

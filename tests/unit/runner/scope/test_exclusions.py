@@ -1,4 +1,4 @@
-"""Which resources are excluded while a Proxmox VE host is away, and what is refused meanwhile."""
+"""Which resources are excluded and which changes are refused while a Proxmox VE host is offline."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from proxmox_swarm.settings import Settings, load, read_stack_file, schema
 from proxmox_swarm.state import Resource, State
 from proxmox_swarm.state.urn import DYNAMIC
 from tests import golden
-from tests.unit.runner.states import IMAGE, PREFIX, VM, Json, dangling, find, image, of_node, references, urn
+from tests.unit.runner.states import IMAGE, PREFIX, VM, Json, dangling, find, image, node_resources, references, urn
 
 ROOT = Path(__file__).parents[4]
 OFFLINE = {"pve02": "is offline"}
@@ -36,7 +36,7 @@ OFFLINE = {"pve02": "is offline"}
 
 @pytest.fixture(scope="module")
 def declared() -> Callable[..., Settings]:
-    """Settings of production with some nodes changed; None takes one out."""
+    """Production settings with some nodes changed. None removes a node."""
     raw = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")
 
     def change(**nodes: Json | None) -> Settings:
@@ -58,113 +58,113 @@ def state(declared: Callable[..., Settings]) -> Json:
     resources = [image(host) for host in ("pve01", "pve02", "pve03")]
     before = None
     for node in declared().nodes.values():
-        resources += of_node(node.name, node.host, after=before, data=node.data is not None)
+        resources += node_resources(node.name, node.host, after=before, data=node.data is not None)
         before = node.name
     return {"resources": resources}
 
 
-def excluded(left: Exclusions, state: Json) -> set[tuple[str, str]]:
-    """Type and name of what the options name, taken as the CLI takes them: ``**`` is anything."""
-    patterns = [word.replace("**", "*") for word in left.options if word != "--exclude"]
+def excluded(scope: Exclusions, state: Json) -> set[tuple[str, str]]:
+    """The type and name of each resource that the options match. As in the CLI, ``**`` matches anything."""
+    patterns = [word.replace("**", "*") for word in scope.options if word != "--exclude"]
     found = [r for r in state["resources"] if any(fnmatchcase(r["urn"], pattern) for pattern in patterns)]
     return {(r["type"].rpartition(":")[2], r["urn"].rpartition("::")[2]) for r in found}
 
 
-def test_all_of_the_nodes_there_and_the_image_are_left_alone_and_nothing_else(state: Json) -> None:
-    left = on_hosts(State(state), OFFLINE)
-    assert left.nodes == {"docker-app-2": "pve02", "docker-infra-2": "pve02"}
-    of_each = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
-    nodes = {(kind, name) for kind in of_each for name in ("docker-app-2", "docker-infra-2")}
-    assert excluded(left, state) == nodes | {("VmLegacy", "docker-infra-2-data"), ("File", "image-pve02")}
-    golden.check(str(left), "pve02", "docker-app-2, docker-infra-2")
+def test_only_the_nodes_and_the_image_of_an_offline_host_are_excluded(state: Json) -> None:
+    scope = on_hosts(State(state), OFFLINE)
+    assert scope.nodes == {"docker-app-2": "pve02", "docker-infra-2": "pve02"}
+    node_kinds = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
+    nodes = {(kind, name) for kind in node_kinds for name in ("docker-app-2", "docker-infra-2")}
+    assert excluded(scope, state) == nodes | {("VmLegacy", "docker-infra-2-data"), ("File", "image-pve02")}
+    golden.check(str(scope), "pve02", "docker-app-2, docker-infra-2")
 
 
-def test_any_node_is_left_alone_by_wish_with_all_that_is_its_own(
-    declared: Callable[..., Settings], state: Json
-) -> None:
-    left = with_requested(declared(), State(state), on_hosts(State(state), {}), ["docker-infra-2"])
-    of_each = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
-    assert excluded(left, state) == {
-        *((kind, "docker-infra-2") for kind in of_each),
+def test_a_node_is_excluded_on_request_with_all_its_resources(declared: Callable[..., Settings], state: Json) -> None:
+    scope = with_requested(declared(), State(state), on_hosts(State(state), {}), ["docker-infra-2"])
+    node_kinds = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
+    assert excluded(scope, state) == {
+        *((kind, "docker-infra-2") for kind in node_kinds),
         ("VmLegacy", "docker-infra-2-data"),
     }
-    assert left
-    golden.check(str(left), "docker-infra-2")
-    assert drop_ordering(State(state), left)
+    assert scope
+    golden.check(str(scope), "docker-infra-2")
+    assert drop_ordering(State(state), scope)
     assert "docker-infra-1" not in str(find(state, VM, "docker-infra-2")["dependencies"])
     both = with_requested(declared(), State(state), on_hosts(State(state), OFFLINE), ["docker-infra-2", "docker-app-1"])
     golden.check(str(both), "pve02", "docker-app-2, docker-infra-2", "docker-app-1")
 
 
-def test_network_mounts_wait_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
+def test_network_mounts_are_excluded_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
     for name in ("docker-app-1", "docker-app-2"):
-        there = {
+        mount = {
             "urn": urn(f"{DYNAMIC}Mount", f"{name}:/mnt/old"),
             "type": f"{DYNAMIC}Mount",
             "inputs": {"node": name},
         }
-        state["resources"].append(there)
-    left = on_hosts(State(state), OFFLINE)
-    assert ("Mount", "docker-app-2:/mnt/old") in excluded(left, state)
-    assert "docker-app-1:/mnt/old" not in left.names
+        state["resources"].append(mount)
+    scope = on_hosts(State(state), OFFLINE)
+    assert ("Mount", "docker-app-2:/mnt/old") in excluded(scope, state)
+    assert "docker-app-1:/mnt/old" not in scope.names
     settings = declared()
     new = schema.NetworkMount(source="nas:/new", path="/mnt/new")
     settings = replace(settings, os=settings.os.model_copy(update={"mounts": [new]}))
-    names = with_requested(settings, State(state), left, ["docker-app-1"]).names
+    names = with_requested(settings, State(state), scope, ["docker-app-1"]).names
     assert {"docker-app-1:/mnt/old", "docker-app-1:/mnt/new", "docker-app-2:/mnt/new"} <= set(names)
 
 
-def test_the_cluster_s_hooks_wait_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
+def test_cluster_hooks_are_excluded_with_their_node(declared: Callable[..., Settings], state: Json) -> None:
     kind, name = f"{DYNAMIC}InSwarm", "docker-app-2:cluster"
     state["resources"].append({"urn": urn(kind, name), "type": kind, "inputs": {"node": "docker-app-2"}})
-    left = on_hosts(State(state), OFFLINE)
-    assert ("InSwarm", name) in excluded(left, state)
+    scope = on_hosts(State(state), OFFLINE)
+    assert ("InSwarm", name) in excluded(scope, state)
     settings = declared()
     settings = replace(settings, cluster=settings.cluster.model_copy(update={"hooks": schema.Hooks(afterJoin="true")}))
-    assert "docker-app-1:cluster" in with_requested(settings, State(state), left, ["docker-app-1"]).names
+    assert "docker-app-1:cluster" in with_requested(settings, State(state), scope, ["docker-app-1"]).names
 
 
-def test_what_else_has_the_nodes_name_is_worked_on(state: Json) -> None:
+def test_a_docker_stack_with_the_name_of_a_node_is_not_excluded(state: Json) -> None:
     stack = f"{PREFIX.replace('SwarmCluster', 'Workloads')}$swarm:index:Stack::docker-infra-2"
     state["resources"].append({"urn": stack, "type": "swarm:index:Stack"})
-    left = on_hosts(State(state), OFFLINE)
-    assert ("Stack", "docker-infra-2") not in excluded(left, state)
-    assert not left.covers(Resource(state["resources"][-1]))
+    scope = on_hosts(State(state), OFFLINE)
+    assert ("Stack", "docker-infra-2") not in excluded(scope, state)
+    assert not scope.covers(Resource(state["resources"][-1]))
 
 
-def test_a_data_disk_declared_meanwhile_waits_with_its_node(declared: Callable[..., Settings], state: Json) -> None:
+def test_a_newly_declared_data_disk_is_excluded_with_its_node(declared: Callable[..., Settings], state: Json) -> None:
     settings = declared(docker_app_1={"data": 20})
     assert "docker-app-1-data" in with_requested(settings, State(state), Exclusions(), ["docker-app-1"]).names
 
 
 @pytest.mark.parametrize("node", ["gone", "docker-new"])
-def test_what_is_not_there_cannot_be_on_hosts(declared: Callable[..., Settings], state: Json, node: str) -> None:
+def test_a_node_that_is_not_deployed_cannot_be_excluded(
+    declared: Callable[..., Settings], state: Json, node: str
+) -> None:
     settings = declared(docker_new={"pool": "infra", "host": "pve02", "id": 4999, "ip": 99})
     with golden.raises(CommandError, node, "docker-infra-2"):
         with_requested(settings, State(state), Exclusions(), [node])
 
 
-def test_a_name_that_only_ends_alike_is_not_on_hosts(state: Json) -> None:
-    state["resources"] += of_node("my-docker-app-2", "pve01")
+def test_a_node_with_the_same_name_suffix_is_not_excluded(state: Json) -> None:
+    state["resources"] += node_resources("my-docker-app-2", "pve01")
     assert not any(name.startswith("my-") for _, name in excluded(on_hosts(State(state), OFFLINE), state))
 
 
-def test_hosts_without_anything_of_ours_are_not_spoken_of(state: Json) -> None:
-    left = on_hosts(State(state), {"pve02": "is offline", "pve09": "is offline"})
-    assert "pve09" not in str(left)
+def test_offline_hosts_without_stack_resources_are_not_reported(state: Json) -> None:
+    scope = on_hosts(State(state), {"pve02": "is offline", "pve09": "is offline"})
+    assert "pve09" not in str(scope)
     nothing = on_hosts(State(state), {"pve09": "is offline"})
     assert (nothing.nodes, nothing.options, str(nothing)) == ({}, [], "")
 
 
-def test_a_machine_that_only_waits_to_be_deleted_is_not_the_nodes(state: Json) -> None:
-    """Replaced on another host, the old one not deleted yet: the node is where the new one is."""
+def test_an_old_vm_pending_deletion_does_not_exclude_its_node(state: Json) -> None:
+    """The VM was replaced on another host and the old VM is not deleted yet. The node is on the new host."""
     old = copy.deepcopy(find(state, VM, "docker-app-3"))
     old.update(delete=True, inputs={"nodeName": "pve02"})
     state["resources"].append(old)
     assert "docker-app-3" not in on_hosts(State(state), OFFLINE).nodes
 
 
-# -- what is refused ---------------------------------------------------------------------------------------------------
+# -- refusals ----------------------------------------------------------------------------------------------------------
 
 
 def refusal(settings: Settings, state: Json) -> str:
@@ -173,8 +173,8 @@ def refusal(settings: Settings, state: Json) -> str:
     return str(refused.value)
 
 
-def test_changes_elsewhere_are_possible(declared: Callable[..., Settings], state: Json) -> None:
-    left = on_hosts(State(state), OFFLINE)
+def test_changes_on_online_hosts_are_allowed(declared: Callable[..., Settings], state: Json) -> None:
+    scope = on_hosts(State(state), OFFLINE)
     new = {"pool": "infra", "host": "pve03", "id": 4205, "ip": 45}
     for change in (
         {},
@@ -183,83 +183,83 @@ def test_changes_elsewhere_are_possible(declared: Callable[..., Settings], state
         {"docker_infra_9": new},
         {"docker_infra_1": {"generation": 2}, "docker_infra_2": {"generation": 2}},
     ):
-        require_excludable(declared(**change), State(state), left)
+        require_excludable(declared(**change), State(state), scope)
 
 
 @pytest.mark.parametrize("kind", ["Member", "FirstBoot"])
-def test_around_a_node_that_has_not_joined_nothing_can_be_done(
+def test_a_node_that_has_not_joined_cannot_be_excluded(
     declared: Callable[..., Settings], state: Json, kind: str
 ) -> None:
-    """The engine would record services as dependent on what is not there, and refuse that state for ever."""
+    """The engine would record dependencies of services on a missing resource, and then always reject that state."""
     state["resources"] = [r for r in state["resources"] if not r["urn"].endswith(f"{kind}::docker-infra-2")]
-    said = refusal(declared(), state)
-    golden.check(said, "docker-infra-2", "pve02")
+    message = refusal(declared(), state)
+    golden.check(message, "docker-infra-2", "pve02")
     with golden.raises(CommandError, "docker-infra-2"):
         require_excludable(
             declared(), State(state), with_requested(declared(), State(state), Exclusions(), ["docker-infra-2"])
         )
 
 
-def test_a_node_that_is_left_alone_does_not_change_its_role(declared: Callable[..., Settings], state: Json) -> None:
-    """Another one would be demoted in exchange for it."""
+def test_an_excluded_node_cannot_change_its_role(declared: Callable[..., Settings], state: Json) -> None:
+    """Another manager would be demoted in exchange for it."""
     changed = declared(docker_infra_2={"role": "manager"}, docker_app_2={"role": "worker"})
-    for left in (
+    for scope in (
         on_hosts(State(state), OFFLINE),
         with_requested(changed, State(state), Exclusions(), ["docker-infra-2"]),
     ):
         with golden.raises(CommandError, "docker-infra-2", "worker", "manager"):
-            require_excludable(changed, State(state), left)
+            require_excludable(changed, State(state), scope)
 
 
-def test_what_a_killed_run_left_half_made_there_is_not_forgotten(state: Json) -> None:
-    made = {"urn": urn(VM, "docker-infra-9"), "type": VM, "inputs": {"nodeName": "pve02"}}
-    state["pending_operations"] = [{"type": "creating", "resource": made}]
+def test_a_pending_create_on_an_offline_host_is_not_cleared(state: Json) -> None:
+    vm = {"urn": urn(VM, "docker-infra-9"), "type": VM, "inputs": {"nodeName": "pve02"}}
+    state["pending_operations"] = [{"type": "creating", "resource": vm}]
     require_clearable("prod", State(state), on_hosts(State(state), {"pve03": "is offline"}))
     with golden.raises(CommandError, "docker-infra-9", "pve02"):
         require_clearable("prod", State(state), on_hosts(State(state), OFFLINE))
-    state["pending_operations"] = [{"type": "updating", "resource": made}]
+    state["pending_operations"] = [{"type": "updating", "resource": vm}]
     require_clearable("prod", State(state), on_hosts(State(state), OFFLINE))
 
 
 # -- order between nodes -----------------------------------------------------------------------------------------------
 
 
-def test_what_is_left_alone_hangs_on_no_other_node_afterwards(state: Json) -> None:
-    """Or the engine would keep a node that is declared no more, because one that is left alone came after it."""
+def test_drop_ordering_removes_dependencies_of_excluded_nodes_on_other_nodes(state: Json) -> None:
+    """Otherwise the engine would keep a node that is no longer declared, because an excluded node depends on it."""
     before = copy.deepcopy(state)
     assert "docker-infra-1" in str(find(state, VM, "docker-infra-2")["dependencies"])
-    left = on_hosts(State(state), OFFLINE)
+    scope = on_hosts(State(state), OFFLINE)
 
-    assert drop_ordering(State(state), left)
+    assert drop_ordering(State(state), scope)
 
     for resource in state["resources"]:
-        was = next(r for r in before["resources"] if r["urn"] == resource["urn"])
-        if not left.covers(Resource(resource)):
-            assert resource == was
+        original = next(r for r in before["resources"] if r["urn"] == resource["urn"])
+        if not scope.covers(Resource(resource)):
+            assert resource == original
             continue
         names = {each.rpartition("::")[2] for each in references(resource)}
         assert names <= {"docker-app-2", "docker-infra-2", "docker-infra-2-data", "image-pve02"}
-        assert (resource.get("inputs"), resource.get("outputs")) == (was.get("inputs"), was.get("outputs"))
+        assert (resource.get("inputs"), resource.get("outputs")) == (original.get("inputs"), original.get("outputs"))
     assert find(state, VM, "docker-infra-2")["propertyDependencies"]["disks"] == [
         find(state, IMAGE, "image-pve02")["urn"],
         find(state, VM, "docker-infra-2-data")["urn"],
     ]
     assert dangling(state) == set()
-    assert not drop_ordering(State(state), left), "once is enough"
+    assert not drop_ordering(State(state), scope), "once is enough"
 
 
-def test_nor_on_another_that_is_on_hosts(state: Json) -> None:
-    """Their order changes, too: what was ill at last comes first."""
-    state["resources"] += of_node("docker-infra-9", "pve02", after="docker-infra-2")
+def test_drop_ordering_removes_dependencies_between_excluded_nodes(state: Json) -> None:
+    """Their order also changes: nodes that were last recorded as unhealthy come first."""
+    state["resources"] += node_resources("docker-infra-9", "pve02", after="docker-infra-2")
     drop_ordering(State(state), on_hosts(State(state), OFFLINE))
     assert "docker-infra-2" not in str(find(state, VM, "docker-infra-9")["dependencies"])
 
 
-# -- moved by others ---------------------------------------------------------------------------------------------------
+# -- migrated VMs ------------------------------------------------------------------------------------------------------
 
 
 def guests(settings: Settings, **elsewhere: str) -> Callable[[], list[Guest]]:
-    """What Proxmox VE lists: the stack's machines, some of them on other hosts than declared."""
+    """The stack's VMs as Proxmox VE lists them, some on other hosts than declared."""
     return lambda: [
         Guest(node.vm_id, name, elsewhere.get(name.replace("-", "_"), node.host), "qemu", "running", (settings.marker,))
         for name, node in settings.nodes.items()
@@ -278,12 +278,12 @@ def test_a_migrated_node_is_excluded_only_while_its_old_or_new_host_is_offline(
     )
     if refreshed:
         find(state, VM, "docker-infra-2")["inputs"]["nodeName"] = "pve07"
-    left = exclusions.find(declared(), State(state))
-    assert left.nodes.get("docker-infra-2") == offline
-    assert ("docker-infra-2-data" in left.names) == (offline is not None)
+    scope = exclusions.find(declared(), State(state))
+    assert scope.nodes.get("docker-infra-2") == offline
+    assert ("docker-infra-2-data" in scope.names) == (offline is not None)
 
 
-def test_a_node_that_is_declared_elsewhere_now_is_moved_there(
+def test_a_node_with_a_changed_host_setting_is_not_excluded(
     declared: Callable[..., Settings], state: Json, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = SimpleNamespace(guests=guests(declared()))
@@ -292,10 +292,10 @@ def test_a_node_that_is_declared_elsewhere_now_is_moved_there(
     assert not exclusions.find(declared(docker_infra_2={"host": "pve03"}), State(state))
 
 
-# -- who is asked ------------------------------------------------------------------------------------------------------
+# -- queried hosts -----------------------------------------------------------------------------------------------------
 
 
-def test_the_hosts_declared_and_recorded_are_asked_about(
+def test_declared_and_recorded_hosts_are_queried(
     declared: Callable[..., Settings], state: Json, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[set[str]] = []
@@ -306,13 +306,13 @@ def test_the_hosts_declared_and_recorded_are_asked_about(
 
     monkeypatch.setattr(machines, "open_client", lambda *_, **__: SimpleNamespace(guests=tuple))
     monkeypatch.setattr(machines, "unavailable_hosts", answer)
-    state["resources"] += of_node("gone", "pve07")
+    state["resources"] += node_resources("gone", "pve07")
     assert exclusions.find(declared(), State(state)).hosts == OFFLINE
     exclusions.find(declared(), State({"resources": []}), declared=False)
     assert asked == [{"pve01", "pve02", "pve03", "pve07"}]
 
 
-def test_without_anything_recorded_nobody_is_asked(
+def test_proxmox_is_not_queried_for_an_empty_state(
     declared: Callable[..., Settings], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def client(*_: Any, **__: Any) -> None:

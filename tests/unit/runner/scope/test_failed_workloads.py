@@ -1,4 +1,4 @@
-"""`up` goes on after a service has failed, and never after a node has."""
+"""`up` continues after a service fails, but never after a node fails."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def event(kind, operation, of):
 
 def run(pulumi, monkeypatch, *passes):
     """Each pass is a list of events, and fails if one of them is a failure. Returns its options, the lines, the error."""
-    given, said = [], []
+    given, messages = [], []
 
     def pulumi_up(_run, progress, _excluded, options, _inline=None):
         events = passes[len(given)]
@@ -42,21 +42,21 @@ def run(pulumi, monkeypatch, *passes):
 
     monkeypatch.setattr(apply, "_pulumi_up", pulumi_up)
     with pytest.raises(CommandError) as failed:
-        module.up(pulumi.stack, said.append)
-    return given, said, str(failed.value)
+        module.up(pulumi.stack, messages.append)
+    return given, messages, str(failed.value)
 
 
-def test_the_rest_is_done_without_the_failed_services_and_up_still_fails(pulumi, monkeypatch):
+def test_up_continues_without_the_failed_services_and_still_fails(pulumi, monkeypatch):
     outputs = {"undeclared": [urn("b_old")]}
     pulumi.state = {
         "resources": [{"type": WORKLOADS, "urn": "w", "outputs": outputs}, {"type": SERVICE, "urn": urn("b_old")}]
     }
     passes = [[event("resOpFailedEvent", "create", urn(name))] for name in ("a_one", "a_two")]
-    given, said, _ = run(pulumi, monkeypatch, *passes, [], [event("resOutputsEvent", "delete", urn("b_old"))])
+    given, messages, _ = run(pulumi, monkeypatch, *passes, [], [event("resOutputsEvent", "delete", urn("b_old"))])
     excluded = [[word.rpartition("::")[2] for word in options if "::" in word] for options in given]
     assert excluded == [[], ["a_one"], ["a_one", "a_two"], ["b_old"]]
     assert "--exclude-dependents" in given[1]
-    assert said[-1].split()[:3] == ["removed", "service", "b_old"]
+    assert messages[-1].split()[:3] == ["removed", "service", "b_old"]
 
 
 def test_a_failed_node_ends_the_run(pulumi, monkeypatch):
@@ -65,7 +65,7 @@ def test_a_failed_node_ends_the_run(pulumi, monkeypatch):
     assert given == [[]]
 
 
-def test_the_last_line_names_a_service_whose_replacement_did_not_come(pulumi, monkeypatch):
+def test_the_last_line_names_a_service_whose_replacement_was_not_created(pulumi, monkeypatch):
     pulumi.state = {"resources": [record(Kind.CLUSTER, "c", {"cluster_id": "c"})]}
     monkeypatch.setattr(handover, "down_services", lambda _swarm, names, missing: sorted(names))
     events = [event("resOutputsEvent", "delete-replaced", urn(name)) for name in ("net_db", "net_web")]
@@ -93,7 +93,7 @@ def test_a_service_stays_until_its_successor_is_deployed():
     assert {word.rpartition("::")[2] for word in options if "::" in word} == {"c_old", "d_alone"}
 
 
-def test_a_service_that_is_not_declared_any_more_is_down_only_while_its_successor_is_not_deployed(monkeypatch):
+def test_an_undeclared_service_is_down_only_until_its_successor_is_deployed(monkeypatch):
     monkeypatch.setattr(handover, "down_services", lambda _swarm, names, missing: sorted({*names, *missing}))
     undeclared = [urn(name) for name in ("with_network", "for_subnet", "waits")]
     before = {"resources": [{"type": SERVICE, "urn": one} for one in undeclared]}

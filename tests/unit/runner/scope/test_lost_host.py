@@ -1,4 +1,4 @@
-"""A state without what was on a host that is gone for good."""
+"""Removing the resources of a permanently lost host from the state."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.runner.scope.lost_host import forget, resources_on
 from proxmox_swarm.state import State
-from tests.unit.runner.states import IMAGE, OURS, PREFIX, VM, Json, dangling, find, image, of_node, urn
+from tests.unit.runner.states import DYNAMIC_PREFIX, IMAGE, PREFIX, VM, Json, dangling, find, image, node_resources, urn
 
 
 @pytest.fixture
@@ -23,10 +23,10 @@ def state() -> Json:
     ]
     resources, before = [image(host) for host in ("pve01", "pve02", "pve03")], None
     for name, host, data in nodes:
-        resources += of_node(name, host, after=before, data=data)
+        resources += node_resources(name, host, after=before, data=data)
         before = name
     for resource in resources:
-        if resource["type"] == f"{OURS}Claim":
+        if resource["type"] == f"{DYNAMIC_PREFIX}Claim":
             resource["protect"] = True
     return {"resources": resources}
 
@@ -39,7 +39,7 @@ def kinds(state: Json, name: str) -> set[str]:
     }
 
 
-def test_machines_disks_and_files_there_are_named(state: Json) -> None:
+def test_the_vms_disks_and_files_of_a_host_are_listed(state: Json) -> None:
     lost = resources_on(State(state), "pve02")
     assert set(lost.nodes) == {"app-2", "infra-2"}
     assert set(lost.disks) == {"infra-2"}
@@ -48,7 +48,7 @@ def test_machines_disks_and_files_there_are_named(state: Json) -> None:
     assert not resources_on(State(state), "pve09")
 
 
-def test_all_that_stands_for_the_machines_goes_protected_or_not(state: Json) -> None:
+def test_forget_removes_vm_resources_even_if_they_are_protected(state: Json) -> None:
     before = copy.deepcopy(state)
     assert forget(State(state), "pve02")
     for name in ("app-2", "infra-2"):
@@ -62,26 +62,30 @@ def test_all_that_stands_for_the_machines_goes_protected_or_not(state: Json) -> 
     assert not forget(State(state), "pve02"), "once is enough"
 
 
-def test_nothing_refers_to_what_is_gone(state: Json) -> None:
+def test_forget_leaves_no_dangling_references(state: Json) -> None:
     forget(State(state), "pve02")
     assert dangling(state) == set()
-    assert find(state, VM, "app-3")["urn"] in find(state, f"{OURS}Member", "app-3")["dependencies"]
+    assert find(state, VM, "app-3")["urn"] in find(state, f"{DYNAMIC_PREFIX}Member", "app-3")["dependencies"]
 
 
 @pytest.mark.parametrize(
     "kind", ["Firewall", "VmFirewall", "GlusterServer", "Mount", "Ldap", "VirtualIp", "BeforeJoin", "InSwarm"]
 )
-def test_what_is_on_a_machine_goes_with_it(state: Json, kind: str) -> None:
-    """It names the machine that it is deleted with, and Pulumi reads no state in which that is missing."""
+def test_resources_on_a_vm_are_forgotten_with_it(state: Json, kind: str) -> None:
+    """The resource's `deletedWith` refers to the VM, and Pulumi rejects a state in which that VM is missing."""
     for name in ("app-1", "app-2"):
-        there = {"urn": urn(f"{OURS}{kind}", name), "type": f"{OURS}{kind}", "inputs": {"node": name}}
-        state["resources"].append({**there, "deletedWith": find(state, VM, name)["urn"]})
+        resource = {
+            "urn": urn(f"{DYNAMIC_PREFIX}{kind}", name),
+            "type": f"{DYNAMIC_PREFIX}{kind}",
+            "inputs": {"node": name},
+        }
+        state["resources"].append({**resource, "deletedWith": find(state, VM, name)["urn"]})
     forget(State(state), "pve02")
     assert kind in kinds(state, "app-1") and kind not in kinds(state, "app-2")
 
 
-def test_a_machine_that_only_waits_to_be_deleted_there_goes_alone(state: Json) -> None:
-    """Rebuilt elsewhere before, its old machine not deleted: the node itself lives."""
+def test_forgetting_an_old_vm_pending_deletion_keeps_its_node(state: Json) -> None:
+    """The node was rebuilt on another host and still runs. Its old VM was not deleted."""
     old = copy.deepcopy(find(state, VM, "app-3"))
     old.update(delete=True)
     old["inputs"] = {**old["inputs"], "nodeName": "pve02"}
@@ -89,10 +93,10 @@ def test_a_machine_that_only_waits_to_be_deleted_there_goes_alone(state: Json) -
     forget(State(state), "pve02")
     assert kinds(state, "app-3") == kinds(state, "app-1")
     assert find(state, VM, "app-3")["inputs"]["nodeName"] == "pve03"
-    assert find(state, VM, "app-3")["urn"] in find(state, f"{OURS}Member", "app-3")["dependencies"]
+    assert find(state, VM, "app-3")["urn"] in find(state, f"{DYNAMIC_PREFIX}Member", "app-3")["dependencies"]
 
 
-def test_what_a_killed_run_was_doing_there_goes_too(state: Json) -> None:
+def test_pending_operations_on_the_host_are_forgotten(state: Json) -> None:
     component = f"{PREFIX}$swarm:index:VirtualMachine::infra-9"
     vm = {
         "urn": urn(VM, "infra-9", parent="swarm:index:VirtualMachine"),
@@ -100,7 +104,7 @@ def test_what_a_killed_run_was_doing_there_goes_too(state: Json) -> None:
         "parent": component,
         "inputs": {"nodeName": "pve02", "vmId": 4209.0},
     }
-    claim = next(r for r in of_node("infra-9", "pve02") if r["type"] == f"{OURS}Claim")
+    claim = next(r for r in node_resources("infra-9", "pve02") if r["type"] == f"{DYNAMIC_PREFIX}Claim")
     other = {"resource": find(state, VM, "app-1"), "type": "updating"}
     state["pending_operations"] = [
         {"resource": vm, "type": "creating"},
@@ -114,9 +118,9 @@ def test_what_a_killed_run_was_doing_there_goes_too(state: Json) -> None:
     assert "Claim" not in kinds(state, "infra-9"), "whoever has its id is asked anew"
 
 
-def test_the_way_to_each_member_is_known(state: Json) -> None:
+def test_the_state_has_the_ids_role_and_ssh_target_of_each_member(state: Json) -> None:
     for resource in state["resources"]:
-        if resource["type"] == f"{OURS}Member":
+        if resource["type"] == f"{DYNAMIC_PREFIX}Member":
             resource["inputs"] |= {"user": "ansible", "host_key": "ssh-ed25519 A", "cluster_id": "c1", "role": "worker"}
             resource["outputs"] |= resource["inputs"]
     found = State(state).members

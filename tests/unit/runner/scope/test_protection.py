@@ -1,4 +1,4 @@
-"""A protected node goes once it is not declared any more, and a person has named it."""
+"""A protected node is removed only when it is no longer declared and the user names it."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from proxmox_swarm.state import Resource, State
 from proxmox_swarm.state.resource import Json
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
-from tests.unit.runner.states import of_node
+from tests.unit.runner.states import node_resources
 
-GONE, STAYS = "docker-infra-9", "docker-infra-1"
+REMOVED, DECLARED = "docker-infra-9", "docker-infra-1"
 
 
 @pytest.fixture
 def pulumi(tmp_path, monkeypatch) -> FakePulumi:
     fake = FakePulumi(tmp_path)
-    resources = [*of_node(GONE, "pve01"), *of_node(STAYS, "pve01")]
+    resources = [*node_resources(REMOVED, "pve01"), *node_resources(DECLARED, "pve01")]
     for resource in resources:
         resource["protect"] = resource["custom"]
     fake.state = {"resources": resources}
@@ -31,58 +31,58 @@ def pulumi(tmp_path, monkeypatch) -> FakePulumi:
     return fake
 
 
-def guarded(state: Json) -> set[str | None]:
-    """The nodes that have something protected."""
+def protected_nodes(state: Json) -> set[str | None]:
+    """The nodes that have a protected resource."""
     return {Resource(r).node for r in state["resources"] if r.get("protect")}
 
 
-@pytest.mark.parametrize(("named", "typed"), [((GONE,), None), ((), GONE)])
-def test_it_is_unprotected_where_it_is_named(named, typed, pulumi: FakePulumi) -> None:
+@pytest.mark.parametrize(("named", "typed"), [((REMOVED,), None), ((), REMOVED)])
+def test_a_removed_node_is_unprotected_when_it_is_named(named, typed, pulumi: FakePulumi) -> None:
     asked: list[str] = []
     ask = (lambda question: asked.append(question) or typed) if typed else None
     settings = read_settings(pulumi.project, "prod")
     with protection.unprotected(pulumi.stack, settings, State(pulumi.state), named, ask):
         pass
-    assert guarded(pulumi.state) == {STAYS}
+    assert protected_nodes(pulumi.state) == {DECLARED}
     assert len(asked) == (typed is not None)
     if asked:
-        golden.check(asked, GONE)
+        golden.check(asked, REMOVED)
 
 
-@pytest.mark.parametrize("typed", [None, "", "yes", STAYS])
-def test_without_its_name_nothing_is_changed(typed, pulumi: FakePulumi) -> None:
+@pytest.mark.parametrize("typed", [None, "", "yes", DECLARED])
+def test_a_removed_node_stays_protected_unless_it_is_named(typed, pulumi: FakePulumi) -> None:
     ask = (lambda _: typed) if typed is not None else None
     settings = read_settings(pulumi.project, "prod")
     with (
-        golden.raises(CommandError, *([f"--remove {GONE}"] if ask is None else [])),
+        golden.raises(CommandError, *([f"--remove {REMOVED}"] if ask is None else [])),
         protection.unprotected(pulumi.stack, settings, State(pulumi.state), (), ask),
     ):
         raise AssertionError("begun all the same")
-    assert guarded(pulumi.state) == {GONE, STAYS}
+    assert protected_nodes(pulumi.state) == {REMOVED, DECLARED}
 
 
-def test_whoever_says_no_to_the_preview_has_it_protected_as_before(pulumi: FakePulumi) -> None:
-    def no(_: str) -> None:
+def test_declining_the_preview_restores_protection(pulumi: FakePulumi) -> None:
+    def decline(_: str) -> None:
         raise CommandError("not confirmed")
 
     with golden.raises(CommandError):
-        up.up(pulumi.stack, print, confirm=no, ask=lambda _: GONE)
-    assert guarded(pulumi.state) == {GONE, STAYS}
-    assert not pulumi.did("up")
+        up.up(pulumi.stack, print, confirm=decline, ask=lambda _: REMOVED)
+    assert protected_nodes(pulumi.state) == {REMOVED, DECLARED}
+    assert not pulumi.command_lines("up")
 
 
 def test_a_node_that_is_declared_is_not_removed(pulumi: FakePulumi) -> None:
     settings = read_settings(pulumi.project, "prod")
     with (
         golden.raises(CommandError, "swarm:nodes"),
-        protection.unprotected(pulumi.stack, settings, State(pulumi.state), [STAYS], None),
+        protection.unprotected(pulumi.stack, settings, State(pulumi.state), [DECLARED], None),
     ):
         raise AssertionError("begun all the same")
 
 
 @pytest.mark.parametrize("named", ["docker-app-1-data", "docker-app-1", None])
-def test_a_data_disk_that_is_declared_no_more_is_unprotected_alone_when_it_is_named(named, pulumi):
-    pulumi.state = {"resources": [{**r, "protect": True} for r in of_node("docker-app-1", "pve01", data=True)]}
+def test_only_the_removed_data_disk_is_unprotected_when_it_is_named(named, pulumi):
+    pulumi.state = {"resources": [{**r, "protect": True} for r in node_resources("docker-app-1", "pve01", data=True)]}
     lifted = protection.unprotected(
         pulumi.stack, read_settings(pulumi.project, "prod"), State(pulumi.state), [named], None
     )
@@ -92,10 +92,10 @@ def test_a_data_disk_that_is_declared_no_more_is_unprotected_alone_when_it_is_na
     assert free == (["docker-app-1-data"] if named else [])
 
 
-def test_a_preview_shows_what_becomes_of_it_and_says_what_up_will_ask(pulumi: FakePulumi) -> None:
-    said: list[str] = []
-    assert previews.preview(pulumi.stack, said.append) == 0
-    assert [GONE in line and "--remove" in line for line in said] == [True]
+def test_preview_unprotects_a_copy_of_the_state_and_mentions_remove(pulumi: FakePulumi) -> None:
+    messages: list[str] = []
+    assert previews.preview(pulumi.stack, messages.append) == 0
+    assert [REMOVED in line and "--remove" in line for line in messages] == [True]
     (call,) = [call for call in pulumi.calls if call["words"][0] == "preview"]
-    assert guarded(call["state"]["deployment"]) == {STAYS}
-    assert guarded(pulumi.state) == {GONE, STAYS}
+    assert protected_nodes(call["state"]["deployment"]) == {DECLARED}
+    assert protected_nodes(pulumi.state) == {REMOVED, DECLARED}

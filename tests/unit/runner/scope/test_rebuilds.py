@@ -1,4 +1,4 @@
-"""Rebuilds in the state of a release: which settings ask for one, and what is left of one that failed."""
+"""Rebuilds in the state of a release: the settings that trigger one, and the rollback of a failed one."""
 
 import copy
 
@@ -20,7 +20,7 @@ def find(state, kind):
 
 
 def fail_rebuild(state):
-    """As Pulumi leaves it when the VM's turn fails: the new file is recorded, and the old one awaits deletion."""
+    """Return the state after the VM's step fails: the new file is recorded, and the old one awaits deletion."""
     state = copy.deepcopy(state)
     first_boot, new = find(state, Kind.FIRST_BOOT), find(state, Kind.SNIPPET)
     old = {**copy.deepcopy(new), "delete": True}
@@ -47,7 +47,7 @@ def test_the_ssh_keys_of_the_first_boot_are_rolled_back_with_its_user_data(state
     assert failed == state
 
 
-def test_a_rebuild_that_goes_on_or_is_excluded_stays(state):
+def test_a_continuing_or_excluded_rebuild_is_not_rolled_back(state):
     failed, _ = fail_rebuild(state)
     assert not rebuilds.roll_back(declared({PLAIN: {"generation": 2}}), failed, (), [])
     assert not rebuilds.roll_back(declared(), failed, [PLAIN], [])
@@ -65,7 +65,7 @@ def test_a_rebuild_that_goes_on_or_is_excluded_stays(state):
         ({"id": 4290}, True),
     ],
 )
-def test_which_changes_delete_a_vm(state, change, deletes):
+def test_would_delete_vm_detects_removals_and_rebuilds(state, change, deletes):
     settings = declared({WITH_DISK: change})
     assert rebuilds.would_delete_vm(settings, state, ()) is deletes
     assert rebuilds.would_delete_vm(settings, state, [WITH_DISK]) is (change is None)
