@@ -21,16 +21,16 @@ def answers(tmp_path):
 @pytest.mark.parametrize(
     "password", ["012345", "on", "true", "1_000", "1.50", "0x1F", "12:30", "2024-01-02", "0", "né"]
 )
-def test_a_password_is_taken_as_written(answers, password):
+def test_a_password_is_read_literally(answers, password):
     assert answers(f"password: {password}\n").password() == password
 
 
-def test_a_code_keeps_its_zeros(answers):
+def test_a_totp_code_keeps_its_leading_zeros(answers):
     assert answers("totp: 012345\n").code() == "012345"
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig"])
-def test_files_from_windows(answers, encoding):
+def test_windows_encodings_are_accepted(answers, encoding):
     assert answers("user: rené@pve\r\n", encoding).text("user") == "rené@pve"
 
 
@@ -54,7 +54,7 @@ def test_a_password_that_yaml_misreads_is_refused_and_not_shown(answers, value):
         ("image: {size: 03}", "size"),
     ],
 )
-def test_a_slip_is_refused_with_its_line(answers, text, name):
+def test_an_invalid_answer_is_refused_with_its_line_number(answers, text, name):
     with golden.raises(CommandError, "answers.yaml", "line 2", name):
         answers(f"workers: 3\n{text}\n")
 

@@ -9,7 +9,7 @@ import pytest
 from proxmox_swarm.lab.pve.storage.storages import Definition
 from proxmox_swarm.setup import wizard
 from tests.unit.lab.pve.support import Site
-from tests.unit.setup.test_setup_clusters import LOCAL, LVM, ONE, OWN, full, stores
+from tests.unit.setup.test_setup_clusters import HOST_NETWORK, LOCAL, LVM, ONE, storages, usage
 
 
 @pytest.mark.parametrize(
@@ -17,15 +17,15 @@ from tests.unit.setup.test_setup_clusters import LOCAL, LVM, ONE, OWN, full, sto
 )
 def test_every_node_gets_a_data_disk_that_fits(beside, free, nodes, boot, data):
     async def scenario(machine):
-        done = await machine.setup(**OWN)
+        done = await machine.setup(**HOST_NETWORK)
         assert done.exit_code == 0, done.output
         settings = machine.settings()
         assert [(node.boot, node.data_size) for node in settings.vms.values()] == [(boot, data)] * nodes
         assert not settings.guards.volume_loss
         assert await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"]) == {}
 
-    thin = Definition("local-lvm", *LVM, tuple(ONE), full("pve1", but=free))
-    beside(scenario, Site(ONE, [*stores(ONE, local=LOCAL), thin]))
+    thin = Definition("local-lvm", *LVM, tuple(ONE), usage("pve1", free=free))
+    beside(scenario, Site(ONE, [*storages(ONE, local=LOCAL), thin]))
 
 
 def test_workers_do_not_get_the_ids_of_the_managers_holder_vms(beside, monkeypatch):

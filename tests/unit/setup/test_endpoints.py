@@ -1,4 +1,4 @@
-"""How the API's endpoints are probed and used, against the lab's server with its delayed 401 and its old authority."""
+"""Probing and using API endpoints, against the lab's server with its delayed 401 and its old CA."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def strict(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("login", ["token", "password"])
-def test_an_authority_without_key_usage_is_accepted(
+def test_a_ca_without_key_usage_is_accepted(
     login: str, beside: Any, credentials: None, strict: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if login == "password":
@@ -90,7 +90,7 @@ def test_the_name_in_the_certificate_is_still_checked(beside: Any, credentials: 
     beside(scenario)
 
 
-def test_a_refused_token_is_reported_as_such_after_one_attempt(
+def test_a_refused_token_is_reported_after_one_attempt(
     beside: Any, credentials: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PROXMOX_VE_API_TOKEN", f"{TOKEN_ID}=wrong-secret")
@@ -120,7 +120,7 @@ def test_an_offline_storage_is_waited_for(beside: Any, credentials: None) -> Non
 
 
 @pytest.mark.parametrize(("offline", "unreferenced"), [(False, True), (True, False), (True, True)])
-def test_a_half_made_machine_is_never_left_half_removed(
+def test_an_unfinished_vm_is_never_partially_removed(
     offline: bool, unreferenced: bool, beside: Any, credentials: None
 ) -> None:
     def remove(endpoint: str) -> None:

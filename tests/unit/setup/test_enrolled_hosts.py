@@ -36,15 +36,15 @@ BASE = FoundNode("base", "10.1.0.1", "manager", "drain", {}, "ready", {LABEL_HOS
 OFF = FoundNode("off", "10.1.0.3", "worker", "active", {}, "down")
 
 
-def test_hosts_keep_what_the_swarm_has_and_one_that_is_off_is_named():
-    said = []
-    found = addresses_of([ROBOT, OFF, BASE], Choice(user="pi", port=2222, may_be_offline=True), said.append)
+def test_hosts_keep_their_swarm_settings_and_an_offline_host_is_reported():
+    messages = []
+    found = addresses_of([ROBOT, OFF, BASE], Choice(user="pi", port=2222, may_be_offline=True), messages.append)
     keys = {"labels": {"arm": "left", "CAN_BECOME_MANAGER": "false"}, "availability": "pause", "mayBeOffline": True}
     assert found == [
         Address("10.1.0.1", 2222, "pi", None, role="manager"),
         Address("10.1.0.2", 2222, "pi", KEY, role="worker", keys=keys),
     ]
-    assert [OFF.address in line for line in said] == [True]
+    assert [OFF.address in line for line in messages] == [True]
 
 
 @pytest.mark.parametrize("name", [ROBOT.name, ROBOT.address])
@@ -64,7 +64,7 @@ def adopt(manager: str, reported_key: str, *words: str):
         return CliRunner().invoke(app, ["enroll", "adopt", "--manager", manager, *words])
 
 
-def test_a_new_stack_has_what_its_swarm_was_started_with(site):
+def test_a_new_stack_gets_the_init_settings_of_its_swarm(site):
     manager = site.host("a")
     for _ in range(2):
         result = adopt(manager, "", "--fingerprint", site.fingerprint("a"))
@@ -88,7 +88,7 @@ def test_nothing_is_written_after_a_refusal(site, fault):
     assert {file: file.read_bytes() for file in Path().glob("Pulumi*.yaml")} == before
 
 
-def test_a_reported_key_that_is_none_confirms_nothing(site):
+def test_an_invalid_reported_host_key_is_ignored(site):
     manager = site.host("a")
     result = adopt(manager, "garbage", "--fingerprint", site.fingerprint("a"))
     assert result.exit_code == 0, result.exception

@@ -32,7 +32,7 @@ def refusals(site, monkeypatch):
     monkeypatch.setattr(doctor, "_backend", lambda *_: Finding("backend"))
     monkeypatch.setattr(claim, "record", lambda *_: None)
 
-    def of(command, found, state=None):
+    def refusals_of(command, found, state=None):
         state = state or State()
         monkeypatch.setattr(claim, "inspect", lambda _: found)
         if command == "hosts add":
@@ -54,7 +54,7 @@ def refusals(site, monkeypatch):
             return [str(error)]
         return []
 
-    return of
+    return refusals_of
 
 
 @pytest.mark.parametrize(

@@ -92,9 +92,9 @@ def site(tmp_path, monkeypatch):
     monkeypatch.setattr(host_stack, "create_stack", create)
     monkeypatch.setattr(host_stack, "use_tools", lambda *_: None)
     monkeypatch.setattr(claim, "inspect", lambda _: WITHOUT_DOCKER)  # the real script would inspect this computer
-    made = Site(tmp_path)
-    yield made
-    for server in made.servers.values():
+    site = Site(tmp_path)
+    yield site
+    for server in site.servers.values():
         server.stop()
 
 
@@ -189,7 +189,7 @@ def test_all_failures_are_reported_and_no_host_is_added(site):
     assert not FILE.exists()
 
 
-def test_a_host_that_is_off_is_named(site):
+def test_an_offline_host_is_reported(site):
     address = site.host("a")
     site.servers.pop("a").stop()
     assert "a.test" in site.add(address).exception.detail
@@ -243,7 +243,7 @@ def test_an_older_project_file_is_reported_and_fixed(site):
     assert project.read_text() == current
 
 
-def test_setup_gives_a_file_of_hosts_a_backend_and_asks_for_no_proxmox(site):
+def test_setup_creates_a_backend_for_a_hosts_only_stack_without_proxmox(site):
     FILE.write_text(text := f"config:\n{site.add(site.host('a'), '--print', '--accept-new').stdout}")
     Path("answers.yaml").write_text("{}")
     Path("answers.yaml").chmod(0o600)

@@ -1,4 +1,4 @@
-"""`proxmox-swarm setup` against the lab's Proxmox VE, over TLS, with root's password: what it changes, writes and refuses."""
+"""`proxmox-swarm setup` against the lab's Proxmox VE, over TLS, with root's password: changes, files and refusals."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def mode(file: Path | str) -> int:
     return Path(file).stat().st_mode & 0o777
 
 
-def test_from_an_address_to_settings_and_a_token_that_may_do_what_they_need(beside: Any) -> None:
+def test_setup_writes_settings_and_creates_a_token_with_the_required_privileges(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.state.contents["local"] = ["iso", "vztmpl"]
         done = await machine.setup()
@@ -44,19 +44,19 @@ def test_from_an_address_to_settings_and_a_token_that_may_do_what_they_need(besi
         assert {name: host.datastore for name, host in settings.proxmox.hosts.items()}["pve02"] == "local-lvm"
         assert "pvesm set local --content import,iso,snippets,vztmpl" in done.output
 
-        kept = machine.kept()
-        assert await machine.findings(kept["PROXMOX_VE_API_TOKEN"]) == {}
-        assert [mode(environment_file("prod")), mode(kept["PROXMOX_SWARM_SSH_KEY"])] == [0o600, 0o600]
-        assert ssl.create_default_context(cafile=kept["SSL_CERT_FILE"]).get_ca_certs()
-        secret = kept["PROXMOX_VE_API_TOKEN"].partition("=")[2]
+        variables = machine.kept()
+        assert await machine.findings(variables["PROXMOX_VE_API_TOKEN"]) == {}
+        assert [mode(environment_file("prod")), mode(variables["PROXMOX_SWARM_SSH_KEY"])] == [0o600, 0o600]
+        assert ssl.create_default_context(cafile=variables["SSL_CERT_FILE"]).get_ca_certs()
+        secret = variables["PROXMOX_VE_API_TOKEN"].partition("=")[2]
         assert PASSWORD not in done.output and secret not in done.output
         assert PASSWORD not in environment_file("prod").read_text()
 
     beside(scenario)
 
 
-def test_a_bundle_of_the_shell_s_own_is_pointed_at(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would be used instead of the one that has the cluster's authority."""
+def test_setup_warns_if_the_shell_sets_ssl_cert_file(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The shell's bundle would override the bundle that has the cluster's CA."""
 
     async def scenario(machine: Machine) -> None:
         monkeypatch.delenv("SSL_CERT_FILE", raising=False)
@@ -67,7 +67,7 @@ def test_a_bundle_of_the_shell_s_own_is_pointed_at(beside: Any, monkeypatch: pyt
     beside(scenario)
 
 
-def test_again_it_changes_only_what_differs(beside: Any) -> None:
+def test_a_second_setup_applies_only_the_differences(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         before = machine.kept(), machine.settings()
@@ -87,8 +87,8 @@ def test_again_it_changes_only_what_differs(beside: Any) -> None:
     beside(scenario)
 
 
-def test_a_token_that_is_gone_is_made_again(beside: Any) -> None:
-    """Removed on Proxmox VE, or from before it was installed anew: the one kept here opens nothing."""
+def test_an_invalid_token_is_created_again(beside: Any) -> None:
+    """The stored token no longer works: it was removed, or Proxmox VE was reinstalled."""
 
     async def scenario(machine: Machine) -> None:
         await machine.setup()
@@ -101,7 +101,9 @@ def test_a_token_that_is_gone_is_made_again(beside: Any) -> None:
     beside(scenario)
 
 
-def test_without_an_image_nobody_is_asked_in_vain(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unreachable_image_server_fails_setup_before_the_network_questions(
+    beside: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def unreachable(url: str) -> str:
         raise requests.ConnectionError(f"no way to {url}")
 
@@ -117,7 +119,7 @@ def test_without_an_image_nobody_is_asked_in_vain(beside: Any, monkeypatch: pyte
 @pytest.mark.parametrize(
     ("typed", "more"), [("https://images/a.raw", {}), ("https://images/a.img\nvhd\nraw", {"format": "raw"})]
 )
-def test_an_image_url_that_the_settings_would_refuse_is_asked_for_again(typed, more, monkeypatch):
+def test_an_invalid_image_url_prompts_again(typed, more, monkeypatch):
     wrong = ['https://images/a"b.raw', "https://images/a.raw.xz", "https://me:secret@images/a.raw"]
     monkeypatch.setattr("sys.stdin", io.StringIO("\n".join([*wrong, typed, "ab" * 64, "2", ""])))
     monkeypatch.setattr(cloud_image, "_read", lambda _: "")
@@ -125,8 +127,8 @@ def test_an_image_url_that_the_settings_would_refuse_is_asked_for_again(typed, m
     assert image == {"url": typed.split()[0], "sha512": "ab" * 64, "size": 2, **more}
 
 
-def test_another_machine_gets_a_token_of_its_own(beside: Any) -> None:
-    """A colleague's workstation, a CI runner, another stack: none takes the token of who was there before."""
+def test_another_workstation_gets_its_own_token(beside: Any) -> None:
+    """A colleague's workstation, a CI runner or another stack must not replace an existing token."""
 
     async def scenario(machine: Machine) -> None:
         await machine.setup()
@@ -144,7 +146,7 @@ def test_another_machine_gets_a_token_of_its_own(beside: Any) -> None:
     beside(scenario)
 
 
-def test_a_storage_that_settings_misspell_is_named(beside: Any) -> None:
+def test_a_misspelled_storage_is_reported(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         file = machine.folder / "Pulumi.prod.yaml"
@@ -157,8 +159,8 @@ def test_a_storage_that_settings_misspell_is_named(beside: Any) -> None:
     beside(scenario)
 
 
-def test_machines_in_a_pool_take_rights_on_it(beside: Any) -> None:
-    """Without them the provider sees them in none, and puts them there again at every run."""
+def test_setup_grants_privileges_on_the_resource_pool(beside: Any) -> None:
+    """Without the privileges, the provider sees the VMs in no pool and adds them again on every run."""
 
     async def scenario(machine: Machine) -> None:
         await machine.setup()
@@ -176,7 +178,7 @@ def test_machines_in_a_pool_take_rights_on_it(beside: Any) -> None:
     beside(scenario)
 
 
-def test_the_commands_alone_change_nothing(beside: Any) -> None:
+def test_print_shows_the_commands_and_changes_nothing(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         done = await machine.setup("--print")
         assert done.exit_code == 0, done.output
@@ -187,7 +189,7 @@ def test_the_commands_alone_change_nothing(beside: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("answers", "said"),
+    ("answers", "expected"),
     [
         ({"password": "wrong"}, []),
         ({"fingerprint": "AB:CD"}, []),
@@ -200,18 +202,20 @@ def test_the_commands_alone_change_nothing(beside: Any) -> None:
         ({"firstAddress": 1}, ["192.168.2.1", "6"]),
     ],
 )
-def test_what_cannot_be_is_said_and_nothing_is_made(beside: Any, answers: dict[str, Any], said: list[str]) -> None:
+def test_invalid_answers_are_reported_and_no_user_is_created(
+    beside: Any, answers: dict[str, Any], expected: list[str]
+) -> None:
     async def scenario(machine: Machine) -> None:
         done = await machine.setup(**answers)
         assert done.exit_code != 0, done.output
-        golden.check(done.exception, *said, volatile=r"(?:[0-9A-F]{2}:){31}[0-9A-F]{2}")
+        golden.check(done.exception, *expected, volatile=r"(?:[0-9A-F]{2}:){31}[0-9A-F]{2}")
         assert machine.api.pve.state.access.get("users", {}) == {}
 
     beside(scenario)
 
 
 @pytest.mark.parametrize("fingerprint", [":".join(["AB"] * 32), None])
-def test_a_server_that_is_neither_pinned_nor_vouched_for_gets_no_password(beside: Any, fingerprint: str | None) -> None:
+def test_an_untrusted_server_gets_no_password(beside: Any, fingerprint: str | None) -> None:
     async def scenario(machine: Machine) -> None:
         def log_in() -> None:
             with pytest.raises(ProxmoxError, match=r"(?i)fingerprint|certificate"):
@@ -223,12 +227,12 @@ def test_a_server_that_is_neither_pinned_nor_vouched_for_gets_no_password(beside
     beside(scenario)
 
 
-def test_the_example_of_answers_works(beside: Any) -> None:
+def test_the_example_answers_file_works(beside: Any) -> None:
     answers = yaml.safe_load((Path(__file__).parents[3] / "examples" / "answers.yaml").read_text())
-    of_the_reader_s_own = {"host", "fingerprint"}
+    site_specific = {"host", "fingerprint"}
 
     async def scenario(machine: Machine) -> None:
-        done = await machine.setup(**{key: said for key, said in answers.items() if key not in of_the_reader_s_own})
+        done = await machine.setup(**{key: value for key, value in answers.items() if key not in site_specific})
         assert done.exit_code == 0, f"{done.output}{done.exception}"
         settings = machine.settings()
         (network,) = {(nic.vlan, nic.gateway) for node in settings.nodes.values() for nic in node.nics}
@@ -236,7 +240,7 @@ def test_the_example_of_answers_works(beside: Any) -> None:
         assert [node.memory for node in settings.workers] == [answers["memory"]] * answers["workers"]
         assert settings.managers[0].address == f"192.168.4.{answers['firstAddress']}"
 
-    assert set(answers) >= of_the_reader_s_own
+    assert set(answers) >= site_specific
     beside(scenario)
 
 
@@ -250,11 +254,11 @@ def test_the_example_of_answers_works(beside: Any) -> None:
         ("[fd00::11]:8007", "https://[fd00::11]:8007"),
     ],
 )
-def test_a_host_is_named_as_people_name_it(typed: str, endpoint: str) -> None:
+def test_common_host_notations_are_converted_to_an_endpoint(typed: str, endpoint: str) -> None:
     assert endpoint_of(typed) == endpoint
 
 
-def test_a_key_with_a_passphrase_is_one_for_an_agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_key_with_a_passphrase_requires_an_agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
     (tmp_path / ".ssh").mkdir()
@@ -264,14 +268,14 @@ def test_a_key_with_a_passphrase_is_one_for_an_agent(tmp_path: Path, monkeypatch
         ssh_access.candidates({})
 
 
-def test_a_key_is_made_where_there_is_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_ssh_key_is_generated_if_none_exists(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
     (key,) = ssh_access.candidates({})
     assert key.public.startswith("ssh-ed25519 ") and mode(key.file) == 0o600
 
 
-def test_the_newest_dated_image_with_its_digest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_newest_dated_image_is_chosen_with_its_digest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     digest = "0f" * 64
     pages = {
         "https://images/": '<a href="20260914-2601/"> <a href="20261201-2700/"> <a href="latest/">',
@@ -287,10 +291,10 @@ def test_the_newest_dated_image_with_its_digest(tmp_path: Path, monkeypatch: pyt
 
 
 @pytest.mark.parametrize("in_lab", [True, False])
-def test_only_in_the_lab_the_nodes_pull_from_the_labs_registry(beside, monkeypatch, in_lab):
+def test_nodes_pull_from_the_lab_registry_only_in_the_lab(beside, monkeypatch, in_lab):
     monkeypatch.setattr("proxmox_swarm.setup.wizard.hints", SimpleNamespace(**vars(hints) | {"in_lab": lambda: in_lab}))
-    of_lab = yaml.safe_load((Path(__file__).parents[3] / "Pulumi.lab.yaml").read_text())["config"]["swarm:docker"]
-    daemon = {key: of_lab["daemon"][key] for key in ("insecure-registries", "registry-mirrors")}
+    lab_docker = yaml.safe_load((Path(__file__).parents[3] / "Pulumi.lab.yaml").read_text())["config"]["swarm:docker"]
+    daemon = {key: lab_docker["daemon"][key] for key in ("insecure-registries", "registry-mirrors")}
 
     async def scenario(machine: Machine) -> None:
         done = await machine.setup()

@@ -1,4 +1,4 @@
-"""`proxmox-swarm setup` for the clusters that people have: each gets settings that would work there, or a word on why not."""
+"""`proxmox-swarm setup` on common cluster layouts: each gets working settings or an explanation."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from tests import golden
 from tests.unit.lab.pve.support import GIB, Site
 from tests.unit.setup.workstation import Machine
 
-#: What the installer makes of `local`.
-INSTALLED = ("iso", "vztmpl", "backup")
-#: The network is the hosts' own: nothing is answered that `setup` can find.
-OWN = {"subnet": None, "gateway": None}
+#: The content types of `local` after installation.
+DEFAULT_CONTENT = ("iso", "vztmpl", "backup")
+#: Use the hosts' network: omit the answers that `setup` can detect.
+HOST_NETWORK = {"subnet": None, "gateway": None}
 
 
-#: What `setup` must print: a command or a setting as it is, or the names in one line of a message.
-Said = list[str | tuple[str, ...]]
+#: The expected output of `setup`: a literal command or setting, or the names in one line of a message.
+ExpectedOutput = list[str | tuple[str, ...]]
 
 
-def check_output(output: str, said: Said) -> None:
-    for expected in said:
+def check_output(output: str, expected_output: ExpectedOutput) -> None:
+    for expected in expected_output:
         if isinstance(expected, str):
             assert expected in output
         else:
@@ -39,7 +39,7 @@ def check_output(output: str, said: Said) -> None:
 
 
 def host(number: int = 11, free: int = 60, **bridge: Any) -> Hardware:
-    """A host with one bridge and so many GiB of memory free."""
+    """A host with one bridge and ``free`` GiB of free memory."""
     address = {"cidr": f"192.168.1.{number}/24", "gateway": "192.168.1.1"}
     vmbr0 = {"iface": "vmbr0", "type": "bridge", "method": "static", "active": 1, "priority": 3, **address, **bridge}
     return Hardware(
@@ -52,24 +52,24 @@ def hosts(count: int, **more: Any) -> dict[str, Hardware | None]:
     return {f"pve{number}": host(10 + number, **more) for number in range(1, count + 1)}
 
 
-def stores(names: Mapping[str, Any], /, **definitions: tuple[str, tuple[str, ...]]) -> list[Definition]:
+def storages(names: Mapping[str, Any], /, **definitions: tuple[str, tuple[str, ...]]) -> list[Definition]:
     """Storages that all hosts have; ``_`` in a name is ``-``."""
     return [Definition(name.replace("_", "-"), *what, tuple(names)) for name, what in definitions.items()]
 
 
-def full(*names: str, but: int = 0) -> dict[str, int]:
-    """A storage on these hosts with so many GiB left."""
-    return dict.fromkeys(names, 2 * TIB - but * GIB)
+def usage(*names: str, free: int = 0) -> dict[str, int]:
+    """The usage of a storage that has ``free`` GiB left on these hosts."""
+    return dict.fromkeys(names, 2 * TIB - free * GIB)
 
 
-LOCAL = ("dir", INSTALLED)
+LOCAL = ("dir", DEFAULT_CONTENT)
 LVM = ("lvmthin", ("images", "rootdir"))
 ZFS = ("zfspool", ("images", "rootdir"))
 ONE, TWO, THREE = hosts(1), hosts(2), hosts(3)
 
-CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
+CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
     "one host": (
-        Site(ONE, stores(ONE, local=LOCAL, local_lvm=LVM)),
+        Site(ONE, storages(ONE, local=LOCAL, local_lvm=LVM)),
         {},
         [
             "pve1: local-lvm, local",
@@ -80,7 +80,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
         [("manager", "pve1"), "pvesm set local --content backup,import,iso,snippets,vztmpl"],
     ),
     "two hosts": (
-        Site(TWO, stores(TWO, local=LOCAL, local_zfs=ZFS)),
+        Site(TWO, storages(TWO, local=LOCAL, local_zfs=ZFS)),
         {},
         [
             *("pve1: local-zfs, local", "pve2: local-zfs, local", "manager: 1 of 4 GiB on pve1"),
@@ -89,7 +89,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
         [("manager", "pve1")],
     ),
     "a directory alone": (
-        Site(THREE, stores(THREE, local=LOCAL)),
+        Site(THREE, storages(THREE, local=LOCAL)),
         {"workers": 0},
         ["pve1: local, local", "pve2: local, local", "pve3: local, local", "manager: 3 of 4 GiB on pve1 pve2 pve3"],
         ["pvesm set local --content backup,images,import,iso,snippets,vztmpl"],
@@ -97,8 +97,11 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
     "Ceph": (
         Site(
             THREE,
-            stores(
-                THREE, local=LOCAL, cephfs=("cephfs", (*INSTALLED, "snippets", "import")), ceph_vm=("rbd", ("images",))
+            storages(
+                THREE,
+                local=LOCAL,
+                cephfs=("cephfs", (*DEFAULT_CONTENT, "snippets", "import")),
+                ceph_vm=("rbd", ("images",)),
             ),
         ),
         {"workers": 0},
@@ -109,8 +112,8 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
         Site(
             THREE,
             [
-                Definition("local", "dir", INSTALLED, tuple(THREE), full(*THREE)),
-                *stores(THREE, cephfs=("cephfs", INSTALLED), ceph_vm=("rbd", ("images",))),
+                Definition("local", "dir", DEFAULT_CONTENT, tuple(THREE), usage(*THREE)),
+                *storages(THREE, cephfs=("cephfs", DEFAULT_CONTENT), ceph_vm=("rbd", ("images",))),
             ],
         ),
         {"workers": 0},
@@ -121,8 +124,8 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
         Site(
             THREE,
             [
-                *stores(THREE, local=LOCAL, nas=("nfs", ("images", "backup"))),
-                Definition("local-lvm", *LVM, tuple(THREE), full(*THREE, but=200)),
+                *storages(THREE, local=LOCAL, nas=("nfs", ("images", "backup"))),
+                Definition("local-lvm", *LVM, tuple(THREE), usage(*THREE, free=200)),
             ],
         ),
         {"workers": 0},
@@ -130,7 +133,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
         [],
     ),
     "disks on a file server alone": (
-        Site(THREE, stores(THREE, local=LOCAL, nas=("nfs", ("images",)), san=("iscsi", ("images",)))),
+        Site(THREE, storages(THREE, local=LOCAL, nas=("nfs", ("images",)), san=("iscsi", ("images",)))),
         {"workers": 0},
         ["pve1: nas, local", "pve2: nas, local", "pve3: nas, local"],
         [],
@@ -139,9 +142,9 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
         Site(
             THREE,
             [
-                *stores(THREE, local=LOCAL),
+                *storages(THREE, local=LOCAL),
                 Definition("fast.ssd_1", "zfspool", ("images",), ("pve1", "pve3")),
-                Definition("local-lvm", *LVM, tuple(THREE), full("pve1", "pve3")),
+                Definition("local-lvm", *LVM, tuple(THREE), usage("pve1", "pve3")),
             ],
         ),
         {"workers": 0},
@@ -151,7 +154,10 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
     "one of four hosts has no room": (
         Site(
             (four := hosts(4)),
-            [*stores(four, local=LOCAL), Definition("local-lvm", "lvm", ("images",), tuple(four), full("pve2", but=3))],
+            [
+                *storages(four, local=LOCAL),
+                Definition("local-lvm", "lvm", ("images",), tuple(four), usage("pve2", free=3)),
+            ],
         ),
         {"workers": 0},
         ["pve1: local-lvm, local", "pve2: local, local", "manager: 3 of 4 GiB on pve1 pve2 pve3"],
@@ -160,26 +166,26 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
     "hosts of different size": (
         Site(
             (mixed := {"big": host(11, 100), "nuc": host(12, 8), "old": host(13, 2), "pi": host(14, 40)}),
-            stores(mixed, local=LOCAL, local_lvm=LVM),
+            storages(mixed, local=LOCAL, local_lvm=LVM),
         ),
         {},
         ["manager: 3 of 4 GiB on big nuc pi", "worker: 2 of 16 GiB on big pi"],
         [("old", "2.0 GiB")],
     ),
     "more workers than there is memory for": (
-        Site((small := hosts(1, free=8)), stores(small, local=LOCAL, local_lvm=LVM)),
+        Site((small := hosts(1, free=8)), storages(small, local=LOCAL, local_lvm=LVM)),
         {"workers": 4},
         ["worker: 4 of 2 GiB on pve1"],
         [("pve1", "8 GiB", "12")],
     ),
     "no memory free on any host": (
-        Site((tight := hosts(3, free=1)), stores(tight, local=LOCAL, local_lvm=LVM)),
+        Site((tight := hosts(3, free=1)), storages(tight, local=LOCAL, local_lvm=LVM)),
         {},
         ["manager: 3 of 2 GiB on pve1 pve2 pve3"],
         [("pve2", "1 GiB", "2")],
     ),
     "Btrfs, where the installer turns `local` off": (
-        Site(ONE, stores(ONE, local_btrfs=("btrfs", ("iso", "vztmpl", "images", "rootdir")))),
+        Site(ONE, storages(ONE, local_btrfs=("btrfs", ("iso", "vztmpl", "images", "rootdir")))),
         {"workers": 0},
         ["pve1: local-btrfs, local-btrfs"],
         ["pvesm set local-btrfs --content images,import,iso,rootdir,snippets,vztmpl"],
@@ -187,7 +193,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
     "names that a file could take for something else": (
         Site(
             (odd := {"1e3": host(11), "no": host(12), "Worker-1": host(13)}),
-            stores(odd, local=LOCAL, a1=ZFS),
+            storages(odd, local=LOCAL, a1=ZFS),
         ),
         {},
         ["1e3: a1, local", "Worker-1: a1, local", "no: a1, local", "swarm-manager: 3 of 4 GiB on 1e3 Worker-1 no"],
@@ -212,20 +218,20 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
                     ]
                 )
             },
-            stores(ONE, local=LOCAL, local_lvm=LVM),
+            storages(ONE, local=LOCAL, local_lvm=LVM),
         ),
         {"workers": 0},
         ["10.201.7.30 on vmbr0 tag 7"],
         ["addressPool: 10.101.0.0/16"],
     ),
     "a LAN that has all of 10.0.0.0/8": (
-        Site({"pve1": host(cidr="10.3.2.1/8", gateway="10.0.0.1")}, stores(ONE, local=LOCAL, local_lvm=LVM)),
+        Site({"pve1": host(cidr="10.3.2.1/8", gateway="10.0.0.1")}, storages(ONE, local=LOCAL, local_lvm=LVM)),
         {"workers": 0},
         ["10.0.0.30 on vmbr0"],
         ["addressPool: 172.31.0.0/16"],
     ),
     "IPv6 beside IPv4": (
-        Site(ONE, stores(ONE, local=LOCAL, local_lvm=LVM), {"pve1": "fd00::11"}),
+        Site(ONE, storages(ONE, local=LOCAL, local_lvm=LVM), {"pve1": "fd00::11"}),
         {"workers": 0},
         ["192.168.1.30 on vmbr0", "ssh fd00::11"],
         ["https://[fd00::11]:8006"],
@@ -233,7 +239,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
     "IPv6 alone": (
         Site(
             {"pve1": host(cidr=None, gateway=None, cidr6="fd00::11/64", gateway6="fd00::1")},
-            stores(ONE, local=LOCAL, local_lvm=LVM),
+            storages(ONE, local=LOCAL, local_lvm=LVM),
             {"pve1": "fd00::11"},
         ),
         {"workers": 0, "subnet": "192.168.4.0/24", "gateway": "192.168.4.1"},
@@ -244,29 +250,29 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], Said]] = {
 
 
 def summary(settings: Any) -> list[str]:
-    """Settings in the words of the table."""
-    told = [f"{name}: {found.datastore}, {found.images}" for name, found in settings.proxmox.hosts.items()]
+    """Summarize the settings in the format of ``CLUSTERS``."""
+    lines = [f"{name}: {found.datastore}, {found.images}" for name, found in settings.proxmox.hosts.items()]
     pools: dict[str, list[Any]] = {}
     for node in settings.nodes.values():
         pools.setdefault(node.pool, []).append(node)
     for pool, nodes in pools.items():
         on = " ".join(sorted({node.host for node in nodes}))
-        told.append(f"{pool}: {len(nodes)} of {nodes[0].memory:g} GiB on {on}")
+        lines.append(f"{pool}: {len(nodes)} of {nodes[0].memory:g} GiB on {on}")
     nic = settings.managers[0].nics[0]
-    told.append(f"{nic.address} on {nic.bridge}" + (f" tag {nic.vlan}" if nic.vlan else ""))
-    return [*told, f"ssh {settings.proxmox.hosts[settings.managers[0].host].ssh[0]}"]
+    lines.append(f"{nic.address} on {nic.bridge}" + (f" tag {nic.vlan}" if nic.vlan else ""))
+    return [*lines, f"ssh {settings.proxmox.hosts[settings.managers[0].host].ssh[0]}"]
 
 
-@pytest.mark.parametrize(("site", "answers", "proposed", "said"), CLUSTERS.values(), ids=CLUSTERS)
+@pytest.mark.parametrize(("site", "answers", "proposed", "expected_output"), CLUSTERS.values(), ids=CLUSTERS)
 def test_each_kind_of_cluster_gets_settings_that_fit_it(
-    site: Site, answers: dict[str, Any], proposed: list[str], said: Said, beside: Any
+    site: Site, answers: dict[str, Any], proposed: list[str], expected_output: ExpectedOutput, beside: Any
 ) -> None:
     async def scenario(machine: Machine) -> None:
-        done = await machine.setup(**{**OWN, **answers})
+        done = await machine.setup(**{**HOST_NETWORK, **answers})
         assert done.exit_code == 0, f"{done.output}{done.exception}"
         found = summary(machine.settings())
         assert [line for line in proposed if line not in found] == [], found
-        check_output(done.output, said)
+        check_output(done.output, expected_output)
         assert await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"]) == {}
 
     beside(scenario, site)
@@ -276,10 +282,10 @@ def off(*names: str, kind: Any = "host-down") -> list[Fault]:
     return [Fault(kind, host=name) for name in names]
 
 
-LVM_THREE = stores(THREE, local=LOCAL, local_lvm=LVM)
-AWARE = hosts(3, bridge_vlan_aware=1)
-#: With something amiss: whether there are settings all the same, and what is said.
-AMISS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, Said]] = {
+LVM_THREE = storages(THREE, local=LOCAL, local_lvm=LVM)
+VLAN_AWARE = hosts(3, bridge_vlan_aware=1)
+#: Clusters with a problem: whether settings are still written, and the expected output.
+PROBLEMS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, ExpectedOutput]] = {
     "a host is off": (
         Site(THREE, LVM_THREE),
         off("pve3"),
@@ -295,7 +301,7 @@ AMISS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, Said]] = {
         [("pve2", "GET nodes/pve2/storage", "No route to host")],
     ),
     "no majority of the hosts": (
-        Site(TWO, stores(TWO, local=LOCAL, local_lvm=LVM)),
+        Site(TWO, storages(TWO, local=LOCAL, local_lvm=LVM)),
         off("pve2"),
         {},
         True,
@@ -305,8 +311,8 @@ AMISS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, Said]] = {
         Site(
             ONE,
             [
-                Definition("local", "dir", INSTALLED, ("pve1",), full("pve1", but=5)),
-                *stores(ONE, san=("iscsi", ("images",))),
+                Definition("local", "dir", DEFAULT_CONTENT, ("pve1",), usage("pve1", free=5)),
+                *storages(ONE, san=("iscsi", ("images",))),
             ],
         ),
         [],
@@ -315,21 +321,21 @@ AMISS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, Said]] = {
         [("pve1", "20 GiB", "local", "5 GiB"), ("node",)],
     ),
     "no storage of files": (
-        Site(ONE, stores(ONE, tank=ZFS)),
+        Site(ONE, storages(ONE, tank=ZFS)),
         [],
         {},
         False,
         [("pve1", "1 GiB"), "pvesm set local --disable 0"],
     ),
     "no bridge of one name": (
-        Site({"pve1": host(11), "pve2": host(12, iface="vmbr1")}, stores(TWO, local=LOCAL, local_lvm=LVM)),
+        Site({"pve1": host(11), "pve2": host(12, iface="vmbr1")}, storages(TWO, local=LOCAL, local_lvm=LVM)),
         [],
         {},
         False,
         [("pve1", "vmbr0", "pve2", "vmbr1")],
     ),
     "a VLAN on a plain bridge without a port": (
-        Site({**AWARE, "pve2": host(12)}, LVM_THREE),
+        Site({**VLAN_AWARE, "pve2": host(12)}, LVM_THREE),
         [],
         {"vlan": 4, "subnet": "192.168.4.0/24", "gateway": "192.168.4.1"},
         False,
@@ -343,7 +349,7 @@ AMISS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, Said]] = {
         [("192.168.1.11", "6", "pve1")],
     ),
     "a network with too few addresses": (
-        Site({"pve1": host(cidr="192.168.1.2/29")}, stores(ONE, local=LOCAL, local_lvm=LVM)),
+        Site({"pve1": host(cidr="192.168.1.2/29")}, storages(ONE, local=LOCAL, local_lvm=LVM)),
         [],
         {"workers": 5},
         False,
@@ -359,48 +365,55 @@ AMISS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, Said]] = {
 }
 
 
-@pytest.mark.parametrize(("site", "faults", "answers", "is_written", "said"), AMISS.values(), ids=AMISS)
-def test_what_is_amiss_is_named_with_what_to_do(
-    site: Site, faults: list[Fault], answers: dict[str, Any], is_written: bool, said: Said, beside: Any
+@pytest.mark.parametrize(
+    ("site", "faults", "answers", "is_written", "expected_output"), PROBLEMS.values(), ids=PROBLEMS
+)
+def test_cluster_problems_are_reported_with_a_fix(
+    site: Site,
+    faults: list[Fault],
+    answers: dict[str, Any],
+    is_written: bool,
+    expected_output: ExpectedOutput,
+    beside: Any,
 ) -> None:
     async def scenario(machine: Machine) -> None:
         for fault in faults:
             machine.api.pve.faults.add(fault)
-        done = await machine.setup(**{**OWN, **answers})
+        done = await machine.setup(**{**HOST_NETWORK, **answers})
         text = f"{done.output}{done.exception}"
-        check_output(text, said)
+        check_output(text, expected_output)
         assert (machine.folder / "Pulumi.prod.yaml").exists() == is_written
         assert is_written or machine.api.pve.state.access.get("users", {}) == {}
 
     beside(scenario, site)
 
 
-def test_addresses_at_which_somebody_answers_are_passed_over(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A printer or a NAS is no guest of Proxmox VE."""
-    there = {"192.168.1.32", "192.168.1.40"}
+def test_addresses_in_use_are_skipped(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A printer or a NAS is not in the guest list of Proxmox VE."""
+    in_use = {"192.168.1.32", "192.168.1.40"}
     monkeypatch.setattr(
-        network, "responding_addresses", lambda asked: [address for address in asked if address in there]
+        network, "responding_addresses", lambda asked: [address for address in asked if address in in_use]
     )
 
     async def scenario(machine: Machine) -> None:
-        await machine.setup(**OWN)
+        await machine.setup(**HOST_NETWORK)
         assert [node.address for node in machine.settings().nodes.values()] == [f"192.168.1.{n}" for n in range(33, 39)]
 
     beside(scenario, Site(THREE, LVM_THREE))
 
 
-def test_a_firewall_that_answers_for_everybody_is_named(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_firewall_that_responds_on_every_address_is_reported(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(network, "responding_addresses", lambda asked: asked)
 
     async def scenario(machine: Machine) -> None:
-        done = await machine.setup(**OWN)
+        done = await machine.setup(**HOST_NETWORK)
         golden.check(str(done.exception), "22")
 
     beside(scenario, Site(THREE, LVM_THREE))
 
 
-def test_a_certificate_that_signs_itself_is_trusted_from_then_on(beside: Any) -> None:
-    """One that somebody else has signed is not: its authority may be withdrawn, and not every library would take it."""
+def test_a_self_signed_certificate_is_added_to_the_bundle(beside: Any) -> None:
+    """A CA-signed certificate is not added: its CA may be withdrawn, and not every library would accept it."""
     own, signed = (
         {
             "filename": "pveproxy-ssl.pem",
@@ -417,12 +430,12 @@ def test_a_certificate_that_signs_itself_is_trusted_from_then_on(beside: Any) ->
     }
 
     async def scenario(machine: Machine) -> None:
-        await machine.setup(**OWN)
+        await machine.setup(**HOST_NETWORK)
         bundle = await asyncio.to_thread(Path(machine.kept()["SSL_CERT_FILE"]).read_text)
         authority = machine.api.pve.certificates["pve-root-ca.pem"].strip()
         assert [bundle.count(pem) for pem in (authority, "PEM /CN=a", "PEM /CN=b")] == [1, 1, 0]
 
-    beside(scenario, Site(site, stores(TWO, local=LOCAL, local_lvm=LVM)))
+    beside(scenario, Site(site, storages(TWO, local=LOCAL, local_lvm=LVM)))
 
 
 @pytest.mark.parametrize(
@@ -433,5 +446,5 @@ def test_a_certificate_that_signs_itself_is_trusted_from_then_on(beside: Any) ->
         (["*.home.lan"], "pve1.home.lan"),
     ],
 )
-def test_of_the_names_in_a_certificate_the_host_s_own_is_tried_first(names: list[str], first: str) -> None:
+def test_the_certificate_name_that_matches_the_host_is_tried_first(names: list[str], first: str) -> None:
     assert survey._certificate_names("pve1", [{"filename": "pveproxy-ssl.pem", "san": names}])[0] == first

@@ -1,4 +1,4 @@
-"""`setup` and `doctor` try what `up` will use, on sites that are not in perfect order."""
+"""`setup` and `doctor` check the prerequisites of `up` on sites with faults."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ def succeeded(done: Any) -> None:
 
 
 def marked(done: Any, mark: str) -> list[str]:
-    """What the lines with this mark are about."""
+    """The subjects of the output lines with this mark."""
     return [line[7:].partition(": ")[0] for line in done.output.splitlines() if line.startswith(f"{mark:<6} ")]
 
 
-def test_a_password_in_the_environment_leaves_a_stack_that_works(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_setup_accepts_a_password_from_the_environment(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PROXMOX_VE_PASSWORD", PASSWORD)
 
     async def scenario(machine: Machine) -> None:
@@ -45,7 +45,7 @@ def test_a_password_in_the_environment_leaves_a_stack_that_works(beside: Any, mo
     beside(scenario)
 
 
-def test_a_refused_key_fails_both_commands(beside: Any) -> None:
+def test_a_refused_key_fails_setup_and_doctor(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("ssh-refused", host="pve02"))
         for done in (await machine.setup(), await machine.doctor()):
@@ -89,7 +89,7 @@ def test_an_agent_is_used_as_the_provider_uses_it(beside: Any, tmp_path: Path, m
             agent.terminate()
 
 
-def test_a_changed_host_key_is_wrong_and_an_unknown_one_a_note(beside: Any) -> None:
+def test_a_changed_host_key_is_an_error_and_an_unknown_key_is_a_note(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         other = asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode()
@@ -145,7 +145,7 @@ def test_with_only_stale_certificates_setup_fails_until_they_are_renewed(beside:
     ("inherited", "proposed"),
     [("100.100.100.100", ["192.168.2.1"]), ("127.0.0.1 9.9.9.9", ["9.9.9.9"]), ("192.168.2.4", None)],
 )
-def test_name_servers_are_proposed_where_the_hosts_own_are_out_of_reach(
+def test_name_servers_are_proposed_if_those_of_the_hosts_are_unreachable(
     inherited: str, proposed: list[str] | None, beside: Any
 ) -> None:
     async def scenario(machine: Machine) -> None:
@@ -169,7 +169,7 @@ def test_name_servers_are_proposed_where_the_hosts_own_are_out_of_reach(
     ],
     ids=lambda value: value.kind if isinstance(value, Fault) else "",
 )
-def test_doctor_names_a_fault_with_the_token_that_setup_made(
+def test_doctor_reports_a_fault_using_the_token_from_setup(
     fault: Fault, mark: str, what: str, named: str, beside: Any
 ) -> None:
     async def scenario(machine: Machine) -> None:
@@ -182,7 +182,7 @@ def test_doctor_names_a_fault_with_the_token_that_setup_made(
     beside(scenario)
 
 
-def test_a_host_that_is_off_is_reported_once(beside: Any) -> None:
+def test_an_offline_host_is_reported_once(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         machine.api.pve.faults.add(Fault("host-down", host="pve03"))
@@ -224,7 +224,7 @@ def test_a_tagged_network_on_a_plain_bridge_is_accepted(beside: Any) -> None:
     ],
     ids=["old version", "VLAN not allowed", "no code", "silent device", "DHCP range"],
 )
-def test_what_cannot_work_is_refused_before_any_change(
+def test_blocking_problems_are_refused_before_any_change(
     fault: Fault, answers: dict[str, Any], named: str, beside: Any
 ) -> None:
     async def scenario(machine: Machine) -> None:
@@ -236,7 +236,7 @@ def test_what_cannot_work_is_refused_before_any_change(
     beside(scenario)
 
 
-def test_version_8_4_with_a_second_factor(beside: Any) -> None:
+def test_setup_works_on_version_8_4_with_totp(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.power.pve_version = "8.4"
         machine.api.pve.faults.add(Fault("totp"))
@@ -256,7 +256,7 @@ def test_the_proposal_avoids_the_dhcp_range_and_silent_devices(dhcp: str, beside
     beside(scenario)
 
 
-def test_each_new_stack_gets_mac_addresses_of_its_own(beside: Any) -> None:
+def test_each_new_stack_gets_distinct_mac_addresses(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         macs = []
         for is_new in (True, False, True):
@@ -269,18 +269,18 @@ def test_each_new_stack_gets_mac_addresses_of_its_own(beside: Any) -> None:
     beside(scenario)
 
 
-def test_a_person_is_asked_again_after_each_wrong_answer(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_setup_prompts_again_after_each_invalid_answer(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("proxmox_swarm.lab.pve.server.UNAUTHORIZED_DELAY", 0)
     known_hosts = Path.home() / ".ssh" / "known_hosts"
 
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("totp"))
         known_hosts.write_text("# no line feed")
-        done = await machine.setup_typing(
+        done = await machine.setup_interactive(
             *("a..b", "127.0.0.77", "127.0.0.1", "y"),  # host, fingerprint
             *("", "wrong", "", PASSWORD, totp.code(0), totp.code()),
             *("y", "y", "y"),  # host keys
-            *("ftp://a", IMAGE["url"], "12", IMAGE["sha512"], ""),  # there is no way to Debian's server
+            *("ftp://a", IMAGE["url"], "12", IMAGE["sha512"], ""),  # Debian's server is unreachable
             *("-1", "0"),  # workers
             *("5000", "4", "192.168.4.7/24", "192.168.4.0/24", "192.168.5.1", "192.168.4.1"),
             *("200-20", "20-200", "100", ""),  # DHCP range, first address
@@ -342,7 +342,7 @@ def test_a_bridge_that_the_token_cannot_see_is_not_reported_as_missing(beside: A
 def test_a_second_run_asks_only_for_the_login(beside: Any) -> None:
     async def scenario(machine: Machine) -> None:
         succeeded(await machine.setup())
-        succeeded(await machine.setup_typing("", "", PASSWORD))  # the host, the user
+        succeeded(await machine.setup_interactive("", "", PASSWORD))  # the host, the user
 
     beside(scenario)
 

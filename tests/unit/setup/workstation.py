@@ -1,6 +1,6 @@
-"""A workstation with an empty home beside an emulated Proxmox VE cluster, which it reaches over TLS and SSH.
+"""A workstation with an empty home directory that reaches an emulated Proxmox VE cluster over TLS and SSH.
 
-Its network is a table of names and addresses. All that is not in it is unreachable, so no test sends anything to a LAN.
+Its network is a table of names and addresses. Everything else is unreachable, so no test sends anything to a LAN.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from tests.unit.lab.pve.support import GIB, IMAGE_SHA, IMAGE_URL, SCHEMA, SECRET
 
 PASSWORD = "correct horse"
 IMAGE = {"url": IMAGE_URL, "sha512": IMAGE_SHA, "size": 3}
-#: The hosts' own network is loopback here, where no node can be.
+#: The hosts' network is loopback here, which nodes cannot use.
 NETWORK = {
     "image": IMAGE,
     "subnet": "192.168.2.0/24",
@@ -47,16 +47,16 @@ LAB = Site(dict.fromkeys(HOSTS, Hardware(memory={"total": 64 * GIB, "used": 4 * 
 
 
 class Machine:
-    """A workstation with an empty home beside a Proxmox VE cluster."""
+    """A workstation with an empty home directory and access to a Proxmox VE cluster."""
 
     def __init__(self, api: Api, ssh: HypervisorSsh, routes: dict[str, str], folder: Path) -> None:
         self.api, self.ssh, self.folder = api, ssh, folder
-        #: by name or address, the host that is reached there
+        #: maps each name or address to its host
         self.routes = routes
         self.host = f"{bracketed(next(iter(routes)))}:8006"
 
     async def command(self, *words: str, typed: str | None = None) -> Any:
-        """Run a command as a process of its own would: what it adds to the environment ends with it."""
+        """Run a command and discard its changes to the environment, as if it were a separate process."""
         # This workstation has no Pulumi. tests/contract/test_plain_pulumi.py creates stacks with the real one.
         with mock.patch.dict("os.environ"), mock.patch("proxmox_swarm.setup.wizard.create_stack"):
             return await asyncio.to_thread(lambda: CliRunner().invoke(app, words, input=typed))
@@ -64,13 +64,13 @@ class Machine:
     async def doctor(self) -> Any:
         return await self.command("doctor", "--stack", "prod")
 
-    async def setup_typing(self, *lines: str) -> Any:
-        """Run `setup` with a person who types these lines."""
+    async def setup_interactive(self, *lines: str) -> Any:
+        """Run `setup` interactively with these input lines."""
         with mock.patch("proxmox_swarm.setup.answers.sys"):
             return await self.command("setup", typed="\n".join(lines) + "\n")
 
     async def setup(self, *words: str, **answers: Any) -> Any:
-        """Run it with these answers beside the ones it cannot do without."""
+        """Run `setup` with these answers in addition to the required ones."""
         fingerprint = await asyncio.to_thread(fingerprint_of, f"https://{self.host}")
         file = self.folder / "answers.yaml"
         given = {"host": self.host, "fingerprint": fingerprint, "password": PASSWORD, **NETWORK, **answers}
@@ -86,7 +86,7 @@ class Machine:
         return dict(stored_variables("prod"))
 
     async def findings(self, token: str) -> dict[str, str]:
-        """What `doctor` says with the token that was made, which may do no more than it was given."""
+        """The problems that `doctor` finds with this token, which has only its granted privileges."""
         root, self.api.headers = self.api.headers, {"Authorization": f"PVEAPIToken={token}"}
         loop = asyncio.get_running_loop()
 
@@ -100,7 +100,7 @@ class Machine:
         return {finding.what: finding.problem for finding in found if finding.problem}
 
     async def pools(self, token: str) -> list[str]:
-        """Those that a token sees."""
+        """The resource pools that a token can see."""
         root, self.api.headers = self.api.headers, {"Authorization": f"PVEAPIToken={token}"}
         found = await self.api.get("pools")
         self.api.headers = root
@@ -112,12 +112,14 @@ def run(folder: Path, scenario: Callable[[Machine], Awaitable[None]], site: Site
     paths = Paths(folder / "lab")
     paths.make()
     addresses = {host: site.addresses.get(host, f"127.0.0.{n}") for n, host in enumerate(site.hosts, 1)}
-    made = Credentials(paths, addresses)
-    made.ensure()
+    credentials = Credentials(paths, addresses)
+    credentials.ensure()
     keys = Path.home() / ".ssh"
     keys.mkdir(mode=0o700)
     shutil.copy(paths.identity, keys / "id_ed25519")
-    pins = (f"{address} {made.host_key(host).with_suffix('.pub').read_text()}" for host, address in addresses.items())
+    pins = (
+        f"{address} {credentials.host_key(host).with_suffix('.pub').read_text()}" for host, address in addresses.items()
+    )
     (keys / "known_hosts").write_text("".join(pins))
     routes = {address: host for host, address in addresses.items()}
     for host, hardware in site.hosts.items():
@@ -140,7 +142,7 @@ def run(folder: Path, scenario: Callable[[Machine], Awaitable[None]], site: Site
         listening = {host: f"127.0.0.{n}" for n, host in enumerate(site.hosts, 1)}
         with mock.patch.object(api.pve, "addresses", listening):
             server = Server(api.pve, SCHEMA, TOKEN_ID, SECRET, PASSWORD)
-            ssh = HypervisorSsh(api.pve, made.host_key, made.public_key)
+            ssh = HypervisorSsh(api.pve, credentials.host_key, credentials.public_key)
         async with AsyncExitStack() as stack:
             runner = web.AppRunner(server.app(), shutdown_timeout=0.1)
             await runner.setup()
@@ -148,7 +150,7 @@ def run(folder: Path, scenario: Callable[[Machine], Awaitable[None]], site: Site
             await ssh.start(port=0)
             stack.push_async_callback(ssh.close)
             for (host, address), port in zip(listening.items(), ssh.ports(), strict=True):
-                await web.TCPSite(runner, address, 0, ssl_context=server.tls(made, host)).start()
+                await web.TCPSite(runner, address, 0, ssl_context=server.tls(credentials, host)).start()
                 ports.update({(host, 22): (address, port), (host, 8006): runner.addresses[-1]})
             stack.enter_context(mock.patch("socket.getaddrinfo", route))
             await scenario(Machine(api, ssh, routes, Path.cwd()))
