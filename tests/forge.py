@@ -1,6 +1,6 @@
-"""A forge's server as far as comments go: GitHub's API, which Forgejo and Gitea have too, and GitLab's.
+"""A fake comments API of GitHub (which Forgejo and Gitea also implement) and GitLab.
 
-What it takes from the real ones:
+Behaviour copied from the real servers:
 
 - A token that may write can edit anyone's comment (Gitea: `editIssueComment` in routers/api/v1/repo/issue_comment.go).
 - Gitea returns all comments whatever page is asked for (`ListIssueComments`, in the same file).
@@ -29,7 +29,7 @@ JOB_USERS = {
 
 
 class Forge:
-    """The comments of one pull request. Those that a test puts there are a person's. ``read_only`` is a fork's token."""
+    """The comments of one pull request. A test's comments belong to ``PERSON``. ``read_only`` models a fork's token."""
 
     def __init__(self):
         self.kind = "github"
@@ -41,7 +41,7 @@ class Forge:
         self.page = 100
 
     def environment(self, kind, folder, number=7, *, fork=False):
-        """What the forge sets in the job of a pull request, and the token."""
+        """Return the environment variables of a pull request's job, including the token."""
         self.kind = kind
         if kind == "gitlab":
             return {
@@ -68,7 +68,7 @@ ONE = re.compile(r"/(repos/me/cluster/issues/comments|projects/3/merge_requests/
 
 
 def _private_tls(folder):
-    """A server's context with a certificate that nothing trusts, and that certificate."""
+    """Return a server's TLS context and its untrusted certificate."""
     key, certificate = folder / "forge.key", folder / "forge.pem"
     request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=forge -addext subjectAltName=IP:127.0.0.1"
     subprocess.run([*request.split(), "-keyout", key, "-out", certificate], check=True, capture_output=True)

@@ -30,7 +30,7 @@ ROOT = Path(__file__).parents[1]
 NAME = "golden.txt"
 HEADER = "# Written by `make golden`; see tests/golden.py.\n"
 
-#: What differs between runs and machines.
+#: Patterns for values that differ between runs and machines.
 VOLATILE = [
     (re.escape(tempfile.gettempdir()) + r"/tmp\w{8}\b", "<tmp>"),
     (r"(?<![\w./-])" + re.escape(str(ROOT)) + r"(?![\w-])", "<root>"),
@@ -133,7 +133,7 @@ def _must_write(path: Path, key: str, old: str, new: str) -> bool:
 
 
 def _objection(path: Path, key: str, new: str) -> str:
-    """Compare with the last commit of the golden file. What was never committed may change freely."""
+    """Compare with the last commit of the golden file. Uncommitted entries may change freely."""
     commit, text = wording.last_committed(path)
     old = _entries(text).get(key, "") if key else text
     if not old:

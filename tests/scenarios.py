@@ -24,12 +24,14 @@ def pytest_addoption(parser):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session):
     """Collect a named test's whole file: pytest would not see the earlier steps otherwise."""
-    config, named, whole = session.config, {}, set()
+    config, named, whole_paths = session.config, {}, set()
     for argument in config.args:
         path, _, name = argument.partition("::")
         file = (config.invocation_params.dir / path).resolve()
-        named.setdefault(file, []).append(name) if name else whole.add(file)
-    config.stash[NAMED] = {file: names for file, names in named.items() if whole.isdisjoint((file, *file.parents))}
+        named.setdefault(file, []).append(name) if name else whole_paths.add(file)
+    config.stash[NAMED] = {
+        file: names for file, names in named.items() if whole_paths.isdisjoint((file, *file.parents))
+    }
     config.args = list(dict.fromkeys(argument.partition("::")[0] for argument in config.args))
 
 
@@ -70,13 +72,13 @@ def _is_selected(item):
     names = item.config.stash[NAMED].get(item.path.resolve())
     if names and not any(_is_named(item, name) for name in names):
         return False
-    return all(word in _plain(item.nodeid) for word in _plain(item.config.getoption("about")).split())
+    return all(word in _normalize(item.nodeid) for word in _normalize(item.config.getoption("about")).split())
 
 
 def _is_named(item, name):
-    own = item.nodeid.partition("::")[2]
-    return own == name or own.startswith((f"{name}[", f"{name}::"))
+    test_name = item.nodeid.partition("::")[2]
+    return test_name == name or test_name.startswith((f"{name}[", f"{name}::"))
 
 
-def _plain(text):
+def _normalize(text):
     return text.lower().replace("_", " ").replace("-", " ")

@@ -1,4 +1,4 @@
-"""Our package as others install it: a wheel, and a folder that holds what is in it."""
+"""Build the package's wheel and install it into a folder."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FOLDERS = sorted(path.parent for path in PACKAGE.glob("*/__init__.py"))
 
 
 def run(*argv: str, **environment: str) -> str:
-    """What Python prints when it runs this, away from the checkout."""
+    """Run Python outside the checkout and return its output."""
     done = subprocess.run(
         [sys.executable, *argv],
         cwd="/",
@@ -41,12 +41,12 @@ def build(folder: Path) -> Path:
             shutil.copy(source, target)
     options = ["--no-deps", "--no-build-isolation", "--no-index", "--disable-pip-version-check", "--quiet"]
     run("-m", "pip", "wheel", *options, "--wheel-dir", str(folder), str(copy))
-    (made,) = folder.glob("*.whl")
-    return made
+    (wheel,) = folder.glob("*.whl")
+    return wheel
 
 
 def install(wheel: Path, folder: Path) -> Path:
-    """Put what the wheel installs, and nothing else, into ``folder``."""
+    """Install the wheel into ``folder``, without its dependencies."""
     options = ["--no-deps", "--no-index", "--no-compile", "--disable-pip-version-check", "--quiet"]
     run("-m", "pip", "install", *options, "--target", str(folder), str(wheel))
     return folder

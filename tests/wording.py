@@ -1,4 +1,4 @@
-"""Tell a reworded message from a different one, so that regenerating a golden file cannot hide a change of behaviour.
+"""Distinguish a reworded message from a different one, so regenerating a golden file cannot hide a change of behaviour.
 
 A message is identified by the strings in the source that it is built from. A rewording takes such a string out of the source
 or puts a new one in. If the message changed and its strings did not, other code produced it or a value is different.
@@ -61,14 +61,14 @@ def constants(tree: ast.AST) -> list[ast.Constant]:
 def _lines(code: str) -> list[str]:
     try:
         tree = ast.parse(code)
-    except SyntaxError:  # what git shows of a symbolic link
+    except SyntaxError:  # git shows a symbolic link as its target path
         return []
     lines = (line.strip(" .,:;") for node in constants(tree) for line in str(node.value).splitlines())
     return [line for line in lines if re.search("[A-Za-z]{2}", line)]
 
 
 def _git(folder: Path, *words: str) -> str:
-    """What git prints; nothing outside a checkout."""
+    """Return git's output, which is empty outside a checkout."""
     return run([GIT, *words], cwd=folder, env=ENVIRONMENT, capture_output=True, text=True, check=False).stdout
 
 

@@ -1,4 +1,4 @@
-"""What a backup, a restore and the probes of `status` cost."""
+"""Measure the cost of a backup, a restore and the probes of `status`."""
 
 import os
 import statistics
@@ -27,7 +27,7 @@ main()
 """
 
 
-def measured(swarm, *argv):
+def measure(swarm, *argv):
     """Return a command's seconds, and the peak memory of its largest process in MiB."""
     started, process = time.monotonic(), swarm.open(*argv)
     output = process.stdout.read()
@@ -36,8 +36,8 @@ def measured(swarm, *argv):
     return time.monotonic() - started, usage.ru_maxrss / 1024
 
 
-def round_trip(given):
-    """A backup and a restore of 1 GiB, beside restic alone and a restart of the service."""
+def round_trip(args):
+    """A backup and a restore of 1 GiB, compared with restic alone and a restart of the service."""
     with cluster([MANAGER]) as swarm:
 
         def on_node(script):
@@ -49,11 +49,11 @@ def round_trip(given):
             write_files = f"for n in $(seq {files}); do head -c 16M /dev/urandom > $n; done"
             on_node(f"cd {DATA}; {write_files}; cksum * > /tmp/sums; sync")
 
-        def ours(files):
+        def with_product(files):
             fill(files)
-            backup = measured(swarm, "proxmox-swarm", "volumes", "backup", "shop_data")
+            backup = measure(swarm, "proxmox-swarm", "volumes", "backup", "shop_data")
             on_node(f"rm {DATA}/*")
-            restore = measured(swarm, "proxmox-swarm", "volumes", "restore", "shop_data")
+            restore = measure(swarm, "proxmox-swarm", "volumes", "restore", "shop_data")
             on_node(f"cd {DATA}; cksum * | cmp - /tmp/sums")
             return backup[0] + restore[0], max(backup[1], restore[1])
 
@@ -69,15 +69,15 @@ def round_trip(given):
         stacks = {"shop": {}, "backup": {"env": {"BACKUP_REPOSITORY": "/repository"}}}
         swarm.declare(stacks=stacks, secrets={"backup_password": "bench", "backup_s3": "[default]"})
         swarm.make("up")
-        small = ours(1)[1]
-        rounds = [(*ours(64), *plain()) for _ in range(given.rounds)]
+        small = with_product(1)[1]
+        rounds = [(*with_product(64), *plain()) for _ in range(args.rounds)]
     seconds, memory, restic, restart = map(statistics.median, zip(*rounds, strict=True))
     print(f"proxmox-swarm {seconds:.1f} s, restic {restic:.1f} s, restart {restart:.1f} s")
     print(f"ratio without the restart {(seconds - restart) / restic:.2f}")
     print(f"peak memory: {small:.0f} MiB for 16 MiB, {memory:.0f} MiB for 1 GiB")
 
 
-def probes(given):
+def probes(args):
     """`status` of 30 tasks on three nodes, with and without its probes."""
     deploy = "{endpoint_mode: dnsrr, mode: global}"
     common = f'image: "busybox:1.37.0", command: httpd -f, volumes: [data:/data], secrets: [key], deploy: {deploy}'
@@ -94,7 +94,7 @@ def probes(given):
         swarm.declare(stacks={"s": {}}, secrets={"key": {"generate": 1}})
         swarm.make("up")
         assert docker(swarm, "service ls").count("3/3") == 10
-        for side in ("with", "without") * 3 * given.rounds:
-            times[side].append(measured(swarm, "python", "-c", WITHOUT_PROBES, "status", side)[0])
+        for side in ("with", "without") * 3 * args.rounds:
+            times[side].append(measure(swarm, "python", "-c", WITHOUT_PROBES, "status", side)[0])
     probing, plain = map(statistics.median, times.values())
     print(f"with probes {probing:.2f} s, without {plain:.2f} s, ratio {probing / plain:.2f}")

@@ -1,4 +1,4 @@
-"""The lab's machines, simply started: the same image and network cards, but no Proxmox VE and nothing of the product."""
+"""The lab's machines, started directly: the same image and NICs, but without Proxmox VE or the product."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Host(TypedDict):
 
 
 def host(node: Node) -> Host:
-    """What a bare machine has in common with a node."""
+    """Return the node's settings that apply to a bare machine."""
     keys = ("bridge", "vlan", "mac", "address", "prefix", "gateway")
     nics = [{key: getattr(nic, key) for key in keys} for nic in node.nics]
     return Host(
@@ -81,7 +81,7 @@ class Site:
         self.specs = [_machine(host, work / host["name"], base, login, key) for host, key in keys]
 
     async def start(self) -> None:
-        """Switch all machines on at once. Returns before they have booted."""
+        """Start all machines concurrently. Returns before they have booted."""
         await asyncio.gather(*(self._machines.start(spec) for spec in self.specs))
 
     async def ssh(self, address: str, script: str) -> str:
@@ -97,16 +97,16 @@ async def site(work: Path, hosts: Sequence[Host]) -> AsyncIterator[Site]:
     network = Network()
     await network.start()
     machines = Machines(work / "run", network)
-    made = Site(work, hosts, machines, base)
-    await _add_docker_sdk(work / "sdk", base, [spec.volume for spec in made.specs])
+    bare_site = Site(work, hosts, machines, base)
+    await _add_docker_sdk(work / "sdk", base, [spec.volume for spec in bare_site.specs])
     try:
-        yield made
+        yield bare_site
     finally:
         await machines.close()
 
 
 async def _add_docker_sdk(work: Path, base: Path, volumes: Sequence[Path]) -> None:
-    """Ansible's swarm modules need it on each host. It is put there compiled, as if the image had the package."""
+    """Add the Docker SDK, which Ansible's swarm modules need on each host. It is precompiled, like a package."""
     images, root = mounts.BaseImages(work / "images"), work / "root"
     await mounts.mount_root(await images.acquire(base), work / "volume", root)
     try:
@@ -136,7 +136,7 @@ def _machine(host: Host, volume: Path, base: Path, login: asyncssh.SSHKey, key: 
         "users": [user],
         "ssh_keys": {"ed25519_private": key.export_private_key().decode(), "ed25519_public": _public(key)},
     }
-    cards = [
+    interfaces = [
         {
             "type": "physical",
             "name": f"eth{index}",
@@ -157,6 +157,6 @@ def _machine(host: Host, volume: Path, base: Path, login: asyncssh.SSHKey, key: 
         seed={
             "meta-data": f"instance-id: {host['name']}\n",
             "user-data": "#cloud-config\n" + yaml.safe_dump(user_data),
-            "network-config": yaml.safe_dump({"version": 1, "config": cards}),
+            "network-config": yaml.safe_dump({"version": 1, "config": interfaces}),
         },
     )

@@ -1,4 +1,4 @@
-"""Requests to engines for one worker more."""
+"""Count the Engine API requests that are needed to add a worker."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from tests.unit.swarm.membership.test_calls import ALLOWED, calls_to_add_a_worke
 def main(_: argparse.Namespace) -> None:
     """Engine calls to add one worker to 7 and to 30 nodes.
 
-    Counted, not timed: the real domain code against engines made of nothing (tests/unit/swarm/fake/world.py), each call
-    of which is one HTTP request of the real ones.
+    Counted, not timed: the real domain code runs against fake engines (tests/unit/swarm/fake/world.py). Each call
+    corresponds to one HTTP request to a real engine.
     """
     with tempfile.TemporaryDirectory() as folder:
-        os.environ["PROXMOX_SWARM_LOCKS"] = folder  # locks of its own
+        os.environ["PROXMOX_SWARM_LOCKS"] = folder  # a separate lock folder
         found = {nodes: calls_to_add_a_worker(nodes) for nodes in (7, 30)}
     for nodes, calls in found.items():
         methods = Counter(method for _, method in calls)

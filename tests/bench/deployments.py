@@ -1,4 +1,4 @@
-"""What a deployment costs its clients and its author, beside plain Docker."""
+"""Measure the failed requests and the duration of a deployment, compared with plain Docker."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def stack_deploy(swarm, name, file, *variables):
     swarm.exec("env", *variables, *command)
 
 
-def failed_requests(given):
+def failed_requests(args):
     """Failed requests to one replica in each kind of planned work."""
     counts = defaultdict(lambda: [0, 0])
 
@@ -67,7 +67,7 @@ def failed_requests(given):
     with cluster() as swarm:
         app = App(swarm)
         app.start()
-        for operation in App.OPERATIONS * given.rounds:
+        for operation in App.OPERATIONS * args.rounds:
             count((operation, "ours"), getattr(app, operation))
         delivered = app.delivered()
         assert len(delivered) == len(set(delivered)), "a POST was delivered twice"
@@ -76,13 +76,15 @@ def failed_requests(given):
         count(("deploy", "plain"), lambda: deploy_plain(2), host=PLAIN_HOST)
         count(("rollback", "plain"), lambda: docker(swarm, "service rollback -q plain_app"), host=PLAIN_HOST)
         count(("drain", "plain"), drain_plain, host=PLAIN_HOST)
-    print(f"| Operation | proxmox-swarm, {given.rounds} rounds | Docker, once |\n|---|---|---|")
+    print(f"| Operation | proxmox-swarm, {args.rounds} rounds | Docker, once |\n|---|---|---|")
     for operation in App.OPERATIONS:
-        ours, plain = counts[operation, "ours"], counts.get((operation, "plain"))
-        print(f"| {operation} | {ours[0]} of {ours[1]} | {f'{plain[0]} of {plain[1]}' if plain else 'See drain.'} |")
+        product, plain = counts[operation, "ours"], counts.get((operation, "plain"))
+        print(
+            f"| {operation} | {product[0]} of {product[1]} | {f'{plain[0]} of {plain[1]}' if plain else 'See drain.'} |"
+        )
 
 
-def one_change(given):
+def one_change(args):
     """A one-line change among 60 services."""
     service = {"image": "192.168.2.20:5000/library/busybox:1.37.0", "command": "sleep 100000", "init": True}
     service["deploy"] = {"endpoint_mode": "dnsrr"}
@@ -101,7 +103,7 @@ def one_change(given):
         declare("0")
         cli(swarm, "up")
         stack_deploy(swarm, "plain", "stacks/s/compose.yaml")
-        for value in map(str, range(1, given.rounds + 1)):
+        for value in map(str, range(1, args.rounds + 1)):
             declare(value)
             for name in ("s0", "plain"):
                 started = time.monotonic()
@@ -111,5 +113,5 @@ def one_change(given):
                     swarm.exec("env", "-u", "PULUMI_PYTHON_CMD", "proxmox-swarm", "deploy", name, "--yes")
                 times[name].append(time.monotonic() - started)
                 outcome.assert_deployed(swarm.ssh(ADDRESS[MANAGER], outcome.tasks(f"{name}_a")), f"V={value}")
-    ours, plain = (statistics.median(times[name]) for name in ("s0", "plain"))
-    print(f"deploy {ours:.1f} s, docker stack deploy {plain:.1f} s, ratio {ours / plain:.2f}")
+    product, plain = (statistics.median(times[name]) for name in ("s0", "plain"))
+    print(f"deploy {product:.1f} s, docker stack deploy {plain:.1f} s, ratio {product / plain:.2f}")

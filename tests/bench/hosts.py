@@ -1,4 +1,4 @@
-"""Three running hosts to a served page, beside Ansible. docs/performance.md describes the method."""
+"""Three running hosts to a served page, compared with Ansible. docs/performance.md describes the method."""
 
 from __future__ import annotations
 
@@ -45,24 +45,24 @@ for address in sys.argv[1:]:
 """
 
 
-def main(given: argparse.Namespace) -> None:
+def main(args: argparse.Namespace) -> None:
     """Three running hosts to a served page, against Ansible."""
     peer.install()
-    ours: peers.Times = defaultdict(list)
-    theirs: peers.Times = defaultdict(list)
+    product_times: peers.Times = defaultdict(list)
+    peer_times: peers.Times = defaultdict(list)
     work = Path(tempfile.mkdtemp(prefix="proxmox-swarm-bench-", dir="/var/tmp"))
     try:
         fleet = Fleet(Site(work / "lab"), work / "unused")
-        for number in range(1, given.rounds + 1):
-            for side, prepare in ((ours, _ours), (theirs, _theirs)):
+        for number in range(1, args.rounds + 1):
+            for side, prepare in ((product_times, _prepare_product), (peer_times, _prepare_ansible)):
                 for row, seconds in _measure(fleet, work / f"{prepare.__name__}-{number}", prepare).items():
                     side[row].append(seconds)
-            last = ", ".join(f"{row} {ours[row][-1]:.2f}/{theirs[row][-1]:.2f} s" for row in ROWS)
-            print(f"   round {number} of {given.rounds}: {last}", flush=True)
+            last = ", ".join(f"{row} {product_times[row][-1]:.2f}/{peer_times[row][-1]:.2f} s" for row in ROWS)
+            print(f"   round {number} of {args.rounds}: {last}", flush=True)
     finally:
         Lab(work / "lab").down()
         shutil.rmtree(work)
-    print(f"\n{peers.table(ours, theirs, ROWS)}\n\nrounds: {given.rounds}; median (lowest to highest)")
+    print(f"\n{peers.table(product_times, peer_times, ROWS)}\n\nrounds: {args.rounds}; median (lowest to highest)")
 
 
 def _measure(fleet: Fleet, folder: Path, prepare: Callable[[Workstation], Callable[[], object]]) -> dict[str, float]:
@@ -86,26 +86,26 @@ def _measure(fleet: Fleet, folder: Path, prepare: Callable[[Workstation], Callab
     return {"served": served, "ended": ended}
 
 
-def _name_the_registry(user: Workstation) -> None:
+def _use_lab_registry(user: Workstation) -> None:
     compose = user.project / WEB / "compose.yaml"
     text = compose.read_text()
     assert NGINX in text
     compose.write_text(text.replace(NGINX, peers.IMAGE))
 
 
-def _ours(user: Workstation) -> Callable[[], object]:
+def _prepare_product(user: Workstation) -> Callable[[], object]:
     def work() -> None:
         user.run("proxmox-swarm new")
-        _name_the_registry(user)
+        _use_lab_registry(user)
         user.run(shlex.join(["proxmox-swarm", "hosts", "add", *(f"pi@{address}" for address in ADDRESSES.values())]))
         user.run("proxmox-swarm up --yes --stack prod")
 
     return work
 
 
-def _theirs(user: Workstation) -> Callable[[], object]:
+def _prepare_ansible(user: Workstation) -> Callable[[], object]:
     shutil.copytree(new_project.FILES / WEB, user.project / WEB)
-    _name_the_registry(user)
+    _use_lab_registry(user)
     keys, config = user.home / ".ssh", user.home / "ssh_config"
     config.write_text(bare.ssh_config("pi", keys / "id_ed25519", keys / "known_hosts"))
     sdk, place = Path(str(resources.files("docker"))), Path("/", bare.SDK)

@@ -1,4 +1,4 @@
-"""What it costs to let many workers join."""
+"""Measure how long it takes many workers to join."""
 
 from __future__ import annotations
 
@@ -12,37 +12,37 @@ from tests.bench import stack, times
 from tests.lab.project import ADDRESS, MANAGERS, Project
 from tests.lab.support import SEVEN
 
-ALLOWED = 1.3
-FLOOR = Path(__file__).with_name("join.sh")
+TARGET = 1.3
+BASELINE_SCRIPT = Path(__file__).with_name("join.sh")
 LEADER = ADDRESS[MANAGERS[0]]
 
 
-def main(given: argparse.Namespace) -> None:
+def main(args: argparse.Namespace) -> None:
     """Twenty-five workers join a swarm of three managers, against the shortest shell script on the same machines.
 
-    Ours is the time from the first to the last event of a worker's `Member`, with the graph as it is in bring-up; to start
-    Pulumi and to compare the machines comes on top, and is told beside it.
+    The join time runs from the first to the last event of a worker's `Member`, with the resource graph of a first `up`.
+    Starting Pulumi and comparing the machines takes additional time, which is reported separately.
     """
     with times.project() as project:
-        workers = stack.workers(given.workers)
+        workers = stack.workers(args.workers)
         project.declare(nodes={**dict.fromkeys(SEVEN[len(MANAGERS) :]), **workers})
         project.make("up")
-        ours, whole, floor = [], [], []
-        for _ in range(given.rounds):
+        join_times, up_times, baseline_times = [], [], []
+        for _ in range(args.rounds):
             _leave(project, list(workers))
-            taken, altogether = _join(project, list(workers))
-            ours.append(taken)
-            whole.append(altogether)
+            join_seconds, up_seconds = _join(project, list(workers))
+            join_times.append(join_seconds)
+            up_times.append(up_seconds)
             _leave(project, list(workers))
-            floor.append(_floor(project, list(workers)))
-    print(f"   ours           {times.told(ours)}")
-    print(f"   all of `up`    {times.told(whole)}")
-    print(f"   shell script   {times.told(floor)}")
-    print(times.ratio(f"{given.workers} joins, ours/shell", ours, floor, ALLOWED))
+            baseline_times.append(_time_baseline(project, list(workers)))
+    print(f"   ours           {times.summary(join_times)}")
+    print(f"   all of `up`    {times.summary(up_times)}")
+    print(f"   shell script   {times.summary(baseline_times)}")
+    print(times.ratio(f"{args.workers} joins, ours/shell", join_times, baseline_times, TARGET))
 
 
 def _leave(project: Project, workers: list[str]) -> None:
-    """The workers are out, for the swarm, for themselves and for Pulumi's state."""
+    """Make the workers leave the swarm, and remove them from the node list and from Pulumi's state."""
     project.everywhere(
         lambda address: project.ssh(address, "docker swarm leave >/dev/null 2>&1 || true"),
         [stack.address(name) for name in workers],
@@ -55,7 +55,7 @@ def _join(project: Project, workers: list[str]) -> tuple[float, float]:
     """Seconds of all joins, and of the whole run."""
     log = project.folder / "events"
     log.unlink(missing_ok=True)
-    begun = time.monotonic()
+    started = time.monotonic()
     up = project.open(
         "env", "PROXMOX_SWARM_ESTABLISHED=0", "PULUMI_DEBUG_COMMANDS=1",
         "pulumi", "up", "--yes", "--skip-preview", "--stack", "lab", "--non-interactive", "--event-log", str(log),
@@ -79,7 +79,7 @@ def _join(project: Project, workers: list[str]) -> tuple[float, float]:
             if _is_join(event.get("resOutputsEvent")):
                 joined, last = joined + 1, time.monotonic()
     up.communicate()
-    return last - first, time.monotonic() - begun
+    return last - first, time.monotonic() - started
 
 
 def _is_join(event: dict[str, Any] | None) -> bool:
@@ -88,8 +88,8 @@ def _is_join(event: dict[str, Any] | None) -> bool:
     )
 
 
-def _floor(project: Project, workers: list[str]) -> float:
-    begun = time.monotonic()
+def _time_baseline(project: Project, workers: list[str]) -> float:
+    started = time.monotonic()
     addresses = " ".join(stack.address(name) for name in workers)
-    project.exec("sh", str(FLOOR), LEADER, addresses, str(len(MANAGERS) + len(workers)))
-    return time.monotonic() - begun
+    project.exec("sh", str(BASELINE_SCRIPT), LEADER, addresses, str(len(MANAGERS) + len(workers)))
+    return time.monotonic() - started

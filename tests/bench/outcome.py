@@ -1,4 +1,4 @@
-"""A time counts only if the engines show the result. Both sides get the same questions."""
+"""A time counts only if the engines show the result. Both sides get the same checks."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from tests.lab.support import user_labels
 NODES = "sudo -n docker node inspect $(sudo -n docker node ls -q)"
 
 
-def assert_swarm(answer: str, hosts: Sequence[Host]) -> None:
-    """By a manager's answer to ``NODES``, the swarm has exactly these nodes: ready, active, with role and labels."""
-    nodes = json.loads(answer)
+def assert_swarm(output: str, hosts: Sequence[Host]) -> None:
+    """Assert that the output of ``NODES`` lists exactly these nodes: ready, active, with their roles and labels."""
+    nodes = json.loads(output)
     found = [
         (n["Description"]["Hostname"], n["Spec"]["Role"], n["Status"]["State"], n["Spec"]["Availability"])
         for n in nodes
@@ -30,7 +30,7 @@ def tasks(service: str) -> str:
     return f"docker inspect $(docker service ps -q --filter desired-state=running {service})"
 
 
-def assert_deployed(answer: str, variable: str) -> None:
-    """By a manager's answer to :func:`tasks`, the service has one task, which runs with this ``NAME=value``."""
-    found = [(task["Status"]["State"], task["Spec"]["ContainerSpec"]["Env"]) for task in json.loads(answer)]
+def assert_deployed(output: str, variable: str) -> None:
+    """Assert that the output of :func:`tasks` lists one task, which runs with this ``NAME=value``."""
+    found = [(task["Status"]["State"], task["Spec"]["ContainerSpec"]["Env"]) for task in json.loads(output)]
     assert found == [("running", [variable])], found

@@ -1,4 +1,4 @@
-"""Everyday commands, each beside what a user would otherwise run. docs/performance.md describes the method."""
+"""Everyday commands, each compared with its usual alternative. docs/performance.md describes the method."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.bench import bare, outcome, peer, times
 from tests.lab.project import ADDRESS, MANAGERS, STACK_FILE, Project
 from tests.lab.support import IMAGES, SEVEN
 
-#: Each row's work, what it is compared with, and the highest ratio that is aimed at.
+#: Each row's task, its baseline and the target ratio.
 ROWS = {
     "first": ("nothing to a labelled swarm", "Ansible, on machines that are simply started", 1.0),
     "unchanged": ("`up` without changes", "Ansible's run without changes", 1.0),
@@ -39,35 +39,39 @@ UP = ("proxmox-swarm", "up", "--yes", "--stack", "lab")
 Times = dict[str, list[float]]
 
 
-def main(given: argparse.Namespace) -> None:
+def main(args: argparse.Namespace) -> None:
     """Everyday commands against Ansible, an empty Pulumi program and the Docker CLI."""
     peer.install()
-    ours: Times = defaultdict(list)
-    theirs: Times = defaultdict(list)
-    for number in range(1, given.rounds + 1):
-        with times.project(_names(given.nodes)) as project:
+    product_times: Times = defaultdict(list)
+    peer_times: Times = defaultdict(list)
+    for number in range(1, args.rounds + 1):
+        with times.project(_names(args.nodes)) as project:
             hosts = _start_lab(project)
-            _up(project, hosts, ours)
-            _previews(project, ours, theirs)
-            _deploy(project, ours, theirs)
+            _up(project, hosts, product_times)
+            _previews(project, product_times, peer_times)
+            _deploy(project, product_times, peer_times)
             Lab(project.folder).down()
-            _help(project, ours, theirs)
+            _help(project, product_times, peer_times)
             work = project.folder.with_name("peer")
             work.mkdir()
             for row, seconds in peer.measure(work, hosts).items():
-                theirs[row].append(seconds)
-        last = ", ".join(f"{row} {ours[row][-1]:.2f}/{theirs[row][-1]:.2f} s" for row in ROWS)
-        print(f"   round {number} of {given.rounds}: {last}", flush=True)
-    print(f"\n{table(ours, theirs)}\n\nnodes: {given.nodes}, rounds: {given.rounds}; median (lowest to highest)")
+                peer_times[row].append(seconds)
+        last = ", ".join(f"{row} {product_times[row][-1]:.2f}/{peer_times[row][-1]:.2f} s" for row in ROWS)
+        print(f"   round {number} of {args.rounds}: {last}", flush=True)
+    print(
+        f"\n{table(product_times, peer_times)}\n\nnodes: {args.nodes}, rounds: {args.rounds}; median (lowest to highest)"
+    )
 
 
-def table(ours: Times, theirs: Times, rows: Mapping[str, tuple[str, str, float]] = ROWS) -> str:
-    """The result in Markdown, as the manual has it."""
+def table(product_times: Times, peer_times: Times, rows: Mapping[str, tuple[str, str, float]] = ROWS) -> str:
+    """Format the result as the Markdown table in the docs."""
     lines = ["| work | against | proxmox-swarm | the other | ratio | target |", "|---|---|---|---|---|---|"]
     for row, (work, against, target) in rows.items():
-        ratio = statistics.median(ours[row]) / statistics.median(theirs[row])
+        ratio = statistics.median(product_times[row]) / statistics.median(peer_times[row])
         goal = f"at most {target}" + (": missed" if ratio > target else "")
-        lines.append(f"| {work} | {against} | {_spread(ours[row])} | {_spread(theirs[row])} | {ratio:.2f} | {goal} |")
+        lines.append(
+            f"| {work} | {against} | {_spread(product_times[row])} | {_spread(peer_times[row])} | {ratio:.2f} | {goal} |"
+        )
     return "\n".join(lines)
 
 
@@ -83,7 +87,7 @@ def _names(count: int) -> list[str]:
 
 
 def _start_lab(project: Project) -> list[bare.Host]:
-    """Start what stands for Proxmox VE, which runs before a user's first `up`, and return the declared nodes."""
+    """Start the emulated Proxmox VE, which runs before a user's first `up`, and return the declared nodes."""
     del project.environment["PULUMI_PYTHON_CMD"]  # the tests' shortcut, which users do not have
     project.run("proxmox-swarm", "prepare", timeout=IMAGES)
     project.run("lab", "up")
@@ -99,13 +103,13 @@ def _seconds(action: Callable[..., object], *words: str) -> float:
     return time.monotonic() - started
 
 
-def _up(project: Project, hosts: Sequence[bare.Host], ours: Times) -> None:
+def _up(project: Project, hosts: Sequence[bare.Host], product_times: Times) -> None:
     for row in ("first", "unchanged"):
-        ours[row].append(_seconds(project.exec, *UP))
+        product_times[row].append(_seconds(project.exec, *UP))
         outcome.assert_swarm(project.ssh(ADDRESS[MANAGER], outcome.NODES), hosts)
 
 
-def _previews(project: Project, ours: Times, theirs: Times) -> None:
+def _previews(project: Project, product_times: Times, peer_times: Times) -> None:
     empty = project.folder / "empty"
     empty.mkdir()
     (empty / "Pulumi.yaml").write_text("name: empty\nruntime: {name: python, options: {virtualenv: .venv}}\n")
@@ -114,24 +118,24 @@ def _previews(project: Project, ours: Times, theirs: Times) -> None:
     project.pulumi("stack", "init", "lab", "--cwd", str(empty))
     project.up("--cwd", str(empty))
     for _ in range(PREVIEWS):
-        for side, folder in ((ours, project.project), (theirs, empty)):
+        for side, folder in ((product_times, project.project), (peer_times, empty)):
             words = ("preview", "--stack", "lab", "--expect-no-changes", "--cwd", str(folder))
             side["preview"].append(_seconds(project.pulumi, *words))
 
 
-def _deploy(project: Project, ours: Times, theirs: Times) -> None:
+def _deploy(project: Project, product_times: Times, peer_times: Times) -> None:
     """Each side deploys a stack of its own from the workstation, and is timed when it changes a variable in it."""
     files = {name: project.project / "stacks" / name / "compose.yaml" for name in ("ours", "theirs")}
-    by_hand = ("docker", "stack", "deploy", "--detach=false", "--compose-file", str(files["theirs"]), "theirs")
+    docker_deploy = ("docker", "stack", "deploy", "--detach=false", "--compose-file", str(files["theirs"]), "theirs")
     for file in files.values():
         _write_compose(file, "RELEASE=1")
     project.run("lab", "images", NGINX, timeout=IMAGES)
     project.declare(stacks={"ours": {}})
     project.exec(*UP)
-    project.exec(*by_hand)
+    project.exec(*docker_deploy)
     for name, side, command in (
-        ("ours", ours, ("proxmox-swarm", "deploy", "ours", "--yes", "--stack", "lab")),
-        ("theirs", theirs, by_hand),
+        ("ours", product_times, ("proxmox-swarm", "deploy", "ours", "--yes", "--stack", "lab")),
+        ("theirs", peer_times, docker_deploy),
     ):
         _write_compose(files[name], "RELEASE=2")
         side["deploy"].append(_seconds(project.exec, *command))
@@ -147,13 +151,13 @@ def _write_compose(file: Path, variable: str) -> None:
     )
 
 
-def _help(project: Project, ours: Times, theirs: Times) -> None:
-    def used() -> float:
+def _help(project: Project, product_times: Times, peer_times: Times) -> None:
+    def cpu_seconds() -> float:
         usage = resource.getrusage(resource.RUSAGE_CHILDREN)
         return usage.ru_utime + usage.ru_stime
 
     for _ in range(HELPS):
-        for side, option in ((ours, "--help"), (theirs, "--version")):
-            before = used()
+        for side, option in ((product_times, "--help"), (peer_times, "--version")):
+            before = cpu_seconds()
             project.run("proxmox-swarm", option)
-            side["help"].append(used() - before)
+            side["help"].append(cpu_seconds() - before)

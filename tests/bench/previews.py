@@ -1,4 +1,4 @@
-"""What a preview costs with many nodes."""
+"""Measure the duration of a preview with many nodes."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ import time
 from tests.bench import stack, times
 from tests.lab.project import Project
 
-ALLOWED = 1.2
+TARGET = 1.2
 SIZES = {7: None, 30: stack.thirty()}
 
 
-def main(given: argparse.Namespace) -> None:
+def main(args: argparse.Namespace) -> None:
     """Preview of a stack of 30 nodes against one of 7.
 
-    Of an empty state, so that every resource is there to be checked and shown, and no machine is needed.
+    The state is empty, so every resource is checked and shown, and no machine is needed.
     """
     with times.project() as project:
         project.run("lab", "up")
@@ -25,20 +25,20 @@ def main(given: argparse.Namespace) -> None:
         bare.mkdir()
         shutil.copy(project.project / "Pulumi.yaml", bare)
         project.pulumi("stack", "init", "lab", "--no-select", "--cwd", str(bare))
-        found: dict[int, list[float]] = {size: [] for size in SIZES}
-        for _ in range(given.rounds):
+        durations: dict[int, list[float]] = {size: [] for size in SIZES}
+        for _ in range(args.rounds):
             for size, nodes in SIZES.items():
                 project.declare(**({"nodes": nodes} if nodes else {}))
-                found[size].append(_timed(project, size))
-    for size, values in found.items():
-        print(f"   {size:2} nodes: {times.told(values)}")
-    print(times.ratio("30/7", found[30], found[7], ALLOWED))
+                durations[size].append(_timed(project, size))
+    for size, values in durations.items():
+        print(f"   {size:2} nodes: {times.summary(values)}")
+    print(times.ratio("30/7", durations[30], durations[7], TARGET))
 
 
 def _timed(project: Project, size: int) -> float:
-    begun = time.monotonic()
+    started = time.monotonic()
     steps = project.steps()
-    taken = time.monotonic() - begun
+    elapsed = time.monotonic() - started
     members = sum(key.startswith("Member ") for key in steps)
     assert members == size, steps
-    return taken
+    return elapsed

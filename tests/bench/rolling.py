@@ -1,4 +1,4 @@
-"""What a rolling rebuild costs beyond the machines' own boots."""
+"""Measure the overhead of a rolling rebuild, excluding boot times."""
 
 from __future__ import annotations
 
@@ -12,32 +12,32 @@ from tests.bench import times
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.support import SEVEN
 
-PATIENCE = 300.0
+TIMEOUT = 300.0
 
 
-def main(given: argparse.Namespace) -> None:
+def main(args: argparse.Namespace) -> None:
     """Seven nodes are rebuilt in one run: the time a node takes beyond its machine's own boot.
 
-    A machine's boot is from Proxmox VE's task that starts it until its engine answers over SSH, found by asking again and
-    again from beside the run.
+    A boot lasts from the start task in Proxmox VE until the engine responds over SSH. Background threads poll for
+    both during the run.
     """
-    beyond: list[float] = []
+    overhead: list[float] = []
     with times.project() as project:
         project.make("up")
-        for number in range(2, given.rounds + 2):
+        for number in range(2, args.rounds + 2):
             project.declare(nodes={name: {"generation": number} for name in SEVEN})
-            watch = _Boots(project)
-            begun = time.monotonic()
+            timer = _BootTimer(project)
+            started = time.monotonic()
             project.up()
-            whole = time.monotonic() - begun
-            boots = watch.taken()
-            beyond.append((whole - sum(boots)) / len(SEVEN))
-            print(f"   {whole:.1f} s for {len(SEVEN)} nodes, boots {times.told(boots)}", flush=True)
-    print(f"a node beyond its boot: {statistics.median(beyond):.1f} s ({min(beyond):.1f} to {max(beyond):.1f})")
+            elapsed = time.monotonic() - started
+            boots = timer.durations()
+            overhead.append((elapsed - sum(boots)) / len(SEVEN))
+            print(f"   {elapsed:.1f} s for {len(SEVEN)} nodes, boots {times.summary(boots)}", flush=True)
+    print(f"a node beyond its boot: {statistics.median(overhead):.1f} s ({min(overhead):.1f} to {max(overhead):.1f})")
 
 
-class _Boots:
-    """How long each machine takes from its start until its engine answers."""
+class _BootTimer:
+    """Measures the time from each machine's start until its engine responds."""
 
     def __init__(self, project: Project) -> None:
         self._project = project
@@ -48,26 +48,28 @@ class _Boots:
             thread.start()
 
     def _follow(self, name: str) -> None:
-        limit = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while (started := self._started(name)) is None:
-            if time.monotonic() > limit:
+            if time.monotonic() > deadline:
                 return
             time.sleep(0.5)
-        ask = ("ssh", "-o", "ConnectTimeout=1", f"ansible@{ADDRESS[name]}", "sudo", "-n", "docker", "version")
-        while self._project.exec(*ask, check=False).returncode != 0:
+        command = ("ssh", "-o", "ConnectTimeout=1", f"ansible@{ADDRESS[name]}", "sudo", "-n", "docker", "version")
+        while self._project.exec(*command, check=False).returncode != 0:
             time.sleep(0.1)
         self._found[name] = time.time() - started
 
     def _started(self, name: str) -> float | None:
         for entry in Lab(self._project.folder).record():
-            mine = entry.get("event") == "task-start" and entry["type"] == "qmstart" and entry["id"] == str(VM_ID[name])
-            if mine and entry["time"] >= self._since:
+            is_start = (
+                entry.get("event") == "task-start" and entry["type"] == "qmstart" and entry["id"] == str(VM_ID[name])
+            )
+            if is_start and entry["time"] >= self._since:
                 return float(entry["time"])
         return None
 
-    def taken(self) -> list[float]:
-        """Seconds of each boot. Every machine was started."""
+    def durations(self) -> list[float]:
+        """Return the seconds of each boot. Asserts that every machine was started."""
         for thread in self._threads:
-            thread.join(PATIENCE)
+            thread.join(TIMEOUT)
         assert set(self._found) == set(SEVEN), self._found
         return list(self._found.values())

@@ -11,7 +11,7 @@ POOL = "mgmt"
 
 
 def workers(count: int) -> dict[str, dict[str, Any]]:
-    """So many workers more than the lab's stack file has, evenly on its hosts."""
+    """Return additional workers for the lab's stack file, spread evenly across its hosts."""
     return {
         f"docker-more-{i}": {"pool": POOL, "host": HOSTS[i % len(HOSTS)], "id": 4400 + i, "ip": 100 + i}
         for i in range(1, count + 1)
@@ -19,10 +19,10 @@ def workers(count: int) -> dict[str, dict[str, Any]]:
 
 
 def address(name: str) -> str:
-    """Where one of these workers is."""
+    """Return the address of an additional worker."""
     return f"192.168.4.{workers(99)[name]['ip']}"
 
 
 def thirty() -> dict[str, Any]:
-    """What makes a stack of thirty nodes of the lab's seven."""
+    """Return the workers that extend the lab's seven nodes to thirty."""
     return workers(30 - len(SEVEN))

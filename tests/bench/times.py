@@ -1,4 +1,4 @@
-"""Times, and a lab to take them in."""
+"""Timing summaries, and a temporary lab for benchmarks."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from tests.lab.project import Project
 from tests.lab.support import SEVEN
 
 
-def told(values: Sequence[float]) -> str:
+def summary(values: Sequence[float]) -> str:
     """Median, range and number of runs."""
     return f"median {statistics.median(values):5.1f} s   ({min(values):.1f} to {max(values):.1f}, {len(values)} runs)"
 
 
-def ratio(what: str, above: Sequence[float], below: Sequence[float], aim: float) -> str:
-    """The line that counts: one median over another, and what is aimed at."""
-    return f"{what} {statistics.median(above) / statistics.median(below):.2f} (aim {aim})"
+def ratio(label: str, measured: Sequence[float], baseline: Sequence[float], target: float) -> str:
+    """Format the ratio of two medians and its target."""
+    return f"{label} {statistics.median(measured) / statistics.median(baseline):.2f} (aim {target})"
 
 
 @contextmanager
 def project(nodes: Iterable[str] = SEVEN) -> Iterator[Project]:
-    """A lab of its own, of which nothing is left, with a stack file to edit."""
+    """Yield a project with an editable stack file in a temporary lab."""
     work = Path(tempfile.mkdtemp(prefix="proxmox-swarm-bench-", dir="/var/tmp"))
     try:
         yield Project(work / "lab", work / "project", nodes)

@@ -1,4 +1,4 @@
-"""What a person changes in a declaration, or by hand in the swarm: drawn from a random source, and nothing else.
+"""Random changes to a declaration, or manual changes to the swarm. They depend only on the random source.
 
 Each kind is a function from that source and a declaration to a :class:`Change`, or None where it does not apply.
 """
@@ -15,27 +15,27 @@ from typing import Any
 from tests.chaos.declaration import Declaration, Node
 from tests.chaos.moments import Step
 
-#: Never more of them off duty: services need a place.
-MAX_OFF_DUTY = 2
+#: The maximum number of drained or paused nodes: services need nodes to run on.
+MAX_INACTIVE = 2
 SPARE = Node("default", "pve02", 4400, 60, "worker", cpu=2, memory=1, labels={"spare": "yes"})
 SPARES = {"spare-1": SPARE, "spare-2": replace(SPARE, host="pve03", id=4401, ip=61)}
-#: Data disks go with a removed node, and the probe's data is on those.
+#: Removing a node deletes its data disk, and the probe's data is on those disks.
 REMOVABLE = (*SPARES, "swarmpit-mgmt")
 
 
 @dataclass(frozen=True)
 class Change:
-    """``what`` in words, the declaration after it, the nodes it works on, and steps of the ``up`` that are its own.
+    """A change: its description, the resulting declaration, the affected nodes and its steps in ``up``.
 
-    ``by_hand`` are shell scripts, each with the node whose root runs it, before ``up``. ``rejoins`` are the nodes that are
-    another member of the swarm afterwards.
+    ``manual_edits`` are (node, shell script) pairs that run as root before ``up``. ``rejoins`` are the nodes that have
+    a new node ID afterwards.
     """
 
-    what: str
+    description: str
     declared: Declaration
     nodes: tuple[str, ...]
     steps: tuple[Step, ...]
-    by_hand: tuple[tuple[str, str], ...] = ()
+    manual_edits: tuple[tuple[str, str], ...] = ()
     rejoins: tuple[str, ...] = ()
 
 
@@ -46,12 +46,12 @@ def _updates(*nodes: str, kind: str = "swarm:Member") -> tuple[Step, ...]:
     return tuple(Step(kind, name, "updating") for name in nodes)
 
 
-def label(rng: Random, now: Declaration) -> Change:
-    """Labels of one or two nodes: set, changed, or taken away."""
-    after, words = now, []
-    names = rng.sample(sorted(now.nodes), rng.choice((1, 2)))
+def label(rng: Random, current: Declaration) -> Change:
+    """Set, change or remove a label on one or two nodes."""
+    after, words = current, []
+    names = rng.sample(sorted(current.nodes), rng.choice((1, 2)))
     for name in names:
-        labels = dict(now.nodes[name].labels)
+        labels = dict(current.nodes[name].labels)
         if "tier" in labels and rng.random() < 0.4:
             del labels["tier"]
         else:
@@ -61,28 +61,30 @@ def label(rng: Random, now: Declaration) -> Change:
     return Change(f"label {', '.join(words)}", after, tuple(names), _updates(*names))
 
 
-def availability(rng: Random, now: Declaration) -> Change:
-    """A node drained, paused, or given back to work."""
-    off = sorted(name for name, node in now.nodes.items() if node.availability != "active")
-    names = off if len(off) >= MAX_OFF_DUTY else sorted(now.nodes)
+def availability(rng: Random, current: Declaration) -> Change:
+    """Drain, pause or reactivate a node."""
+    inactive = sorted(name for name, node in current.nodes.items() if node.availability != "active")
+    names = inactive if len(inactive) >= MAX_INACTIVE else sorted(current.nodes)
     name = rng.choice(names)
-    value = "active" if name in off else rng.choice(("drain", "pause"))
-    return Change(f"{value} {name}", now.node(name, availability=value), (name,), _updates(name))
+    value = "active" if name in inactive else rng.choice(("drain", "pause"))
+    return Change(f"{value} {name}", current.node(name, availability=value), (name,), _updates(name))
 
 
-def roles(rng: Random, now: Declaration) -> Change | None:
-    """Two more managers, two fewer, or one up and one down."""
-    ups, downs = sorted(set(now.workers) - set(SPARES)), sorted(now.managers)
+def roles(rng: Random, current: Declaration) -> Change | None:
+    """Promote two workers, demote two managers, or do one of each."""
+    ups, downs = sorted(set(current.workers) - set(SPARES)), sorted(current.managers)
     kinds: list[tuple[int, int]] = [(1, 1), (2, 0) if len(downs) < 5 else (0, 2)]
-    many_up, many_down = rng.choice(kinds)
+    promotions, demotions = rng.choice(kinds)
     choices = []
-    for up, down in itertools.product(itertools.combinations(ups, many_up), itertools.combinations(downs, many_down)):
-        after = now
+    for up, down in itertools.product(
+        itertools.combinations(ups, promotions), itertools.combinations(downs, demotions)
+    ):
+        after = current
         for name in up:
             after = after.node(name, role="manager")
         for name in down:
             after = after.node(name, role="worker")
-        if after.spread():
+        if after.has_valid_managers():
             choices.append((up, down, after))
     if not choices:
         return None
@@ -91,16 +93,16 @@ def roles(rng: Random, now: Declaration) -> Change | None:
     return Change(", ".join(words), after, up + down, _updates(*up, *down))
 
 
-def rebuild(rng: Random, now: Declaration) -> Change:
-    """One or two machines rebuilt: their generation is raised."""
-    names = rng.sample(sorted(now.nodes), rng.choice((1, 1, 2)))
-    after = now
+def rebuild(rng: Random, current: Declaration) -> Change:
+    """Rebuild one or two machines by raising their generation."""
+    names = rng.sample(sorted(current.nodes), rng.choice((1, 1, 2)))
+    after = current
     for name in names:
-        after = after.node(name, generation=now.nodes[name].generation + 1)
+        after = after.node(name, generation=current.nodes[name].generation + 1)
     steps = tuple(
-        Step(kind, name, doing)
+        Step(kind, name, operation)
         for name in names
-        for kind, doing in (
+        for kind, operation in (
             ("swarm:Member", "deleting"),
             ("vmLegacy:VmLegacy", "deleting"),
             ("vmLegacy:VmLegacy", "creating"),
@@ -111,33 +113,33 @@ def rebuild(rng: Random, now: Declaration) -> Change:
     return Change(f"rebuild {', '.join(names)}", after, tuple(names), steps, rejoins=tuple(names))
 
 
-def hardware(rng: Random, now: Declaration) -> Change:
-    """CPU or memory of a node: a power cycle."""
-    name = rng.choice(sorted(now.nodes))
-    node = now.nodes[name]
+def hardware(rng: Random, current: Declaration) -> Change:
+    """Change a node's CPU or memory, which needs a power cycle."""
+    name = rng.choice(sorted(current.nodes))
+    node = current.nodes[name]
     change: dict[str, Any] = rng.choice(({"cpu": 6 - node.cpu}, {"memory": 1.25 if node.memory == 1 else 1}))
     words = ", ".join(f"{key} {value}" for key, value in change.items())
     steps = (*_updates(name), Step("vmLegacy:VmLegacy", name, "updating"))
-    return Change(f"{words} for {name}", now.node(name, **change), (name,), steps)
+    return Change(f"{words} for {name}", current.node(name, **change), (name,), steps)
 
 
-def daemon(rng: Random, now: Declaration) -> Change:
-    """A key of daemon.json, one that dockerd takes over as it runs, or one that it restarts for."""
+def daemon(rng: Random, current: Declaration) -> Change:
+    """Change a key of daemon.json that needs either a reload or a restart of dockerd."""
     key, values = rng.choice((("default-shm-size", ("96M", "128M")), ("max-concurrent-downloads", (4, 5))))
-    value = values[0] if now.daemon.get(key) != values[0] else values[1]
-    after = replace(now, daemon={**now.daemon, key: value})
-    names = sorted(now.nodes)
+    value = values[0] if current.daemon.get(key) != values[0] else values[1]
+    after = replace(current, daemon={**current.daemon, key: value})
+    names = sorted(current.nodes)
     steps = tuple(Step("swarm:HostState", name, "updating") for name in names)
     return Change(f"daemon.json {key}={value}", after, tuple(names), steps)
 
 
-def members(rng: Random, now: Declaration) -> Change | None:
-    """A worker more, or one fewer."""
-    absent = sorted(name for name in SPARES if name not in now.nodes)
-    present = sorted(name for name in REMOVABLE if name in now.workers)
+def members(rng: Random, current: Declaration) -> Change | None:
+    """Add or remove a worker."""
+    absent = sorted(name for name in SPARES if name not in current.nodes)
+    present = sorted(name for name in REMOVABLE if name in current.workers)
     if absent and (not present or rng.random() < 0.5):
         name = rng.choice(absent)
-        after = replace(now, nodes={**now.nodes, name: SPARES[name]})
+        after = replace(current, nodes={**current.nodes, name: SPARES[name]})
         creating = ("swarm:Claim", "vmLegacy:VmLegacy", "swarm:HostState", "swarm:Member")
         steps = tuple(Step(kind, name, "creating") for kind in creating)
         return Change(f"add {name}", after, (name,), steps, rejoins=(name,))
@@ -145,11 +147,11 @@ def members(rng: Random, now: Declaration) -> Change | None:
         return None
     name = rng.choice(present)
     steps = tuple(Step(kind, name, "deleting") for kind in ("swarm:Member", "vmLegacy:VmLegacy"))
-    return Change(f"remove {name}", now.without(name), (name,), steps)
+    return Change(f"remove {name}", current.without(name), (name,), steps)
 
 
-def cluster(rng: Random, now: Declaration) -> Change:
-    """A setting of the swarm as a whole."""
+def cluster(rng: Random, current: Declaration) -> Change:
+    """Change a cluster-wide setting."""
     key, values = rng.choice(
         (
             ("taskHistory", (3, 4)),
@@ -158,18 +160,18 @@ def cluster(rng: Random, now: Declaration) -> Change:
             ("labels", ({"site": "one"}, {"site": "two"})),
         )
     )
-    value = values[0] if now.cluster.get(key) != values[0] else values[1]
-    after = replace(now, cluster={**now.cluster, key: value})
+    value = values[0] if current.cluster.get(key) != values[0] else values[1]
+    after = replace(current, cluster={**current.cluster, key: value})
     return Change(f"cluster {key}={value}", after, (), (Step("swarm:ClusterSettings", "managers", "updating"),))
 
 
-def by_hand(rng: Random, now: Declaration) -> Change:
-    """Something done by hand that the next ``up`` has to put back."""
-    name = rng.choice(sorted(now.nodes))
-    manager = rng.choice(sorted(now.managers))
-    worker = rng.choice(sorted(set(now.workers) - set(SPARES)))
-    leave = "docker swarm leave --force" if now.nodes[name].role == "manager" else "docker swarm leave"
-    available = "pause" if now.nodes[name].availability == "active" else "active"
+def manual_edits(rng: Random, current: Declaration) -> Change:
+    """Make a manual change that the next ``up`` must revert."""
+    name = rng.choice(sorted(current.nodes))
+    manager = rng.choice(sorted(current.managers))
+    worker = rng.choice(sorted(set(current.workers) - set(SPARES)))
+    leave = "docker swarm leave --force" if current.nodes[name].role == "manager" else "docker swarm leave"
+    available = "pause" if current.nodes[name].availability == "active" else "active"
     edits: tuple[tuple[str, tuple[tuple[str, str], ...], tuple[str, ...], tuple[Step, ...], tuple[str, ...]], ...] = (
         ("labels edited", ((manager, f"docker node update --label-add tier=hand {name}"),), (name,), _updates(name), ()),
         (f"set to {available}", ((manager, f"docker node update --availability {available} {name}"),), (name,),
@@ -181,42 +183,42 @@ def by_hand(rng: Random, now: Declaration) -> Change:
         ("daemon.json edited", ((name, "echo '{}' > /etc/docker/daemon.json"),), (name,),
          _updates(name, kind="swarm:HostState"), ()),
     )  # fmt: skip
-    what, scripts, names, steps, rejoins = rng.choice(edits)
-    return Change(f"by hand: {names[0]} {what}", now, names, steps, scripts, rejoins)
+    description, scripts, names, steps, rejoins = rng.choice(edits)
+    return Change(f"by hand: {names[0]} {description}", current, names, steps, scripts, rejoins)
 
 
 KINDS: tuple[Kind, ...] = (
-    label, availability, roles, rebuild, hardware, daemon, members, cluster, by_hand,
+    label, availability, roles, rebuild, hardware, daemon, members, cluster, manual_edits,
 )  # fmt: skip
-#: How often each is drawn: what moves machines and managers around is where things break.
+#: The weight of each kind. Changes to machines and managers are the most likely to fail.
 WEIGHTS = (2, 2, 4, 4, 2, 2, 3, 1, 3)
 
 
-def draw(rng: Random, now: Declaration) -> Change:
-    """One change of any kind; sometimes two at once."""
-    first = _one(rng, now)
+def draw(rng: Random, current: Declaration) -> Change:
+    """Draw a change of any kind, or sometimes a combination of two."""
+    first = _one(rng, current)
     if rng.random() < 0.25:
         second = _one(rng, first.declared)
-        # Edits by hand come before `up`, when nothing of another change is there yet.
-        if not set(first.nodes) & set(second.nodes) and not second.by_hand:
+        # Manual edits run before `up`, when the other change has not been applied yet.
+        if not set(first.nodes) & set(second.nodes) and not second.manual_edits:
             return Change(
-                f"{first.what} + {second.what}",
+                f"{first.description} + {second.description}",
                 second.declared,
                 first.nodes + second.nodes,
                 first.steps + second.steps,
-                first.by_hand,
+                first.manual_edits,
                 first.rejoins + second.rejoins,
             )
     return first
 
 
-def _one(rng: Random, now: Declaration) -> Change:
+def _one(rng: Random, current: Declaration) -> Change:
     while True:
-        change = rng.choices(KINDS, WEIGHTS)[0](rng, now)
+        change = rng.choices(KINDS, WEIGHTS)[0](rng, current)
         if change is not None:
             return change
 
 
 def as_json(change: Change) -> str:
-    """All of a change as text, to tell two of them apart."""
-    return json.dumps([change.what, change.declared.settings(), change.by_hand], sort_keys=True)
+    """Serialize a change for comparison."""
+    return json.dumps([change.description, change.declared.settings(), change.manual_edits], sort_keys=True)

@@ -1,4 +1,4 @@
-"""What is declared, as a value: the judge compares the engines with it, and a stack file is written from it."""
+"""The declared cluster: the source of the stack file, and the expected state of the engines."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import yaml
 
 from tests.lab.support import ROOT
 
-#: Waits that end within a round, also on a loaded machine.
+#: Timeouts that expire within a round, even on a loaded machine.
 DEADLINES = {"boot": "2m", "join": "1m", "drain": "2m", "role": "90s"}
 
 
@@ -52,20 +52,20 @@ class Declaration:
         return [name for name, node in self.nodes.items() if node.role == "worker"]
 
     def node(self, name: str, **change: Any) -> Declaration:
-        """The same with something of one node changed."""
+        """Return a copy with one node changed."""
         return replace(self, nodes={**self.nodes, name: replace(self.nodes[name], **change)})
 
     def without(self, name: str) -> Declaration:
-        """The same without a node."""
+        """Return a copy without a node."""
         return replace(self, nodes={key: node for key, node in self.nodes.items() if key != name})
 
-    def spread(self) -> bool:
-        """Whether the managers are a set that settings take: odd, and no host holds a majority."""
+    def has_valid_managers(self) -> bool:
+        """Whether the settings accept the managers: their number is odd, and no host holds a majority."""
         hosts = [self.nodes[name].host for name in self.managers]
         return len(hosts) % 2 == 1 and all(hosts.count(host) <= (len(hosts) - 1) // 2 for host in hosts)
 
     def settings(self) -> dict[str, Any]:
-        """The keys to write over the lab's own stack file; a node that is not declared any more is taken out."""
+        """Return the overrides for the lab's stack file. They remove nodes that are no longer declared."""
         nodes: dict[str, Any] = dict.fromkeys(BASE.nodes)
         for name, node in self.nodes.items():
             nodes[name] = {key: value for key, value in asdict(node).items() if key != "data" or value}

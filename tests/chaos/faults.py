@@ -1,4 +1,4 @@
-"""What breaks, and what a person mends afterwards."""
+"""Inject faults, and repair them afterwards as an operator would."""
 
 from __future__ import annotations
 
@@ -14,30 +14,30 @@ from tests.chaos.declaration import Declaration
 from tests.lab.project import Project
 
 HOSTS = ("pve01", "pve02", "pve03")
-#: Faults of what drives the change, of the nodes, and of Proxmox VE; how often each is drawn.
+#: Faults of the `up` processes, the nodes and Proxmox VE, with their weights.
 KINDS = {"cli": 2, "group": 2, "terminal": 1, "machine": 4, "dockerd": 3, "link": 3, "api": 2, "all-apis": 1}
-OF_NODES = ("machine", "dockerd", "link")
+NODE_KINDS = ("machine", "dockerd", "link")
 
 
 @dataclass(frozen=True)
 class Fault:
-    """``victim`` is a node or a Proxmox VE host. ``lasts``: so many seconds; None until ``up`` has ended.
+    """``victim`` is a node or a Proxmox VE host. ``duration`` is in seconds; None means until ``up`` ends.
 
-    ``left``: a machine that is off is left to ``up``, which starts it.
+    ``stays_off``: the machine is not powered on again, so ``up`` must start it.
     """
 
     kind: str
     victim: str = ""
-    lasts: float | None = None
-    left: bool = False
+    duration: float | None = None
+    stays_off: bool = False
 
     def __str__(self) -> str:
-        until = "" if self.lasts is None else f" for {self.lasts:.0f} s"
+        until = "" if self.duration is None else f" for {self.duration:.0f} s"
         return {
             "cli": "pulumi killed",
             "group": "everything of `up` killed",
             "terminal": "`make up` killed, its pulumi goes on",
-            "machine": f"{self.victim} loses its power{' for good' if self.left else ''}",
+            "machine": f"{self.victim} loses its power{' for good' if self.stays_off else ''}",
             "dockerd": f"dockerd of {self.victim} killed",
             "link": f"{self.victim} is cut off{until}",
             "api": f"the API of {self.victim} is down{until}",
@@ -45,21 +45,23 @@ class Fault:
         }[self.kind]
 
 
-def draw(rng: Random, now: Declaration, nodes: tuple[str, ...]) -> Fault:
-    """One fault; of a node that is worked on (``nodes``) in half of the cases."""
+def draw(rng: Random, current: Declaration, nodes: tuple[str, ...]) -> Fault:
+    """Draw a fault. Half of the node faults target a node that the change affects (``nodes``)."""
     kind = rng.choices(list(KINDS), list(KINDS.values()))[0]
-    lasts = rng.choice((None, round(rng.uniform(3, 20))))
-    if kind in OF_NODES:
-        worked_on = sorted(name for name in nodes if name in now.nodes)
-        victim = rng.choice(worked_on if worked_on and rng.random() < 0.5 else sorted(now.nodes))
-        return Fault(kind, victim, lasts if kind == "link" else None, left=kind == "machine" and rng.random() < 0.4)
+    duration = rng.choice((None, round(rng.uniform(3, 20))))
+    if kind in NODE_KINDS:
+        affected = sorted(name for name in nodes if name in current.nodes)
+        victim = rng.choice(affected if affected and rng.random() < 0.5 else sorted(current.nodes))
+        return Fault(
+            kind, victim, duration if kind == "link" else None, stays_off=kind == "machine" and rng.random() < 0.4
+        )
     if kind in ("api", "all-apis"):
-        return Fault(kind, rng.choice(HOSTS) if kind == "api" else "", lasts)
+        return Fault(kind, rng.choice(HOSTS) if kind == "api" else "", duration)
     return Fault(kind)
 
 
-def strike(fault: Fault, project: Project, declared: Declaration, up: int | None) -> str:
-    """Do it, ``up`` being the process of `make up` while it runs; what could not be done, in words."""
+def inject(fault: Fault, project: Project, declared: Declaration, up: int | None) -> str:
+    """Inject a fault, or return why that failed. ``up`` is the PID of `make up` while it runs."""
     if fault.kind in ("cli", "group", "terminal"):
         return kill(fault.kind, up) if up is not None else "`up` had ended"
     if fault.kind in ("api", "all-apis"):
@@ -82,43 +84,43 @@ def strike(fault: Fault, project: Project, declared: Declaration, up: int | None
     return ""
 
 
-def mend(fault: Fault, project: Project, declared: Declaration) -> None:
-    """What a person mends: API, cables, and the power of a machine unless it is left to ``up``."""
+def repair(fault: Fault, project: Project, declared: Declaration) -> None:
+    """Restore the API, the network links and the machine's power, unless ``up`` must start the machine."""
     project.faults.clear()
-    if fault.kind != "machine" or fault.left:
+    if fault.kind != "machine" or fault.stays_off:
         return
     if project.machines().get(fault.victim) == "stopped":
         project.power_on(declared.nodes[fault.victim].id)
 
 
 def kill(kind: str, up: int) -> str:
-    """End processes of `make up`: gathered first, for those of a dead parent are nobody's children."""
-    family = _descendants(up)
-    pulumi = [pid for pid in family if _name(pid) == "pulumi"]
+    """Kill processes of `make up`. They are listed first, because killing a parent reparents its children."""
+    descendants = _descendants(up)
+    pulumi = [pid for pid in descendants if _name(pid) == "pulumi"]
     if kind == "cli":
         victims = pulumi[:1]
     elif kind == "terminal":
-        theirs = {pid for top in pulumi for pid in (top, *_descendants(top))}
-        victims = [pid for pid in (up, *family) if pid not in theirs]
+        pulumi_tree = {pid for top in pulumi for pid in (top, *_descendants(top))}
+        victims = [pid for pid in (up, *descendants) if pid not in pulumi_tree]
     else:
-        victims = [up, *family]
+        victims = [up, *descendants]
     for pid in victims:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
     return "" if victims else "no pulumi was running at that moment"
 
 
-def _descendants(of: int) -> list[int]:
-    """All processes below one, nearest first."""
+def _descendants(root: int) -> list[int]:
+    """Return a process's descendants, nearest first."""
     children: dict[int, list[int]] = {}
     for entry in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
             parent = int(entry.read_text().rpartition(")")[2].split()[1])
             children.setdefault(parent, []).append(int(entry.parent.name))
-    found, line = [], [of]
-    while line:
-        line = sorted(child for parent in line for child in children.get(parent, []))
-        found += line
+    found, level = [], [root]
+    while level:
+        level = sorted(child for parent in level for child in children.get(parent, []))
+        found += level
     return found
 
 

@@ -1,4 +1,4 @@
-"""Whether the engines agree with the declaration: each engine is asked about itself, a manager about all of them."""
+"""Compare the declaration with each engine's local state and with a manager's node list."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from tests.lab.support import user_labels
 
 _SECOND = 1_000_000_000
 _MIB = 1 << 20
-_SELF = "docker info --format '{{json .Swarm}}' && echo && cat /etc/docker/daemon.json"
-_ALL = "docker node inspect $(docker node ls -q)"
+_LOCAL_STATE = "docker info --format '{{json .Swarm}}' && echo && cat /etc/docker/daemon.json"
+_INSPECT_NODES = "docker node inspect $(docker node ls -q)"
 #: A declared setting of the swarm: where the engine's spec has it, and the value there.
 CLUSTER: dict[str, tuple[tuple[str, ...], Callable[[Any], Any]]] = {
     "taskHistory": (("Orchestration", "TaskHistoryRetentionLimit"), int),
@@ -28,38 +28,40 @@ CLUSTER: dict[str, tuple[tuple[str, ...], Callable[[Any], Any]]] = {
 
 
 def problems(project: Project, declared: Declaration, former: Mapping[str, str], rejoined: Iterable[str]) -> list[str]:
-    """What is not as declared, one line each; empty when all is.
+    """Return one line for each difference from the declaration.
 
-    ``former`` are the nodes' ids before; those of ``rejoined`` are new ones, all others keep theirs.
+    ``former`` are the previous node IDs. Nodes in ``rejoined`` must have new IDs, and all others the same.
     """
     try:
         nodes = listed(project, declared)
-        owns = _owns(project, declared)
+        local_states = _local_states(project, declared)
     except AssertionError as error:
         return [f"the swarm does not tell: {str(error).strip().splitlines()[-1]}"]
-    found = [*_names(nodes, declared), *_machines(project, declared)]
+    found = [*_check_names(nodes, declared), *_check_machines(project, declared)]
     by_name = {node["Description"]["Hostname"]: node for node in nodes}
     for name, wanted in declared.nodes.items():
         if name in by_name:
-            found += _node(name, wanted, by_name[name])
-            found += _own(name, wanted, by_name[name]["ID"], owns[name], declared)
-    found += _identities({name: node["ID"] for name, node in by_name.items()}, declared, former, set(rejoined))
-    found += _cluster(owns, declared)
+            found += _check_node(name, wanted, by_name[name])
+            found += _check_engine(name, wanted, by_name[name]["ID"], local_states[name], declared)
+    found += _check_node_ids({name: node["ID"] for name, node in by_name.items()}, declared, former, set(rejoined))
+    found += _check_cluster(local_states, declared)
     return found
 
 
 def recorded(project: Project) -> list[str]:
-    """What state still holds against it: verdicts that are not ok, and steps that another `up` would take."""
+    """Return the problems in Pulumi's state: verdicts that are not ok, and steps that another `up` would take."""
     verdicts = [f"state calls {name} {verdict}" for name, verdict in project.verdicts().items()]
-    return verdicts + [f"another `up` would {doing} {what}" for what, doing in project.steps().items()]
+    return verdicts + [
+        f"another `up` would {operation} {description}" for description, operation in project.steps().items()
+    ]
 
 
 def listed(project: Project, declared: Declaration) -> list[dict[str, Any]]:
-    """Every node object, ghosts too, from the first declared manager that tells."""
+    """Return all node objects, including stale ones, from the first declared manager that responds."""
     last: AssertionError | None = None
     for name in declared.managers:
         try:
-            nodes: list[dict[str, Any]] = json.loads(project.ssh(declared.nodes[name].address, _ALL))
+            nodes: list[dict[str, Any]] = json.loads(project.ssh(declared.nodes[name].address, _INSPECT_NODES))
             return nodes
         except AssertionError as error:
             last = error
@@ -71,41 +73,41 @@ def ids(project: Project, declared: Declaration) -> dict[str, str]:
     return {node["Description"]["Hostname"]: node["ID"] for node in listed(project, declared)}
 
 
-def evidence(project: Project, declared: Declaration, file: Path) -> None:
-    """What there is to know after a failed round: the nodes as each manager lists them, each engine, its last words."""
+def write_diagnostics(project: Project, declared: Declaration, file: Path) -> None:
+    """Save the diagnostics of a failed round: each manager's node list, and each engine's state and log."""
     scripts = {
-        "the nodes": _ALL,
+        "the nodes": _INSPECT_NODES,
         "the engine": "docker info --format '{{json .Swarm}}'; docker ps -a",
         "its log": "journalctl -u docker -n 400 --no-pager -o short-precise",
     }
-    told = [json.dumps(project.state(), indent=1)]
+    sections = [json.dumps(project.state(), indent=1)]
     for name, node in declared.nodes.items():
-        for what, script in scripts.items():
+        for description, script in scripts.items():
             try:
-                said = project.ssh(node.address, script, check=False)
+                output = project.ssh(node.address, script, check=False)
             except subprocess.TimeoutExpired:
-                said = "no answer"
-            told.append(f"== {name}: {what}\n{said}")
-    file.write_text("\n".join(told))
+                output = "no answer"
+            sections.append(f"== {name}: {description}\n{output}")
+    file.write_text("\n".join(sections))
 
 
-def _owns(project: Project, declared: Declaration) -> dict[str, tuple[dict[str, Any], dict[str, Any]]]:
-    def ask(node: Node) -> tuple[dict[str, Any], dict[str, Any]]:
-        swarm, _, daemon = project.ssh(node.address, _SELF).partition("\n")
+def _local_states(project: Project, declared: Declaration) -> dict[str, tuple[dict[str, Any], dict[str, Any]]]:
+    def read_state(node: Node) -> tuple[dict[str, Any], dict[str, Any]]:
+        swarm, _, daemon = project.ssh(node.address, _LOCAL_STATE).partition("\n")
         return json.loads(swarm), json.loads(daemon)
 
     with ThreadPoolExecutor(len(declared.nodes)) as threads:
-        return dict(zip(declared.nodes, threads.map(ask, declared.nodes.values()), strict=True))
+        return dict(zip(declared.nodes, threads.map(read_state, declared.nodes.values()), strict=True))
 
 
-def _names(nodes: list[dict[str, Any]], declared: Declaration) -> list[str]:
+def _check_names(nodes: list[dict[str, Any]], declared: Declaration) -> list[str]:
     names = Counter(node["Description"].get("Hostname", "?") for node in nodes)
     found = [f"{name} is not in the swarm" for name in declared.nodes if name not in names]
     found += [f"{name} is in the swarm and not declared" for name in names if name not in declared.nodes]
     return found + [f"{name} is in the swarm {count} times" for name, count in names.items() if count > 1]
 
 
-def _machines(project: Project, declared: Declaration) -> list[str]:
+def _check_machines(project: Project, declared: Declaration) -> list[str]:
     actual = project.machines()
     expected = dict.fromkeys(declared.nodes, "running")
     expected |= {f"{name}-data": "stopped" for name, node in declared.nodes.items() if node.data}
@@ -119,7 +121,7 @@ def _machines(project: Project, declared: Declaration) -> list[str]:
     return found
 
 
-def _node(name: str, wanted: Node, node: dict[str, Any]) -> list[str]:
+def _check_node(name: str, wanted: Node, node: dict[str, Any]) -> list[str]:
     spec, raft = node["Spec"], node.get("ManagerStatus") or {}
     pairs = {
         "state": (node["Status"]["State"], "ready"),
@@ -129,13 +131,17 @@ def _node(name: str, wanted: Node, node: dict[str, Any]) -> list[str]:
         "address": (node["Status"]["Addr"], wanted.address),
         "place in raft": (raft.get("Reachability"), "reachable" if wanted.role == "manager" else None),
     }
-    return [f"{name}: {what} is {actual}, declared {want}" for what, (actual, want) in pairs.items() if actual != want]
+    return [
+        f"{name}: {description} is {actual}, declared {want}"
+        for description, (actual, want) in pairs.items()
+        if actual != want
+    ]
 
 
-def _own(
-    name: str, wanted: Node, node_id: str, own: tuple[dict[str, Any], dict[str, Any]], declared: Declaration
+def _check_engine(
+    name: str, wanted: Node, node_id: str, local_state: tuple[dict[str, Any], dict[str, Any]], declared: Declaration
 ) -> list[str]:
-    swarm, daemon = own
+    swarm, daemon = local_state
     pairs = {
         "state": (swarm["LocalNodeState"], "active"),
         "id": (swarm["NodeID"], node_id),
@@ -144,22 +150,24 @@ def _own(
         "count of managers": (swarm.get("Managers", 0), len(declared.managers) if wanted.role == "manager" else 0),
         "daemon.json": ({key: daemon.get(key) for key in declared.daemon}, dict(declared.daemon)),
     }
-    return [f"engine of {name}: {what} is {a}, should be {w}" for what, (a, w) in pairs.items() if a != w]
+    return [f"engine of {name}: {description} is {a}, should be {w}" for description, (a, w) in pairs.items() if a != w]
 
 
-def _identities(
-    now: Mapping[str, str], declared: Declaration, former: Mapping[str, str], rejoined: set[str]
+def _check_node_ids(
+    current: Mapping[str, str], declared: Declaration, former: Mapping[str, str], rejoined: set[str]
 ) -> list[str]:
-    common = set(now) & set(former) & set(declared.nodes)
-    lost = [f"{name} has become another member" for name in common - rejoined if now[name] != former[name]]
-    same = [f"{name} is still the former member" for name in common & rejoined if now[name] == former[name]]
+    common = set(current) & set(former) & set(declared.nodes)
+    lost = [f"{name} has become another member" for name in common - rejoined if current[name] != former[name]]
+    same = [f"{name} is still the former member" for name in common & rejoined if current[name] == former[name]]
     return sorted(lost + same)
 
 
-def _cluster(owns: Mapping[str, tuple[dict[str, Any], dict[str, Any]]], declared: Declaration) -> list[str]:
+def _check_cluster(
+    local_states: Mapping[str, tuple[dict[str, Any], dict[str, Any]]], declared: Declaration
+) -> list[str]:
     found = []
     for manager in declared.managers:
-        spec = (owns[manager][0].get("Cluster") or {}).get("Spec") or {}
+        spec = (local_states[manager][0].get("Cluster") or {}).get("Spec") or {}
         for key, value in declared.cluster.items():
             path, convert = CLUSTER[key]
             actual = {**spec, "Labels": user_labels(spec)}

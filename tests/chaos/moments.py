@@ -1,4 +1,4 @@
-"""When a fault strikes: so many seconds after ``up`` began, or when a step of it is under way."""
+"""When to inject a fault: at a delay after ``up`` starts, or during one of its steps."""
 
 from __future__ import annotations
 
@@ -9,25 +9,25 @@ from random import Random
 
 from tests.lab.support import Site, pending
 
-LONGEST = 25.0
+MAX_DELAY = 25.0
 POLL = 0.02
 
 
 @dataclass(frozen=True)
 class Step:
-    """A resource (the end of its type, its name) and what is done to it: creating, updating or deleting."""
+    """A resource (type suffix and name) and its operation: creating, updating or deleting."""
 
     kind: str
     name: str
-    doing: str
+    operation: str
 
     def __str__(self) -> str:
-        return f"while {self.doing} {self.kind.rpartition(':')[2]} {self.name}"
+        return f"while {self.operation} {self.kind.rpartition(':')[2]} {self.name}"
 
 
 @dataclass(frozen=True)
 class Moment:
-    """``seconds`` after ``up`` began where there is no step; otherwise so long after the step began."""
+    """``seconds`` after the start of the step or, without a step, of ``up``."""
 
     seconds: float
     step: Step | None = None
@@ -38,26 +38,26 @@ class Moment:
 
 
 def draw(rng: Random, steps: tuple[Step, ...]) -> Moment:
-    """Half of the moments by time, half by one of these steps."""
+    """Draw a moment that is based either on time or on one of these steps."""
     if rng.random() < 0.4 or not steps:
-        return Moment(round(rng.uniform(0.5, LONGEST), 1))
+        return Moment(round(rng.uniform(0.5, MAX_DELAY), 1))
     return Moment(rng.choice((0.0, 0.0, 0.5, 2.0)), rng.choice(steps))
 
 
 def reached(moment: Moment, site: Site, running: Callable[[], bool]) -> bool:
-    """Wait for the moment; False when what ``running`` looks at ended before it came."""
+    """Wait for the moment. Return False if ``running`` becomes false first."""
     file = site.folder / "state" / ".pulumi" / "stacks" / "swarm" / "lab.json"
     seen = 0
     while moment.step is not None:
         if not running():
             return False
         written = file.stat().st_mtime_ns if file.exists() else 0
-        if written != seen and pending(site, moment.step.kind, moment.step.name, moment.step.doing):
+        if written != seen and pending(site, moment.step.kind, moment.step.name, moment.step.operation):
             break
         seen = written
         time.sleep(POLL)
-    limit = time.monotonic() + moment.seconds
-    while time.monotonic() < limit:
+    deadline = time.monotonic() + moment.seconds
+    while time.monotonic() < deadline:
         if not running():
             return False
         time.sleep(POLL)

@@ -1,4 +1,4 @@
-"""One round: a change is declared, something breaks while `up` makes it, it is mended, `up` runs again, all is judged."""
+"""One round: declare a change, inject a fault during `up`, repair the fault, run `up` again and check the result."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from tests.chaos.moments import Moment
 from tests.lab.project import Project
 from tests.lab.watch import Probe, QuorumWatch
 
-#: Runs of `up` a person has patience for once everything is mended.
-AGAIN = 2
+#: The number of `up` runs that are allowed after the fault is repaired.
+MAX_RETRIES = 2
 #: Longer than all the deadlines that one `up` of all nodes may meet one after the other.
-UP_LIMIT = 900.0
-#: After `up` has ended well: nodes that an election made unknown send their next heartbeat within this.
-SETTLE = 45.0
+UP_TIMEOUT = 900.0
+#: After a successful `up`, nodes that an election marked unknown send their next heartbeat within this time.
+SETTLE_TIMEOUT = 45.0
 
 
 @dataclass(frozen=True)
 class Round:
-    """What is changed and what breaks when. All of it, and what was declared before, follows from seed and number."""
+    """A change, a fault and its moment. The seed and the number determine these and the preceding declaration."""
 
     number: int
     before: Declaration
@@ -36,12 +36,12 @@ class Round:
     moment: Moment
 
     def __str__(self) -> str:
-        return f"{self.change.what} | {self.fault}, {self.moment}"
+        return f"{self.change.description} | {self.fault}, {self.moment}"
 
 
 @dataclass
 class Outcome:
-    """``seconds`` from the moment all was mended until the engines agreed; ``runs`` of `up` in that time."""
+    """``seconds`` from the repair until the engines converged, and ``runs`` of `up` in that time."""
 
     problems: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -54,95 +54,97 @@ class Outcome:
 
 
 def plan(seed: str, count: int) -> Iterator[Round]:
-    """The first rounds of a seed: always the same."""
-    now = BASE
+    """Generate the first rounds of a seed, deterministically."""
+    current = BASE
     for number in range(1, count + 1):
         rng = Random(f"{seed}/{number}")
-        change = changes.draw(rng, now)
-        everyone = Declaration({**now.nodes, **change.declared.nodes})
-        fault = faults.draw(rng, everyone, change.nodes)
-        yield Round(number, now, change, fault, moments.draw(rng, change.steps))
-        now = change.declared
+        change = changes.draw(rng, current)
+        all_nodes = Declaration({**current.nodes, **change.declared.nodes})
+        fault = faults.draw(rng, all_nodes, change.nodes)
+        yield Round(number, current, change, fault, moments.draw(rng, change.steps))
+        current = change.declared
 
 
-def play(project: Project, probe: Probe, this: Round, logs: Path) -> Outcome:
+def play(project: Project, probe: Probe, round_: Round, logs: Path) -> Outcome:
     """Play a round on a swarm that is as declared before it. The output of each `up` goes to a file in ``logs``."""
     outcome = Outcome()
-    begun = time.time()
-    # By hand any worker may become a manager: all are watched that may be one.
+    started = time.time()
+    # Any worker may be promoted manually, so watch every node that may be a manager.
     with QuorumWatch(
-        project, sorted({*this.before.managers, *this.change.declared.managers, *_promoted(this)})
+        project, sorted({*round_.before.managers, *round_.change.declared.managers, *_promoted(round_)})
     ) as watch:
-        struck = _play(project, this, logs, outcome)
-        seen = watch.moments(begun)
-    victim = this.fault.victim if this.fault.kind in faults.OF_NODES else ""
-    if lost := quorum.trouble(seen, victim, struck):
+        injected_at = _play(project, round_, logs, outcome)
+        seen = watch.moments(started)
+    victim = round_.fault.victim if round_.fault.kind in faults.NODE_KINDS else ""
+    if lost := quorum.describe_loss(seen, victim, injected_at):
         outcome.problems.append(f"quorum was lost: {lost}")
     if not outcome.problems:
         lost_writes = probe.lost()
         outcome.problems += (
             [f"{len(lost_writes)} acknowledged writes are lost: {lost_writes[:3]}"] if lost_writes else []
         )
-    outcome.gap = probe.gaps(begun)
+    outcome.gap = probe.gaps(started)
     if outcome.problems:
         outcome.sharing |= project.sharing()
     return outcome
 
 
-def _promoted(this: Round) -> tuple[str, ...]:
-    return this.change.nodes if this.change.by_hand else ()
+def _promoted(round_: Round) -> tuple[str, ...]:
+    return round_.change.nodes if round_.change.manual_edits else ()
 
 
-def _play(project: Project, this: Round, logs: Path, outcome: Outcome) -> float:
-    """All of it but the witnesses; the time at which the fault struck."""
-    former = judge.ids(project, this.before)
-    everyone = Declaration({**this.before.nodes, **this.change.declared.nodes})
-    project.declare(**this.change.declared.settings())
-    for node, script in this.change.by_hand:
-        project.ssh(this.before.nodes[node].address, script)
-    struck = _disturbed_up(project, this, everyone, logs / f"{this.number}-up.log", outcome)
-    begun = time.monotonic()
-    faults.mend(this.fault, project, everyone)
-    for run in range(1, AGAIN + 1):
+def _play(project: Project, round_: Round, logs: Path, outcome: Outcome) -> float:
+    """Run a round without the quorum and write checks. Return the time of the fault."""
+    former = judge.ids(project, round_.before)
+    all_nodes = Declaration({**round_.before.nodes, **round_.change.declared.nodes})
+    project.declare(**round_.change.declared.settings())
+    for node, script in round_.change.manual_edits:
+        project.ssh(round_.before.nodes[node].address, script)
+    injected_at = _up_with_fault(project, round_, all_nodes, logs / f"{round_.number}-up.log", outcome)
+    started = time.monotonic()
+    faults.repair(round_.fault, project, all_nodes)
+    for run in range(1, MAX_RETRIES + 1):
         outcome.runs = run
-        code = _ended(project.start("make", "--silent", "up", log=logs / f"{this.number}-again-{run}.log"), UP_LIMIT)
+        code = _wait_for_exit(
+            project.start("make", "--silent", "up", log=logs / f"{round_.number}-again-{run}.log"), UP_TIMEOUT
+        )
         if code == 0:
             break
-        outcome.notes.append(f"`up` number {run} afterwards {_how(code)}")
+        outcome.notes.append(f"`up` number {run} afterwards {_describe_exit(code)}")
     else:
-        outcome.problems.append(f"{AGAIN} runs of `up` did not bring it back")
-    limit = time.monotonic() + (0 if outcome.problems else SETTLE)
-    while left := judge.problems(project, this.change.declared, former, this.change.rejoins):
+        outcome.problems.append(f"{MAX_RETRIES} runs of `up` did not bring it back")
+    limit = time.monotonic() + (0 if outcome.problems else SETTLE_TIMEOUT)
+    while remaining := judge.problems(project, round_.change.declared, former, round_.change.rejoins):
         if time.monotonic() > limit:
             break
         time.sleep(1)
-    outcome.seconds = time.monotonic() - begun
-    outcome.problems += left or judge.recorded(project)
-    return struck
+    outcome.seconds = time.monotonic() - started
+    outcome.problems += remaining or judge.recorded(project)
+    return injected_at
 
 
-def _disturbed_up(project: Project, this: Round, everyone: Declaration, log: Path, outcome: Outcome) -> float:
-    """An `up` during which the fault strikes; when it did (``time.time()``)."""
+def _up_with_fault(project: Project, round_: Round, all_nodes: Declaration, log: Path, outcome: Outcome) -> float:
+    """Run `up` and inject the fault. Return the time of the fault (``time.time()``)."""
     up = project.start("make", "--silent", "up", log=log)
-    if not moments.reached(this.moment, project, lambda: up.poll() is None):
+    if not moments.reached(round_.moment, project, lambda: up.poll() is None):
         outcome.notes.append("`up` had ended before that moment")
-    begun, struck = time.monotonic(), time.time()
-    note = faults.strike(this.fault, project, everyone, up.pid if up.poll() is None else None)
+    started, injected_at = time.monotonic(), time.time()
+    note = faults.inject(round_.fault, project, all_nodes, up.pid if up.poll() is None else None)
     if note:
         outcome.notes.append(note)
-    if this.fault.lasts is not None:
-        time.sleep(max(0.0, this.fault.lasts - (time.monotonic() - begun)))
-        faults.mend(this.fault, project, everyone)
-    code = _ended(up, UP_LIMIT)
-    outcome.notes.append(f"the `up` that it struck {_how(code)}")
+    if round_.fault.duration is not None:
+        time.sleep(max(0.0, round_.fault.duration - (time.monotonic() - started)))
+        faults.repair(round_.fault, project, all_nodes)
+    code = _wait_for_exit(up, UP_TIMEOUT)
+    outcome.notes.append(f"the `up` that it struck {_describe_exit(code)}")
     if code != 0:
         outcome.sharing |= project.sharing()
     if code is None:
-        outcome.problems.append(f"`up` did not end in {UP_LIMIT:.0f} s")
-    return struck
+        outcome.problems.append(f"`up` did not end in {UP_TIMEOUT:.0f} s")
+    return injected_at
 
 
-def _ended(up: subprocess.Popen[bytes], limit: float) -> int | None:
+def _wait_for_exit(up: subprocess.Popen[bytes], limit: float) -> int | None:
     """The exit status, or None when it had to be killed."""
     try:
         return up.wait(limit)
@@ -152,7 +154,7 @@ def _ended(up: subprocess.Popen[bytes], limit: float) -> int | None:
         return None
 
 
-def _how(code: int | None) -> str:
+def _describe_exit(code: int | None) -> str:
     if code is None:
         return "did not end"
     return "ended well" if code == 0 else f"failed ({code})"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.tiers.results import ROOT
 
-#: `make test-upgrade`, which is no pytest module.
+#: `make test-upgrade`, which is not a pytest module.
 UPGRADE = "upgrade"
 PACKAGE = "src/proxmox_swarm/"
 

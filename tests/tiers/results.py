@@ -44,7 +44,7 @@ def passed(record):
 
 
 def still_passed(concerning, root=ROOT):
-    """What passed at another commit, if no file that differs from that commit concerns it."""
+    """Return the parts that passed at another commit and that no change since then affects."""
     parts = set()
     for record in (root / FOLDER.name).glob(f"passed-{'?' * 12}.txt"):
         with suppress(subprocess.CalledProcessError):  # the commit is gone

@@ -15,7 +15,7 @@ def run(commands, record, slots, exclusive=frozenset()):
     """Run each part's command, in the given order and `slots` at a time. A failure does not stop the others."""
     waiting, running, started = list(commands), {}, time.monotonic()
 
-    def say(text):
+    def report(text):
         done = len(commands) - len(waiting) - len(running)
         print(f"[{done}/{len(commands)}, {(time.monotonic() - started) / 60:.0f} min] {text}", flush=True)
 
@@ -24,7 +24,7 @@ def run(commands, record, slots, exclusive=frozenset()):
             while waiting and (not running or (len(running) < slots and exclusive.isdisjoint([waiting[0], *running]))):
                 part = waiting.pop(0)
                 running[part] = _start(commands[part], results.log_file(record, part)), time.monotonic()
-                say(f"started {part}")
+                report(f"started {part}")
             time.sleep(0.1)
             for part in [part for part, (process, _) in running.items() if process.poll() is not None]:
                 process, since = running.pop(part)
@@ -32,14 +32,14 @@ def run(commands, record, slots, exclusive=frozenset()):
                 if process.returncode == 0:
                     results.add(record, part)
                     results.add_timing(record, part, seconds)
-                    say(f"passed  {part} ({seconds:.0f} s)")
+                    report(f"passed  {part} ({seconds:.0f} s)")
                 else:
-                    say(f"FAILED  {part} ({seconds:.0f} s): see {results.log_file(record, part)}")
+                    report(f"FAILED  {part} ({seconds:.0f} s): see {results.log_file(record, part)}")
     finally:
         for part, (process, _) in running.items():
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGINT)  # the part then deletes its lab
-            say(f"stopping {part}")
+            report(f"stopping {part}")
         for process, _ in running.values():
             process.wait()
 
