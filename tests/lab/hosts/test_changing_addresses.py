@@ -41,17 +41,17 @@ def move_sshd(fleet, name, port):
     fleet.wait(name)
 
 
-def later(script):
-    """For a script that cuts the connection."""
+def delayed(script):
+    """Wrap a script that drops the SSH connection so that it runs after a delay."""
     return f"systemd-run --on-active=1 --timer-property=AccuracySec=100ms sh -c '{script}'"
 
 
-def own_id(fleet, name):
+def local_node_id(fleet, name):
     return fleet.ssh(name, "docker info -f {{.Swarm.NodeID}}").strip()
 
 
 def assert_working(fleet, ids, addresses):
-    """Both have their node and labels, and a task on each reaches the task on the other."""
+    """Assert that both workers keep their node ID and labels, and that their tasks reach each other."""
 
     def listed():
         found = fleet.nodes("anton")
@@ -66,13 +66,13 @@ def assert_working(fleet, ids, addresses):
     nodes = fleet.nodes("anton")
     assert len(fleet.ssh("anton", "docker node ls -q").split()) == 3
     for name in WORKERS:
-        assert (own_id(fleet, name), nodes[name]["ID"]) == (ids[name], ids[name])
+        assert (local_node_id(fleet, name), nodes[name]["ID"]) == (ids[name], ids[name])
         assert nodes[name]["Spec"]["Labels"]["robot"] == name
         assert fleet.ssh(name, "docker info -f {{.Swarm.NodeAddr}}").strip() == addresses[name]
         until(lambda name=name: reached_from(name) == set(ids.values()), 120, f"a task on {name} reaches both tasks")
 
 
-def assert_nothing_to_do(fleet):
+def assert_no_changes(fleet):
     fleet.pulumi("up", "--yes", "--skip-preview", "--refresh", "--expect-no-changes")
 
 
@@ -90,7 +90,7 @@ def ids(fleet):
     declare(fleet, port=2222)
     fleet.command("up", "--yes")
     fleet.ssh("anton", SERVICE)
-    return {name: own_id(fleet, name) for name in WORKERS}
+    return {name: local_node_id(fleet, name) for name in WORKERS}
 
 
 def test_named_hosts_form_a_swarm(fleet, ids):
@@ -100,7 +100,7 @@ def test_named_hosts_form_a_swarm(fleet, ids):
     assert f"[otto.lab]:2222 {fleet.hosts['otto']['hostKey']}" in lines
 
 
-def test_a_worker_at_the_address_of_one_that_is_off_is_not_taken_for_it(fleet, ids):
+def test_a_worker_at_the_address_of_an_offline_worker_is_not_mistaken_for_it(fleet, ids):
     for name in WORKERS:
         fleet.hosts.stop(name)
     fleet.hosts.start("otto", address=FIRST)
@@ -113,14 +113,14 @@ def test_workers_that_swapped_addresses_work_without_an_up(fleet, ids):
     fleet.hosts.start("ida", address=SECOND)
     fleet.wait("ida")
     assert_working(fleet, ids, {"ida": SECOND, "otto": FIRST})
-    assert_nothing_to_do(fleet)
+    assert_no_changes(fleet)
 
 
 def test_up_repairs_a_worker_whose_address_changed_while_it_ran_and_whose_dns_record_is_stale(fleet, ids):
     fleet.ssh("ida", f"docker run -d --name own --stop-signal KILL {IMAGE} sleep infinity")
     started = fleet.ssh("ida", "docker inspect -f '{{.State.Running}} {{.State.StartedAt}}' own")
     renew = f"sed -i s/{SECOND}/{THIRD}/ {NETWORK_FILE}; networkctl reload; networkctl reconfigure eth0"
-    fleet.ssh("ida", later(renew))
+    fleet.ssh("ida", delayed(renew))
     fleet.changed["ida"] = {"address": THIRD}
     until(lambda: fleet.nodes("anton")["ida"]["Status"]["Addr"] == THIRD, 180, "the manager hears ida again")
     assert fleet.ssh("ida", "docker info -f {{.Swarm.NodeAddr}}").strip() == SECOND
@@ -133,7 +133,7 @@ def test_up_repairs_a_worker_whose_address_changed_while_it_ran_and_whose_dns_re
 def test_a_worker_that_starts_without_a_network_runs_its_own_containers(fleet, ids):
     fleet.ssh("otto", f"docker run -d --name own --restart always --stop-signal KILL {IMAGE} sleep infinity")
     offline = "ip address flush dev eth0; systemctl restart docker; docker ps -qf name=own >/root/running"
-    fleet.ssh("otto", later(f"{offline}; networkctl reconfigure eth0; touch /root/done"))
+    fleet.ssh("otto", delayed(f"{offline}; networkctl reconfigure eth0; touch /root/done"))
     until(lambda: fleet.ssh("otto", "ls /root/done", check=False), 180, "otto has its network again")
     assert fleet.ssh("otto", "cat /root/running")
     assert "dev lo" not in fleet.ssh("otto", "ip route")
@@ -141,12 +141,12 @@ def test_a_worker_that_starts_without_a_network_runs_its_own_containers(fleet, i
     assert_working(fleet, ids, {"ida": THIRD, "otto": FIRST})
 
 
-def test_another_port_in_the_settings_replaces_nothing_under_plain_pulumi(fleet, ids):
+def test_changing_the_ssh_port_replaces_nothing_under_plain_pulumi(fleet, ids):
     move_sshd(fleet, "otto", 2200)
     declare(fleet, port=2200)
     fleet.pulumi("up", "--yes", "--skip-preview")
     resources = json.loads(fleet.pulumi("stack", "export").stdout)["deployment"]["resources"]
     recorded = [one["outputs"] for one in resources if one.get("outputs", {}).get("node") == "otto"]
     assert {outputs["ssh_port"] for outputs in recorded} == {"2200"}
-    assert own_id(fleet, "otto") == ids["otto"]
-    assert_nothing_to_do(fleet)
+    assert local_node_id(fleet, "otto") == ids["otto"]
+    assert_no_changes(fleet)

@@ -42,7 +42,7 @@ class Stick:
 
 
 @pytest.fixture(scope="module")
-def desk(fleet, tmp_path_factory) -> Path:
+def workstation(fleet, tmp_path_factory) -> Path:
     """The workstation's files. The hosts have the script, and are off."""
     folder = tmp_path_factory.mktemp("desk")
     fleet.project.mkdir()
@@ -58,18 +58,18 @@ def desk(fleet, tmp_path_factory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def stick(fleet, desk) -> Stick:
-    (desk / "stick").mkdir()
-    enroll(fleet, "stick", str(desk / "stick"))
-    return Stick.of(desk / "stick")
+def stick(fleet, workstation) -> Stick:
+    (workstation / "stick").mkdir()
+    enroll(fleet, "stick", str(workstation / "stick"))
+    return Stick.of(workstation / "stick")
 
 
 def enroll(fleet, *words: str) -> None:
     fleet.run("proxmox-swarm", "enroll", *words)
 
 
-def key(desk: Path) -> bytes:
-    return bytes.fromhex((desk / "proxmox-swarm/enrollment.key").read_text())
+def key(workstation: Path) -> bytes:
+    return bytes.fromhex((workstation / "proxmox-swarm/enrollment.key").read_text())
 
 
 def boot(fleet, name: str, stick: Stick) -> int:
@@ -101,7 +101,7 @@ def secrets(fleet, manager: str = "anton") -> list[str]:
 
 
 def traces(fleet, name: str, wanted: list[str]) -> list[str]:
-    """Where a host has one of the secrets. They are never sent to the host, whose sudo would log them."""
+    """Search a host for the secrets. They are never sent to the host, whose sudo would log them."""
     patterns = [word for secret in wanted for word in ("-e", secret)]
     (disk,) = fleet.site.folder.glob(f"*/{name}/volume")
     files = subprocess.run(
@@ -117,7 +117,7 @@ def traces(fleet, name: str, wanted: list[str]) -> list[str]:
     return files + [source for source, text in texts.items() if any(secret in text for secret in wanted)]
 
 
-def test_five_hosts_give_three_managers_and_two_workers(fleet, stick, desk):
+def test_five_hosts_become_three_managers_and_two_workers(fleet, stick, workstation):
     assert [boot(fleet, name, stick) for name in HOSTS] == [0] * 5
     wanted = {"anton": "manager", "berta": "worker", "carl": "manager", "dora": "manager", "emil": "worker"}
     assert roles(fleet, "dora") == wanted
@@ -125,12 +125,12 @@ def test_five_hosts_give_three_managers_and_two_workers(fleet, stick, desk):
         labels = node["Description"]["Engine"]["Labels"]
         assert (node["Status"]["State"], node["Status"]["Addr"]) == ("ready", HOSTS[name])
         assert (labels[script.LABEL_WAY], labels[script.LABEL_HOST_KEY]) == ("stick", fleet.hosts[name]["hostKey"])
-    assert list(script.load(stick.copy(desk / "full"), script.SWARM, key(desk))["tokens"]) == ["worker"]
+    assert list(script.load(stick.copy(workstation / "full"), script.SWARM, key(workstation))["tokens"]) == ["worker"]
     assert b"clean\n" in subprocess.run(["dumpe2fs", "-h", stick.image], capture_output=True).stdout
     assert info(fleet, "emil")["RegistryConfig"]["Mirrors"], "daemon.json keeps the host's own keys"
 
 
-def test_no_token_is_left(fleet, stick):
+def test_no_join_token_is_left_on_the_hosts_or_readable_on_the_stick(fleet, stick):
     wanted = secrets(fleet)
     assert {name: traces(fleet, name, wanted) for name in HOSTS} == {name: [] for name in HOSTS}
     assert not any(secret.encode() in stick.image.read_bytes() for secret in wanted)
@@ -155,17 +155,17 @@ def test_docker_starts_on_a_worker_that_has_no_network(fleet):
 
 
 @pytest.mark.parametrize("tampered", ["without-the-key", "digest", "digest-and-token"])
-def test_a_tampered_digest_is_refused(fleet, stick, desk, tampered):
+def test_a_tampered_digest_is_refused(fleet, stick, workstation, tampered):
     fleet.ssh("emil", f"echo emil | {UNIT} --leave")
-    folder = stick.copy(desk / tampered)
-    swarm, other = script.load(folder, script.SWARM, key(desk)), "1" * 50
+    folder = stick.copy(workstation / tampered)
+    swarm, other = script.load(folder, script.SWARM, key(workstation)), "1" * 50
     if tampered == "without-the-key":
         file = folder / script.SWARM
         file.write_text(file.read_text().replace(swarm["caDigest"], other))
     else:
         token = swarm["tokens"]["worker"]
         token = token.replace(swarm["caDigest"], other) if tampered == "digest-and-token" else token
-        script.store(folder, script.SWARM, key(desk), {**swarm, "caDigest": other, "tokens": {"worker": token}})
+        script.store(folder, script.SWARM, key(workstation), {**swarm, "caDigest": other, "tokens": {"worker": token}})
     assert boot(fleet, "emil", Stick.of(folder)) == 1
     found = info(fleet, "emil")
     assert (found["Swarm"]["LocalNodeState"], found["Labels"]) == ("inactive", [])
@@ -180,13 +180,13 @@ def test_a_revoked_stick_admits_no_host(fleet, stick):
     assert traces(fleet, "emil", old) == [], "a failed join leaves no token either"
 
 
-def test_a_stick_for_the_running_swarm_replaces_a_manager_that_left(fleet, desk):
+def test_a_stick_for_the_running_swarm_replaces_a_manager_that_left(fleet, workstation):
     fleet.ssh("dora", f"echo dora | {UNIT} --leave")
     assert roles(fleet, "anton")["dora"] == "worker", "no dead manager stays behind"
-    (desk / "second").mkdir()
-    enroll(fleet, "stick", str(desk / "second"), "--manager", f"pi@{HOSTS['anton']}", "--managers", "3")
-    copy = Stick.of(Path(shutil.copytree(desk / "second", desk / "copy")))
-    assert boot(fleet, "emil", Stick.of(desk / "second")) == 0
+    (workstation / "second").mkdir()
+    enroll(fleet, "stick", str(workstation / "second"), "--manager", f"pi@{HOSTS['anton']}", "--managers", "3")
+    copy = Stick.of(Path(shutil.copytree(workstation / "second", workstation / "copy")))
+    assert boot(fleet, "emil", Stick.of(workstation / "second")) == 0
     assert info(fleet, "emil")["Swarm"]["Managers"] == 3
     # The copy still offers the place that emil has taken.
     assert boot(fleet, "dora", copy) == 0
@@ -195,7 +195,7 @@ def test_a_stick_for_the_running_swarm_replaces_a_manager_that_left(fleet, desk)
     until(lambda: info(fleet, "anton")["Swarm"]["Managers"] == 3, 30, "three managers")
 
 
-def test_deleting_the_files_starts_afresh(fleet, stick):
+def test_deleting_the_swarm_file_from_the_stick_starts_a_new_swarm(fleet, stick):
     subprocess.run(["debugfs", "-w", "-R", f"rm {script.SWARM}", stick.image], check=True, capture_output=True)
     for name in ("berta", "dora"):
         fleet.ssh(name, f"echo {name} | {UNIT} --leave")
@@ -205,16 +205,16 @@ def test_deleting_the_files_starts_afresh(fleet, stick):
     assert info(fleet, "dora")["Swarm"]["Cluster"]["ID"] != info(fleet, "anton")["Swarm"]["Cluster"]["ID"]
 
 
-def test_a_stack_s_stick_admits_workers_and_revoking_it_causes_no_diff(fleet, desk):
+def test_a_stick_for_a_stack_admits_workers_and_revoking_it_causes_no_diff(fleet, workstation):
     nodes = {"dora": fleet.entry("dora", role="manager"), "berta": fleet.entry("berta")}
     swarm = info(fleet, "dora")["Swarm"]["Cluster"]["ID"]
     fleet.declare(nodes=nodes, cluster={"adopt": swarm, "rotate": {"worker": 1, "manager": 1}})
     fleet.command("up", "--yes")
-    (desk / "stack").mkdir()
-    enroll(fleet, "stick", str(desk / "stack"), "--stack", STACK)
-    assert list(script.load(desk / "stack", script.SWARM, key(desk))["tokens"]) == ["worker"]
+    (workstation / "stack").mkdir()
+    enroll(fleet, "stick", str(workstation / "stack"), "--stack", STACK)
+    assert list(script.load(workstation / "stack", script.SWARM, key(workstation))["tokens"]) == ["worker"]
     fleet.ssh("emil", f"echo emil | {UNIT} --leave")
-    assert boot(fleet, "emil", Stick.of(desk / "stack")) == 0
+    assert boot(fleet, "emil", Stick.of(workstation / "stack")) == 0
     assert roles(fleet, "dora") == {"dora": "manager", "berta": "worker", "emil": "worker"}
     old = secrets(fleet, "dora")
     enroll(fleet, "revoke", "--stack", STACK)

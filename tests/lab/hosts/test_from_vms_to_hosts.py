@@ -44,8 +44,8 @@ def test_the_last_vm_is_removed_and_a_locked_host_is_demoted(swarm, fleet):
 
 
 def test_another_stack_cannot_adopt_the_swarm(fleet):
-    theirs = fleet.ssh("anton", "docker info --format '{{.Swarm.Cluster.ID}}'").strip()
-    fleet.declare(nodes={"anton": fleet.entry("anton", role="manager")}, cluster={"adopt": theirs})
+    cluster_id = fleet.ssh("anton", "docker info --format '{{.Swarm.Cluster.ID}}'").strip()
+    fleet.declare(nodes={"anton": fleet.entry("anton", role="manager")}, cluster={"adopt": cluster_id})
     refused = fleet.command("up", "--yes", check=False)
     assert refused.returncode != 0 and "swarm-lab" in refused.stdout + refused.stderr
 

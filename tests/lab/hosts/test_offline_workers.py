@@ -13,7 +13,7 @@ from tests.lab.support import IMAGES, taken, until
 pytestmark = pytest.mark.scenario
 
 MANAGER = "docker-app-1"
-AT = ADDRESS[MANAGER]
+MANAGER_ADDRESS = ADDRESS[MANAGER]
 WORKERS = {"berta": "192.168.4.101", "ida": "192.168.4.102"}
 MOVED = {"berta": "192.168.4.111", "ida": "192.168.4.112"}
 NEW = "olga"
@@ -25,8 +25,8 @@ def variables(service: str) -> str:
     return f"docker inspect --format '{{{{.Config.Env}}}}' $(docker ps -qf name=robots_{service})"
 
 
-class Mixed:
-    """The project, and what its stack file says now."""
+class MixedCluster:
+    """The project and the current content of its stack file."""
 
     def __init__(self, fleet, project: Project) -> None:
         self.fleet, self.project = fleet, project
@@ -78,11 +78,11 @@ class Mixed:
 
 
 @pytest.fixture(scope="module")
-def mixed(fleet, tmp_path_factory) -> Mixed:
+def mixed(fleet, tmp_path_factory) -> MixedCluster:
     fleet.add({**WORKERS, NEW: "192.168.4.103"})
     fleet.hosts.stop(NEW)
     fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGES)
-    mixed = Mixed(fleet, Project(fleet.site.folder, tmp_path_factory.mktemp("mixed") / "project", [MANAGER]))
+    mixed = MixedCluster(fleet, Project(fleet.site.folder, tmp_path_factory.mktemp("mixed") / "project", [MANAGER]))
     mixed.workers["berta"]["mayBeOffline"] = False
     mixed.workers["ida"]["hooks"] = {"afterJoin": "true", "beforeLeave": "true"}
     mixed.declare()
@@ -99,7 +99,7 @@ def test_the_preview_refuses_a_manager_that_may_be_offline(mixed):
     assert done.returncode and all(word in done.stdout for word in ("nodes.ida.mayBeOffline", "quorum"))
 
 
-def test_a_worker_that_is_off_already_can_be_declared_so(mixed):
+def test_may_be_offline_can_be_set_on_a_worker_that_is_already_offline(mixed):
     mixed.switch_off(*WORKERS)
     mixed.workers["berta"]["mayBeOffline"] = True
     mixed.declare()
@@ -107,7 +107,7 @@ def test_a_worker_that_is_off_already_can_be_declared_so(mixed):
     assert mixed.labels("berta")["proxmox-swarm.may-be-offline"] == "true"
 
 
-def test_changes_wait_without_a_diff_also_under_plain_pulumi(mixed):
+def test_changes_to_offline_workers_are_deferred_without_a_diff_under_plain_pulumi_too(mixed):
     before = mixed.recorded("ida")
     mixed.workers[NEW] = {"mayBeOffline": True}
     mixed.declare()
@@ -125,17 +125,17 @@ def test_changes_wait_without_a_diff_also_under_plain_pulumi(mixed):
     assert mixed.labels("ida")["zone"] == "old"
 
 
-def test_the_other_nodes_and_the_services_change_meanwhile(mixed):
+def test_other_nodes_and_services_are_updated_while_workers_are_offline(mixed):
     ca = mixed.project.outputs()["caDigest"]
     mixed.sections = {"os": {"sysctl": {SYSCTL: 4321}}, "cluster": {"rotate": {"ca": 5}}}
     mixed.declare(version="2")
     mixed.up()
-    assert "VERSION=2" in mixed.project.ssh(AT, variables("everywhere"))
+    assert "VERSION=2" in mixed.project.ssh(MANAGER_ADDRESS, variables("everywhere"))
     assert mixed.project.outputs()["caDigest"] == ca
     assert mixed.project.steps("--refresh") == {}
 
 
-def test_status_lists_them_and_is_healthy(mixed):
+def test_status_lists_offline_workers_and_is_healthy(mixed):
     found = json.loads(mixed.command("status", "--json").stdout)
     verdicts = {node["name"]: node["verdict"] for node in found["nodes"]}
     assert verdicts == {MANAGER: "ok", **dict.fromkeys([*WORKERS, NEW], "offline")}
@@ -143,12 +143,12 @@ def test_status_lists_them_and_is_healthy(mixed):
 
 
 @pytest.mark.parametrize("line", ["drift", "stacks up robots --yes", "volumes", "logs robots", "doctor"])
-def test_other_commands_skip_them_and_succeed(mixed, line):
+def test_other_commands_skip_offline_workers_and_succeed(mixed, line):
     done = mixed.command(*line.split())
     assert "ida" in done.stdout + done.stderr
 
 
-def test_they_return_with_new_addresses_and_the_next_up_makes_them_as_declared(mixed):
+def test_up_applies_deferred_changes_to_workers_that_return_with_new_addresses(mixed):
     ca = mixed.project.outputs()["caDigest"]
     for name, address in MOVED.items():
         mixed.fleet.hosts.start(name, address=address)
@@ -169,9 +169,9 @@ def test_they_return_with_new_addresses_and_the_next_up_makes_them_as_declared(m
 def test_an_expired_certificate_and_a_removal_by_the_swarm_are_repaired(mixed):
     root, ssh = Authority(), mixed.fleet.ssh
     key = f"import pathlib; pathlib.Path('ca.key').write_bytes(bytes.fromhex('{root.key_pem().encode().hex()}'))"
-    mixed.project.ssh(AT, f"umask 077; cd /run; printf %s '{root.pem()}' > ca.pem; python3 -c \"{key}\"")
+    mixed.project.ssh(MANAGER_ADDRESS, f"umask 077; cd /run; printf %s '{root.pem()}' > ca.pem; python3 -c \"{key}\"")
     mixed.project.ssh(
-        AT, "cd /run; docker swarm ca --rotate --quiet --ca-cert ca.pem --ca-key ca.key; rm ca.pem ca.key"
+        MANAGER_ADDRESS, "cd /run; docker swarm ca --rotate --quiet --ca-cert ca.pem --ca-key ca.key; rm ca.pem ca.key"
     )
     ids = {name: node["ID"] for name, node in mixed.project.nodes().items()}
     folder = "/var/lib/docker/swarm/certificates"
@@ -179,7 +179,7 @@ def test_an_expired_certificate_and_a_removal_by_the_swarm_are_repaired(mixed):
         ssh(name, "systemctl stop docker.socket docker")
     expired = root.expired(mixed.project.outputs()["clusterId"], ids["ida"], ssh("ida", f"cat {folder}/swarm-node.key"))
     ssh("ida", f"printf %s '{expired}' > {folder}/swarm-node.crt")
-    mixed.project.ssh(AT, f"docker node rm --force {ids['berta']}")
+    mixed.project.ssh(MANAGER_ADDRESS, f"docker node rm --force {ids['berta']}")
     for name in WORKERS:
         ssh(name, "systemctl start docker; docker run -d --name own busybox:1.37.0 sleep infinity")
     assert "not valid after" in ssh("ida", "docker info --format {{.Swarm.Error}}")

@@ -54,7 +54,7 @@ def edit_state(fleet, change):
     fleet.pulumi("stack", "import", "--file", str(file))
 
 
-def test_the_first_plan_takes_over_what_exists(fleet):
+def test_the_first_plan_takes_over_the_existing_swarm_node_and_network(fleet):
     fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGES)
     fleet.add(HOSTS)
     fleet.ssh("anton", "docker swarm init && docker network create -d overlay shop_default")

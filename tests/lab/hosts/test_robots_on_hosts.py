@@ -41,7 +41,7 @@ class Robots:
         (self.fleet.project / "robots.yaml").write_text(json.dumps({"services": {service: body}}))
         return self.fleet.command("up", "--yes").stdout
 
-    def where(self, service: str) -> dict[str, str]:
+    def placements(self, service: str) -> dict[str, str]:
         """The robot of each running container of a service, from the robots' own engines."""
         label = f"label=com.docker.swarm.service.name=robots_{service}"
         return {one: name for name in ADDRESS for one in self.fleet.ssh(name, f"docker ps -qf {label}").split()}
@@ -62,40 +62,40 @@ def robots(fleet) -> Robots:
     return robots
 
 
-def test_a_pause_starts_nothing_and_stops_nothing_and_then_the_load_is_spread(robots):
-    ((container, paused),) = robots.where("jazzy").items()
+def test_a_paused_node_keeps_its_task_and_gets_no_new_one_and_a_replica_limit_spreads_tasks(robots):
+    ((container, paused),) = robots.placements("jazzy").items()
     assert paused != FIRST, "the manager is drained"
     other = SECOND if paused == THIRD else THIRD
     robots.up("jazzy", nodes={paused: {"availability": "pause"}}, replicas=3)
-    crowded = robots.where("jazzy")
+    crowded = robots.placements("jazzy")
     assert crowded[container] == paused
     assert sorted(crowded.values()) == sorted([paused, other, other])
 
     robots.up("jazzy", replicas=3, placement=ONE_EACH, accept=2)
-    until(lambda: sorted(robots.where("jazzy").values()) == [SECOND, THIRD], 60, "one task on each worker")
+    until(lambda: sorted(robots.placements("jazzy").values()) == [SECOND, THIRD], 60, "one task on each worker")
 
 
 def test_a_second_manager_takes_over_and_the_first_leaves_and_comes_back(robots):
     token = robots.docker(FIRST, "swarm join-token -q manager").strip()
     robots.up("jazzy", nodes={SECOND: {"role": "manager"}, THIRD: {}})
     # Demoted first, so the quorum is never in danger.
-    said = robots.up("lyrical", nodes={FIRST: {"availability": "drain"}}, accept=2, replicas=3, placement=ONE_EACH)
-    assert "robots_lyrical: 2 of 3" in said
+    output = robots.up("lyrical", nodes={FIRST: {"availability": "drain"}}, accept=2, replicas=3, placement=ONE_EACH)
+    assert "robots_lyrical: 2 of 3" in output
     robots.fleet.ssh(FIRST, "docker swarm leave")
-    assert sorted(robots.where("lyrical").values()) == [SECOND, THIRD]
+    assert sorted(robots.placements("lyrical").values()) == [SECOND, THIRD]
 
     robots.fleet.ssh(FIRST, f"docker swarm join --token {token} {ADDRESS[SECOND]}:2377")
-    until(lambda: sorted(robots.where("lyrical").values()) == [FIRST, SECOND, THIRD], 60, "3 of 3")
+    until(lambda: sorted(robots.placements("lyrical").values()) == [FIRST, SECOND, THIRD], 60, "3 of 3")
 
     # One of two managers that leaves without a demotion takes the quorum with it.
     assert "Without a Raft quorum your swarm will be inaccessible" in robots.docker(SECOND, "swarm leave")
     robots.docker(SECOND, "swarm leave --force")
-    said = robots.docker(FIRST, "node ls")
-    assert any(words in said for words in IN_AN_ELECTION), said
-    assert {FIRST, THIRD} <= {*robots.where("lyrical").values()}
+    output = robots.docker(FIRST, "node ls")
+    assert any(words in output for words in IN_AN_ELECTION), output
+    assert {FIRST, THIRD} <= {*robots.placements("lyrical").values()}
 
 
-def test_the_only_manager_leaves_and_the_others_work_on_unmanaged(robots):
+def test_worker_tasks_keep_running_after_the_only_manager_leaves(robots):
     robots.docker(FIRST, f"swarm init --force-new-cluster --advertise-addr {ADDRESS[FIRST]}")
     until(lambda: "Leader" in robots.docker(FIRST, "node ls"), 60, "a swarm with one manager")
     running = until(lambda: robots.docker(THIRD, "ps -q"), 60, "a task on the worker")

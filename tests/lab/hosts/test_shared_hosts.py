@@ -78,10 +78,10 @@ def before(fleet):
 
 def test_a_host_in_another_swarm_is_refused_unchanged(fleet, before):
     fleet.ssh("anton", "docker swarm init")
-    theirs = fleet.ssh("anton", "docker info --format '{{.Swarm.Cluster.ID}}'").strip()
+    cluster_id = fleet.ssh("anton", "docker info --format '{{.Swarm.Cluster.ID}}'").strip()
     declare(fleet, "ida")
-    assert f"adopt: {theirs}" in refusal(fleet.command("up", "--yes", check=False))
-    assert theirs in refusal(fleet.pulumi("preview", check=False))
+    assert f"adopt: {cluster_id}" in refusal(fleet.command("up", "--yes", check=False))
+    assert cluster_id in refusal(fleet.pulumi("preview", check=False))
     fleet.ssh("anton", "docker swarm leave --force")
     until(lambda: fleet.ssh("anton", "docker network rm -f docker_gwbridge && echo ok", check=False), 30, "no bridge")
     assert listing(fleet, "ida") ^ before["ida"] == set()
@@ -89,7 +89,7 @@ def test_a_host_in_another_swarm_is_refused_unchanged(fleet, before):
     before["anton"] = listing(fleet, "anton")
 
 
-def test_the_first_up_applies_what_is_declared_and_restarts_nothing(fleet, before):
+def test_the_first_up_applies_the_settings_and_restarts_nothing(fleet, before):
     assert "log-driver" in fleet.command("up", "--yes").stdout
     for name in HOSTS:
         now = listing(fleet, name)
@@ -107,7 +107,7 @@ def test_a_renamed_node_is_refused(fleet):
     assert all(name in refusal(done) for done in [fleet.pulumi("preview", check=False)] for name in ("berta", "ida"))
 
 
-def test_a_removed_host_is_as_before(fleet, before):
+def test_a_removed_host_is_restored_to_its_original_state(fleet, before):
     service = "--name web --mode global -p 8080:80 --stop-signal KILL --no-resolve-image sleeper"
     fleet.ssh("anton", f"docker service create --detach {service}")
     until(lambda: "web." in fleet.ssh("ida", "docker ps"), 60, "a task on ida")
@@ -140,14 +140,14 @@ def test_plain_pulumi_destroys_the_swarm_only_when_protection_is_overridden(flee
     assert "ida [] inactive" in listing(fleet, "ida")
 
 
-def test_an_adopted_swarm_loses_a_host_that_is_off_and_is_destroyed(fleet):
+def test_an_offline_host_is_removed_from_an_adopted_swarm_and_the_swarm_is_destroyed(fleet):
     fleet.ssh("anton", "docker swarm init")
-    theirs = fleet.ssh("anton", "docker info --format '{{.Swarm.Cluster.ID}}'").strip()
+    cluster_id = fleet.ssh("anton", "docker info --format '{{.Swarm.Cluster.ID}}'").strip()
     fleet.declare(
-        nodes={"anton": fleet.entry("anton", role="manager"), "ida": fleet.entry("ida")}, cluster={"adopt": theirs}
+        nodes={"anton": fleet.entry("anton", role="manager"), "ida": fleet.entry("ida")}, cluster={"adopt": cluster_id}
     )
     fleet.command("up", "--yes")
-    assert (theirs in fleet.ssh("anton", "docker info"), len(fleet.nodes("anton"))) == (True, 2)
+    assert (cluster_id in fleet.ssh("anton", "docker info"), len(fleet.nodes("anton"))) == (True, 2)
     fleet.hosts.stop("ida", cut=True)
     fleet.declare(nodes={"anton": fleet.entry("anton", role="manager")})
     assert "docker swarm leave" in fleet.command("up", "--yes").stdout
@@ -156,7 +156,7 @@ def test_an_adopted_swarm_loses_a_host_that_is_off_and_is_destroyed(fleet):
     assert "anton [] inactive" in listing(fleet, "anton")
 
 
-def test_an_engine_that_up_installed_is_removed_again(fleet):
+def test_destroy_uninstalls_an_engine_that_up_installed(fleet):
     build = (Path(__file__).parents[1] / "nodes/docker_packages.py").read_text()
     fleet.ssh(
         "anton", f"docker rm -f own; docker volume rm own; python3 -S - /srv/offered 29.8.2 <<'END'\n{build}\nEND"

@@ -33,7 +33,7 @@ def test_four_commands_serve_a_page(fleet, user):
     block = re.search(r"```sh\n(.*?)```", (ROOT / "docs" / "hosts.md").read_text(), re.DOTALL)[1]
     new, *others = block.splitlines()
     assert len(others) <= 3
-    user.run(new)  # it names all ways to go on, Proxmox VE too
+    user.run(new)  # its output lists all next steps, including Proxmox VE
     *_, page = [run(user, line, typed="y\n") for line in others]
     assert (user.project / "stacks/web/site/index.html").read_text().strip() in page
     found = {name: (node["Spec"]["Role"], node["Status"]["State"]) for name, node in fleet.nodes("ida").items()}
@@ -70,6 +70,6 @@ def test_destroy_leaves_no_swarm(fleet, user):
         assert json.loads(fleet.ssh(name, "docker info --format json"))["Swarm"]["LocalNodeState"] == "inactive"
 
 
-def test_nothing_of_proxmox_was_used(fleet, user):
+def test_neither_the_proxmox_api_nor_its_plugin_was_used(fleet, user):
     assert fleet.lab.record() == []
     assert not [path for path in user.home.rglob("*") if "proxmoxve" in path.name]

@@ -1,4 +1,4 @@
-"""Runs `Machines` as the lab's daemon does, inside namespaces of its own, and does what it is told line by line.
+"""Runs `Machines` as the lab's daemon does, in separate namespaces, and executes requests from standard input.
 
 Reads one JSON object a line, ``{"do": method, ...arguments}``; answers ``{"ok": result}`` or ``{"error": text}``.
 """
@@ -12,15 +12,15 @@ from proxmox_swarm.lab.machines import DiskSpec, Machines, MachineSpec, NicSpec
 from proxmox_swarm.lab.network import Network
 
 
-def spec(given: dict) -> MachineSpec:
+def spec(values: dict) -> MachineSpec:
     return MachineSpec(
-        vmid=given["vmid"],
-        name=given["name"],
-        volume=Path(given["volume"]),
-        image=Path(given["image"]),
-        nics=tuple(NicSpec(**nic) for nic in given["nics"]),
-        disks=tuple(DiskSpec(Path(disk["path"]), disk["serial"], disk["size"]) for disk in given["disks"]),
-        seed=given["seed"],
+        vmid=values["vmid"],
+        name=values["name"],
+        volume=Path(values["volume"]),
+        image=Path(values["image"]),
+        nics=tuple(NicSpec(**nic) for nic in values["nics"]),
+        disks=tuple(DiskSpec(Path(disk["path"]), disk["serial"], disk["size"]) for disk in values["disks"]),
+        seed=values["seed"],
     )
 
 
@@ -47,10 +47,10 @@ async def main(run: Path) -> None:
                 result = machines.pid(**request)
             else:
                 result = await actions[name](**request)
-            answer = {"ok": result}
+            response = {"ok": result}
         except Exception as error:
-            answer = {"error": f"{type(error).__name__}: {error}"}
-        print(json.dumps(answer), flush=True)
+            response = {"error": f"{type(error).__name__}: {error}"}
+        print(json.dumps(response), flush=True)
 
 
 asyncio.run(main(Path(sys.argv[1])))

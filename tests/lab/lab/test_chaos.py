@@ -7,13 +7,13 @@ from pathlib import Path
 
 from tests.lab.support import ROOT, Site
 
-#: Of this seed the first rounds move managers and rebuild one, with a fault of another kind in each.
+#: With this seed, the first rounds change managers and rebuild one, each with a different kind of fault.
 SEED = "s2976"
 ROUNDS = 3
 
 
-def test_a_short_run_passes_and_says_so(tmp_path: Path) -> None:
+def test_a_short_chaos_run_passes_and_prints_a_summary(tmp_path: Path) -> None:
     site = Site(tmp_path / "unused", ROOT)
-    said = site.run("make", "--silent", "chaos", f"ROUNDS={ROUNDS}", f"SEED={SEED}", timeout=1800).stdout
-    assert f"seed {SEED}: {ROUNDS} rounds, all passed; worst time to converge " in said, said
-    assert len(re.findall(r"^round +\d+ ", said, re.MULTILINE)) == ROUNDS, said
+    output = site.run("make", "--silent", "chaos", f"ROUNDS={ROUNDS}", f"SEED={SEED}", timeout=1800).stdout
+    assert f"seed {SEED}: {ROUNDS} rounds, all passed; worst time to converge " in output, output
+    assert len(re.findall(r"^round +\d+ ", output, re.MULTILINE)) == ROUNDS, output

@@ -20,7 +20,7 @@ from proxmox_swarm.lab import image
 pytestmark = pytest.mark.scenario
 
 VERSIONS = ("29.8.20", "29.8.2", "28.5.2")
-#: In namespaces of its own, over a copy in memory of the lab's image: whatever it does is gone with it.
+#: Runs in new namespaces on an in-memory overlay of the lab's image, so no change persists.
 INSIDE = """
 set -e
 cd "$1"; mkdir lower over root; shift
@@ -31,8 +31,8 @@ mount -t proc proc root/proc
 mkdir root/offered; mount --bind offered root/offered
 chroot root sh -ec "$1"
 """
-#: Docker of the image away; the program finds no repository but ours, no systemd, and an engine that answers.
-BARE = """
+#: Removes the image's Docker. The program sees only the test repository, no systemd, and a responding engine.
+PRELUDE = """
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
 apt-get -q -y purge docker.io docker-buildx docker-cli containerd runc >/dev/null
 rm -f /etc/apt/sources.list /etc/apt/sources.list.d/*
@@ -57,7 +57,7 @@ CONTAINERD = "containerd.io 2.2.0-1~debian.13~trixie\n"
 
 
 def package(folder: Path, name: str, version: str, depends: str = "") -> str:
-    """A package with nothing but (for the engine) a dockerd that tells its version; its paragraph for the index."""
+    """Build a stub package and return its index entry. The engine's package has a dockerd that prints its version."""
     tree = folder / "tree"
     (tree / "DEBIAN").mkdir(parents=True)
     control = f"Package: {name}\nVersion: {version}\nArchitecture: amd64\nMaintainer: a <a@example.org>\n"
@@ -78,30 +78,30 @@ def package(folder: Path, name: str, version: str, depends: str = "") -> str:
 
 
 @pytest.fixture(scope="module")
-def offered() -> Iterator[Path]:
+def repository() -> Iterator[Path]:
     folder = Path(tempfile.mkdtemp(prefix="proxmox-swarm-packages-", dir="/var/tmp"))
-    place = folder / "offered"
-    place.mkdir(mode=0o755)
+    packages = folder / "offered"
+    packages.mkdir(mode=0o755)
     folder.chmod(0o755)
-    index = package(place, "containerd.io", "2.2.0-1~debian.13~trixie")
+    index = package(packages, "containerd.io", "2.2.0-1~debian.13~trixie")
     for version in VERSIONS:
         full = f"5:{version}-1~debian.13~trixie"
-        index += package(place, "docker-ce", full, "docker-ce-cli, containerd.io") + package(
-            place, "docker-ce-cli", full
+        index += package(packages, "docker-ce", full, "docker-ce-cli, containerd.io") + package(
+            packages, "docker-ce-cli", full
         )
-    (place / "Packages").write_text(index)
-    (place / "docker_install.py").write_text(definitions("docker_install"))
-    yield place
+    (packages / "Packages").write_text(index)
+    (packages / "docker_install.py").write_text(definitions("docker_install"))
+    yield packages
     shutil.rmtree(folder)
 
 
-def on_debian(offered: Path, script: str) -> str:
-    """Run a script on a Debian 13 without Docker; its output."""
-    with tempfile.TemporaryDirectory(dir=offered.parent) as work:
-        (Path(work) / "offered").symlink_to(offered)
+def on_debian(repository: Path, script: str) -> str:
+    """Run a script on Debian 13 without Docker and return its output."""
+    with tempfile.TemporaryDirectory(dir=repository.parent) as work:
+        (Path(work) / "offered").symlink_to(repository)
         source = image.ensure(lambda _: None).path
         done = subprocess.run(
-            ["unshare", "--mount", "--pid", "--fork", "sh", "-c", INSIDE, "sh", work, str(source), BARE + script],
+            ["unshare", "--mount", "--pid", "--fork", "sh", "-c", INSIDE, "sh", work, str(source), PRELUDE + script],
             capture_output=True,
             text=True,
             check=False,
@@ -112,39 +112,39 @@ def on_debian(offered: Path, script: str) -> str:
     return done.stdout
 
 
-def test_the_version_that_is_wanted_and_no_other_for_good(offered: Path) -> None:
-    said = on_debian(offered, "install 29.8.2; show; apt-mark showhold; apt-get -q -y upgrade >/dev/null; show")
+def test_the_requested_docker_version_is_installed_and_held(repository: Path) -> None:
+    output = on_debian(repository, "install 29.8.2; show; apt-mark showhold; apt-get -q -y upgrade >/dev/null; show")
     held = "containerd.io\ndocker-ce\ndocker-ce-cli\n"
-    assert said == f"{CONTAINERD}{ENGINE.format('29.8.2')}{held}{CONTAINERD}{ENGINE.format('29.8.2')}"
+    assert output == f"{CONTAINERD}{ENGINE.format('29.8.2')}{held}{CONTAINERD}{ENGINE.format('29.8.2')}"
 
 
-def test_after_a_kill_it_is_gone_through_again_and_means_what_is_wanted_then(offered: Path) -> None:
+def test_an_interrupted_install_is_repeated_with_the_newly_requested_version(repository: Path) -> None:
     script = f"install ''; show; touch {docker_install.UNFINISHED}; install 28.5.2; show; apt-mark showhold | wc -l"
-    said = on_debian(offered, script)
-    assert said == f"{CONTAINERD}{ENGINE.format('29.8.20')}{CONTAINERD}{ENGINE.format('28.5.2')}3\n"
+    output = on_debian(repository, script)
+    assert output == f"{CONTAINERD}{ENGINE.format('29.8.20')}{CONTAINERD}{ENGINE.format('28.5.2')}3\n"
 
 
-def test_packages_that_a_kill_left_unpacked_are_finished(offered: Path) -> None:
+def test_packages_left_unpacked_by_an_interrupted_install_are_configured(repository: Path) -> None:
     script = (
         "dpkg --unpack /offered/docker-ce-cli_5_29.8.2-1~debian.13~trixie.deb >/dev/null; "
         f"mkdir -p {docker_install.UNFINISHED.parent}; touch {docker_install.UNFINISHED}; install 29.8.2; show; "
         f"ls {docker_install.UNFINISHED.parent}"
     )
-    assert on_debian(offered, script) == f"{CONTAINERD}{ENGINE.format('29.8.2')}"
+    assert on_debian(repository, script) == f"{CONTAINERD}{ENGINE.format('29.8.2')}"
 
 
-def test_a_version_that_is_not_there_installs_nothing(offered: Path) -> None:
-    said = on_debian(offered, "install 29.8.3 2>&1 || true; show 2>&1 || true")
-    assert re.search(r"docker-ce 29\.8\.3 .*debian trixie", said) and "29.8.20, 29.8.2, 28.5.2" in said
-    assert "no packages found matching docker-ce" in said
+def test_an_unavailable_version_installs_nothing(repository: Path) -> None:
+    output = on_debian(repository, "install 29.8.3 2>&1 || true; show 2>&1 || true")
+    assert re.search(r"docker-ce 29\.8\.3 .*debian trixie", output) and "29.8.20, 29.8.2, 28.5.2" in output
+    assert "no packages found matching docker-ce" in output
 
 
-def test_a_purge_keeps_a_package_that_another_one_needs(offered: Path) -> None:
+def test_a_purge_keeps_a_package_that_another_one_needs(repository: Path) -> None:
     def purge(*names: str) -> str:
         call = f"import docker_install; docker_install.packages.find().purge({list(names)})"
         return f'(cd /offered; python3 -B -S -c "{call}"); show 2>/dev/null | cut -d " " -f 1'
 
-    said = on_debian(
-        offered, f"install 29.8.2; {purge('containerd.io')}; echo then; {purge('docker-ce', 'containerd.io')}"
+    output = on_debian(
+        repository, f"install 29.8.2; {purge('containerd.io')}; echo then; {purge('docker-ce', 'containerd.io')}"
     )
-    assert said.split() == ["containerd.io", "docker-ce", "docker-ce-cli", "then", "docker-ce-cli"]
+    assert output.split() == ["containerd.io", "docker-ce", "docker-ce-cli", "then", "docker-ce-cli"]

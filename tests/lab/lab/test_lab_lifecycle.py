@@ -1,4 +1,4 @@
-"""The life of a lab: starting it twice, running things inside, killing it in every way, leaving nothing."""
+"""The lab's lifecycle: repeated starts, commands inside it, killed processes and cleanup."""
 
 from __future__ import annotations
 
@@ -37,18 +37,18 @@ print(json.dumps({"status": answer.status_code, "reason": answer.reason, "data":
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Lab]:
-    made = Lab(Path(tempfile.mkdtemp(prefix="proxmox-swarm-lab-", dir="/var/tmp")))
+    instance = Lab(Path(tempfile.mkdtemp(prefix="proxmox-swarm-lab-", dir="/var/tmp")))
     try:
-        made.up()
-        yield made
+        instance.up()
+        yield instance
     finally:
-        made.down()
-        assert leftovers(made) == []
-        shutil.rmtree(made.paths.root)
+        instance.down()
+        assert leftovers(instance) == []
+        shutil.rmtree(instance.paths.root)
 
 
 def leftovers(lab: Lab) -> list[str]:
-    """Whatever of a lab still runs, is mounted, or is attached."""
+    """Return a lab's remaining processes, mounts and loop devices."""
     root = str(lab.paths.root)
     found = [line for line in Path("/proc/mounts").read_text().splitlines() if root in line]
     found += [
@@ -69,8 +69,8 @@ def leftovers(lab: Lab) -> list[str]:
 
 def call(lab: Lab, method: str, path: str, **parameters: Any) -> dict[str, Any]:
     done = lab.exec(["python3", "-c", CALL, json.dumps([method, path, parameters])])
-    answer: dict[str, Any] = json.loads(done.stdout)
-    return answer
+    response: dict[str, Any] = json.loads(done.stdout)
+    return response
 
 
 def task(lab: Lab, method: str, path: str, **parameters: Any) -> str:
@@ -83,10 +83,10 @@ def task(lab: Lab, method: str, path: str, **parameters: Any) -> str:
     raise AssertionError(f"{upid} does not end")
 
 
-def until(what: str, seconds: float, check: Any) -> None:
+def until(description: str, seconds: float, check: Any) -> None:
     deadline = time.monotonic() + seconds
     while not check():
-        assert time.monotonic() < deadline, f"{what}: not within {seconds:.0f} s"
+        assert time.monotonic() < deadline, f"{description}: not within {seconds:.0f} s"
         time.sleep(0.2)
 
 
@@ -98,7 +98,7 @@ def parent(pid: int) -> int:
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
 
 
-def test_starting_it_twice_is_harmless(lab: Lab) -> None:
+def test_lab_up_is_idempotent(lab: Lab) -> None:
     pid, token, ca = daemon(lab), lab.paths.token.read_text(), lab.paths.ca.read_text()
     lines: list[str] = []
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
@@ -108,12 +108,12 @@ def test_starting_it_twice_is_harmless(lab: Lab) -> None:
     assert (lab.paths.token.read_text(), lab.paths.ca.read_text()) == (token, ca)
 
 
-def test_it_starts_fast() -> None:
+def test_the_lab_starts_within_six_seconds() -> None:
     other = Lab(Path(tempfile.mkdtemp(prefix="proxmox-swarm-lab-", dir="/var/tmp")))
     try:
-        began = time.monotonic()
+        started = time.monotonic()
         other.up()
-        assert time.monotonic() - began < 6  # 1 s on a quiet machine; others may be at work here
+        assert time.monotonic() - started < 6  # 1 s on an idle machine; this one may be busy
     finally:
         other.down()
         shutil.rmtree(other.paths.root)
@@ -128,7 +128,7 @@ def test_exec_passes_input_output_and_exit_status(lab: Lab) -> None:
     assert (cli.returncode, cli.stdout) == (9, "x")
 
 
-def test_names_and_services_exist_only_inside(lab: Lab) -> None:
+def test_dns_names_and_services_exist_only_inside_the_lab(lab: Lab) -> None:
     before = Path("/etc/resolv.conf").read_text()
     names = lab.exec(["getent", "hosts", "pve01", "pve03.lab", "registry"]).stdout.split()
     assert names[::2] == ["192.168.2.11", "192.168.2.13", "192.168.2.20"]
@@ -141,12 +141,12 @@ def test_names_and_services_exist_only_inside(lab: Lab) -> None:
     assert "192.168.2.11/" not in subprocess.run(show, capture_output=True, text=True, check=True).stdout
 
 
-def test_the_api_speaks_tls_1_3_with_the_labs_own_authority(lab: Lab) -> None:
+def test_the_api_requires_tls_1_3_and_uses_the_lab_ca(lab: Lab) -> None:
     assert call(lab, "GET", "version")["data"]["release"] == "9.2"
     old = lab.exec(["curl", "-s", "--tls-max", "1.2", "https://pve01:8006/"], check=False)
     assert old.returncode == 35
-    stranger = lab.exec(["curl", "-s", "--cacert", "/dev/null", "https://pve01:8006/"], check=False)
-    assert stranger.returncode in (60, 77)
+    untrusted = lab.exec(["curl", "-s", "--cacert", "/dev/null", "https://pve01:8006/"], check=False)
+    assert untrusted.returncode in (60, 77)
 
 
 def test_secrets_are_private(lab: Lab) -> None:
@@ -176,7 +176,7 @@ def test_two_labs_do_not_see_each_other(lab: Lab) -> None:
     assert lab.running()
 
 
-def test_a_host_down_drops_connections(lab: Lab) -> None:
+def test_the_api_down_fault_drops_connections(lab: Lab) -> None:
     lab.faults.add("api-down", host="pve03")
     try:
         dropped = lab.exec(["curl", "-s", "https://pve03:8006/api2/json/version"], check=False)
@@ -190,12 +190,12 @@ def test_a_host_down_drops_connections(lab: Lab) -> None:
 
 
 def image_of(lab: Lab) -> dict[str, Any]:
-    """What the lab's settings declare as the image."""
+    """Return the image that the lab's settings declare."""
     found: dict[str, Any] = yaml.safe_load(lab.paths.settings.read_text())["proxmox"]["image"]
     return found
 
 
-def test_an_image_that_changes_while_it_runs_can_be_had_at_once(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_changed_image_is_served_without_a_lab_restart(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     pid, before = daemon(lab), image_of(lab)
     other = lab.paths.root / "other.raw"
     other.write_bytes(b"another image")
@@ -268,7 +268,7 @@ def ssh(lab: Lab, command: str, check: bool = True) -> subprocess.CompletedProce
     return lab.exec([*words, "-o", "ConnectTimeout=5", "ansible@one", command], check=check)
 
 
-def test_a_machine_is_what_its_configuration_says(machine: Lab) -> None:
+def test_a_machine_matches_its_configuration(machine: Lab) -> None:
     until("login", 30, lambda: ssh(machine, "true", check=False).returncode == 0)
     assert ssh(machine, "hostname").stdout == "one\n"
     assert ssh(machine, "ls /dev/disk/by-id").stdout.split() == ["scsi-0QEMU_QEMU_HARDDISK_drive-scsi1"]
@@ -296,7 +296,7 @@ def test_programs_run_through_the_guest_agent(machine: Lab) -> None:
     assert call(machine, "GET", f"{base}/file-read", file="/etc/hostname")["data"]["content"] == "one\n"
 
 
-def test_a_cut_cable_and_a_crash(machine: Lab) -> None:
+def test_a_machine_recovers_from_a_cut_link_and_a_crash(machine: Lab) -> None:
     machine.faults.cut(4100)
     assert ssh(machine, "true", check=False).returncode == 255
     assert agent(machine) == 200  # not over the network
@@ -316,7 +316,7 @@ def test_powering_off_from_inside_stops_the_vm(machine: Lab) -> None:
 
 
 @pytest.mark.parametrize("victim", ["the daemon", "its init", "its unshare", "all of it, politely"])
-def test_whatever_ends_the_lab_nothing_is_left_and_it_comes_back(machine: Lab, victim: str) -> None:
+def test_a_killed_or_stopped_lab_leaves_nothing_behind_and_restarts(machine: Lab, victim: str) -> None:
     lab = machine
     until("the machine", 30, lambda: status(lab) == "running")
     pid = daemon(lab)
@@ -331,19 +331,19 @@ def test_whatever_ends_the_lab_nothing_is_left_and_it_comes_back(machine: Lab, v
     with pytest.raises(NotRunningError):
         lab.status()
     lab.up()
-    # it has `onboot`, so it is started as when a host boots, with all it had
+    # the VM has `onboot`, so it starts as after a host boot, with its data
     until("the guest agent", 60, lambda: agent(lab) == 200)
     until("login", 30, lambda: ssh(lab, "true", check=False).returncode == 0)
     assert ssh(lab, "sudo mount /dev/disk/by-id/*scsi1 /mnt && cat /mnt/file && sudo umount /mnt").stdout == "kept\n"
 
 
-def test_no_answer_broke_the_official_schema(machine: Lab) -> None:
+def test_no_response_violated_the_official_schema(machine: Lab) -> None:
     counts = machine.stats()
     assert counts["violations"] == []
     assert counts["requests"] > 0
 
 
-def test_purge_forgets_machines_and_keeps_credentials(machine: Lab) -> None:
+def test_purge_deletes_machines_and_keeps_credentials(machine: Lab) -> None:
     token = machine.paths.token.read_text()
     assert machine.down(purge=True) is True
     assert machine.down() is False
@@ -354,7 +354,7 @@ def test_purge_forgets_machines_and_keeps_credentials(machine: Lab) -> None:
     assert machine.paths.token.read_text() == token
 
 
-def test_a_lab_that_cannot_start_says_why(tmp_path: Path) -> None:
+def test_a_failed_lab_start_raises_an_error_and_leaves_nothing_behind(tmp_path: Path) -> None:
     broken = Lab(tmp_path / "lab")
     broken.paths.make()
     (broken.paths.pve / "state.json").write_text("{")

@@ -1,4 +1,4 @@
-"""Two real machines in namespaces of their own: what they are, what survives, what is left."""
+"""Two real machines in separate namespaces: configuration, persistence and cleanup."""
 
 import base64
 import contextlib
@@ -23,15 +23,15 @@ NODES = {4100: ("alpha", 30), 4101: ("beta", 31)}
 GIB = 1 << 30
 DISK = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-scsi1"
 NAMESPACES = ["unshare", "--mount", "--pid", "--net", "--fork", "--kill-child", "--mount-proc"]
-# What a host has that boots with cgroup v2 alone.
+# Simulates a host that boots with only cgroup v2.
 UNIFIED = 'umount -R /sys/fs/cgroup && mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec "$@"'
 
 
-def until(what: str, seconds: float, attempt: Callable[[], object]) -> object:
-    """The first true result; fails with ``what`` after the deadline."""
+def until(description: str, seconds: float, attempt: Callable[[], object]) -> object:
+    """The first true result; fails with ``description`` after the deadline."""
     deadline = time.monotonic() + seconds
     while not (result := attempt()):
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
+        assert time.monotonic() < deadline, f"not within {seconds} s: {description}"
         time.sleep(0.1)
     return result
 
@@ -61,17 +61,17 @@ class Lab:
         )
         self.daemon = int(str(until("the driver starts", 10, lambda: children(self.process.pid))).strip("[]"))
 
-    def ask(self, action: str, **arguments: object) -> object:
+    def request(self, action: str, **arguments: object) -> object:
         assert self.process.stdin and self.process.stdout
         self.process.stdin.write(json.dumps({"do": action, **arguments}) + "\n")
         self.process.stdin.flush()
-        answer = json.loads(self.process.stdout.readline())
-        if "error" in answer:
-            raise RuntimeError(answer["error"])
-        return answer["ok"]
+        response = json.loads(self.process.stdout.readline())
+        if "error" in response:
+            raise RuntimeError(response["error"])
+        return response["ok"]
 
     def start(self, vmid: int) -> None:
-        self.ask("start", spec_=self.spec(vmid))
+        self.request("start", spec_=self.spec(vmid))
 
     def spec(self, vmid: int) -> dict[str, object]:
         name, last = NODES[vmid]
@@ -159,12 +159,12 @@ def mac(vlan: int, last: int) -> str:
 
 
 def network_config(last: int) -> str:
-    def card(index: int, vlan: int, **more: str) -> dict[str, object]:
+    def nic(index: int, vlan: int, **more: str) -> dict[str, object]:
         subnet = {"type": "static", "address": f"192.168.{vlan}.{last}", "netmask": "255.255.255.0", **more}
         return {"type": "physical", "name": f"eth{index}", "mac_address": mac(vlan, last), "subnets": [subnet]}
 
     servers = {"type": "nameserver", "address": ["192.168.2.4"], "search": ["lab.example"]}
-    return json.dumps({"version": 1, "config": [card(0, 4, gateway="192.168.4.1"), card(1, 12), servers]})
+    return json.dumps({"version": 1, "config": [nic(0, 4, gateway="192.168.4.1"), nic(1, 12), servers]})
 
 
 def children(pid: int) -> list[int]:
@@ -204,7 +204,7 @@ def mounts_of(directory: Path) -> list[str]:
 def network_namespaces(pids: Iterable[int]) -> set[str]:
     found = set()
     for pid in pids:
-        with contextlib.suppress(OSError):  # ended meanwhile, or not ours to read
+        with contextlib.suppress(OSError):  # the process has exited, or access is denied
             found.add(str(Path(f"/proc/{pid}/ns/net").readlink()))
     return found
 
@@ -227,7 +227,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         machines.clean(lab.run)
 
 
-def test_first_boot_does_what_the_seed_says(lab: Lab) -> None:
+def test_first_boot_applies_the_cloud_init_seed(lab: Lab) -> None:
     for vmid, (name, _) in NODES.items():
         # the connection itself shows the user, its key, and that sshd presents the host key of the seed
         assert lab.sh(vmid, "sudo -n id -un; hostname") == f"root\n{name}"
@@ -237,7 +237,7 @@ def test_first_boot_does_what_the_seed_says(lab: Lab) -> None:
     assert lab.sh(4100, "cat /etc/machine-id") != lab.sh(4101, "cat /etc/machine-id")
 
 
-def test_both_cards_have_their_addresses(lab: Lab) -> None:
+def test_both_nics_have_their_addresses(lab: Lab) -> None:
     shown = json.loads(lab.sh(4101, "ip -json -4 address"))
     got = {
         link["ifname"]: [a["local"] for a in link["addr_info"]] for link in shown if link["ifname"].startswith("eth")
@@ -252,21 +252,21 @@ def test_both_cards_have_their_addresses(lab: Lab) -> None:
     assert "search lab.example" in lab.sh(4101, "cat /etc/resolv.conf")
 
 
-def test_guest_agent_is_the_real_one(lab: Lab) -> None:
-    assert lab.ask("agent", vmid=4100, command="ping") == {}
-    assert lab.ask("agent", vmid=4100, command="guest-get-osinfo")["id"] == "debian"
-    cards = lab.ask("agent", vmid=4100, command="network-get-interfaces")
-    eth0 = next(card for card in cards if card["name"] == "eth0")
+def test_the_real_guest_agent_handles_commands(lab: Lab) -> None:
+    assert lab.request("agent", vmid=4100, command="ping") == {}
+    assert lab.request("agent", vmid=4100, command="guest-get-osinfo")["id"] == "debian"
+    nics = lab.request("agent", vmid=4100, command="network-get-interfaces")
+    eth0 = next(nic for nic in nics if nic["name"] == "eth0")
     assert eth0["hardware-address"] == mac(4, 30)
     address = {"ip-address": "192.168.4.30", "ip-address-type": "ipv4", "prefix": 24}
     assert address in eth0["ip-addresses"]
-    handle = lab.ask("agent", vmid=4100, command="guest-file-open", arguments={"path": "/etc/hostname"})
-    read = lab.ask("agent", vmid=4100, command="guest-file-read", arguments={"handle": handle})
+    handle = lab.request("agent", vmid=4100, command="guest-file-open", arguments={"path": "/etc/hostname"})
+    read = lab.request("agent", vmid=4100, command="guest-file-read", arguments={"handle": handle})
     assert base64.b64decode(read["buf-b64"]) == b"alpha\n"
     with pytest.raises(RuntimeError, match="AgentError"):
-        lab.ask("agent", vmid=4100, command="guest-no-such-command")
+        lab.request("agent", vmid=4100, command="guest-no-such-command")
     with pytest.raises(RuntimeError, match="AgentNotRunning"):
-        lab.ask("agent", vmid=9999, command="ping")
+        lab.request("agent", vmid=9999, command="ping")
 
 
 def run_container(lab: Lab) -> None:
@@ -278,8 +278,8 @@ def run_container(lab: Lab) -> None:
     # an image of this machine's own shell: no registry needed
     files = "$(ldd /usr/bin/dash | grep -o '/[^ ]*') /usr/bin/dash"
     lab.sh(4100, f"tar -ch {files} | sudo docker import - shell >/dev/null")
-    said = lab.sh(4100, "sudo docker run --rm --memory 64m --pids-limit 20 shell /usr/bin/dash -c 'echo hello'")
-    assert said == "hello"
+    output = lab.sh(4100, "sudo docker run --rm --memory 64m --pids-limit 20 shell /usr/bin/dash -c 'echo hello'")
+    assert output == "hello"
 
 
 def test_docker_runs_containers_with_limits(lab: Lab) -> None:
@@ -287,7 +287,7 @@ def test_docker_runs_containers_with_limits(lab: Lab) -> None:
     assert lab.sh(4100, "sudo docker info -f '{{.MemoryLimit}}'") == "true"
 
 
-def test_two_machines_make_a_swarm(lab: Lab) -> None:
+def test_two_machines_form_a_swarm(lab: Lab) -> None:
     for vmid in NODES:
         lab.wait_for_docker(vmid)
     lab.sh(4100, "sudo docker swarm init --advertise-addr 192.168.4.30")
@@ -298,10 +298,10 @@ def test_two_machines_make_a_swarm(lab: Lab) -> None:
 
 
 def test_an_unplugged_cable_cuts_one_network(lab: Lab) -> None:
-    lab.ask("set_link", vmid=4101, nic=0, up=False)
+    lab.request("set_link", vmid=4101, nic=0, up=False)
     assert lab.ssh(4101, "true").returncode == 255
     assert lab.sh(4100, "ping -c1 -W2 192.168.12.31 >/dev/null && echo storage") == "storage"
-    lab.ask("set_link", vmid=4101, nic=0, up=True)
+    lab.request("set_link", vmid=4101, nic=0, up=True)
     lab.wait_for_ssh(4101)
 
 
@@ -311,8 +311,8 @@ def test_a_file_on_the_data_disk_survives_a_crash(lab: Lab) -> None:
     assert lab.sh(4100, f"sudo blkid -s TYPE -o value {disk}") == "ext4"
     lab.sh(4100, f"echo '{disk} /mnt/data ext4 defaults 0 2' | sudo tee -a /etc/fstab >/dev/null")
     lab.sh(4100, "echo precious | sudo tee /mnt/data/file >/dev/null && sync")
-    lab.ask("kill", vmid=4100)
-    assert lab.ask("pid", vmid=4100) is None
+    lab.request("kill", vmid=4100)
+    assert lab.request("pid", vmid=4100) is None
     assert not [line for line in loops_of(lab.directory) if "alpha.raw" in line]
     lab.start(4100)
     lab.wait_for_ssh(4100)
@@ -322,40 +322,40 @@ def test_a_file_on_the_data_disk_survives_a_crash(lab: Lab) -> None:
     until("the swarm is whole", 60, lambda: lab.ssh(4100, ready).stdout == b"alpha Ready\nbeta Ready\n")
 
 
-def test_reboot_from_inside_comes_back(lab: Lab) -> None:
-    before = lab.sh(4101, "cat /proc/sys/kernel/random/boot_id"), lab.ask("pid", vmid=4101)
+def test_a_machine_restarts_after_a_reboot_from_inside(lab: Lab) -> None:
+    before = lab.sh(4101, "cat /proc/sys/kernel/random/boot_id"), lab.request("pid", vmid=4101)
     lab.ssh(4101, "sudo systemctl reboot")
     until(
         "another boot",
         60,
         lambda: lab.ssh(4101, "cat /proc/sys/kernel/random/boot_id").stdout.decode().strip() not in (before[0], ""),
     )
-    assert lab.ask("pid", vmid=4101) not in (before[1], None)
-    assert lab.ask("agent", vmid=4101, command="ping") == {}
+    assert lab.request("pid", vmid=4101) not in (before[1], None)
+    assert lab.request("agent", vmid=4101, command="ping") == {}
     lab.wait_for_docker(4101)
     assert lab.sh(4101, f"sudo test -b {DISK} && echo there") == "there"
-    assert lab.ask("exits") == []
+    assert lab.request("exits") == []
 
 
 def test_power_off_from_inside_and_outside(lab: Lab) -> None:
     lab.ssh(4101, "sudo systemctl poweroff")
-    until("the exit is noticed", 30, lambda: lab.ask("exits") == [4101])
-    assert lab.ask("pid", vmid=4101) is None
+    until("the exit is noticed", 30, lambda: lab.request("exits") == [4101])
+    assert lab.request("pid", vmid=4101) is None
     lab.start(4101)
     with pytest.raises(RuntimeError, match="4101 is already running"):
         lab.start(4101)
     lab.wait_for_ssh(4101)
     started = time.monotonic()
-    lab.ask("shutdown", vmid=4101, timeout=60)
+    lab.request("shutdown", vmid=4101, timeout=60)
     assert time.monotonic() - started < 30, "killed at the deadline instead of powered off"
-    assert lab.ask("exits") == [4101]
+    assert lab.request("exits") == [4101]
     lab.start(4101)
 
 
 def test_an_empty_volume_is_a_fresh_machine(lab: Lab) -> None:
     lab.wait_for_ssh(4101)
     lab.sh(4101, "sudo touch /etc/mark")
-    lab.ask("kill", vmid=4101)
+    lab.request("kill", vmid=4101)
     subprocess.run(["rm", "-rf", lab.directory / "vm-4101"], check=True)
     lab.start(4101)
     lab.wait_for_ssh(4101)
@@ -365,7 +365,7 @@ def test_an_empty_volume_is_a_fresh_machine(lab: Lab) -> None:
 def test_close_leaves_nothing(lab: Lab) -> None:
     assert processes_of(lab.run)
     assert loops_of(lab.directory)
-    lab.ask("close")
+    lab.request("close")
     assert (processes_of(lab.run), cgroups_of(lab.run), loops_of(lab.directory)) == (set(), [], [])
     assert mounts_of(lab.directory) == []
     enter = ["nsenter", f"--net=/proc/{lab.daemon}/ns/net", "ip", "-brief", "link"]
@@ -373,35 +373,35 @@ def test_close_leaves_nothing(lab: Lab) -> None:
     assert links == {"lo", "vlan2", "vlan4", "vlan12"}
 
 
-def test_death_of_the_daemon_leaves_nothing(lab: Lab) -> None:
+def test_killing_the_daemon_leaves_nothing_behind(lab: Lab) -> None:
     for vmid in NODES:
         lab.start(vmid)
     lab.wait_for_ssh(4101)
     running = processes_of(lab.run)
     assert len(running) > len(NODES)
-    ours = network_namespaces([lab.daemon, *running])
-    assert len(ours) == 1 + len(NODES)
+    lab_namespaces = network_namespaces([lab.daemon, *running])
+    assert len(lab_namespaces) == 1 + len(NODES)
     os.kill(lab.daemon, signal.SIGKILL)
     lab.process.wait(timeout=10)
     until("all processes end", 10, lambda: not processes_of(lab.run))
     until("loop devices detach", 10, lambda: not loops_of(lab.directory))
     assert mounts_of(lab.directory) == []
-    assert not ours & network_namespaces(all_processes())
+    assert not lab_namespaces & network_namespaces(all_processes())
     machines.clean(lab.run)
     assert cgroups_of(lab.run) == []
 
 
-def test_cgroup_v2_alone(tmp_path: Path) -> None:
+def test_a_machine_runs_with_only_cgroup_v2(tmp_path: Path) -> None:
     lab = Lab(tmp_path, unified=True)
     try:
         lab.start(4100)
         run_container(lab)
         assert lab.sh(4100, "sudo docker info -f '{{.CgroupVersion}} {{.CgroupDriver}}'") == "2 systemd"
         lab.sh(4100, "sudo systemctl reboot || true")
-        until("the agent is gone", 20, lambda: not agent_answers(lab))
-        until("the agent is back", 60, lambda: agent_answers(lab))
+        until("the agent is gone", 20, lambda: not agent_responds(lab))
+        until("the agent is back", 60, lambda: agent_responds(lab))
         lab.wait_for_docker(4100)
-        lab.ask("close")
+        lab.request("close")
         assert cgroups_of(lab.run) == []
     finally:
         lab.end()
@@ -409,20 +409,20 @@ def test_cgroup_v2_alone(tmp_path: Path) -> None:
 
 
 # On a host with only cgroup v2, the other tests cover this. A skip would keep the module from passing.
-test_cgroup_v2_alone.__test__ = not machines.cgroups.unified()
+test_a_machine_runs_with_only_cgroup_v2.__test__ = not machines.cgroups.unified()
 
 
-def agent_answers(lab: Lab) -> bool:
+def agent_responds(lab: Lab) -> bool:
     try:
-        return lab.ask("agent", vmid=4100, command="ping", timeout=1) == {}
+        return lab.request("agent", vmid=4100, command="ping", timeout=1) == {}
     except RuntimeError:
         return False
 
 
-def test_building_an_image_ends_with_whoever_asked_for_it():
+def test_an_image_build_exits_when_its_parent_is_killed():
     code = f"import subprocess; subprocess.run({[*build.ISOLATED, 'sh', '-c', 'echo here; exec cat']!r})"
-    asked = subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    assert asked.stdout is not None and asked.stdout.readline() == b"here\n"
-    asked.kill()
-    assert asked.stdout.read() == b"", "the pipe closes when the last process is gone"
-    asked.wait()
+    parent = subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    assert parent.stdout is not None and parent.stdout.readline() == b"here\n"
+    parent.kill()
+    assert parent.stdout.read() == b"", "the pipe closes when the last process is gone"
+    parent.wait()

@@ -1,4 +1,4 @@
-"""`make preview STACK=prod` with nothing: no lab, no network, no credentials, no state."""
+"""`make preview STACK=prod` without a lab, a network, credentials or state."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.lab.support import ROOT, SEVEN
 
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
-    """The project as it is committed or about to be, in another folder, with the environment of this one."""
+    """A copy of the working tree that shares this checkout's virtual environment."""
     listed = subprocess.run(
         ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
         cwd=ROOT,
@@ -35,7 +35,7 @@ def clone(tmp_path: Path) -> Path:
     return target
 
 
-def test_it_lists_every_machine_and_member_and_changes_nothing(clone: Path, tmp_path: Path) -> None:
+def test_the_production_preview_lists_every_machine_and_member_and_changes_nothing(clone: Path, tmp_path: Path) -> None:
     home = tmp_path / "home"
     home.mkdir()
     environment = {

@@ -1,4 +1,4 @@
-"""The programs that install on Red Hat's relatives, with the real dnf and rpm (Debian's builds), on tiny packages.
+"""The install programs for the RHEL family, with the real dnf and rpm (Debian's builds) and stub packages.
 
 No such system boots here: systemd, the kernel and the engine are stand-ins, and there is no SELinux.
 """
@@ -20,7 +20,7 @@ from proxmox_swarm.lab.image import build
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
-#: In namespaces of its own, where the repositories are on loopback; with $3, over a copy in memory.
+#: Runs in new namespaces with the repositories on loopback; with $3, on an in-memory overlay.
 INSIDE = """
 cd "$1"; ip link set lo up
 if [ "$3" ]; then
@@ -30,7 +30,7 @@ fi
 mount -t proc proc proc
 chroot . bash -ec "$2"
 """
-WORDS = """
+PRELUDE = """
 python3 -m http.server --bind 127.0.0.1 --directory /srv 80 >/dev/null 2>&1 & mirror=$!
 until (: </dev/tcp/127.0.0.1/80) 2>/dev/null; do sleep 0.1; done
 call() { { cat "/$1.py"; echo; echo "import json, platform"; echo "$2"; } | python3 -I -S - 2>&1; }
@@ -76,22 +76,22 @@ def root() -> Iterator[Path]:
 
 def on_node(root: Path, script: str) -> list[str]:
     """The lines that a script writes on a new node."""
-    return inside(root, WORDS + script, copy=True)
+    return inside(root, PRELUDE + script, copy=True)
 
 
 def test_the_declared_version_is_installed_enabled_and_held(root: Path) -> None:
-    said = on_node(root, "docker install 29.8.3; dnf -y upgrade >&2; show; show tzdata; cat /systemctl.log")
-    assert said[:2] == [ENGINE.format("29.8.3"), "tzdata-2-1.el9"]
-    assert {"enable docker.service", "restart docker.service"} <= set(said)
+    output = on_node(root, "docker install 29.8.3; dnf -y upgrade >&2; show; show tzdata; cat /systemctl.log")
+    assert output[:2] == [ENGINE.format("29.8.3"), "tzdata-2-1.el9"]
+    assert {"enable docker.service", "restart docker.service"} <= set(output)
 
 
-def test_an_upgrade_is_fetched_and_then_needs_no_mirror_however_old_the_lists(root: Path) -> None:
-    looked, *engines = on_node(
+def test_a_fetched_upgrade_installs_without_a_mirror_even_with_expired_metadata(root: Path) -> None:
+    inspected, *engines = on_node(
         root,
         "echo metadata_expire=1 >>/etc/yum.repos.d/base.repo; docker install 28.5.2; docker look 29.8.3; "
         "docker fetch 29.8.3; show; kill $mirror; sleep 2; docker install 29.8.3 fetched; show",
     )
-    assert json.loads(looked) == {
+    assert json.loads(inspected) == {
         "version": "28.5.2",
         "package": ["docker-ce", "28.5.2-1.el9"],
         "whole": True,
@@ -100,10 +100,10 @@ def test_an_upgrade_is_fetched_and_then_needs_no_mirror_however_old_the_lists(ro
     assert engines == [ENGINE.format("28.5.2"), ENGINE.format("29.8.3")]
 
 
-def test_after_a_kill_between_two_versions_only_the_wanted_one_is_left(root: Path) -> None:
+def test_only_the_requested_version_remains_after_an_interrupted_upgrade(root: Path) -> None:
     both = f"rpm --install --force $(find /srv -name 'docker-ce-28*'); touch {UNFINISHED}"
-    said = on_node(root, f"docker install; show; {both}; docker install 29.8.3; show")
-    assert said == [ENGINE.format("29.8.20"), ENGINE.format("29.8.3")]
+    output = on_node(root, f"docker install; show; {both}; docker install 29.8.3; show")
+    assert output == [ENGINE.format("29.8.20"), ENGINE.format("29.8.3")]
 
 
 @pytest.mark.parametrize(
@@ -115,28 +115,30 @@ def test_after_a_kill_between_two_versions_only_the_wanted_one_is_left(root: Pat
         ("update False False; kill $mirror; update True False", "dnf makecache failed: Error: Failed to download"),
     ],
 )
-def test_what_cannot_be_had_is_named_and_nothing_installed(root: Path, script: str, reason: str) -> None:
+def test_an_unavailable_or_unsigned_package_is_reported_and_nothing_is_installed(
+    root: Path, script: str, reason: str
+) -> None:
     *_, last, installed = on_node(root, f"{script} || show")
     assert reason in last and not installed
 
 
-def test_missing_modules_are_the_running_kernels_and_follow_its_updates(root: Path) -> None:
-    said = on_node(root, "touch /no-modules; docker install; show 'kernel*'; update True False >&2; show 'kernel-m*'")
-    assert said == [
+def test_missing_modules_are_installed_for_the_running_kernel_and_updated_with_it(root: Path) -> None:
+    output = on_node(root, "touch /no-modules; docker install; show 'kernel*'; update True False >&2; show 'kernel-m*'")
+    assert output == [
         "kernel-core-5.14.0-9.el9 kernel-modules-extra-5.14.0-9.el9",
         "kernel-modules-extra-5.14.0-10.el9 kernel-modules-extra-5.14.0-9.el9",
     ]
 
 
-def test_updates_leave_even_an_engine_that_is_not_held_and_a_kernel_waits_for_a_reboot(root: Path) -> None:
-    *said, engine = on_node(
+def test_updates_skip_an_unheld_engine_and_a_new_kernel_requires_a_reboot(root: Path) -> None:
+    *output, engine = on_node(
         root,
         "docker install 28.5.2; sed -i /^exclude/d /etc/dnf/dnf.conf; "
         "update False False; update True True; update True False; update False False; show",
     )
     security = {"openssl": ["1-1.el9", "3-1.el9"]}
     others = {"kernel-core": ["5.14.0-9.el9", "5.14.0-10.el9"], "tzdata": ["1-1.el9", "2-1.el9"]}
-    assert [json.loads(line) for line in said] == [
+    assert [json.loads(line) for line in output] == [
         {"packages": security | others, "reboot": False},
         {"packages": security, "reboot": False},
         {"packages": others, "reboot": True},
@@ -145,8 +147,8 @@ def test_updates_leave_even_an_engine_that_is_not_held_and_a_kernel_waits_for_a_
     assert engine == ENGINE.format("28.5.2")
 
 
-def test_nfs_and_keepalived_are_installed_at_once_and_the_sample_is_nobodys(root: Path) -> None:
-    said = on_node(
+def test_nfs_and_keepalived_install_concurrently_and_the_sample_config_is_detected(root: Path) -> None:
+    output = on_node(
         root,
         f"""
         call virtual_ip "packages.need(*{PROGRAMS["nfs"]}, 60)" & other=$!
@@ -155,11 +157,11 @@ def test_nfs_and_keepalived_are_installed_at_once_and_the_sample_is_nobodys(root
         echo mine >>/etc/keepalived/keepalived.conf; call virtual_ip "print(is_sample())"
         """,
     )
-    assert said == ["True", "nfs-utils-1-1.el9", "False"]
+    assert output == ["True", "nfs-utils-1-1.el9", "False"]
 
 
 def test_a_purge_keeps_a_package_that_another_one_needs(root: Path) -> None:
-    said = on_node(
+    output = on_node(
         root,
         """
         docker install 29.8.3
@@ -167,4 +169,4 @@ def test_a_purge_keeps_a_package_that_another_one_needs(root: Path) -> None:
         call virtual_ip "packages.find().purge(['keepalived', 'docker-ce-cli'])"; show keepalived; show
         """,
     )
-    assert said == ["keepalived-1-1.el9", "", ENGINE.format("29.8.3")]
+    assert output == ["keepalived-1-1.el9", "", ENGINE.format("29.8.3")]

@@ -14,14 +14,14 @@ pytestmark = pytest.mark.vms
 VM_ID, ADDRESS, SERIAL = 4100, "192.168.4.30", "data-4600"
 VM = f"nodes/pve01/qemu/{VM_ID}"
 #: Seconds. Without KVM, on a busy machine, a first boot takes tens of minutes.
-SLOW = 3600
+TIMEOUT = 3600
 #: The parts of a lab's folder that hold the state of its cluster, its VMs and its stack.
 STATE = ("pve", "storage", "state")
 
 
 @pytest.fixture(scope="module")
 def saved(site, tmp_path_factory):
-    site.with_stacks().run("make", "--silent", "up", "MACHINES=qemu", timeout=SLOW)
+    site.with_stacks().run("make", "--silent", "up", "MACHINES=qemu", timeout=TIMEOUT)
     folder = tmp_path_factory.mktemp("saved")
     (folder / "boot_id").write_text(site.ssh(ADDRESS, "cat /proc/sys/kernel/random/boot_id"))
     site.run("lab", "suspend")
@@ -57,7 +57,7 @@ def disk_links(site):
     return site.ssh(ADDRESS, "ls /dev/disk/by-id").split()
 
 
-def test_a_suspended_vm_resumes_without_a_boot_and_knows_the_time(vm, saved):
+def test_a_suspended_vm_resumes_without_a_boot_and_with_the_correct_time(vm, saved):
     assert vm.ssh(ADDRESS, "cat /proc/sys/kernel/random/boot_id") == (saved / "boot_id").read_text()
     before = time.time()
     assert before - 30 < int(vm.ssh(ADDRESS, "date +%s")) < time.time() + 30
@@ -69,8 +69,8 @@ def test_the_guest_booted_without_a_kernel_fault_or_a_failed_unit(vm):
 
 
 def test_the_guest_agent_answers_through_its_channel(vm):
-    cards = api(vm, "GET", f"{VM}/agent/network-get-interfaces")["result"]
-    assert ADDRESS in [address["ip-address"] for card in cards for address in card.get("ip-addresses", [])]
+    nics = api(vm, "GET", f"{VM}/agent/network-get-interfaces")["result"]
+    assert ADDRESS in [address["ip-address"] for nic in nics for address in nic.get("ip-addresses", [])]
 
 
 def test_the_root_file_system_fills_the_boot_disk_which_grows_while_the_vm_runs(vm):
@@ -94,13 +94,13 @@ def test_the_data_disk_is_mounted_under_the_disk_names_of_both_versions(vm):
     lab = Lab(vm.folder)
     lab.down()
     lab.up(pve="8.4")
-    until(lambda: serves(vm), SLOW, "the page after the cold start")
+    until(lambda: serves(vm), TIMEOUT, "the page after the cold start")
     assert f"scsi-0QEMU_QEMU_HARDDISK_{SERIAL}" in disk_links(vm)
     assert vm.ssh(ADDRESS, "lsblk -dno SERIAL $(findmnt -no SOURCE /var/lib/data)").strip() == SERIAL
 
 
 def test_make_down_leaves_no_vm(vm):
-    vm.run("make", "--silent", "down", timeout=SLOW)
+    vm.run("make", "--silent", "down", timeout=TIMEOUT)
     assert not Lab(vm.folder).running()
     assert json.loads((vm.folder / "pve" / "state.json").read_text())["vms"] in ([], {})
     assert not list((vm.folder / "storage").rglob("*.qcow2"))
