@@ -1,4 +1,4 @@
-"""Commands complete the environment of their own process: what one test leaves there is not the next one's."""
+"""Commands modify their process's environment, so restore it after each test."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-#: What a developer's shell may say about a stack of theirs.
+#: Variables that a developer's shell may set for a real stack.
 PREFIXES = ("PULUMI_", "PROXMOX_", "XDG_")
 
 

@@ -1,4 +1,4 @@
-"""What the manual says against what is there: links, files, commands, variables, settings, error texts."""
+"""Check the docs against the source: links, files, commands, variables, settings and error messages."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def relative(page: Path) -> str:
 
 
 def code_of(text: str) -> str:
-    """All that is set as code on a page: fenced blocks and inline."""
+    """Return a page's fenced and inline code."""
     blocks = re.findall(r"^```\w*\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     inline = re.findall(r"`([^`\n]+)`", re.sub(r"^```\w*\n.*?^```", "", text, flags=re.DOTALL | re.MULTILINE))
     return "\n".join([*blocks, *inline])
@@ -50,7 +50,7 @@ def code_of(text: str) -> str:
 
 @cache
 def sources() -> dict[Path, str]:
-    """Our own code, by file."""
+    """Return the product's source, by file."""
     found = [ROOT / "__main__.py", ROOT / "Makefile", ROOT / "Pulumi.yaml"]
     for folder in TOP_LEVEL:
         found += [p for kind in ("*.py", "*.sh") for p in (PACKAGE / folder).rglob(kind)]
@@ -59,7 +59,7 @@ def sources() -> dict[Path, str]:
 
 @cache
 def texts() -> list[str]:
-    """Every string in our Python code; of an f-string the parts between the values."""
+    """Return every string in the product's Python code, including the literal parts of f-strings."""
     found: list[str] = []
     for path, text in sources().items():
         if path.suffix == ".py":
@@ -70,8 +70,8 @@ def texts() -> list[str]:
 
 
 def in_source(words: str) -> bool:
-    whole = re.compile(rf"(?<!\w){re.escape(words)}(?!\w)")
-    return any(whole.search(text) for text in texts())
+    pattern = re.compile(rf"(?<!\w){re.escape(words)}(?!\w)")
+    return any(pattern.search(text) for text in texts())
 
 
 def anchors(page: Path) -> set[str]:
@@ -81,7 +81,7 @@ def anchors(page: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=relative)
-def test_links_lead_somewhere(page: Path) -> None:
+def test_link_targets_exist(page: Path) -> None:
     for target in re.findall(r"\]\(([^)\s]+)\)", page.read_text()):
         if re.match(r"https?://", target):
             continue
@@ -97,20 +97,20 @@ def test_every_page_is_in_the_table_of_the_readme() -> None:
     assert [relative(page) for page in MANUAL[1:] if f"]({relative(page)})" not in readme] == []
 
 
-#: What takes a node out of its swarm behind the managers' backs: a manager would stay in raft as a dead member.
-BY_FORCE = re.compile(r"leave\W+(?:\w+\W+)?(?:-f\b|--force)")
+#: A forced leave bypasses the managers: a manager would stay in Raft as a dead member.
+FORCED_LEAVE = re.compile(r"leave\W+(?:\w+\W+)?(?:-f\b|--force)")
 
 
 @pytest.mark.parametrize("page", PAGES, ids=relative)
-def test_no_page_has_a_node_leave_by_force(page: Path) -> None:
-    assert not BY_FORCE.search(page.read_text())
+def test_no_page_suggests_a_forced_swarm_leave(page: Path) -> None:
+    assert not FORCED_LEAVE.search(page.read_text())
 
 
-def test_nothing_that_is_printed_has_a_node_leave_by_force() -> None:
-    assert [text for text in texts() if BY_FORCE.search(text)] == []
+def test_no_message_suggests_a_forced_swarm_leave() -> None:
+    assert [text for text in texts() if FORCED_LEAVE.search(text)] == []
 
 
-#: A path of this repository, but for one that has a part to fill in: `stacks/<stack>/compose.yaml`.
+#: A path of this repository, except one with a placeholder: `stacks/<stack>/compose.yaml`.
 FILE = re.compile(
     rf"(?<![\w./~-])(?:{'|'.join([*TOP_LEVEL, 'src', 'stacks', 'examples', 'docs', 'tests'])})/[\w./-]*\w\b(?![<…*])"
 )
@@ -178,8 +178,8 @@ def settings_keys() -> re.Pattern[str]:
     """Every key of the settings by its whole path: for a part in angle brackets any name, and below a mapping any key."""
     paths = set(models())
     for path, model in models().items():
-        for key, says in keys_of(model).items():
-            paths.add(f"{path}.{key}" + (".<any>" if kind(says) == "mapping" else ""))
+        for key, field in keys_of(model).items():
+            paths.add(f"{path}.{key}" + (".<any>" if kind(field) == "mapping" else ""))
             paths.add(f"{path}.{key}")
     return re.compile("|".join(re.sub(r"<[^>]+>", r"[\\w<>-]+", path.replace(".", r"\.")) for path in paths))
 
@@ -204,26 +204,26 @@ def error_rows(page: Path) -> list[str]:
     ]
 
 
-#: What engines say, whom such a table quotes as well.
-ENGINES = {"No such image", "manifest unknown", "non-zero exit", "unhealthy container", "no suitable node"}
+#: Docker Engine messages that the error tables also quote.
+ENGINE_MESSAGES = {"No such image", "manifest unknown", "non-zero exit", "unhealthy container", "no suitable node"}
 
 
-def not_ours(quote: str) -> list[str]:
-    """The parts of a quoted error that are neither in our source nor an engine's."""
-    # Between the values, marked …, an error's text is put together of what was tried, " on " where, ": " what came back.
+def unknown_parts(quote: str) -> list[str]:
+    """Return the parts of a quoted error that come from neither the source nor Docker Engine."""
+    # Values are marked with …. A message has the form "<operation> on <node>: <response>".
     parts = [p.removeprefix(" on ").removesuffix(" on ").strip(" :.,;") for p in re.split(r"…|: |\bonline\b", quote)]
-    return [words for words in parts if words not in ENGINES and not in_source(words)]
+    return [words for words in parts if words not in ENGINE_MESSAGES and not in_source(words)]
 
 
-def test_error_texts_that_are_quoted_are_ours() -> None:
+def test_quoted_error_messages_exist_in_the_source() -> None:
     quotes = [(relative(page), quote) for page in PAGES for quote in error_rows(page)]
     assert len(quotes) >= 5, "the tables of errors were not found"
-    assert [(page, words) for page, quote in quotes for words in not_ours(quote)] == []
-    assert not_ours("No such image: … the moon is too bright") == ["the moon is too bright"]
+    assert [(page, words) for page, quote in quotes for words in unknown_parts(quote)] == []
+    assert unknown_parts("No such image: … the moon is too bright") == ["the moon is too bright"]
 
 
 @pytest.mark.parametrize("file", sorted((ROOT / "stacks").glob("*/compose.yaml")), ids=lambda file: file.parent.name)
-def test_a_stack_s_section_names_variables_that_it_has(file: Path) -> None:
+def test_the_documented_variables_of_a_shipped_stack_exist(file: Path) -> None:
     page = (ROOT / "docs" / "shipped-stacks.md").read_text()
     section = re.split(r"^##+ ", page.split(f"\n## {file.parent.name}\n")[1], flags=re.MULTILINE)[0]
     assert "**Warning:**" in section
@@ -237,7 +237,7 @@ def test_addresses_of_the_lab_are_on_its_page() -> None:
         assert address in page
 
 
-def test_a_pulumi_project_and_the_packages_for_one_are_here() -> None:
+def test_the_repository_has_a_pulumi_project_and_its_requirements() -> None:
     for name in ("Pulumi.yaml", "Pulumi.prod.yaml", "__main__.py", "components", "providers", "stacks", "tests"):
         assert (ROOT / name).exists(), name
     listed = {re.split(r"[=<>\[ ]", line)[0] for line in (ROOT / "requirements" / "run.in").read_text().splitlines()}
@@ -251,11 +251,11 @@ def tracked() -> list[Path]:
     return [ROOT / name for name in listed.stdout.split("\0") if name and (ROOT / name).is_file()]
 
 
-#: Where everybody's packages come from. Any other host that this machine is set to fetch from is its own business.
+#: Public package registries. Any other configured registry is private to this machine.
 PUBLIC = re.compile(
     r"(?:^|\.)(?:pypi\.org|pythonhosted\.org|golang\.org|npmjs\.org|debian\.org|ubuntu\.com|docker\.com)$"
 )
-SETTINGS_OF_CLIENTS = [
+CLIENT_CONFIG_FILES = [
     *(Path("/etc/apt").rglob("*.list")),
     *(Path("/etc/apt").rglob("*.sources")),
     *(Path("/etc/apt").rglob("*.conf*")),
@@ -264,35 +264,35 @@ SETTINGS_OF_CLIENTS = [
 ]
 
 
-def own_registries() -> set[str]:
+def private_registries() -> set[str]:
     """The hosts that this machine's package clients are set to, other than the public ones."""
     words = [value for name, value in os.environ.items() if re.match(r"PIP_|UV_|GO|NPM_|npm_", name)]
-    words += [path.read_text(errors="replace") for path in SETTINGS_OF_CLIENTS if path.is_file()]
+    words += [path.read_text(errors="replace") for path in CLIENT_CONFIG_FILES if path.is_file()]
     hosts = set(re.findall(r"https?://(?:[^/@\s\"',]*@)?([\w.-]+)", "\n".join(words)))
     return {host for host in hosts if "." in host and not PUBLIC.search(host) and not host.startswith("127.")}
 
 
 def traces(text: str, checkout: Path, registries: set[str]) -> list[str]:
-    """What a text has of a building machine: an index that pip-compile wrote down, a registry, the checkout's path."""
+    """Find build machine details in a text: an index URL from pip-compile, a registry or the checkout's path."""
     parts = [r"^--(?:extra-index-url|index-url|trusted-host|find-links)\b", *map(re.escape, registries)]
     if len(checkout.parts) > 2:  # /src or /app may as well be a path in a container
         parts.append(re.escape(str(checkout)) + r"(?![\w-])")
     return re.findall("|".join(parts), text, re.MULTILINE)
 
 
-def test_nothing_of_the_building_machine_is_in_the_repository() -> None:
+def test_the_repository_has_no_traces_of_the_build_machine() -> None:
     """No path of the checkout, no registry or mirror that this machine fetches its packages from."""
-    files, registries = tracked(), own_registries()
+    files, registries = tracked(), private_registries()
     assert ROOT / "README.md" in files
     found = {relative(path): traces(path.read_bytes().decode(errors="replace"), ROOT, registries) for path in files}
     assert {file: traced for file, traced in found.items() if traced} == {}
 
 
-def test_traces_of_a_building_machine_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_traces_of_a_build_machine_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PIP_INDEX_URL", "https://me:secret@mirror.example.org/simple")
     monkeypatch.setenv("PIP_EXTRA_INDEX_URL", "https://pypi.org/simple")
     text = "--index-url https://mirror.example.org/simple\n# /home/me/swarm/run.in, /home/me/swarm-2, pypi.org"
-    found = traces(text, Path("/home/me/swarm"), own_registries())
+    found = traces(text, Path("/home/me/swarm"), private_registries())
     assert found == ["--index-url", "mirror.example.org", "/home/me/swarm"]
 
 

@@ -1,4 +1,4 @@
-"""The golden files: what fails, what an update accepts, and that no entry outlives its test."""
+"""Golden files: comparison, updates and the removal of stale entries."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_every_entry_belongs_to_a_module() -> None:
         ("with --from NODE", "--from", True),
     ],
 )
-def test_a_name_counts_only_as_a_whole(text: str, name: str, found: bool) -> None:
+def test_mentions_matches_only_complete_names(text: str, name: str, found: bool) -> None:
     assert golden.mentions(text, name) is found
 
 
@@ -49,27 +49,27 @@ def test_a_missing_name_an_unwanted_name_and_an_empty_message_fail() -> None:
         raise KeyError
 
 
-AWAY, OFFLINE, FULL = "is away and cannot answer", "is offline and cannot answer", "has no room for it"
-#: The source before the change. It says AWAY in two places, and a part of it in a third.
-BEFORE = [AWAY, AWAY, "and cannot answer", FULL]
+ORIGINAL, REWORDED, FULL = "is away and cannot answer", "is offline and cannot answer", "has no room for it"
+#: The source before the change. It has ORIGINAL in two places, and a part of it in a third.
+BEFORE = [ORIGINAL, ORIGINAL, "and cannot answer", FULL]
 
 
 @pytest.mark.parametrize(
     ("new", "after", "accepted"),
     [
-        pytest.param(f"n1 {OFFLINE}", [OFFLINE, *BEFORE[1:]], True, id="reworded in one place"),
+        pytest.param(f"n1 {REWORDED}", [REWORDED, *BEFORE[1:]], True, id="reworded in one place"),
         pytest.param("n1 is away", ["is away", *BEFORE[1:]], True, id="shortened"),
-        pytest.param(f"n1 {AWAY}. Start it", [*BEFORE, "Start it"], True, id="advice added"),
-        pytest.param(f"n1: {AWAY}.", BEFORE, True, id="punctuation"),
+        pytest.param(f"n1 {ORIGINAL}. Start it", [*BEFORE, "Start it"], True, id="advice added"),
+        pytest.param(f"n1: {ORIGINAL}.", BEFORE, True, id="punctuation"),
         pytest.param(f"n1 {FULL}", BEFORE, False, id="another refusal"),
         pytest.param("n1 is full", [*BEFORE[:3], "is full"], False, id="another refusal, itself reworded"),
         pytest.param(f"n1 {FULL}", BEFORE[1:], False, id="refusal removed, the next one fires"),
-        pytest.param(f"n2 {AWAY}", BEFORE, False, id="another node"),
+        pytest.param(f"n2 {ORIGINAL}", BEFORE, False, id="another node"),
         pytest.param("", BEFORE, False, id="no message"),
     ],
 )
 def test_only_a_rewording_is_accepted(new: str, after: list[str], accepted: bool) -> None:
-    assert (wording.not_a_rewording(f"n1 {AWAY}", new, Counter(BEFORE), Counter(after)) == "") is accepted
+    assert (wording.not_a_rewording(f"n1 {ORIGINAL}", new, Counter(BEFORE), Counter(after)) == "") is accepted
 
 
 SAMPLE = """

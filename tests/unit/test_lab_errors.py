@@ -7,7 +7,7 @@ NOTICE = """\
            This is *always* a bug in the provider. Please report the issue to the provider author as appropriate.
            To assist with debugging we have dumped the STDOUT and STDERR streams of the plugin:"""
 #: From a busy machine. Pulumi lists the resources in any order.
-SAID = f"""\
+OUTPUT = f"""\
     pulumi:pulumi:Stack swarm-lab running error: update failed
 Diagnostics:
   pulumi:pulumi:Stack (swarm-lab):
@@ -27,10 +27,10 @@ Outputs:
 REASONS = ["error: joining swarm 3u05 on docker-infra-1: the node is already a worker of swarm vn5p", "error: another"]
 
 
-def test_a_plugin_that_was_closed_late_is_not_the_reason() -> None:
-    assert errors(SAID) == REASONS
+def test_a_plugin_exit_notice_without_a_crash_is_ignored() -> None:
+    assert errors(OUTPUT) == REASONS
 
 
-def test_one_that_crashed_is() -> None:
-    crashed = SAID.replace(NOTICE, f"{NOTICE}\n    panic: runtime error")
+def test_a_plugin_crash_is_reported_as_an_error() -> None:
+    crashed = OUTPUT.replace(NOTICE, f"{NOTICE}\n    panic: runtime error")
     assert errors(crashed) == [NOTICE.splitlines()[0].strip(), *REASONS]

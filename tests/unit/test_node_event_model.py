@@ -1,4 +1,4 @@
-"""The generator of node events covers what it promises, and each check of the data rule can fail."""
+"""The generator of node events covers every event, and each check of the data rule can fail."""
 
 from dataclasses import replace
 
@@ -36,7 +36,7 @@ def test_four_steps_have_every_event_and_start_a_longer_run(seed):
         ("tmpfs", ("resize", WITH_DISK), "", False, True),
     ],
 )
-def test_a_loss_must_be_planned_and_asked_for(kind, change, named, consented, is_allowed):
+def test_data_loss_must_be_planned_and_confirmed(kind, change, named, consented, is_allowed):
     plan = {"changes": [{"impact": "data", "names": [named], "words": "deleted"}]}
     readings = {kind: Reading(change[1], "older token", "token")}
     found = list(data_checks.as_planned(replace(STEP, change=change), plan, readings, consented=consented))

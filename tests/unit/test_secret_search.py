@@ -1,4 +1,4 @@
-"""The search for secrets that lab tests use: what is packed is found."""
+"""The lab tests' secret search also finds encoded and compressed secrets."""
 
 from __future__ import annotations
 
@@ -24,5 +24,5 @@ PEM = b"-----BEGIN OPENSSH " + b"PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAABG5vb
     ],
     ids=["plain", "base64", "gzip", "nested", "token"],
 )
-def test_the_search_finds_what_is_hidden(hidden: bytes) -> None:
+def test_the_search_finds_plain_encoded_and_compressed_secrets(hidden: bytes) -> None:
     assert leaks(hidden)

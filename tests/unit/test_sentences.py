@@ -21,17 +21,17 @@ def phrases(text: str) -> set[str]:
     return {" ".join(run[n : n + 4]) for run in runs for n in range(len(run) - 3)}
 
 
-def our_phrases(package: Path) -> set[str]:
-    """What the product says. The lab's Proxmox VE says what the real one does, and so does text that we search for."""
-    ours: set[str] = set()
+def product_phrases(package: Path) -> set[str]:
+    """Return the product's phrases, except those of the emulated Proxmox VE and text that the product searches for."""
+    known: set[str] = set()
     for folder, _, names in os.walk(package, followlinks=True):
         if Path(folder).is_relative_to(package / "lab" / "pve"):
             continue
         for name in (name for name in names if name.endswith(".py")):
             tree = ast.parse(Path(folder, name).read_text())
             searched = {node.left for node in ast.walk(tree) if isinstance(node, ast.Compare)}
-            ours.update(*(phrases(str(node.value)) for node in wording.constants(tree) if node not in searched))
-    return ours
+            known.update(*(phrases(str(node.value)) for node in wording.constants(tree) if node not in searched))
+    return known
 
 
 def expectations(statement: ast.stmt) -> list[ast.AST]:
@@ -55,23 +55,23 @@ def expectations(statement: ast.stmt) -> list[ast.AST]:
     return found
 
 
-def matching(code: str, ours: set[str]) -> dict[str, str]:
-    """The functions and tables of a module that expect one of our phrases, each with such a phrase."""
+def matching(code: str, known: set[str]) -> dict[str, str]:
+    """The functions and tables of a module that expect a product phrase, each with such a phrase."""
     found = {}
     for statement in ast.parse(code).body:
         texts = [str(node.value) for part in expectations(statement) for node in wording.constants(part)]
-        if matched := ours & set().union(*map(phrases, texts)):
+        if matched := known & set().union(*map(phrases, texts)):
             found[getattr(statement, "name", "") or re.split(r"\W", ast.unparse(statement))[0]] = min(matched)
     return found
 
 
 def test_no_new_test_matches_a_sentence() -> None:
-    ours = our_phrases(Path(proxmox_swarm.__path__[0]))
-    assert len(ours) > 1000
+    known = product_phrases(Path(proxmox_swarm.__path__[0]))
+    assert len(known) > 1000
     found = {
         f"{path.name}::{name}": phrase
         for path in (golden.ROOT / "tests").rglob("test_*.py")
-        for name, phrase in matching(path.read_text(), ours).items()
+        for name, phrase in matching(path.read_text(), known).items()
     }
     listed = set(found if os.environ.get("UPDATE_GOLDEN") == "force" else LISTED.read_text().split())
     if golden.updating():

@@ -30,7 +30,7 @@ def test_every_lab_module_is_in_the_table():
     assert areas.lab_modules() - named == set(), "add these to tests/tiers/areas.py"
 
 
-def test_the_table_names_nothing_that_is_gone():
+def test_the_table_has_no_stale_entries():
     assert [pattern for patterns in areas.AREAS.values() for pattern in patterns if not areas.expand(pattern)] == []
     assert [start for start in areas.AREAS if not [*ROOT.glob(f"{start}*"), *PACKAGE.glob(f"{start}*")]] == []
 

@@ -28,8 +28,8 @@ def plan(*entries):
 def test_a_longer_run_begins_like_a_shorter_one_and_has_every_kind_of_edit():
     steps = generate.steps("1", 12)
     assert steps[:3] == generate.steps("1", 2) != generate.steps("2", 2)
-    made = {edit.partition(":")[0] for step in steps for edit in step.edits}
-    assert made >= {edit.__name__ for kind in generate.KINDS for edit in kind}
+    generated = {edit.partition(":")[0] for step in steps for edit in step.edits}
+    assert generated >= {edit.__name__ for kind in generate.KINDS for edit in kind}
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_a_move_must_copy_the_marker_and_keep_the_source():
         assert len(list(checks.copied({"a_data": NODES[1]}, snapshot(), now))) == violations
 
 
-def test_data_goes_only_with_its_stack_and_as_planned():
+def test_data_is_deleted_only_with_its_stack_and_as_planned():
     def violations(before, after, planned, now):
         return list(checks.volumes(generate.Step(1, before, after, [], [], plain=False), planned, snapshot(), now))
 

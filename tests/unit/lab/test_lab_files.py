@@ -1,4 +1,4 @@
-"""Credentials made once, files private, the control socket, the settings file."""
+"""The lab's credentials, file permissions, control socket and settings file."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ HOSTS = {"pve01": "192.168.2.11", "pve02": "192.168.2.12"}
 
 @pytest.fixture
 def paths(tmp_path: Path) -> Paths:
-    made = Paths(tmp_path / "lab")
-    made.make()
-    return made
+    instance = Paths(tmp_path / "lab")
+    instance.make()
+    return instance
 
 
-def test_credentials_are_made_once(paths: Paths) -> None:
+def test_credentials_are_created_once(paths: Paths) -> None:
     credentials = Credentials(paths, HOSTS)
     credentials.ensure()
     first = {p: p.read_bytes() for p in sorted(paths.secrets.iterdir())} | {paths.ca: paths.ca.read_bytes()}
@@ -48,7 +48,7 @@ def test_credentials_are_made_once(paths: Paths) -> None:
     assert x509.KeyUsage.oid not in [extension.oid for extension in authority.extensions]
 
 
-def test_what_is_secret_is_private(paths: Paths) -> None:
+def test_secret_files_are_accessible_only_to_their_owner(paths: Paths) -> None:
     Credentials(paths, HOSTS).ensure()
     assert stat.S_IMODE(paths.root.stat().st_mode) == 0o700
     assert stat.S_IMODE(paths.secrets.stat().st_mode) == 0o700
@@ -56,7 +56,7 @@ def test_what_is_secret_is_private(paths: Paths) -> None:
         assert stat.S_IMODE(path.stat().st_mode) == (0o644 if path.suffix == ".pub" else 0o600), path
 
 
-def test_a_file_is_replaced_whole_and_never_wider_than_asked(tmp_path: Path) -> None:
+def test_write_replaces_a_file_with_a_private_one_and_leaves_no_temporary_file(tmp_path: Path) -> None:
     target = tmp_path / "x"
     target.write_text("old")
     target.chmod(0o644)
@@ -65,7 +65,9 @@ def test_a_file_is_replaced_whole_and_never_wider_than_asked(tmp_path: Path) -> 
     assert [p.name for p in tmp_path.iterdir()] == ["x"]
 
 
-def test_what_lab_up_prepares(paths: Paths, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lab_up_writes_settings_and_wrappers_and_keeps_known_hosts(
+    paths: Paths, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     from proxmox_swarm.lab import workspace
     from proxmox_swarm.lab.network import HOSTS as ALL
 
@@ -131,13 +133,13 @@ class Daemon:
 
 @pytest.fixture
 def daemon(tmp_path: Path) -> Iterator[Daemon]:
-    made = Daemon(tmp_path)
-    made.start()
-    yield made
-    made.stop()
+    instance = Daemon(tmp_path)
+    instance.start()
+    yield instance
+    instance.stop()
 
 
-def test_the_control_socket_answers_and_tells_whose_it_is(daemon: Daemon) -> None:
+def test_the_control_socket_handles_requests_and_reports_its_pid(daemon: Daemon) -> None:
     client = control.Client(daemon.path)
     assert client.ask("echo", a=1) == {"a": 1}
     assert client.pid() == os.getpid()
@@ -148,7 +150,7 @@ def test_the_control_socket_answers_and_tells_whose_it_is(daemon: Daemon) -> Non
         client.ask("else")
 
 
-def test_without_a_daemon_the_error_says_what_to_do(tmp_path: Path) -> None:
+def test_the_error_without_a_daemon_suggests_lab_up(tmp_path: Path) -> None:
     (tmp_path / "run").mkdir()
     client = control.Client(tmp_path / "run" / "control.sock")
     with golden.raises(control.NotRunningError, "lab up"):
@@ -158,7 +160,7 @@ def test_without_a_daemon_the_error_says_what_to_do(tmp_path: Path) -> None:
         client.pid()
 
 
-def test_a_file_that_is_as_it_should_be_stays_the_same_file(tmp_path: Path) -> None:
+def test_writing_an_unchanged_file_keeps_its_inode(tmp_path: Path) -> None:
     """`proxmox-swarm up` in a shell of the lab writes the files that this shell has mounted."""
     file = tmp_path / "resolv.conf"
     write(file, "search lab", 0o644)

@@ -20,31 +20,31 @@ from proxmox_swarm.lab.network import HOSTS
 from proxmox_swarm.lab.services import ImageServer
 
 
-class Daemon:
-    """The daemon's side of the control socket, and of its start."""
+class FakeDaemon:
+    """Fakes the daemon's control socket and its startup."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
-        self.runs = False
-        self.refuses = ""
-        self.asked: list[tuple[str, dict[str, Any]]] = []
-        self.at_each: Callable[[], None] = lambda: None
+        self.running = False
+        self.error = ""
+        self.requests: list[tuple[str, dict[str, Any]]] = []
+        self.on_request: Callable[[], None] = lambda: None
 
     def pid(self) -> int:
-        if not self.runs:
+        if not self.running:
             raise NotRunningError("not running")
         return 1
 
     def ask(self, command: str, timeout: float = 10.0, **arguments: Any) -> Any:
-        self.at_each()
-        if command == "image" and self.refuses:
-            raise ControlError(self.refuses)
-        self.asked.append((command, arguments))
+        self.on_request()
+        if command == "image" and self.error:
+            raise ControlError(self.error)
+        self.requests.append((command, arguments))
         return "done"
 
     def start(self, _: Any) -> None:
-        assert not self.runs
-        self.runs = True
+        assert not self.running
+        self.running = True
 
 
 @pytest.fixture
@@ -53,27 +53,27 @@ def lab(tmp_path: Path) -> Lab:
 
 
 @pytest.fixture
-def daemon(lab: Lab, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Daemon:
-    made = Daemon(lab)
-    monkeypatch.setattr(lab, "_client", made)
+def daemon(lab: Lab, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeDaemon:
+    instance = FakeDaemon(lab)
+    monkeypatch.setattr(lab, "_client", instance)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(prerequisites, "missing", list)
     monkeypatch.setattr(namespace, "end", lambda _: False)
-    monkeypatch.setattr(namespace, "start", made.start)
+    monkeypatch.setattr(namespace, "start", instance.start)
     monkeypatch.setattr(workspace.image, "docker_cli", lambda: tmp_path / "docker")
-    return made
+    return instance
 
 
 @pytest.fixture
 def recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Image]:
-    """From now on the recipe gives another image, told by the digits of its digest."""
+    """Return a function that switches to another image, identified by the digits of its digest."""
 
     def change(digits: str) -> Image:
         path = tmp_path / f"{digits}.raw"
         path.write_text(digits)
-        made = Image(path, digits * 64, 2)
-        monkeypatch.setattr(image, "ensure", lambda report: made)
-        return made
+        instance = Image(path, digits * 64, 2)
+        monkeypatch.setattr(image, "ensure", lambda report: instance)
+        return instance
 
     return change
 
@@ -84,7 +84,7 @@ def declared(lab: Lab) -> dict[str, Any]:
 
 
 def test_the_settings_name_the_image_that_the_daemon_starts_with(
-    lab: Lab, daemon: Daemon, recipe: Callable[[str], Image]
+    lab: Lab, daemon: FakeDaemon, recipe: Callable[[str], Image]
 ) -> None:
     recipe("ab")
     lab.up()
@@ -95,28 +95,26 @@ def test_the_settings_name_the_image_that_the_daemon_starts_with(
     }
 
 
-def test_an_image_that_changes_while_the_lab_is_up_is_made_known_to_it(
-    lab: Lab, daemon: Daemon, recipe: Callable[[str], Image]
+def test_a_changed_image_is_sent_to_the_running_daemon(
+    lab: Lab, daemon: FakeDaemon, recipe: Callable[[str], Image]
 ) -> None:
     recipe("ab")
     lab.up()
     recipe("cd")
-    daemon.asked.clear()
-    daemon.at_each = lambda: pytest.fail("told first") if declared(lab)["sha512"] != "ab" * 64 else None
-    said: list[str] = []
-    lab.up(said.append)
-    (offered,) = [arguments for command, arguments in daemon.asked if command == "image"]
+    daemon.requests.clear()
+    daemon.on_request = lambda: pytest.fail("told first") if declared(lab)["sha512"] != "ab" * 64 else None
+    messages: list[str] = []
+    lab.up(messages.append)
+    (offered,) = [arguments for command, arguments in daemon.requests if command == "image"]
     path = lab.paths.images / "debian-13-cdcdcdcdcdcd.raw"
     assert offered == {"path": str(path), "sha512": "cd" * 64}
     assert path.read_text() == "cd"
     assert declared(lab)["url"].endswith("/debian-13-cdcdcdcdcdcd.raw")
-    assert len(said) == 1 and "new machine image" in said[0]
+    assert len(messages) == 1 and "new machine image" in messages[0]
 
 
-def test_machines_that_are_there_keep_the_image_they_were_made_from(
-    lab: Lab, daemon: Daemon, recipe: Callable[[str], Image]
-) -> None:
-    """An upgrade of this program would have them all rebuilt."""
+def test_existing_machines_keep_their_image(lab: Lab, daemon: FakeDaemon, recipe: Callable[[str], Image]) -> None:
+    """Otherwise an upgrade of this program would rebuild all machines."""
     recipe("ab")
     lab.up()
     lab.paths.pve.mkdir(exist_ok=True)
@@ -129,33 +127,31 @@ def test_machines_that_are_there_keep_the_image_they_were_made_from(
     assert declared(lab)["sha512"] == "cd" * 64
 
 
-def test_the_settings_stay_when_the_daemon_does_not_take_the_image(
-    lab: Lab, daemon: Daemon, recipe: Callable[[str], Image]
+def test_the_settings_are_unchanged_if_the_daemon_rejects_the_image(
+    lab: Lab, daemon: FakeDaemon, recipe: Callable[[str], Image]
 ) -> None:
     recipe("ab")
     lab.up()
     recipe("cd")
-    daemon.refuses = "no such command"
+    daemon.error = "no such command"
     with pytest.raises(LabError, match=r"new machine image.*lab down.*lab up.*no such command"):
         lab.up()
     assert declared(lab)["sha512"] == "ab" * 64
-    daemon.refuses = ""
+    daemon.error = ""
     lab.up()
     assert declared(lab)["sha512"] == "cd" * 64
 
 
-def test_the_same_image_is_not_told_again(lab: Lab, daemon: Daemon, recipe: Callable[[str], Image]) -> None:
+def test_an_unchanged_image_is_not_sent_again(lab: Lab, daemon: FakeDaemon, recipe: Callable[[str], Image]) -> None:
     recipe("ab")
     lab.up()
-    said: list[str] = []
-    lab.up(said.append)
-    assert said == ["lab       already running"]
-    assert not [command for command, _ in daemon.asked if command == "image"]
+    messages: list[str] = []
+    lab.up(messages.append)
+    assert messages == ["lab       already running"]
+    assert not [command for command, _ in daemon.requests if command == "image"]
 
 
-def test_an_up_that_was_killed_before_the_settings_is_made_good(
-    lab: Lab, daemon: Daemon, recipe: Callable[[str], Image]
-) -> None:
+def test_lab_up_recreates_a_missing_settings_file(lab: Lab, daemon: FakeDaemon, recipe: Callable[[str], Image]) -> None:
     recipe("ab")
     lab.up()
     lab.paths.settings.unlink()
@@ -177,10 +173,10 @@ def test_images_are_served_from_the_moment_they_are_offered(tmp_path: Path) -> N
             async with ClientSession() as session:
                 for path, download in ((first, one), (second, two)):
                     url = download.url.replace("127.0.0.1", f"127.0.0.1:{server.port}")
-                    async with session.get(url) as answer:
-                        assert (answer.status, await answer.text()) == (200, path.name)
-                async with session.get(f"http://127.0.0.1:{server.port}/images/c.raw") as answer:
-                    assert answer.status == 404
+                    async with session.get(url) as response:
+                        assert (response.status, await response.text()) == (200, path.name)
+                async with session.get(f"http://127.0.0.1:{server.port}/images/c.raw") as response:
+                    assert response.status == 404
         finally:
             await server.stop()
 
@@ -192,12 +188,12 @@ def test_the_version_of_proxmox_is_kept_and_can_change_while_the_lab_runs(lab, d
     lab.up(pve="8.4")
     lab.up()
     assert pve_version.current(lab.paths) == "8.4"
-    assert ("pve-version", {}) not in daemon.asked
+    assert ("pve-version", {}) not in daemon.requests
     with pytest.raises(LabError, match="'7'"):
         lab.up(pve="7")
     lab.up(pve="9")
     assert pve_version.current(lab.paths) == "9"
-    assert ("pve-version", {}) in daemon.asked
+    assert ("pve-version", {}) in daemon.requests
 
 
 def test_a_running_lab_of_an_earlier_version_keeps_its_ca(lab, daemon, recipe):
@@ -210,7 +206,7 @@ def test_a_running_lab_of_an_earlier_version_keeps_its_ca(lab, daemon, recipe):
     lab.up()
     assert lab.paths.ca.read_text() == served
 
-    daemon.runs = False
+    daemon.running = False
     lab.up()
     assert Credentials(lab.paths, HOSTS).certificate("pve01").exists()
 
@@ -223,4 +219,4 @@ def test_the_lab_does_not_start_without_the_schema_of_its_api(lab, daemon, recip
     monkeypatch.setattr("proxmox_swarm.lab.pve.schema.data.ensure", refuse)
     with pytest.raises(prerequisites.PrerequisiteError):
         lab.up(print)
-    assert not daemon.runs
+    assert not daemon.running

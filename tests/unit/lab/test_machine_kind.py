@@ -10,9 +10,9 @@ from proxmox_swarm.lab.machine_kind import CONTAINERS, FULL_KERNEL, QEMU
 
 @pytest.fixture
 def paths(tmp_path):
-    made = Paths(tmp_path / "lab")
-    made.make()
-    return made
+    instance = Paths(tmp_path / "lab")
+    instance.make()
+    return instance
 
 
 def machines(paths, *vmids):
@@ -31,7 +31,7 @@ def test_the_kind_stays_until_the_machines_are_gone(paths, kind):
 
 @pytest.mark.parametrize(("vmids", "runs"), [((4100,), False), ((), True)])
 @pytest.mark.parametrize(("has", "wanted"), [(CONTAINERS, FULL_KERNEL), (CONTAINERS, QEMU), (QEMU, CONTAINERS)])
-def test_another_kind_is_refused_meanwhile(paths, vmids, runs, has, wanted):
+def test_another_kind_is_refused_while_the_lab_runs_or_has_machines(paths, vmids, runs, has, wanted):
     machine_kind.store(paths, has)
     machines(paths, *vmids)
     with pytest.raises(LabError, match="make down" if vmids else "`lab down`"):

@@ -1,4 +1,4 @@
-"""What the program and the check before a removal say after a change in Proxmox VE."""
+"""The preflight and removal checks after a manual change in Proxmox VE."""
 
 import re
 import time
@@ -43,7 +43,7 @@ def test_a_run_is_refused_until_the_node_is_repaired_or_excluded(site, change):
     assert site.refusals(excluded=[NAME]) == []
 
 
-def test_a_restored_disk_is_not_deleted_and_nobody_is_told_to_remove_it(site):
+def test_a_restored_disk_blocks_deletion_and_the_error_suggests_repair(site):
     site.restore()
     with pytest.raises(VmNotFree, match=REPAIR) as refusal:
         remove()

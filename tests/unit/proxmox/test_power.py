@@ -1,4 +1,4 @@
-"""The power of machines: as their hosts tell it now, not as the cluster's list has it, which is seconds or minutes old."""
+"""A VM's power state comes from its host, because the cluster's resource list can be minutes old."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError
 
 
 class Api:
-    """Machines by what the list says of them, and by what their hosts do."""
+    """A fake client that maps each listed VM to the status that its host reports."""
 
     def __init__(self, guests: Mapping[Guest, Mapping[str, Any] | None], offline: str = "") -> None:
         self._guests = guests
@@ -43,7 +43,7 @@ def listed(vm_id: int, status: str, name: str = "", host: str = "pve01") -> Gues
 
 
 @pytest.mark.parametrize(
-    ("guest", "now", "word"),
+    ("guest", "current", "expected"),
     [
         (listed(4100, "stopped", "app-1"), {"name": "app-1", "status": "running"}, "running"),
         (listed(4100, "unknown"), {"name": "app-1", "status": "stopped"}, "stopped"),
@@ -63,15 +63,15 @@ def listed(vm_id: int, status: str, name: str = "", host: str = "pve01") -> Gues
         "backed up",
     ],
 )
-def test_power_is_what_a_machines_host_says_now(
-    monkeypatch: pytest.MonkeyPatch, guest: Guest, now: dict[str, str] | None, word: str
+def test_the_power_state_is_read_from_the_host_of_the_vm(
+    monkeypatch: pytest.MonkeyPatch, guest: Guest, current: dict[str, str] | None, expected: str
 ) -> None:
-    monkeypatch.setattr(power, "Client", Api({guest: now}, offline="pve02"))
-    assert power.power_of({"app-1": 4100}, ["https://pve01:8006"], insecure=False) == {"app-1": word}
+    monkeypatch.setattr(power, "Client", Api({guest: current}, offline="pve02"))
+    assert power.power_of({"app-1": 4100}, ["https://pve01:8006"], insecure=False) == {"app-1": expected}
 
 
 @pytest.mark.parametrize(
-    ("now", "booting"),
+    ("current", "booting"),
     [
         ({"status": "running", "uptime": 20}, True),
         ({"status": "running", "uptime": 400}, False),
@@ -79,8 +79,8 @@ def test_power_is_what_a_machines_host_says_now(
         (None, False),
     ],
 )
-def test_a_machine_boots_for_as_long_as_it_may(
-    monkeypatch: pytest.MonkeyPatch, now: dict[str, Any] | None, booting: bool
+def test_a_running_vm_counts_as_booting_until_the_boot_timeout(
+    monkeypatch: pytest.MonkeyPatch, current: dict[str, Any] | None, booting: bool
 ) -> None:
-    monkeypatch.setattr(power, "Client", Api({listed(4100, "stopped", "app-1"): now}))
+    monkeypatch.setattr(power, "Client", Api({listed(4100, "stopped", "app-1"): current}))
     assert power.is_booting(4100, ["https://pve01:8006"], insecure=False, within=300) is booting

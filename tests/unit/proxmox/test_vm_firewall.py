@@ -1,4 +1,4 @@
-"""The VMs' firewalls, set by our client on the lab's Proxmox VE, whose requests and answers the official schema checks."""
+"""VM firewalls, configured by the client on the lab's schema-checked Proxmox VE API."""
 
 from __future__ import annotations
 
@@ -51,18 +51,20 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
 
 
 @pytest.mark.parametrize("more", [False, True])
-def test_the_rules_are_those_of_the_node(more: bool) -> None:
+def test_the_vm_firewall_rules_match_the_node_firewall_rules(more: bool) -> None:
     keys: dict[str, Any] = {"data_path_port": 4790, "shared_address": more, "files": more}
     text = (
         "".join(on_node.rules(OPEN, [], **keys).values()).replace("--icmpv6", "--icmp").replace("icmpv6", "ipv6-icmp")
     )
-    own = {line for line in text.splitlines() if line.startswith(f"-A {on_node.CHAIN}-") and line.endswith("RETURN")}
+    node_rules = {
+        line for line in text.splitlines() if line.startswith(f"-A {on_node.CHAIN}-") and line.endswith("RETURN")
+    }
     lines = set()
     for rule in (rule for rule in rules(OPEN, **keys) if "source" in rule):
         chain = on_node.NODES if rule["source"].startswith("+") else f"{on_node.OPEN} -s {rule['source']}"
         match = "".join(f" --{key} {rule[key]}" for key in ("dport", "icmp-type") if key in rule)
         lines.add(f"-A {chain} -p {rule['proto']}{match} -j RETURN")
-    assert lines == own
+    assert lines == node_rules
 
 
 @pytest.mark.parametrize(
@@ -76,7 +78,7 @@ def test_the_rules_are_those_of_the_node(more: bool) -> None:
         lambda file: file["ipsets"][MANAGED_NAME].append("10.0.0.0/8"),
     ],
 )
-def test_a_change_by_hand_is_seen_and_put_right(run: Run, change: Callable[[Any], object]) -> None:
+def test_a_manual_change_is_detected_and_reverted(run: Run, change: Callable[[Any], object]) -> None:
     def test(pve: Pve) -> None:
         change(pve.state.firewalls["4100"])
         assert not firewalls().in_force(4100, RULES, [ONE, TWO])
@@ -87,7 +89,7 @@ def test_a_change_by_hand_is_seen_and_put_right(run: Run, change: Callable[[Any]
     run(test)
 
 
-def test_a_new_node_is_let_in_also_where_a_host_is_off(run: Run) -> None:
+def test_a_new_node_is_admitted_even_by_vms_on_an_offline_host(run: Run) -> None:
     def test(pve: Pve) -> None:
         pve.faults.add(Fault("host-down", host="pve02"))
         firewalls().admit([NEW])
@@ -97,7 +99,7 @@ def test_a_new_node_is_let_in_also_where_a_host_is_off(run: Run) -> None:
     run(test)
 
 
-def test_a_node_that_leaves_is_let_in_until_its_vm_is_gone(run: Run) -> None:
+def test_a_leaving_node_is_admitted_until_its_vm_is_deleted(run: Run) -> None:
     def test(pve: Pve) -> None:
         firewalls().put(4100, RULES, [ONE])
         firewalls().remove_addresses([TWO])
@@ -109,13 +111,13 @@ def test_a_node_that_leaves_is_let_in_until_its_vm_is_gone(run: Run) -> None:
     run(test)
 
 
-def test_nothing_is_left_but_the_rules_of_others(run: Run) -> None:
+def test_removing_the_firewall_keeps_only_unmanaged_rules(run: Run) -> None:
     def test(pve: Pve) -> None:
-        theirs = {"type": "out", "action": "DROP", "enable": 1, "dest": "10.0.0.0/8"}
-        pve.state.firewalls["4100"]["rules"].insert(3, theirs)
+        unmanaged = {"type": "out", "action": "DROP", "enable": 1, "dest": "10.0.0.0/8"}
+        pve.state.firewalls["4100"]["rules"].insert(3, unmanaged)
         assert firewalls().in_force(4100, RULES, [ONE, TWO])
         for vm_id in (4100, 4101, 4101, 4999):
             firewalls().remove(vm_id)
-        assert pve.state.firewalls == {"4100": {"options": {}, "rules": [theirs], "ipsets": {}}}
+        assert pve.state.firewalls == {"4100": {"options": {}, "rules": [unmanaged], "ipsets": {}}}
 
     run(test)

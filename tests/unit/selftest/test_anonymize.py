@@ -1,4 +1,4 @@
-"""What a report may not contain is replaced, and what explains a failure stays."""
+"""The anonymizer replaces private values and keeps diagnostic details."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from proxmox_swarm.selftest.anonymize import WITHHELD, Anonymizer
         ("cannot read /home/anna/key", "anna"),
     ],
 )
-def test_what_has_a_known_form_is_replaced_without_being_named(text: str, private: str) -> None:
+def test_values_with_a_known_pattern_are_replaced_without_being_registered(text: str, private: str) -> None:
     assert private not in Anonymizer().text(text)
 
 
@@ -44,14 +44,14 @@ def test_what_has_a_known_form_is_replaced_without_being_named(text: str, privat
         "storage local-lvm is not online",
     ],
 )
-def test_what_explains_a_failure_stays(text: str) -> None:
+def test_diagnostic_details_are_kept(text: str) -> None:
     names = Anonymizer()
     names.add("storage", ["local-lvm"])
     names.add("network", ["storage"])
     assert names.text(text) == text
 
 
-def test_the_same_thing_gets_the_same_replacement() -> None:
+def test_the_same_value_gets_the_same_replacement() -> None:
     names = Anonymizer()
     names.add("host", ["Castor", "castor-2"])
     assert names.text("castor-2 10.0.4.30 image-CASTOR 10.0.5.30") == "host-2 net-1.30 image-host-1 net-2.30"

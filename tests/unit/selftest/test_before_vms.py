@@ -1,4 +1,4 @@
-"""`selftest` up to its question, and `doctor --report`, against the lab's API with the token that `setup` makes."""
+"""`selftest` up to its prompt, and `doctor --report`, against the lab's API with the token that `setup` creates."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ def decline(_question: str) -> None:
     raise CommandError("declined")
 
 
-async def selftest(said: list[str]) -> str:
+async def selftest(messages: list[str]) -> str:
     use_environment("prod", os.environ)
-    test = Selftest(Path.cwd(), "prod", said.append)
+    test = Selftest(Path.cwd(), "prod", messages.append)
     return await asyncio.to_thread(test.run, Options(), decline, keep=False, file=Path("report.yaml"))
 
 
@@ -39,15 +39,15 @@ def assert_anonymous(machine, text: str) -> None:
     assert [word for word in private if re.search(rf"(?<![a-z]){re.escape(word)}", text)] == []
 
 
-def test_it_proposes_no_address_that_only_answers_arp(beside) -> None:
+def test_selftest_skips_an_address_that_responds_only_to_arp(beside) -> None:
     async def scenario(machine) -> None:
         await machine.setup()
         last = max(int(node.address.rpartition(".")[2]) for node in machine.settings().nodes.values())
         machine.api.pve.faults.add(Fault("address-taken", value=f"192.168.2.{last + 1}"))
-        said: list[str] = []
+        messages: list[str] = []
         with pytest.raises(CommandError, match="declined"):
-            await selftest(said)
-        assert re.findall(r"192\.168\.2\.(\d+)", said[-1]) == [str(last + 2), str(last + 3)]
+            await selftest(messages)
+        assert re.findall(r"192\.168\.2\.(\d+)", messages[-1]) == [str(last + 2), str(last + 3)]
 
     beside(scenario)
 
@@ -61,12 +61,12 @@ def test_it_proposes_no_address_that_only_answers_arp(beside) -> None:
     ],
     ids=lambda value: getattr(value, "kind", ""),
 )
-def test_a_fault_is_named_before_the_question_and_reported(beside, fault, named) -> None:
+def test_a_fault_is_shown_before_the_prompt_and_written_to_the_report(beside, fault, named) -> None:
     async def scenario(machine) -> None:
         await machine.setup()
         machine.api.pve.faults.add(fault)
-        said: list[str] = []
-        assert await selftest(said) == FAILED and named in "\n".join(said), said
+        messages: list[str] = []
+        assert await selftest(messages) == FAILED and named in "\n".join(messages), messages
         assert_anonymous(machine, text := await asyncio.to_thread(Path("report.yaml").read_text))
         assert [step["result"] for step in yaml.safe_load(text)["steps"]][:2] == ["failed", "not run"]
 

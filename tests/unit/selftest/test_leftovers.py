@@ -1,4 +1,4 @@
-"""The clean-up removes what carries the test's marker, and nothing else."""
+"""The cleanup removes only resources with the selftest's marker."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def settings(project):
     return choose(project, read_settings(project, "prod"), lambda *_, **__: [], Options(), lambda *_: []).settings()
 
 
-def test_vms_and_files_of_others_stay_even_with_the_same_id(settings) -> None:
+def test_unrelated_vms_and_files_are_kept_even_with_the_same_id(settings) -> None:
     manager, worker, holder = leftovers.vm_ids(settings)
     others = {worker: str(Marker("swarm", "selftest-000000", "selftest-2", "c")), holder: "made by hand"}
     files = ["local:import/swarm-prod-debian.qcow2", f"local:snippets/copy-of-{settings.marker}-1.yaml"]
@@ -50,7 +50,7 @@ def test_vms_and_files_of_others_stay_even_with_the_same_id(settings) -> None:
     assert (hosts.notes, hosts.files) == (others, files)
 
 
-def test_one_vm_that_cannot_be_removed_is_named_and_stops_nothing_else(settings) -> None:
+def test_a_failed_vm_removal_is_reported_and_the_cleanup_continues(settings) -> None:
     ids = leftovers.vm_ids(settings)
     notes = dict.fromkeys(ids, str(Marker("swarm", settings.stack, "selftest-1", "c")))
     hosts = Hosts(notes, [f"local:import/{settings.marker}-debian.qcow2"], stuck=[ids[0]])
@@ -59,7 +59,7 @@ def test_one_vm_that_cannot_be_removed_is_named_and_stops_nothing_else(settings)
     assert (list(hosts.notes), hosts.files) == ([ids[0]], [])
 
 
-def test_a_host_that_is_offline_keeps_no_other_from_being_cleaned(settings) -> None:
+def test_an_offline_host_does_not_block_the_cleanup_of_other_hosts(settings) -> None:
     class OneOffline(Hosts):
         def read(self, path, **parameters):
             if path.startswith("nodes/pve02/"):

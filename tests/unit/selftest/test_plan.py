@@ -1,4 +1,4 @@
-"""The test cluster inherits a stack's surroundings, and uses nothing that the stack or another guest has."""
+"""The test cluster inherits a stack's site settings, and uses no ID or address of the stack or another guest."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from proxmox_swarm.selftest import plan as module
 from proxmox_swarm.selftest.plan import Options, choose
 
 
-def planned(project, wishes=None, guests=None, answering=()):
+def planned(project, options=None, guests=None, answering=()):
     """``guests`` are addresses by VM id."""
     guests = guests or {}
 
@@ -22,7 +22,7 @@ def planned(project, wishes=None, guests=None, answering=()):
 
     stack = read_settings(project, "prod")
     return choose(
-        project, stack, ask, wishes or Options(), lambda _, asked: [a for a in asked if a in answering]
+        project, stack, ask, options or Options(), lambda _, candidates: [a for a in candidates if a in answering]
     ).settings()
 
 
@@ -34,7 +34,7 @@ def change(project, **sections):
     file.write_text(yaml.safe_dump(content))
 
 
-def test_it_inherits_the_surroundings_and_nothing_that_acts_outside(project) -> None:
+def test_the_test_cluster_inherits_site_settings_but_none_with_external_effects(project) -> None:
     change(
         project,
         docker={"repository": {"url": "http://mirror.example/linux"}},
@@ -56,7 +56,7 @@ def test_it_inherits_the_surroundings_and_nothing_that_acts_outside(project) -> 
     assert manager.host != worker.host and (manager.data, worker.data.size) == (None, 1)
 
 
-def test_addresses_and_ids_avoid_the_stack_other_guests_and_what_answers(project, monkeypatch) -> None:
+def test_addresses_and_ids_avoid_the_stack_other_guests_and_responding_hosts(project, monkeypatch) -> None:
     monkeypatch.setattr(module, "IDS", [4099])
     change(project, cluster={"virtualIp": {"address": "192.168.4.51"}})
     test = planned(project, guests={4099: "192.168.4.52", 4104: "10.0.0.1"}, answering=["192.168.4.54"])
@@ -65,21 +65,21 @@ def test_addresses_and_ids_avoid_the_stack_other_guests_and_what_answers(project
     assert (manager.vm_id, worker.vm_id, worker.data.holder_id) == (4103, 4105, 4106)
 
 
-def test_one_node_is_a_manager_with_the_data_disk_where_it_is_asked_for(project) -> None:
+def test_a_single_node_is_a_manager_with_a_data_disk_at_the_requested_host_and_address(project) -> None:
     [node] = planned(project, Options(1, ["pve03"], 200)).nodes.values()
     assert (node.role, node.host, node.address, node.data.size) == ("manager", "pve03", "192.168.4.200", 1)
 
 
 @pytest.mark.parametrize(
-    ("wishes", "named"),
+    ("options", "named"),
     [(Options(ip=29), "192.168.4.30"), (Options(hosts=["pve09"]), "pve09"), (Options(ip=254), "192.168.4.255")],
 )
-def test_wishes_that_cannot_be_met_are_refused(project, wishes, named) -> None:
+def test_unsatisfiable_options_are_refused(project, options, named) -> None:
     with pytest.raises(CommandError, match=named):
-        planned(project, wishes)
+        planned(project, options)
 
 
-def test_a_network_where_everything_answers_is_refused(project) -> None:
+def test_a_network_without_a_free_address_is_refused(project) -> None:
     with pytest.raises(CommandError, match="--ip"):
         planned(project, answering=[f"192.168.4.{last}" for last in range(256)])
 
@@ -90,7 +90,7 @@ def test_an_encrypted_value_is_not_passed_on_as_text(project) -> None:
         planned(project)
 
 
-def test_beside_a_stack_of_one_manager_the_manager_has_the_data_disk(project) -> None:
+def test_the_test_manager_gets_the_data_disk_if_the_stack_has_one_manager(project) -> None:
     change(project, nodes={"docker-app-2": {"host": "pve02", "id": 4101, "ip": 31}})
     change(project, nodes={"docker-app-3": {"host": "pve03", "id": 4102, "ip": 32}})
     assert [(node.role, node.data is not None) for node in planned(project).nodes.values()] == [

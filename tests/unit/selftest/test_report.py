@@ -1,4 +1,4 @@
-"""The report of `doctor`: written when nothing works, and without anything of the site."""
+"""The report of `doctor` is written even if every check fails, and contains no private data."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def no_api(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(report.facts.Shell, "run", refuse)
 
 
-def test_it_names_the_problem_and_nothing_of_the_site(project, monkeypatch) -> None:
+def test_the_report_names_the_problem_and_contains_no_private_data(project, monkeypatch) -> None:
     monkeypatch.setenv("PROXMOX_VE_API_TOKEN", "anna@pve!ci=s3cr3t-value")
     monkeypatch.setenv("PULUMI_BACKEND_URL", "postgres://state:hunter2@db/state")
     problem = f"refused s3cr3t-value of anna, hunter2 at 192.168.4.30\nfor docker-app-1 on tank in {project}"

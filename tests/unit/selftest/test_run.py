@@ -1,4 +1,4 @@
-"""However a test ends, it cleans up and writes its report; and it makes nothing before the user agrees."""
+"""The selftest always cleans up and writes its report, and creates nothing before the user confirms."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def raising(error):
 
 @pytest.fixture
 def selftest(project, monkeypatch):
-    """Runs a test with these steps, against an API that has nothing; gives the result of each step."""
+    """Run a selftest with these steps against an empty API, and return each step's result."""
 
     def start(*steps, confirm=None, keep=False):
         monkeypatch.setattr(run, "STEPS", steps)
@@ -46,19 +46,19 @@ def selftest(project, monkeypatch):
     ("error", "result"),
     [(ProxmoxError("full"), "failed"), (KeyError("a bug"), "failed"), (KeyboardInterrupt(), "interrupted")],
 )
-def test_it_cleans_up_and_tries_no_later_step(selftest, project, error, result) -> None:
+def test_selftest_cleans_up_and_skips_later_steps_after_an_error(selftest, project, error, result) -> None:
     steps = selftest(Step("a", raising(error)), Step("b", lambda _: ""))
     assert steps == {"checks": "passed", "a": result, "b": "not run", "clean-up": "passed"}
     assert len(selftest.removed) == 1 and not Project(project, "prod").folder.exists()
 
 
-def test_it_goes_on_after_a_step_that_is_skipped_or_not_needed(selftest) -> None:
+def test_selftest_continues_after_a_skipped_or_optional_step(selftest) -> None:
     observed = Step("b", raising(CommandError("lost")), needed=False)
     steps = selftest(Step("a", raising(Skipped("no IPVS"))), observed, Step("c", lambda _: ""))
     assert [steps[name] for name in "abc"] == ["skipped", "failed", "passed"]
 
 
-def test_nothing_is_made_without_agreement(selftest, project) -> None:
+def test_nothing_is_created_without_confirmation(selftest, project) -> None:
     with pytest.raises(CommandError, match="declined"):
         selftest(Step("a", raising(AssertionError())), confirm=raising(CommandError("declined")))
     assert not selftest.removed and not Project(project, "prod").folder.exists()
@@ -82,12 +82,12 @@ def test_a_kept_cluster_is_removed_only_on_request(selftest, project) -> None:
     assert len(selftest.removed) == 1
 
 
-def test_a_second_test_does_not_remove_the_cluster_of_one_that_runs(selftest, project) -> None:
+def test_clean_is_refused_while_a_selftest_is_running(selftest, project) -> None:
     with Project(project, "prod").locked(), pytest.raises(CommandError):
         run.Selftest(project, "prod", print).clean()
 
 
-def test_commands_get_nothing_of_the_stack_but_its_credentials(project, monkeypatch) -> None:
+def test_commands_inherit_only_the_credentials_of_the_stack(project, monkeypatch) -> None:
     own = {"PULUMI_BACKEND_URL": "s3://state", "PULUMI_CONFIG_PASSPHRASE": "hunter2", "PROXMOX_SWARM_STACKS": "shop"}
     for name, value in {**own, "PROXMOX_VE_API_TOKEN": "a@pve!b=c", "SSL_CERT_FILE": "ca.pem"}.items():
         monkeypatch.setenv(name, value)

@@ -15,7 +15,7 @@ Reply = Callable[[dict[str, object]], bytes]
 
 
 def with_agent(root: Path, reply: Reply, use: Callable[[], Awaitable[object]]) -> object:
-    """What ``use`` returns while an agent at ``root`` answers each request with ``reply``."""
+    """Return the result of ``use`` while an agent at ``root`` handles each request with ``reply``."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():
@@ -32,13 +32,13 @@ def with_agent(root: Path, reply: Reply, use: Callable[[], Awaitable[object]]) -
     return asyncio.run(main())
 
 
-def synced(request: dict[str, object], answer: object) -> bytes:
+def synced(request: dict[str, object], response: object) -> bytes:
     if request["execute"] == "guest-sync-delimited":
         return b"\xff" + json.dumps({"return": request["arguments"]["id"]}).encode() + b"\n"
-    return json.dumps(answer).encode() + b"\n"
+    return json.dumps(response).encode() + b"\n"
 
 
-def test_adds_the_prefix_and_returns_the_answer(tmp_path: Path) -> None:
+def test_a_command_gets_the_guest_prefix_and_returns_its_result(tmp_path: Path) -> None:
     seen = []
 
     def reply(request: dict[str, object]) -> bytes:
@@ -53,11 +53,11 @@ def test_arguments_are_sent(tmp_path: Path) -> None:
     def reply(request: dict[str, object]) -> bytes:
         return synced(request, {"return": request.get("arguments")})
 
-    asked = {"path": "/etc/hostname"}
-    assert with_agent(tmp_path, reply, lambda: ask(tmp_path, "guest-file-open", asked, 1)) == asked
+    arguments = {"path": "/etc/hostname"}
+    assert with_agent(tmp_path, reply, lambda: ask(tmp_path, "guest-file-open", arguments, 1)) == arguments
 
 
-def test_skips_what_an_earlier_client_left_unread(tmp_path: Path) -> None:
+def test_unread_responses_for_an_earlier_client_are_skipped(tmp_path: Path) -> None:
     def reply(request: dict[str, object]) -> bytes:
         stale = b'{"return": "old"}\n\xff{"return": 1}\n' if request["execute"] == "guest-sync-delimited" else b""
         return stale + synced(request, {"return": "new"})
@@ -74,24 +74,24 @@ def test_an_error_of_the_agent_keeps_its_class(tmp_path: Path) -> None:
     assert caught.value.kind == "CommandNotFound"
 
 
-def test_a_shutdown_answers_nothing(tmp_path: Path) -> None:
+def test_shutdown_expects_no_response(tmp_path: Path) -> None:
     def reply(request: dict[str, object]) -> bytes:
         return synced(request, {}) if request["execute"] == "guest-sync-delimited" else b""
 
     assert with_agent(tmp_path, reply, lambda: ask(tmp_path, "shutdown", None, 2)) is None
 
 
-def test_no_socket_is_not_running(tmp_path: Path) -> None:
+def test_a_missing_socket_raises_agent_not_running(tmp_path: Path) -> None:
     with pytest.raises(AgentNotRunning, match="QEMU guest agent is not running"):
         asyncio.run(ask(tmp_path, "ping", None, 1))
 
 
-def test_silence_is_not_running(tmp_path: Path) -> None:
+def test_a_timeout_raises_agent_not_running(tmp_path: Path) -> None:
     with golden.raises(AgentNotRunning, "guest-ping"):
         with_agent(tmp_path, lambda request: b"", lambda: ask(tmp_path, "ping", None, 0.2))
 
 
-def test_a_closed_connection_is_not_running(tmp_path: Path) -> None:
+def test_a_closed_connection_raises_agent_not_running(tmp_path: Path) -> None:
     async def main() -> None:
         (tmp_path / SOCKET).parent.mkdir(parents=True)
         server = await asyncio.start_unix_server(lambda reader, writer: writer.close(), str(tmp_path / SOCKET))

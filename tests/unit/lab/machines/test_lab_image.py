@@ -29,35 +29,35 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def fake_build(root: Path, made: Path, step: Callable[[str], None]) -> None:
+def fake_build(root: Path, output_dir: Path, step: Callable[[str], None]) -> None:
     step("building")
-    with (made / build.IMAGE).open("wb") as file:
+    with (output_dir / build.IMAGE).open("wb") as file:
         file.truncate(2 * build.GIB)
-    (made / build.DOCKER).write_text("docker")
+    (output_dir / build.DOCKER).write_text("docker")
 
 
 @pytest.fixture
-def quick(monkeypatch: pytest.MonkeyPatch) -> None:
+def fake_builder(monkeypatch: pytest.MonkeyPatch) -> None:
     """Images of two sparse GiB, hashed as if they were empty."""
     monkeypatch.setattr(build, "build", fake_build)
     monkeypatch.setattr(build, "GIB", 1 << 20)
 
 
-@pytest.mark.usefixtures("quick")
-def test_built_once_then_found() -> None:
-    said: list[str] = []
-    first = image.ensure(said.append)
+@pytest.mark.usefixtures("fake_builder")
+def test_an_image_is_built_once_and_then_cached() -> None:
+    messages: list[str] = []
+    first = image.ensure(messages.append)
     assert first.size_gib == 2
     assert first.sha512 == hashlib.sha512(first.path.read_bytes()).hexdigest()
-    assert any("building" in line for line in said)
-    said.clear()
-    assert image.ensure(said.append) == first
-    assert said == []
+    assert any("building" in line for line in messages)
+    messages.clear()
+    assert image.ensure(messages.append) == first
+    assert messages == []
     assert image.docker_cli().read_text() == "docker"
 
 
-@pytest.mark.usefixtures("quick")
-def test_two_at_once_build_one(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.usefixtures("fake_builder")
+def test_concurrent_callers_build_the_image_once(monkeypatch: pytest.MonkeyPatch) -> None:
     builds = []
     monkeypatch.setattr(build, "build", lambda *a: (builds.append(1), fake_build(*a)))
     threads = [threading.Thread(target=image.ensure, args=(lambda line: None,)) for _ in range(3)]
@@ -68,16 +68,16 @@ def test_two_at_once_build_one(monkeypatch: pytest.MonkeyPatch) -> None:
     assert builds == [1]
 
 
-@pytest.mark.usefixtures("quick")
-def test_a_killed_build_leaves_nothing_behind_the_next_one(home: Path) -> None:
+@pytest.mark.usefixtures("fake_builder")
+def test_a_build_removes_the_leftovers_of_a_killed_build(home: Path) -> None:
     stale = cache.cache_root() / "building-x" / "root"
     stale.mkdir(parents=True)
     image.ensure(lambda line: None)
     assert not stale.parent.exists()
 
 
-@pytest.mark.usefixtures("quick")
-def test_images_nobody_used_for_long_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.usefixtures("fake_builder")
+def test_long_unused_images_are_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
     def ensure(package: str) -> Path:
         monkeypatch.setattr(recipe, "PACKAGES", (package,))
         return image.ensure(lambda line: None).path
@@ -93,7 +93,7 @@ def test_images_nobody_used_for_long_are_dropped(monkeypatch: pytest.MonkeyPatch
     assert recent.exists(), "it was used again meanwhile"
 
 
-def test_a_failed_build_is_no_image(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_build_leaves_no_image(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*arguments: object) -> None:
         raise build.BuildError("no mirror")
 
@@ -111,14 +111,14 @@ def test_building_needs_root(monkeypatch: pytest.MonkeyPatch) -> None:
         image.ensure(lambda line: None)
 
 
-def test_the_recipe_decides_the_place(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_fingerprint_changes_with_the_recipe(monkeypatch: pytest.MonkeyPatch) -> None:
     before = recipe.fingerprint()
     assert before == recipe.fingerprint()
     monkeypatch.setattr(recipe, "PACKAGES", (*recipe.PACKAGES, "vim"))
     assert recipe.fingerprint() != before
 
 
-@pytest.mark.usefixtures("quick")
+@pytest.mark.usefixtures("fake_builder")
 def test_the_engine_is_compiled_only_on_request(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     def compile_(self: object, target: Path, report: object) -> None:
         (target / "dockerd").write_text("compiled")
@@ -156,12 +156,12 @@ def test_a_failure_names_the_cause_first() -> None:
     golden.check(build._failure("mke2fs", 3, ["boom"]).splitlines()[0], "3")
 
 
-def test_missing_packages(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_packages_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(prerequisites, "PACKAGES", {"coreutils": "cat", "zebra": "no-such-program", "ant": "/no/file"})
     assert prerequisites.missing() == ["ant", "zebra"]
 
 
-def test_elsewhere_than_debian_says_what_is_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_packages_are_reported_on_other_distributions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     release = tmp_path / "os-release"
     release.write_text('ID="fedora"\n')
     monkeypatch.setattr(prerequisites, "OS_RELEASE", release)
@@ -173,13 +173,13 @@ def test_elsewhere_than_debian_says_what_is_missing(tmp_path: Path, monkeypatch:
 @pytest.mark.parametrize(
     "text", ["ID=debian\n", "ID=ubuntu\nID_LIKE=debian\n", 'ID=linuxmint\nID_LIKE="ubuntu debian"\n']
 )
-def test_debian_and_its_children(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+def test_debian_and_its_derivatives_are_detected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     (tmp_path / "os-release").write_text(text)
     monkeypatch.setattr(prerequisites, "OS_RELEASE", tmp_path / "os-release")
     assert prerequisites._is_debian()
 
 
-def test_nothing_missing_installs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_is_installed_if_no_package_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(prerequisites, "PACKAGES", {"coreutils": "cat"})
     monkeypatch.setattr(prerequisites, "_run", lambda *a, **k: pytest.fail("ran something"))
     prerequisites.install(lambda line: None)

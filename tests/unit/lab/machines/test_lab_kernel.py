@@ -1,4 +1,4 @@
-"""Nodes with a kernel of their own: the program that goes inside and the way to it. No QEMU."""
+"""Nodes with their own kernel: the guest program and its channel, without QEMU."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from proxmox_swarm.lab.vm import inside, machines, program
 from proxmox_swarm.lab.vm.channel import Channel, ChannelClosed
 
 
-def test_the_program_inside_needs_nothing_but_python(tmp_path):
+def test_the_guest_program_needs_only_the_standard_library(tmp_path):
     archive = tmp_path / "program.zip"
     archive.write_bytes(base64.b64decode(program.packed()))
     code = (
@@ -29,8 +29,8 @@ def test_the_program_inside_needs_nothing_but_python(tmp_path):
 
 async def pair(**handlers):
     ends = [await asyncio.open_connection(sock=end) for end in socket.socketpair()]
-    here, there = Channel(*ends[0], {}), Channel(*ends[1], handlers)
-    return here, ends[1][1], [asyncio.create_task(end.serve()) for end in (here, there)]
+    local, remote = Channel(*ends[0], {}), Channel(*ends[1], handlers)
+    return local, ends[1][1], [asyncio.create_task(end.serve()) for end in (local, remote)]
 
 
 async def agent(kind):
@@ -43,27 +43,27 @@ async def agent(kind):
     return {"said": kind}
 
 
-def test_answers_and_errors_come_back_as_they_were():
+def test_the_channel_preserves_results_and_errors():
     async def main():
-        here, _, _ = await pair(agent=agent)
-        slow = asyncio.create_task(here.ask("agent", kind="slow"))
-        assert await here.ask("agent", kind="hello") == {"said": "hello"}
+        local, _, _ = await pair(agent=agent)
+        slow = asyncio.create_task(local.ask("agent", kind="slow"))
+        assert await local.ask("agent", kind="hello") == {"said": "hello"}
         with pytest.raises(AgentError, match="no such command") as refused:
-            await here.ask("agent", kind="refuses")
+            await local.ask("agent", kind="refuses")
         assert refused.value.kind == "CommandNotFound"
         with pytest.raises(MachineError, match="machine 7"):
-            await here.ask("agent", kind="fails")
+            await local.ask("agent", kind="fails")
         assert not slow.done()
 
     asyncio.run(main())
 
 
-def test_who_waits_for_an_answer_learns_that_the_other_side_is_gone():
+def test_a_pending_request_fails_when_the_channel_closes():
     async def main():
-        here, theirs, _ = await pair(agent=agent)
-        waiting = asyncio.create_task(here.ask("agent", kind="slow"))
+        local, remote_writer, _ = await pair(agent=agent)
+        waiting = asyncio.create_task(local.ask("agent", kind="slow"))
         await asyncio.sleep(0)
-        theirs.close()
+        remote_writer.close()
         with pytest.raises(ChannelClosed):
             await asyncio.wait_for(waiting, 5)
 

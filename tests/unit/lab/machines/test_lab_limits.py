@@ -21,7 +21,7 @@ def values(sysctl: Path) -> dict[str, int]:
     return {name: int((sysctl / name).read_text()) for name in MINIMUMS}
 
 
-def test_raises_and_puts_back(tmp_path: Path, sysctl: Path) -> None:
+def test_limits_are_raised_and_restored(tmp_path: Path, sysctl: Path) -> None:
     limits = Limits(tmp_path / "state", sysctl)
     limits.raise_()
     limits.raise_()
@@ -31,7 +31,7 @@ def test_raises_and_puts_back(tmp_path: Path, sysctl: Path) -> None:
     assert not (tmp_path / "state").exists()
 
 
-def test_never_lowers(tmp_path: Path, sysctl: Path) -> None:
+def test_higher_limits_are_not_lowered(tmp_path: Path, sysctl: Path) -> None:
     high = {name: wanted * 2 for name, wanted in MINIMUMS.items()}
     for name, value in high.items():
         (sysctl / name).write_text(str(value))
@@ -42,7 +42,7 @@ def test_never_lowers(tmp_path: Path, sysctl: Path) -> None:
     assert values(sysctl) == high
 
 
-def test_the_last_of_two_puts_back(tmp_path: Path, sysctl: Path) -> None:
+def test_the_last_of_two_labs_restores_the_limits(tmp_path: Path, sysctl: Path) -> None:
     first, second = Limits(tmp_path / "state", sysctl), Limits(tmp_path / "state", sysctl)
     first.raise_()
     second.raise_()
@@ -52,11 +52,11 @@ def test_the_last_of_two_puts_back(tmp_path: Path, sysctl: Path) -> None:
     assert values(sysctl) == LOW
 
 
-def test_the_next_one_knows_the_old_values_of_a_killed_one(tmp_path: Path, sysctl: Path) -> None:
+def test_the_next_lab_restores_the_limits_that_a_killed_lab_raised(tmp_path: Path, sysctl: Path) -> None:
     killed = Limits(tmp_path / "state", sysctl)
     killed.raise_()
     assert killed._lock
-    killed._lock.close()  # what the kernel does at its death
+    killed._lock.close()  # as the kernel does when the process dies
     after = Limits(tmp_path / "state", sysctl)
     after.raise_()
     assert values(sysctl) == MINIMUMS
@@ -64,7 +64,7 @@ def test_the_next_one_knows_the_old_values_of_a_killed_one(tmp_path: Path, sysct
     assert values(sysctl) == LOW
 
 
-def test_restore_alone_cleans_after_a_killed_one(tmp_path: Path, sysctl: Path) -> None:
+def test_restore_resets_the_limits_only_after_the_lab_has_died(tmp_path: Path, sysctl: Path) -> None:
     killed = Limits(tmp_path / "state", sysctl)
     killed.raise_()
     restore(tmp_path / "state", sysctl)
@@ -76,7 +76,7 @@ def test_restore_alone_cleans_after_a_killed_one(tmp_path: Path, sysctl: Path) -
     restore(tmp_path / "state", sysctl)
 
 
-def test_a_writer_killed_before_it_wrote(tmp_path: Path, sysctl: Path) -> None:
+def test_an_empty_state_file_from_a_killed_lab_is_tolerated(tmp_path: Path, sysctl: Path) -> None:
     (tmp_path / "state").touch()
     limits = Limits(tmp_path / "state", sysctl)
     limits.raise_()

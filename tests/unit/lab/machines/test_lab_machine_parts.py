@@ -21,7 +21,7 @@ HYBRID = """\
 UNIFIED = "30 22 0:26 / /sys/fs/cgroup rw shared:4 - cgroup2 cgroup2 rw,nsdelegate\n"
 
 
-def test_hierarchies_of_both_kinds_each_once(tmp_path: Path) -> None:
+def test_cgroup_v1_and_v2_hierarchies_are_each_listed_once(tmp_path: Path) -> None:
     file = tmp_path / "mountinfo"
     file.write_text(HYBRID)
     found = cgroups.hierarchies(file)
@@ -33,7 +33,7 @@ def test_hierarchies_of_both_kinds_each_once(tmp_path: Path) -> None:
     assert cgroups.hierarchies(file) == [cgroups.Hierarchy(Path("/sys/fs/cgroup"), True)]
 
 
-def test_cgroups_are_made_in_every_hierarchy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cgroups_are_created_in_every_hierarchy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     v1, v2 = tmp_path / "cpuset", tmp_path / "unified"
     v1.mkdir()
     v2.mkdir()
@@ -57,7 +57,7 @@ def test_two_labs_never_share_a_cgroup(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("legacy", "expected"), [(True, True), (False, False)])
-def test_command_line(legacy: bool, expected: bool) -> None:
+def test_the_nspawn_command_has_the_namespace_names_and_devices(legacy: bool, expected: bool) -> None:
     devices = [(Path("/dev/loop3"), Path("/dev/inside"))]
     command = nspawn.command(
         Path("/root"), "vm1", "alpha", Path("/docker"), Path("/proc/1/fd/9"), devices, [Path("/c")], legacy
@@ -120,6 +120,6 @@ def test_every_address_of_the_lab_is_on_its_own_network() -> None:
     assert {network.GATEWAY, network.REGISTRY, *network.DNS_SERVERS, *network.HOSTS.values()} <= set(addresses)
 
 
-def test_names_of_network_cards_fit_the_kernel() -> None:
+def test_nic_names_fit_the_kernel_length_limit() -> None:
     assert network.Network.port(4100, 0) == "tap4100i0"
     assert len(network.Network.port(999999999, 9)) <= 15

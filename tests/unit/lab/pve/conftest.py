@@ -14,5 +14,5 @@ def cluster(tmp_path: Path) -> Cluster:
 
 @pytest.fixture
 def no_delay(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For tests of who is refused, not of how long that takes."""
+    """Disable the delay before a 401 response."""
     monkeypatch.setattr("proxmox_swarm.lab.pve.server.UNAUTHORIZED_DELAY", 0)

@@ -1,4 +1,4 @@
-"""The emulated cluster over plain HTTP on loopback, with machines that only pretend to run."""
+"""The emulated cluster over plain HTTP on loopback, with fake machines."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ SCHEMA = Schema()
 
 
 class FakeMachines:
-    """Remembers what was started."""
+    """Records the started machines."""
 
     def __init__(self) -> None:
         self.specs: dict[int, MachineSpec] = {}
@@ -83,7 +83,7 @@ class Answer:
 
 
 class Api:
-    """A client of the emulated cluster, with shortcuts for what tests do often."""
+    """A client of the emulated cluster, with shortcuts for common requests."""
 
     def __init__(self, session: ClientSession, base: str, pve: Pve, machines: FakeMachines) -> None:
         self._session = session
@@ -106,10 +106,10 @@ class Api:
             return Answer(response.status, response.reason or "", json.loads(await response.text() or "{}"))
 
     async def log_in(self) -> None:
-        """Be root itself from now on, and none of its tokens."""
-        made = (await self.call("POST", "access/ticket", username="root@pam", password=PASSWORD)).data
+        """Authenticate as root with a ticket instead of an API token."""
+        login = (await self.call("POST", "access/ticket", username="root@pam", password=PASSWORD)).data
         self.headers = {
-            "Cookie": f"PVEAuthCookie={made['ticket']}", "CSRFPreventionToken": made["CSRFPreventionToken"]
+            "Cookie": f"PVEAuthCookie={login['ticket']}", "CSRFPreventionToken": login["CSRFPreventionToken"]
         }  # fmt: skip
 
     async def get(self, path: str, /, **parameters: Any) -> Any:
@@ -174,16 +174,16 @@ Scenario = Callable[[Api], Awaitable[Any]]
 
 @dataclasses.dataclass(frozen=True)
 class Site:
-    """Hosts and storages of a cluster. The hosts are as the lab's are where nothing is said of them."""
+    """Hosts and storages of a cluster. Hosts default to the lab's hardware."""
 
     hosts: Mapping[str, Hardware | None] = dataclasses.field(default_factory=lambda: dict.fromkeys(HOSTS))
     storages: Sequence[Definition] = DEFINITIONS
-    #: by host, where it is not one on loopback
+    #: addresses by host; the default is on loopback
     addresses: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
 
 class Cluster:
-    """Runs scenarios against one cluster; afterwards no answer may have broken the official schema."""
+    """Runs scenarios against one cluster; then asserts that no response violated the official schema."""
 
     def __init__(self, directory: Path, site: Site | None = None) -> None:
         self.directory = directory

@@ -1,4 +1,4 @@
-"""Tasks, faults, ids, pools, HA, hosts, and who may ask."""
+"""Tasks, faults, ids, pools, HA, hosts, and authentication."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.unit.lab.pve.support import SECRET, Api, Cluster, vm_parameters
 TIMEOUT = "can't lock file '/var/lock/qemu-server/lock-{}.conf' - got timeout"
 
 
-def test_tasks_go_on_by_themselves_and_keep_their_times(cluster: Cluster) -> None:
+def test_tasks_run_in_the_background_and_record_their_times(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         upid = (await api.call("POST", "nodes/pve01/qemu", vmid=100)).data
         parts = upid.split(":")
@@ -37,7 +37,7 @@ def test_tasks_go_on_by_themselves_and_keep_their_times(cluster: Cluster) -> Non
     assert events[1]["exitstatus"] == "OK" and events[1]["ended"] >= events[1]["started"]
 
 
-def test_a_lock_timeout_at_create_is_an_answer_and_leaves_nothing(cluster: Cluster) -> None:
+def test_a_lock_timeout_fails_the_create_request_and_leaves_no_vm(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         api.pve.faults.add(Fault("lock-timeout", task="qmcreate", host="pve02"))
         assert (await api.call("POST", "nodes/pve01/qemu", vmid=101)).status == 200
@@ -61,15 +61,15 @@ def test_tasks_fail_and_slow_down_on_request(cluster: Cluster) -> None:
         resize = {"disk": "scsi0", "size": "50G"}
         assert await api.task("PUT", "nodes/pve01/qemu/4100/resize", **resize) == "no space left on pve01"
         api.pve.faults.add(Fault("slow", task="qmstart", seconds=0.7))
-        began = asyncio.get_running_loop().time()
+        started = asyncio.get_running_loop().time()
         assert await api.task("POST", start) == "OK"
-        assert asyncio.get_running_loop().time() - began >= 0.7
+        assert asyncio.get_running_loop().time() - started >= 0.7
         assert api.pve.faults.rules() == []
 
     cluster.run(scenario)
 
 
-def test_a_host_whose_api_is_down_answers_for_nothing_and_is_online(cluster: Cluster) -> None:
+def test_a_host_whose_api_is_down_is_unreachable_but_listed_as_online(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         api.pve.faults.add(Fault("api-down", host="pve02"))
         down = await api.call("GET", "nodes/pve02/status")
@@ -83,8 +83,8 @@ def test_a_host_whose_api_is_down_answers_for_nothing_and_is_online(cluster: Clu
     cluster.run(scenario)
 
 
-class Ssh:
-    """The hosts' SSH servers, as far as their power goes."""
+class FakeSsh:
+    """Tracks which hosts' SSH servers are listening."""
 
     def __init__(self) -> None:
         self.listening = set(HOSTS)
@@ -96,11 +96,11 @@ class Ssh:
         self.listening.discard(host)
 
 
-def test_a_host_without_power_is_offline_and_its_machines_come_back_with_it(cluster: Cluster) -> None:
+def test_a_powered_off_host_is_offline_and_its_vms_restart_with_it(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
-        ssh = Ssh()
+        ssh = FakeSsh()
         power = HostPower(api.pve, ssh)  # type: ignore[arg-type]
-        await _two_machines(api)
+        await _start_two_vms(api)
         assert await api.create(4102, "pve02", onboot=0) == "OK"
 
         api.pve.faults.add(Fault("host-down", host="pve02"))
@@ -118,8 +118,8 @@ def test_a_host_without_power_is_offline_and_its_machines_come_back_with_it(clus
         storages = await api.get("cluster/resources", type="storage")
         assert {s["node"] for s in storages if s["status"] == "unknown"} == {"pve02"}
         assert (sorted(api.machines.specs), ssh.listening) == ([4100], {"pve01", "pve03"})
-        there = await api.call("POST", "nodes/pve03/qemu", **vm_parameters(4101))
-        assert there.reason == "unable to create VM 4101 - VM 4101 already exists on node 'pve02'"
+        duplicate = await api.call("POST", "nodes/pve03/qemu", **vm_parameters(4101))
+        assert duplicate.reason == "unable to create VM 4101 - VM 4101 already exists on node 'pve02'"
 
         api.pve.faults.clear_host_faults("pve02")
         await power.up("pve02")
@@ -129,28 +129,28 @@ def test_a_host_without_power_is_offline_and_its_machines_come_back_with_it(clus
     cluster.run(scenario)
 
 
-def test_tasks_of_a_host_end_with_its_power(cluster: Cluster) -> None:
+def test_a_power_loss_interrupts_the_tasks_of_a_host(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
-        await _two_machines(api)
+        await _start_two_vms(api)
         api.pve.faults.add(Fault("slow", task="qmstart", host="pve02", seconds=60))
         upid = (await api.call("POST", "nodes/pve02/qemu/4101/status/start")).data
         api.pve.faults.add(Fault("host-down", host="pve02"))
-        await HostPower(api.pve, Ssh()).down("pve02")  # type: ignore[arg-type]
+        await HostPower(api.pve, FakeSsh()).down("pve02")  # type: ignore[arg-type]
         assert api.pve.tasks.get(upid).exit_status == "interrupted by signal"
 
     cluster.run(scenario)
 
 
-def test_a_machine_that_was_being_made_when_its_host_lost_power_stays_locked(cluster: Cluster) -> None:
-    """Only the locks of backups are taken away when a host boots. Nobody but root gets rid of this one."""
+def test_a_vm_stays_locked_if_its_host_loses_power_during_creation(cluster: Cluster) -> None:
+    """A host boot clears only backup locks. Only root can remove a create lock."""
 
     async def scenario(api: Api) -> None:
-        await _two_machines(api)
+        await _start_two_vms(api)
         api.pve.state.vms[4101].config["lock"] = "backup"
         api.pve.faults.add(Fault("slow", task="qmcreate", host="pve02", seconds=60))
         await api.call("POST", "nodes/pve02/qemu", **vm_parameters(4102))
         api.pve.faults.add(Fault("host-down", host="pve02"))
-        power = HostPower(api.pve, Ssh())  # type: ignore[arg-type]
+        power = HostPower(api.pve, FakeSsh())  # type: ignore[arg-type]
         await power.down("pve02")
         api.pve.faults.clear_host_faults("pve02")
         await power.up("pve02")
@@ -162,10 +162,10 @@ def test_a_machine_that_was_being_made_when_its_host_lost_power_stays_locked(clu
     cluster.run(scenario)
 
 
-def test_a_host_that_is_lost_is_out_of_the_cluster_with_all_it_had(cluster: Cluster) -> None:
+def test_a_lost_host_is_removed_from_the_cluster_with_its_vms_and_files(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
-        power = HostPower(api.pve, Ssh())  # type: ignore[arg-type]
-        await _two_machines(api)
+        power = HostPower(api.pve, FakeSsh())  # type: ignore[arg-type]
+        await _start_two_vms(api)
         api.pve.faults.add(Fault("host-lost", host="pve02"))
         await power.lose("pve02")
 
@@ -184,10 +184,10 @@ def test_a_host_that_is_lost_is_out_of_the_cluster_with_all_it_had(cluster: Clus
     cluster.run(scenario)
 
 
-def test_only_hosts_there_are_lose_their_power(cluster: Cluster) -> None:
+def test_powering_off_an_unknown_host_is_refused(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         with pytest.raises(ValueError, match="unknown host 'pve09'"):
-            await HostPower(api.pve, Ssh()).down("pve09")  # type: ignore[arg-type]
+            await HostPower(api.pve, FakeSsh()).down("pve09")  # type: ignore[arg-type]
 
     cluster.run(scenario)
 
@@ -196,14 +196,14 @@ async def _hosts(api: Api) -> dict[str, str]:
     return {n["node"]: n["status"] for n in await api.get("nodes")}
 
 
-async def _two_machines(api: Api) -> None:
+async def _start_two_vms(api: Api) -> None:
     for vmid, node in ((4100, "pve01"), (4101, "pve02")):
         await api.download(node)
         assert await api.create(vmid, node) == "OK"
         assert await api.task("POST", f"nodes/{node}/qemu/{vmid}/status/start") == "OK"
 
 
-def test_who_may_ask(cluster: Cluster, no_delay: None) -> None:
+def test_requests_need_a_valid_api_token(cluster: Cluster, no_delay: None) -> None:
     async def scenario(api: Api) -> None:
         good = dict(api.headers)
         api.headers = {}
@@ -219,7 +219,7 @@ def test_who_may_ask(cluster: Cluster, no_delay: None) -> None:
     cluster.run(scenario)
 
 
-def test_what_is_not_there_is_said(cluster: Cluster) -> None:
+def test_unsupported_endpoints_and_invalid_parameters_are_reported(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         unserved = await api.call("GET", "cluster/ceph/status")
         assert (unserved.status, unserved.reason) == (501, "the lab does not serve GET /cluster/ceph/status")
@@ -233,7 +233,7 @@ def test_what_is_not_there_is_said(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_ids_and_resources(cluster: Cluster) -> None:
+def test_nextid_and_cluster_resources_reflect_a_new_vm(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         assert await api.get("cluster/nextid") == 100
         await api.download()
@@ -257,7 +257,7 @@ def test_ids_and_resources(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_the_power_in_lists_is_that_of_the_last_report(cluster: Cluster) -> None:
+def test_cluster_resources_show_the_last_reported_power_state(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         await api.create()
@@ -273,7 +273,7 @@ def test_the_power_in_lists_is_that_of_the_last_report(cluster: Cluster) -> None
     cluster.run(scenario)
 
 
-def test_pools(cluster: Cluster) -> None:
+def test_pools_are_created_updated_and_deleted(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         for name in ("a", "b"):
             assert (await api.call("POST", "pools", poolid=name, comment="c")).status == 200
@@ -293,7 +293,7 @@ def test_pools(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_ha(cluster: Cluster) -> None:
+def test_ha_resources_and_rules_are_stored_and_purged_with_their_vm(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.task("POST", "nodes/pve01/qemu", vmid=100)
         await api.call("POST", "cluster/ha/resources/", sid="vm:100", state="started", comment="c")
@@ -328,7 +328,7 @@ def test_the_record_holds_no_secret(cluster: Cluster) -> None:
     assert created["params"]["cipassword"] == "…" and created["params"]["name"] == "vm4100"
 
 
-def test_many_vms_at_once_get_their_own_disks(cluster: Cluster) -> None:
+def test_concurrently_created_vms_get_separate_disks(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         ids = range(4100, 4120)

@@ -1,4 +1,4 @@
-"""What backups, snapshots, reassignment and replication do to a node (4200) that uses a holder VM's disk (4700)."""
+"""The effect of backups, snapshots, reassignment and replication on a node (4200) that uses a holder VM's disk (4700)."""
 
 from __future__ import annotations
 
@@ -159,13 +159,13 @@ def test_each_operation_requires_its_privilege(cluster: Cluster) -> None:
             (f"{NODE}/move_disk", REASSIGN, "/vms/4700, VM.Config.Disk"),
             ("cluster/replication", JOB, "VM.Replicate"),
         ]:
-            answer = await api.call("POST", path, **parameters)
-            assert answer.status == 403 and privilege in answer.reason
+            response = await api.call("POST", path, **parameters)
+            assert response.status == 403 and privilege in response.reason
 
     cluster.run(scenario)
 
 
-def test_responses_that_were_recorded_from_proxmox_ve_9_2(cluster: Cluster) -> None:
+def test_responses_match_those_recorded_from_proxmox_ve_9_2(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await create(api)
         archive = await back_up(api, 4700)

@@ -1,4 +1,4 @@
-"""What `doctor` finds on a Proxmox VE cluster: the lab's, whose answers the official schema checks, with one thing wrong."""
+"""The findings of `doctor` on the lab's schema-checked Proxmox VE API, with one fault at a time."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ NODE, ADDRESS = SETTINGS.workers[0].name, SETTINGS.workers[0].address
 ON_TANK = sum(
     node.boot + (node.data.size if node.data else 0) for node in SETTINGS.nodes.values() if node.datastore == "tank"
 )
-Wrong = Callable[[str, Any], Any]
+Override = Callable[[str, Any], Any]
 
 
 def look(
     cluster: Cluster,
-    wrong: Wrong = lambda _path, answer: answer,
+    override: Override = lambda _path, response: response,
     version: str = "9.2.1",
     guest: dict[str, Any] | None = None,
     settings: Settings = SETTINGS,
     **options: Any,
 ) -> list[Finding]:
-    """All findings, with the API's answers changed by ``wrong``; there may be a ``guest``."""
+    """Return all findings, with the API's responses changed by ``override``. Creates ``guest`` first, if given."""
 
     async def scenario(api: Api) -> list[Finding]:
         loop = asyncio.get_running_loop()
@@ -47,7 +47,7 @@ def look(
             report(api.pve)
 
         def ask(path: str, /, **parameters: str) -> Any:
-            return wrong(path, asyncio.run_coroutine_threadsafe(api.get(path, **parameters), loop).result())
+            return override(path, asyncio.run_coroutine_threadsafe(api.get(path, **parameters), loop).result())
 
         return await asyncio.to_thread(lambda: list(examine(settings, version, ask, "swarm@pve", **options)))
 
@@ -59,93 +59,93 @@ def problems(found: list[Finding]) -> dict[str, tuple[str, str]]:
     return {finding.what: (finding.problem, finding.fix) for finding in found if finding.problem}
 
 
-def without(path: str, **keys: Any) -> Wrong:
-    """An API whose entries at a path have these keys changed."""
+def with_fields(path: str, **keys: Any) -> Override:
+    """Return an override that sets these fields in each entry at a path."""
 
-    def wrong(asked: str, answer: Any) -> Any:
-        return [{**entry, **keys} for entry in answer] if asked == path else answer
+    def override(requested: str, response: Any) -> Any:
+        return [{**entry, **keys} for entry in response] if requested == path else response
 
-    return wrong
+    return override
 
 
-def test_a_cluster_that_has_everything(cluster: Cluster) -> None:
+def test_a_correctly_configured_cluster_has_no_problems(cluster: Cluster) -> None:
     found = look(cluster)
     assert problems(found) == {}
     assert {"host", "privileges", "storage", "bridge"} - {finding.what.split()[0] for finding in found} == {"host"}
 
 
 @pytest.mark.parametrize(
-    ("wrong", "what", "problem", "fix"),
+    ("override", "subject", "problem", "fix"),
     [
         (
-            without("nodes/pve02/network", bridge_vlan_aware=0, bridge_ports=""),
+            with_fields("nodes/pve02/network", bridge_vlan_aware=0, bridge_ports=""),
             "bridge vmbr0 of pve02",
             ["VLAN-aware"],
             ["bridge-vids 2-4094"],
         ),
-        (without("nodes/pve02/network", bridge_vids="2-3 12"), "bridge vmbr0 of pve02", ["4"], ["2-3 12 4"]),
+        (with_fields("nodes/pve02/network", bridge_vids="2-3 12"), "bridge vmbr0 of pve02", ["4"], ["2-3 12 4"]),
         (
-            without("nodes/pve02/network", bridge_vids=""),
+            with_fields("nodes/pve02/network", bridge_vids=""),
             "bridge vmbr0 of pve02",
             ["VLANs 4, 12"],
             ["bridge-vids 2-4094"],
         ),
-        (without("nodes/pve02/network", iface="vmbr7"), "bridge vmbr0 of pve02", [], ["swarm:networks"]),
+        (with_fields("nodes/pve02/network", iface="vmbr7"), "bridge vmbr0 of pve02", [], ["swarm:networks"]),
         (
-            without("nodes/pve01/storage", content="images"),
+            with_fields("nodes/pve01/storage", content="images"),
             "storage local of pve01",
             ["import"],
             ["--content images,import"],
         ),
-        (without("nodes/pve01/storage", active=0), "storage local of pve01", [], ["pvesm status"]),
-        (without("nodes/pve01/storage", avail=1 << 30), "storage tank of pve01", ["1 GiB"], []),
-        (without("nodes/pve01/storage", storage="other"), "storage tank of pve01", [], ["hosts.pve01"]),
-        (without("nodes", status="offline"), "host pve03", [], []),
-        (without("nodes", status="offline"), "quorum", ["0 of 3"], ["pvecm qdevice setup"]),
-        (without("nodes", node="pve09"), "host pve03", ["pve09"], ["proxmox.hosts"]),
-        (without("nodes", maxmem=4 << 30), "memory of pve01", ["4 GiB"], ["memory"]),
+        (with_fields("nodes/pve01/storage", active=0), "storage local of pve01", [], ["pvesm status"]),
+        (with_fields("nodes/pve01/storage", avail=1 << 30), "storage tank of pve01", ["1 GiB"], []),
+        (with_fields("nodes/pve01/storage", storage="other"), "storage tank of pve01", [], ["hosts.pve01"]),
+        (with_fields("nodes", status="offline"), "host pve03", [], []),
+        (with_fields("nodes", status="offline"), "quorum", ["0 of 3"], ["pvecm qdevice setup"]),
+        (with_fields("nodes", node="pve09"), "host pve03", ["pve09"], ["proxmox.hosts"]),
+        (with_fields("nodes", maxmem=4 << 30), "memory of pve01", ["4 GiB"], ["memory"]),
         (
-            without("nodes/pve01/storage", avail=1 << 28),
+            with_fields("nodes/pve01/storage", avail=1 << 28),
             "storage local of pve01",
             ["0 GiB", "1"],
             [],
         ),
         (
-            without("nodes/pve01/storage", avail=(ON_TANK - 1) << 30, shared=1),
+            with_fields("nodes/pve01/storage", avail=(ON_TANK - 1) << 30, shared=1),
             "storage tank of pve01",
             [f"{ON_TANK - 1}", str(ON_TANK)],
             [],
         ),
         (
-            without("nodes/pve01/storage", enabled=0, active=0),
+            with_fields("nodes/pve01/storage", enabled=0, active=0),
             "storage local of pve01",
             [],
             ["local"],
         ),
         (
-            without("nodes/pve01/storage", content="images", type="lvmthin"),
+            with_fields("nodes/pve01/storage", content="images", type="lvmthin"),
             "storage local of pve01",
             ["lvmthin", "import, snippets"],
             ["swarm:proxmox.hosts.pve01"],
         ),
-        (  # of version 8 alone
-            without("nodes/pve01/storage", content="images", type="glusterfs"),
+        (  # version 8 only
+            with_fields("nodes/pve01/storage", content="images", type="glusterfs"),
             "storage local of pve01",
             ["import"],
             ["local", "--content", "images,import"],
         ),
     ],
 )
-def test_what_is_missing_is_named_with_what_to_do(
-    wrong: Wrong, what: str, problem: list[str], fix: list[str], cluster: Cluster
+def test_each_problem_is_reported_with_its_fix(
+    override: Override, subject: str, problem: list[str], fix: list[str], cluster: Cluster
 ) -> None:
-    found = problems(look(cluster, wrong))
-    golden.check(found[what][0], *problem)
-    golden.check(found[what][1], *fix)
+    found = problems(look(cluster, override))
+    golden.check(found[subject][0], *problem)
+    golden.check(found[subject][1], *fix)
 
 
 @pytest.mark.parametrize(
-    ("guest", "what", "problem", "fix"),
+    ("guest", "subject", "problem", "fix"),
     [
         ({"vmid": 4100}, "VM ids", ["4100", "mail"], ["id"]),
         (
@@ -156,29 +156,29 @@ def test_what_is_missing_is_named_with_what_to_do(
         ),
     ],
 )
-def test_an_id_or_address_that_is_taken(
-    guest: dict[str, Any], what: str, problem: list[str], fix: list[str], cluster: Cluster
+def test_a_vm_id_or_address_in_use_is_reported(
+    guest: dict[str, Any], subject: str, problem: list[str], fix: list[str], cluster: Cluster
 ) -> None:
     found = problems(look(cluster, guest={"name": "mail", **guest}))
-    assert list(found) == [what]
-    golden.check(found[what][0], *problem)
-    golden.check(found[what][1], *fix)
+    assert list(found) == [subject]
+    golden.check(found[subject][0], *problem)
+    golden.check(found[subject][1], *fix)
 
 
-def test_a_role_that_lacks_a_right_is_mended_by_the_command_that_is_named(cluster: Cluster) -> None:
-    """Granting it once more does not help."""
+def test_a_role_that_lacks_a_privilege_is_reported_with_the_command_to_fix_it(cluster: Cluster) -> None:
+    """Granting the role again does not help."""
 
-    def wrong(path: str, answer: Any) -> Any:
+    def override(path: str, response: Any) -> Any:
         held = {role: [name for name in names if name != "VM.PowerMgmt"] for role, names in ROLES.items()}
         if path == "access/permissions":
-            return {at: dict.fromkeys((name for names in held.values() for name in names), 1) for at in answer}
+            return {at: dict.fromkeys((name for names in held.values() for name in names), 1) for at in response}
         return (
             [{"roleid": role, "privs": ",".join(names)} for role, names in held.items()]
             if path == "access/roles"
-            else answer
+            else response
         )
 
-    assert problems(look(cluster, wrong)) == {
+    assert problems(look(cluster, override)) == {
         "privileges on /vms": (
             "lacks VM.PowerMgmt",
             'pveum role modify SwarmMachines --append 1 --privs "VM.PowerMgmt" && '
@@ -188,11 +188,13 @@ def test_a_role_that_lacks_a_right_is_mended_by_the_command_that_is_named(cluste
 
 
 @pytest.mark.parametrize(("version", "name"), [("9.2.1", "VM.GuestAgent.Audit"), ("8.4.1", "VM.Monitor")])
-def test_each_missing_right_is_named_as_the_version_calls_it(version: str, name: str, cluster: Cluster) -> None:
-    def wrong(path: str, answer: Any) -> Any:
-        return {at: {"VM.Allocate": 1} for at in answer} if path == "access/permissions" else answer
+def test_a_missing_privilege_is_reported_by_its_version_specific_name(
+    version: str, name: str, cluster: Cluster
+) -> None:
+    def override(path: str, response: Any) -> Any:
+        return {at: {"VM.Allocate": 1} for at in response} if path == "access/permissions" else response
 
-    found = problems(look(cluster, wrong, version))
+    found = problems(look(cluster, override, version))
     assert name in found["privileges on /vms"][0] and "VM.Allocate," not in found["privileges on /vms"][0]
     assert (
         "pveum acl modify /storage/tank --users swarm@pve --roles SwarmDisks" in found["privileges on /storage/tank"][1]
@@ -203,31 +205,31 @@ def test_each_missing_right_is_named_as_the_version_calls_it(version: str, name:
     ("version", "path", "name"),
     [("9.2.1", "/mapping/cpu/mine", "Mapping.Use"), ("9.1.4", "/nodes", "Sys.Audit"), ("8.4.1", "/nodes", "Sys.Audit")],
 )
-def test_a_cpu_type_of_ones_own_needs_a_right(version: str, path: str, name: str, cluster: Cluster) -> None:
-    def wrong(asked: str, answer: Any) -> Any:
-        return {at: {"Sys.AccessNetwork": 1} for at in answer} if asked == "access/permissions" else answer
+def test_a_custom_cpu_type_needs_a_privilege(version: str, path: str, name: str, cluster: Cluster) -> None:
+    def override(requested: str, response: Any) -> Any:
+        return {at: {"Sys.AccessNetwork": 1} for at in response} if requested == "access/permissions" else response
 
-    found = problems(look(cluster, wrong, version, settings=changed(cpuType="custom-mine")))
+    found = problems(look(cluster, override, version, settings=node_settings(cpuType="custom-mine")))
     golden.check(found[f"privileges on {path}"][0], name)
     assert f'pveum role add SwarmModels --privs "{name}"' in found[f"privileges on {path}"][1]
 
 
-def test_what_may_not_be_listed_is_told_and_the_rest_goes_on(cluster: Cluster) -> None:
-    def wrong(path: str, answer: Any) -> Any:
+def test_a_denied_storage_listing_is_reported_and_the_other_checks_continue(cluster: Cluster) -> None:
+    def override(path: str, response: Any) -> Any:
         if path == "nodes/pve01/storage":
             raise ProxmoxError("403 Permission check failed")
-        return answer
+        return response
 
-    assert list(problems(look(cluster, wrong))) == ["storages of pve01"]
+    assert list(problems(look(cluster, override))) == ["storages of pve01"]
 
 
-def test_the_manual_makes_the_roles_that_are_looked_for() -> None:
+def test_the_manual_setup_page_creates_the_required_roles() -> None:
     manual = (ROOT / "docs" / "manual-setup.md").read_text()
-    made = {name: set(held.split()) for name, held in re.findall(r'role add (\w+) --privs "([^"]+)"', manual)}
-    assert made == {name: set(held) for name, held in ROLES.items()}
+    documented = {name: set(held.split()) for name, held in re.findall(r'role add (\w+) --privs "([^"]+)"', manual)}
+    assert documented == {name: set(held) for name, held in ROLES.items()}
 
 
-def changed(**keys: Any) -> Settings:
+def node_settings(**keys: Any) -> Settings:
     """The settings with these keys at one node."""
     raw: dict[str, Any] = read_stack_file(ROOT / "Pulumi.prod.yaml", "swarm")
     nodes = {**raw["nodes"], "docker-infra-1": {**raw["nodes"]["docker-infra-1"], **keys}}
@@ -235,15 +237,15 @@ def changed(**keys: Any) -> Settings:
 
 
 def under_ha(ha: dict[str, Any]) -> Settings:
-    return changed(ha=ha)
+    return node_settings(ha=ha)
 
 
-def test_ha_needs_storages_that_other_hosts_see(cluster: Cluster) -> None:
-    [(what, (problem, fix))] = problems(look(cluster, settings=under_ha({}))).items()
-    assert what == "HA of docker-infra-1"
+def test_ha_needs_shared_storage(cluster: Cluster) -> None:
+    [(subject, (problem, fix))] = problems(look(cluster, settings=under_ha({}))).items()
+    assert subject == "HA of docker-infra-1"
     golden.check(problem, "tank", "local")
     golden.check(fix)
-    shared = without("cluster/resources", shared=1)
+    shared = with_fields("cluster/resources", shared=1)
     assert problems(look(cluster, shared, settings=under_ha({}))) == {}
 
 
@@ -251,18 +253,20 @@ def test_ha_needs_storages_that_other_hosts_see(cluster: Cluster) -> None:
     ("version", "ha", "problem"),
     [("8.4.1", {}, []), ("9.2.1", {"group": "swarm"}, [])],
 )
-def test_ha_groups_are_of_version_8(cluster: Cluster, version: str, ha: dict[str, Any], problem: list[str]) -> None:
-    shared = without("cluster/resources", shared=1)
+def test_an_ha_group_is_required_on_version_8_and_refused_on_version_9(
+    cluster: Cluster, version: str, ha: dict[str, Any], problem: list[str]
+) -> None:
+    shared = with_fields("cluster/resources", shared=1)
     found = problems(look(cluster, shared, version, settings=under_ha(ha)))
     golden.check(found["HA of docker-infra-1"][0], *problem)
 
 
 @pytest.mark.parametrize(
     ("groups", "problem"),
-    [(["swarm"], None), (["other"], "swarm"), (None, None)],  # None: the rights say what is missing
+    [(["swarm"], None), (["other"], "swarm"), (None, None)],  # None: the privilege check reports the problem
 )
-def test_an_ha_group_exists(groups: list[str] | None, problem: str | None) -> None:
-    """Version 8 takes any name for a new resource, and then prefers no host."""
+def test_a_missing_ha_group_is_reported(groups: list[str] | None, problem: str | None) -> None:
+    """Version 8 accepts any name for a new resource, and then prefers no host."""
 
     def ask(path: str, /, **_: str) -> Any:
         if path == "cluster/ha/groups":
@@ -273,16 +277,16 @@ def test_an_ha_group_exists(groups: list[str] | None, problem: str | None) -> No
 
     found = problems(list(check_ha(under_ha({"group": "swarm"}), "8.4.1", ask)))
     assert list(found) == (["HA of docker-infra-1"] if problem else [])
-    for told, fix in found.values():
-        golden.check(told, problem)
+    for message, fix in found.values():
+        golden.check(message, problem)
         assert "`ha-manager groupadd prefer-pve01 --nodes pve01`" in fix
 
 
-def test_the_right_to_ha_is_for_the_top_alone(cluster: Cluster) -> None:
-    def wrong(path: str, answer: Any) -> Any:
-        return {} if path == "access/permissions" and "/" in answer else answer
+def test_ha_privileges_are_requested_on_the_root_path_without_propagation(cluster: Cluster) -> None:
+    def override(path: str, response: Any) -> Any:
+        return {} if path == "access/permissions" and "/" in response else response
 
-    found = problems(look(cluster, wrong, settings=under_ha({})))
+    found = problems(look(cluster, override, settings=under_ha({})))
     assert found["privileges on /"] == (
         "lacks Sys.Audit, Sys.Console",
         'pveum role add SwarmHA --privs "Sys.Audit Sys.Console" && '
@@ -290,12 +294,12 @@ def test_the_right_to_ha_is_for_the_top_alone(cluster: Cluster) -> None:
     )
 
 
-def test_the_right_to_a_start_order_is_asked_for_where_there_is_one(cluster: Cluster) -> None:
-    def wrong(path: str, answer: Any) -> Any:
-        return {} if path == "access/permissions" and "/" in answer else answer
+def test_sys_modify_is_required_only_with_a_startup_order(cluster: Cluster) -> None:
+    def override(path: str, response: Any) -> Any:
+        return {} if path == "access/permissions" and "/" in response else response
 
-    assert problems(look(cluster, wrong)) == {}
-    assert problems(look(cluster, wrong, settings=changed(startup={"order": 2})))["privileges on /"] == (
+    assert problems(look(cluster, override)) == {}
+    assert problems(look(cluster, override, settings=node_settings(startup={"order": 2})))["privileges on /"] == (
         "lacks Sys.Modify",
         'pveum role add SwarmStartup --privs "Sys.Modify" && '
         "pveum acl modify / --users swarm@pve --roles SwarmStartup --propagate 0",
@@ -312,7 +316,9 @@ def test_the_right_to_a_start_order_is_asked_for_where_there_is_one(cluster: Clu
         ("started", None, ["ha-manager status"]),
     ],
 )
-def test_the_way_back_of_a_machine_that_has_moved(machine: str | None, host: str | None, advice: list[str]) -> None:
+def test_the_migration_hint_explains_how_to_move_a_vm_back(
+    machine: str | None, host: str | None, advice: list[str]
+) -> None:
     def ask(path: str, /, **_: str) -> Any:
         if path == "cluster/resources":
             return [{"vmid": 4200, "hastate": machine}]
@@ -323,15 +329,15 @@ def test_the_way_back_of_a_machine_that_has_moved(machine: str | None, host: str
     golden.check(migration_hint(SETTINGS.nodes[NODE], "pve02", ask), *advice)
 
 
-def test_the_firewall_of_the_datacentre_has_to_be_on(cluster: Cluster) -> None:
-    def unseen(path: str, answer: Any) -> Any:
+def test_the_datacenter_firewall_must_be_enabled(cluster: Cluster) -> None:
+    def deny_firewall_options(path: str, response: Any) -> Any:
         if path == "cluster/firewall/options":
             raise ProxmoxError("403 Permission check failed (/, Sys.Audit)")
-        return answer
+        return response
 
     settings = prod(os=lambda _: {"firewall": {"proxmox": True}})
     golden.check(problems(look(cluster, settings=settings))["datacenter firewall"][0])
-    found = look(cluster, unseen, settings=settings)
+    found = look(cluster, deny_firewall_options, settings=settings)
     assert problems(found) == {}
     golden.check([finding.what for finding in found if "firewall" in finding.what])
     cluster.run(lambda api: api.call("PUT", "cluster/firewall/options", enable=1))

@@ -1,4 +1,4 @@
-"""What the hosts' SSH servers do, and all they refuse."""
+"""The operations that the hosts' SSH servers allow and refuse."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TEE = (
 )
 
 
-def test_the_two_commands_are_recognised() -> None:
+def test_the_sudo_probe_and_the_snippet_upload_are_recognised() -> None:
     assert snippet_target(PROBE) == ("", "")
     assert snippet_target(TEE) == ("local", "n1-abc.yaml")
     assert snippet_target(TEE.replace("/var/lib/vz", "/mnt/pve/nas")) == ("nas", "n1-abc.yaml")
@@ -47,7 +47,7 @@ def test_the_two_commands_are_recognised() -> None:
         PROBE + "\nid",
     ],
 )
-def test_everything_else_is_refused(command: str) -> None:
+def test_other_commands_are_not_recognised(command: str) -> None:
     assert snippet_target(command) is None
 
 
@@ -85,7 +85,7 @@ def host(tmp_path: Path) -> Host:
     return Host(tmp_path)
 
 
-def test_a_snippet_arrives_and_can_be_looked_at(host: Host) -> None:
+def test_a_snippet_can_be_uploaded_with_tee_or_sftp(host: Host) -> None:
     async def scenario(connection: asyncssh.SSHClientConnection) -> None:
         assert (await connection.run(PROBE)).stdout == "0\n"
         done = await connection.run(TEE, input="#cloud-config\n")
@@ -102,7 +102,7 @@ def test_a_snippet_arrives_and_can_be_looked_at(host: Host) -> None:
     assert (host.snippets / "two.yaml").read_text() == "two"
 
 
-def test_nothing_else_can_be_done(host: Host) -> None:
+def test_other_commands_and_paths_are_refused(host: Host) -> None:
     async def scenario(connection: asyncssh.SSHClientConnection) -> None:
         refused = await connection.run("cat /etc/passwd")
         assert (refused.exit_status, refused.stdout) == (126, "")
@@ -119,11 +119,11 @@ def test_nothing_else_can_be_done(host: Host) -> None:
     assert list(host.snippets.iterdir()) == []
 
 
-def test_a_stranger_is_not_let_in(host: Host) -> None:
+def test_login_fails_with_wrong_credentials_or_the_ssh_refused_fault(host: Host) -> None:
     async def scenario(connection: asyncssh.SSHClientConnection) -> None:
         port = connection.get_extra_info("peername")[1]
-        stranger = asyncssh.generate_private_key("ssh-ed25519")
-        for options in ({"client_keys": [stranger]}, {"client_keys": None, "password": "x"}):
+        unknown_key = asyncssh.generate_private_key("ssh-ed25519")
+        for options in ({"client_keys": [unknown_key]}, {"client_keys": None, "password": "x"}):
             with pytest.raises(asyncssh.PermissionDenied):
                 await asyncssh.connect("127.0.0.1", port, username="root", known_hosts=None, config=None, **options)
         host.faults.add(Fault("ssh-refused", host="pve01"))

@@ -1,4 +1,4 @@
-"""Drives, NICs and sizes survive being read and printed."""
+"""Drives, NICs and sizes round-trip through parsing and printing."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_bad_sizes_are_refused(text: str) -> None:
         parse_size(text)
 
 
-def test_all_spellings_of_a_nic_are_one() -> None:
+def test_equivalent_nic_notations_are_normalized() -> None:
     spelled = [
         "virtio=bc:24:11:00:00:01,tag=4",
         "model=virtio,macaddr=BC:24:11:00:00:01,tag=4",
@@ -46,7 +46,7 @@ def test_all_spellings_of_a_nic_are_one() -> None:
     assert NetDevice.parse("virtio,tag=4", "BC:24:11:AA:BB:CC").mac == "BC:24:11:AA:BB:CC"
 
 
-def test_kinds_of_drives() -> None:
+def test_cloud_init_cdrom_and_new_drives_are_recognised() -> None:
     assert Drive.parse("local-lvm:cloudinit").is_cloudinit
     assert Drive.parse("tank:vm-4100-cloudinit,media=cdrom").is_cloudinit
     assert not Drive.parse("tank:vm-4100-disk-0").is_cloudinit
@@ -55,5 +55,5 @@ def test_kinds_of_drives() -> None:
     assert Drive.parse("tank:vm-4100-disk-0").requested_gib is None
 
 
-def test_keyed() -> None:
+def test_a_value_without_a_key_is_parsed_under_the_empty_key() -> None:
     assert parse_key_values("1,fstrim_cloned_disks=1") == {"": "1", "fstrim_cloned_disks": "1"}

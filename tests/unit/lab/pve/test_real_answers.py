@@ -1,4 +1,4 @@
-"""Answers that were recorded from pve-manager 9.2.11 (lab/pve/checked_calls.md), which the lab has to give too."""
+"""The lab must match these responses, recorded from pve-manager 9.2.11 (lab/pve/checked_calls.md)."""
 
 import pytest
 
@@ -48,7 +48,9 @@ async def become_a_user_with(api: Api, privilege: str, path: str) -> None:
     ("path", "bridges"),
     [("/vms", []), ("/sdn/zones/localnetwork/vmbr1", []), ("/sdn/zones/localnetwork/vmbr0", ["vmbr0"])],
 )
-def test_a_bridge_is_hidden_from_users_without_a_right_on_it(cluster: Cluster, path: str, bridges: list[str]) -> None:
+def test_a_bridge_is_hidden_from_users_without_a_privilege_on_it(
+    cluster: Cluster, path: str, bridges: list[str]
+) -> None:
     async def scenario(api: Api) -> list[str]:
         await become_a_user_with(api, "SDN.Use", path)
         return [entry["iface"] for entry in await api.get("nodes/pve01/network", type="any_bridge")]
@@ -56,7 +58,7 @@ def test_a_bridge_is_hidden_from_users_without_a_right_on_it(cluster: Cluster, p
     assert cluster.run(scenario) == bridges
 
 
-def test_a_storage_is_hidden_from_users_without_a_right_on_it(cluster: Cluster) -> None:
+def test_a_storage_is_hidden_from_users_without_a_privilege_on_it(cluster: Cluster) -> None:
     async def scenario(api: Api) -> list[str]:
         await become_a_user_with(api, "Datastore.Audit", "/storage/tank")
         return [entry["storage"] for entry in await api.get("storage")]
@@ -76,8 +78,8 @@ def test_an_inactive_storage_has_a_status_and_no_content(cluster: Cluster, stora
 
 
 def test_the_status_of_an_unknown_storage_is_a_parameter_error(cluster: Cluster) -> None:
-    answer = cluster.run(lambda api: api.call("GET", "nodes/pve01/storage/unknown/status"))
-    assert (answer.status, list(answer.body["errors"])) == (400, ["storage"])
+    response = cluster.run(lambda api: api.call("GET", "nodes/pve01/storage/unknown/status"))
+    assert (response.status, list(response.body["errors"])) == (400, ["storage"])
 
 
 def test_deleting_a_file_that_is_gone_succeeds(cluster: Cluster) -> None:

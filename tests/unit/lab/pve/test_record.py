@@ -7,7 +7,7 @@ from pathlib import Path
 from proxmox_swarm.lab import Lab
 
 
-def test_a_line_that_is_half_written_is_left_for_the_next_look(tmp_path: Path) -> None:
+def test_a_partly_written_line_is_skipped(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     assert lab.record() == []
     lab.paths.record.parent.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""What a token needs: to attach a disk that belongs to another VM, to put machines under high availability."""
+"""The privileges that a token needs to attach another VM's disk and to manage HA resources."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ async def _allow(api: Api, role: str, path: str, *privileges: str) -> None:
     await api.call("PUT", "access/acl", path=path, users="swarm@pve", roles=role)
 
 
-def test_another_vms_disk_takes_sight_of_its_storage_and_rights_on_that_vm(cluster: Cluster) -> None:
+def test_attaching_the_disk_of_another_vm_needs_privileges_on_its_storage_and_that_vm(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.task("POST", "nodes/pve01/qemu", **HOLDER)
         await api.call("POST", "access/users", userid="swarm@pve")
-        made = (await api.call("POST", "access/users/swarm@pve/token/it", privsep=0)).data
-        root, token = api.headers, {"Authorization": f"PVEAPIToken={made['full-tokenid']}={made['value']}"}
+        created = (await api.call("POST", "access/users/swarm@pve/token/it", privsep=0)).data
+        root, token = api.headers, {"Authorization": f"PVEAPIToken={created['full-tokenid']}={created['value']}"}
 
         async def refused() -> str:
             api.headers = token
-            answer = await api.call("POST", "nodes/pve01/qemu", **ATTACHED)
+            response = await api.call("POST", "nodes/pve01/qemu", **ATTACHED)
             api.headers = root
-            return answer.reason if answer.status == 403 else ""
+            return response.reason if response.status == 403 else ""
 
         await _allow(api, "Machine", "/vms/4100", *ROLES["SwarmMachines"])
         assert await refused() == "Permission check failed (/storage/tank, Datastore.Audit)"
@@ -37,13 +37,13 @@ def test_another_vms_disk_takes_sight_of_its_storage_and_rights_on_that_vm(clust
     cluster.run(scenario)
 
 
-def test_the_right_to_ha_opens_no_hosts_console(cluster: Cluster) -> None:
+def test_the_ha_role_grants_no_access_to_a_host_console(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.task("POST", "nodes/pve01/qemu", **HOLDER)
         await api.call("POST", "access/users", userid="swarm@pve")
-        made = (await api.call("POST", "access/users/swarm@pve/token/it", privsep=0)).data
+        created = (await api.call("POST", "access/users/swarm@pve/token/it", privsep=0)).data
         resource = {"sid": "vm:4700", "state": "stopped"}
-        root, token = api.headers, {"Authorization": f"PVEAPIToken={made['full-tokenid']}={made['value']}"}
+        root, token = api.headers, {"Authorization": f"PVEAPIToken={created['full-tokenid']}={created['value']}"}
         api.headers = token
         assert (await api.call("POST", "cluster/ha/resources", **resource)).status == 403
         api.headers = root

@@ -1,4 +1,4 @@
-"""Verification as Proxmox VE does it, texts included."""
+"""Parameter verification matches Proxmox VE, including the error messages."""
 
 from __future__ import annotations
 
@@ -79,8 +79,8 @@ def test_a_missing_parameter_is_named() -> None:
     assert CREATE.verify({"node": "pve01"})[1] == {"vmid": "property is missing and it is not optional"}
 
 
-def test_good_parameters_come_back_in_the_schemas_types() -> None:
-    given = {
+def test_valid_parameters_are_converted_to_the_schema_types() -> None:
+    parameters = {
         **BASE,
         "onboot": "yes",
         "cores": "4",
@@ -90,23 +90,23 @@ def test_good_parameters_come_back_in_the_schemas_types() -> None:
         "net0": "model=virtio,bridge=vmbr0,macaddr=BC:24:11:04:00:11,tag=4",
         "scsi30": "tank:vm-1-disk-0,size=53687091200",
     }
-    clean, errors = CREATE.verify(given)
+    clean, errors = CREATE.verify(parameters)
     assert errors == {}
     assert (clean["vmid"], clean["onboot"], clean["cores"], clean["memory"]) == (4100, 1, 4, "2048")
     assert clean["cpulimit"] == 1.5
 
 
-def test_a_parameter_that_needs_another_says_so() -> None:
+def test_a_missing_dependent_parameter_is_reported() -> None:
     download = operation("POST", "/nodes/{node}/storage/{storage}/download-url")
-    given = {"node": "pve01", "storage": "local", "content": "import", "filename": "x.raw", "url": "http://x/y"}
-    _, errors = download.verify({**given, "checksum": "ab"})
+    parameters = {"node": "pve01", "storage": "local", "content": "import", "filename": "x.raw", "url": "http://x/y"}
+    _, errors = download.verify({**parameters, "checksum": "ab"})
     assert errors == {"checksum-algorithm": "missing property - 'checksum' requires this property"}
-    _, errors = download.verify({**given, "content": "snippets"})
+    _, errors = download.verify({**parameters, "content": "snippets"})
     assert "enumeration 'iso, vztmpl, import'" in errors["content"]
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "answer", "where"),
+    ("method", "path", "response", "where"),
     [
         ("GET", "/nodes/{node}/qemu/{vmid}/config", {"digest": "x", "agent": 1}, "data.agent"),
         ("GET", "/nodes/{node}/qemu/{vmid}/config", {"digest": "x", "cores": "4"}, "data.cores"),
@@ -123,8 +123,8 @@ def test_a_parameter_that_needs_another_says_so() -> None:
         ("PUT", "/nodes/{node}/qemu/{vmid}/config", "x", "data"),
     ],
 )
-def test_answers_that_break_the_schema_are_found(method: str, path: str, answer: Any, where: str) -> None:
-    (complaint,) = operation(method, path).complaints(answer)
+def test_responses_that_violate_the_schema_are_detected(method: str, path: str, response: Any, where: str) -> None:
+    (complaint,) = operation(method, path).complaints(response)
     assert complaint.startswith(f"{where}: ")
 
 

@@ -35,7 +35,7 @@ config:
 """
 
 
-def test_the_machine_and_its_seed(cluster: Cluster) -> None:
+def test_the_machine_spec_and_seed_match_the_vm_configuration(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         snippet = api.pve.storages.path("pve01", "local") / "snippets" / "u.yaml"
@@ -83,7 +83,7 @@ def test_a_vm_without_an_image_does_not_start(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_built_in_user_data_and_the_hosts_name_servers(cluster: Cluster) -> None:
+def test_the_default_seed_has_generated_user_data_and_the_name_servers_of_the_host(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         keys = "ssh-ed25519%20AAAA%20me"

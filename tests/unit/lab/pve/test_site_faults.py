@@ -1,4 +1,4 @@
-"""The lab answers as Proxmox VE does when a site is not in perfect order."""
+"""The lab responds like Proxmox VE on a misconfigured or degraded site."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ def test_an_offline_storage_fails_a_removal_after_the_disks_are_gone(cluster: Cl
         listed = {entry["storage"]: entry for entry in await api.get("nodes/pve01/storage")}
         assert time.monotonic() - started >= 0.2
         assert (listed["nas"]["enabled"], listed["nas"]["active"], listed["local"]["active"]) == (1, 0, 1)
-        ended = await api.task("DELETE", "nodes/pve01/qemu/4100", destroy__unreferenced__disks=1)
-        assert ended == "storage 'nas' is not online"
+        exit_status = await api.task("DELETE", "nodes/pve01/qemu/4100", destroy__unreferenced__disks=1)
+        assert exit_status == "storage 'nas' is not online"
         assert (list(api.pve.state.vms), api.pve.state.volumes) == ([4100], [])
         assert await api.task("DELETE", "nodes/pve01/qemu/4100") == "OK"
 
@@ -56,7 +56,7 @@ def test_a_second_factor_takes_a_second_request(cluster: Cluster, no_delay: None
 
 
 def test_a_fault_changes_one_host_until_it_is_cleared(cluster: Cluster) -> None:
-    async def seen(api: Api, host: str) -> tuple[str, str, str | None]:
+    async def network_settings(api: Api, host: str) -> tuple[str, str, str | None]:
         (member,) = [entry for entry in await api.get("cluster/status") if entry["name"] == host]
         (bridge,) = await api.get(f"nodes/{host}/network")
         return member["ip"], (await api.get(f"nodes/{host}/dns"))["dns1"], bridge.get("bridge_vids")
@@ -65,11 +65,11 @@ def test_a_fault_changes_one_host_until_it_is_cleared(cluster: Cluster) -> None:
         for kind in ("stale-address", "name-servers", "bridge-vids"):
             api.pve.faults.add(Fault(kind, host="pve01"))
         api.pve.faults.add(Fault("plain-bridge", host="pve02"))
-        assert await seen(api, "pve01") == ("127.0.0.201", "100.100.100.100", "100-199")
-        assert await seen(api, "pve02") == ("127.0.0.2", "192.168.2.4", None)
+        assert await network_settings(api, "pve01") == ("127.0.0.201", "100.100.100.100", "100-199")
+        assert await network_settings(api, "pve02") == ("127.0.0.2", "192.168.2.4", None)
         assert "nameserver 100.100.100.100\n" in commands.output(api.pve, "pve01", "cat /etc/resolv.conf")
         api.pve.faults.clear()
-        assert await seen(api, "pve01") == ("127.0.0.1", "192.168.2.4", "2-4094")
+        assert await network_settings(api, "pve01") == ("127.0.0.1", "192.168.2.4", "2-4094")
 
     cluster.run(scenario)
 

@@ -26,51 +26,51 @@ def test_the_image_is_linked_not_copied(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_what_a_download_refuses(cluster: Cluster) -> None:
+def test_invalid_downloads_are_refused(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
-        wanted = {"content": "import", "filename": "x.raw", "url": IMAGE_URL}
-        wrong = await api.task("POST", DOWNLOAD, **wanted, checksum="00", **SHA512)
+        parameters = {"content": "import", "filename": "x.raw", "url": IMAGE_URL}
+        wrong = await api.task("POST", DOWNLOAD, **parameters, checksum="00", **SHA512)
         assert wrong == f"checksum mismatch: got '{IMAGE_SHA}' != expect '00'"
-        assert await api.task("POST", DOWNLOAD, **wanted) == "OK"
-        assert (await api.task("POST", DOWNLOAD, **wanted)).startswith("refusing to override existing file")
-        other = {**wanted, "filename": "y.raw", "url": "https://cloud.debian.org/x.raw"}
+        assert await api.task("POST", DOWNLOAD, **parameters) == "OK"
+        assert (await api.task("POST", DOWNLOAD, **parameters)).startswith("refusing to override existing file")
+        other = {**parameters, "filename": "y.raw", "url": "https://cloud.debian.org/x.raw"}
         assert (await api.task("POST", DOWNLOAD, **other)).startswith("download failed:")
         unreachable = await api.call("GET", "nodes/pve01/query-url-metadata", url=other["url"])
         assert unreachable.status == 500 and "Can't connect" in unreachable.reason
-        tank = await api.call("POST", "nodes/pve01/storage/tank/download-url", **wanted)
+        tank = await api.call("POST", "nodes/pve01/storage/tank/download-url", **parameters)
         assert tank.reason == "can't upload to storage type 'zfspool', not a file based storage!"
         api.pve.state.contents["local"] = ["iso"]
-        local = await api.call("POST", DOWNLOAD, **wanted)
+        local = await api.call("POST", DOWNLOAD, **parameters)
         assert local.reason == "storage 'local' is not configured for content-type 'import'"
 
     cluster.run(scenario)
 
 
-def test_names_of_files_are_proxmox_own(cluster: Cluster) -> None:
-    """Whoever looks for the name that was asked for does not find it; an ending alone decides about the format."""
+def test_file_names_are_normalized_as_in_proxmox(cluster: Cluster) -> None:
+    """The stored name differs from the requested one, and only the extension determines the format."""
 
     async def scenario(api: Api) -> None:
-        wanted = {"content": "import", "url": IMAGE_URL, "checksum": IMAGE_SHA, **SHA512}
-        assert await api.task("POST", DOWNLOAD, filename="../debian 13+x%20.raw", **wanted) == "OK"
+        parameters = {"content": "import", "url": IMAGE_URL, "checksum": IMAGE_SHA, **SHA512}
+        assert await api.task("POST", DOWNLOAD, filename="../debian 13+x%20.raw", **parameters) == "OK"
         (listed,) = await api.get("nodes/pve01/storage/local/content", content="import")
         assert listed["volid"] == "local:import/debian_13_x_20.raw"
-        ubuntu = await api.call("POST", DOWNLOAD, filename="noble-server-cloudimg-amd64.img", **wanted)
+        ubuntu = await api.call("POST", DOWNLOAD, filename="noble-server-cloudimg-amd64.img", **parameters)
         assert (ubuntu.status, ubuntu.body["errors"]) == (400, {"filename": "invalid filename or wrong extension"})
 
     cluster.run(scenario)
 
 
-def test_another_file_of_that_name_is_never_replaced(cluster: Cluster) -> None:
+def test_a_download_does_not_replace_a_different_file_with_the_same_name(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         (api.pve.storages.path("pve01", "local") / "import" / "x.raw").write_text("another")
-        wanted = {"content": "import", "filename": "x.raw", "url": IMAGE_URL, "checksum": IMAGE_SHA, **SHA512}
-        assert (await api.task("POST", DOWNLOAD, **wanted)).endswith(f"!= expect '{IMAGE_SHA}', aborting")
+        parameters = {"content": "import", "filename": "x.raw", "url": IMAGE_URL, "checksum": IMAGE_SHA, **SHA512}
+        assert (await api.task("POST", DOWNLOAD, **parameters)).endswith(f"!= expect '{IMAGE_SHA}', aborting")
 
     cluster.run(scenario)
 
 
-def test_disks_on_a_storage_of_files(cluster: Cluster) -> None:
-    """Their names have a folder and an ending, and one that a machine has open is not made larger by another VM."""
+def test_disks_on_file_storage_have_file_names_and_are_locked_while_in_use(cluster: Cluster) -> None:
+    """Volume names have a folder and an extension. A VM cannot resize a disk that another VM has open."""
 
     async def scenario(api: Api) -> None:
         api.pve.state.contents["local"] = ["images", "import", "snippets"]
@@ -103,7 +103,7 @@ def test_disks_on_a_storage_of_files(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_storages_are_where_the_hosts_have_them(cluster: Cluster) -> None:
+def test_a_storage_is_available_only_on_its_hosts(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         names = {
             n: {s["storage"] for s in await api.get(f"nodes/{n}/storage") if s["enabled"]} for n in ("pve01", "pve02")
@@ -114,12 +114,12 @@ def test_storages_are_where_the_hosts_have_them(cluster: Cluster) -> None:
         snippets = await api.get("nodes/pve02/storage", content="snippets")
         assert [s["storage"] for s in snippets] == ["local"]
         assert (await api.get("storage/local"))["path"] == "/var/lib/vz"
-        answer = await api.task("POST", "nodes/pve02/qemu", vmid=100, scsi0="tank:5")
-        assert answer == "unable to create VM 100 - storage 'tank' is not available on node 'pve02'"
+        response = await api.task("POST", "nodes/pve02/qemu", vmid=100, scsi0="tank:5")
+        assert response == "unable to create VM 100 - storage 'tank' is not available on node 'pve02'"
         refused = await api.call("POST", "nodes/pve02/qemu", vmid=100, scsi0="local:5")
         assert refused.body["errors"] == {"storage": "storage 'local' does not support vm images"}
-        answer = await api.call("POST", "nodes/pve02/qemu", vmid=100, scsi0="ceph:5")
-        assert answer.reason == "storage 'ceph' does not exist"
+        response = await api.call("POST", "nodes/pve02/qemu", vmid=100, scsi0="ceph:5")
+        assert response.reason == "storage 'ceph' does not exist"
         before = await api.get("nodes/pve01/storage/tank/status")
         await api.task("POST", "nodes/pve01/qemu", vmid=100, scsi0="tank:5")
         after = await api.get("nodes/pve01/storage/tank/status")
@@ -129,7 +129,7 @@ def test_storages_are_where_the_hosts_have_them(cluster: Cluster) -> None:
 
 
 def test_a_disk_is_removed_unless_a_machine_has_it_open(cluster: Cluster) -> None:
-    """That a VM refers to it keeps nobody from it: only the web interface asks."""
+    """A reference from a VM does not prevent the deletion: only the web interface checks for one."""
 
     async def scenario(api: Api) -> None:
         await api.download()
@@ -145,29 +145,29 @@ def test_a_disk_is_removed_unless_a_machine_has_it_open(cluster: Cluster) -> Non
 
 def test_a_disk_is_moved_while_its_machine_runs_and_the_original_is_kept(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
-        at = "nodes/pve01/qemu/4100"
+        vm_path = "nodes/pve01/qemu/4100"
         await api.download()
         await api.create()
-        await api.task("POST", f"{at}/status/start")
-        assert await api.task("POST", f"{at}/move_disk", disk="scsi0", storage="tank") == "OK"
-        config = await api.get(f"{at}/config")
+        await api.task("POST", f"{vm_path}/status/start")
+        assert await api.task("POST", f"{vm_path}/move_disk", disk="scsi0", storage="tank") == "OK"
+        config = await api.get(f"{vm_path}/config")
         assert config["scsi0"].startswith("tank:vm-4100-disk-0,") and config["unused0"] == "local-lvm:vm-4100-disk-0"
-        assert await api.task("POST", f"{at}/move_disk", disk="scsi0", storage="local-lvm", delete=1) == "OK"
+        assert await api.task("POST", f"{vm_path}/move_disk", disk="scsi0", storage="local-lvm", delete=1) == "OK"
         assert [v["volid"] for v in await api.get("nodes/pve01/storage/tank/content")] == []
-        again = await api.call("POST", f"{at}/move_disk", disk="scsi0", storage="local-lvm")
+        again = await api.call("POST", f"{vm_path}/move_disk", disk="scsi0", storage="local-lvm")
         assert again.reason == "you can't move to the same storage with same format"
         assert (
-            await api.call("POST", f"{at}/move_disk", disk="ide2", storage="tank")
+            await api.call("POST", f"{vm_path}/move_disk", disk="ide2", storage="tank")
         ).reason == "you can't move a cdrom"
 
     cluster.run(scenario)
 
 
-def test_what_is_on_a_file_server_is_seen_by_all_hosts(cluster: Cluster) -> None:
+def test_nfs_storage_content_is_visible_on_all_hosts(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
-        given = {"storage": "nas", "type": "nfs", "server": "192.168.2.3", "export": "/srv/nas"}
-        assert (await api.call("POST", "storage", content="images,snippets", **given)).status == 200
-        assert (await api.call("POST", "storage", **given)).reason == (
+        parameters = {"storage": "nas", "type": "nfs", "server": "192.168.2.3", "export": "/srv/nas"}
+        assert (await api.call("POST", "storage", content="images,snippets", **parameters)).status == 200
+        assert (await api.call("POST", "storage", **parameters)).reason == (
             "create storage failed: storage ID 'nas' already defined"
         )
         await api.download()

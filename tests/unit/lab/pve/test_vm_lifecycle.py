@@ -26,7 +26,7 @@ def test_created_vm_is_stored_in_proxmox_form(cluster: Cluster) -> None:
     assert "lock" not in config
 
 
-def test_the_lock_shows_while_disks_are_made_and_refuses_others(cluster: Cluster) -> None:
+def test_the_create_lock_blocks_changes_while_disks_are_allocated(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         gate = asyncio.Event()
@@ -45,15 +45,15 @@ def test_the_lock_shows_while_disks_are_made_and_refuses_others(cluster: Cluster
     cluster.run(scenario)
 
 
-def test_a_taken_id_is_answered_as_proxmox_does(cluster: Cluster) -> None:
+def test_a_vm_id_in_use_is_refused_as_in_proxmox(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         await api.create()
         before = await api.get(CONFIG)
-        answer = await api.call("POST", "nodes/pve02/qemu", **vm_parameters(4100))
+        response = await api.call("POST", "nodes/pve02/qemu", **vm_parameters(4100))
         text = "unable to create VM 4100 - VM 4100 already exists on node 'pve01'"
-        assert (answer.status, answer.reason) == (500, text)
-        assert answer.body["message"] == text + "\n"
+        assert (response.status, response.reason) == (500, text)
+        assert response.body["message"] == text + "\n"
         assert await api.get(CONFIG) == before
         nextid = await api.call("GET", "cluster/nextid", vmid=4100)
         assert (nextid.status, nextid.body["errors"]) == (400, {"vmid": "VM 4100 already exists"})
@@ -74,7 +74,7 @@ def test_a_failed_create_leaves_nothing(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_a_cloudinit_drive_that_an_unfinished_machine_left_is_in_the_way(cluster: Cluster) -> None:
+def test_a_leftover_cloudinit_drive_blocks_vm_creation(cluster: Cluster) -> None:
     """Its name is always the same, unlike those of disks."""
 
     async def scenario(api: Api) -> None:
@@ -123,7 +123,7 @@ def test_memory_of_a_running_vm_waits_for_a_power_cycle(cluster: Cluster) -> Non
         current = await api.get("nodes/pve01/qemu/4100/status/current")
         assert (current["maxmem"], current["cpus"], current["status"]) == (2 * GIB, 2, "running")
         assert len(api.machines.history) == 2
-        # back to what runs: nothing is pending any more
+        # reverting to the running value clears the pending change
         await api.call("PUT", CONFIG, memory=4096)
         await api.call("PUT", CONFIG, memory=2048)
         assert all("pending" not in e for e in await api.get("nodes/pve01/qemu/4100/pending"))
@@ -131,7 +131,7 @@ def test_memory_of_a_running_vm_waits_for_a_power_cycle(cluster: Cluster) -> Non
     cluster.run(scenario)
 
 
-def test_limits_of_a_drive_count_at_once_and_how_it_is_opened_does_not(cluster: Cluster) -> None:
+def test_drive_limits_apply_immediately_and_discard_stays_pending(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         await api.create(scsi1="tank:5,discard=on")
@@ -146,7 +146,7 @@ def test_limits_of_a_drive_count_at_once_and_how_it_is_opened_does_not(cluster: 
     cluster.run(scenario)
 
 
-def test_deleted_options_wait_too_and_can_be_reverted(cluster: Cluster) -> None:
+def test_deleted_options_stay_pending_and_can_be_reverted(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         await api.create(balloon=0)
@@ -195,7 +195,7 @@ def test_an_attached_disk_outlives_the_vm_that_uses_it(cluster: Cluster) -> None
     cluster.run(scenario)
 
 
-def test_a_disk_that_a_machine_has_open_stays_when_its_owner_goes(cluster: Cluster) -> None:
+def test_a_disk_in_use_is_kept_when_its_owner_is_deleted(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         await api.task("POST", "nodes/pve01/qemu", vmid=4700, scsi0="tank:50")
@@ -224,7 +224,7 @@ def test_a_disk_that_leaves_the_configuration_becomes_unused_only_if_owned(clust
     cluster.run(scenario)
 
 
-def test_unreferenced_volumes_stay_unless_asked_for(cluster: Cluster) -> None:
+def test_unreferenced_volumes_are_kept_by_default(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.task("POST", "nodes/pve01/qemu", vmid=4700, scsi0="tank:50")
         api.pve.storages.allocate("pve01", "tank", 4700, GIB)
@@ -234,7 +234,7 @@ def test_unreferenced_volumes_stay_unless_asked_for(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_protection_and_ha_keep_a_vm(cluster: Cluster) -> None:
+def test_protection_and_ha_block_vm_deletion(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.task("POST", "nodes/pve01/qemu", vmid=200, protection=1)
         assert (await api.call("DELETE", "nodes/pve01/qemu/200")).reason == (
@@ -249,7 +249,7 @@ def test_protection_and_ha_keep_a_vm(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_the_state_survives_the_process(cluster: Cluster) -> None:
+def test_the_state_survives_a_restart(cluster: Cluster) -> None:
     async def first(api: Api) -> dict[str, Any]:
         await api.download()
         await api.create(scsi1="tank:10")
@@ -261,7 +261,7 @@ def test_the_state_survives_the_process(cluster: Cluster) -> None:
     assert cluster.run(first) == cluster.run(second)
 
 
-def test_starting_twice_and_stopping_twice(cluster: Cluster) -> None:
+def test_a_second_start_fails_and_a_second_stop_succeeds(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         await api.create()
@@ -275,16 +275,16 @@ def test_starting_twice_and_stopping_twice(cluster: Cluster) -> None:
     cluster.run(scenario)
 
 
-def test_the_guest_agent_and_its_absence(cluster: Cluster) -> None:
+def test_guest_agent_calls_succeed_only_while_the_agent_runs(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         await api.create()
         await api.create(4101, agent="enabled=0")
         await api.task("POST", "nodes/pve01/qemu", vmid=4102)
-        ask = "nodes/pve01/qemu/4100/agent/network-get-interfaces"
-        assert (await api.call("GET", ask)).reason == "VM 4100 is not running"
+        interfaces_path = "nodes/pve01/qemu/4100/agent/network-get-interfaces"
+        assert (await api.call("GET", interfaces_path)).reason == "VM 4100 is not running"
         await api.task("POST", "nodes/pve01/qemu/4100/status/start")
-        assert (await api.call("GET", ask)).reason == "QEMU guest agent is not running"
+        assert (await api.call("GET", interfaces_path)).reason == "QEMU guest agent is not running"
         await api.task("POST", "nodes/pve01/qemu/4101/status/start")
         assert (await api.call("POST", "nodes/pve01/qemu/4101/agent/ping")).reason == "QEMU guest agent is not running"
         assert (await api.call("POST", "nodes/pve01/qemu/4102/agent/ping")).reason == "No QEMU guest agent configured"
@@ -296,7 +296,7 @@ def test_the_guest_agent_and_its_absence(cluster: Cluster) -> None:
             "guest-file-read": {"buf-b64": "aGk=", "count": 2, "eof": True},
             "guest-file-close": {},
         }
-        assert (await api.get(ask))["result"][0]["name"] == "eth0"
+        assert (await api.get(interfaces_path))["result"][0]["name"] == "eth0"
         agent = "nodes/pve01/qemu/4100/agent"
         assert (await api.call("POST", f"{agent}/exec", command="/bin/true")).data == {"pid": 7}
         status = await api.get(f"{agent}/exec-status", pid=7)
@@ -307,19 +307,21 @@ def test_the_guest_agent_and_its_absence(cluster: Cluster) -> None:
 
 
 def test_a_vm_is_migrated_with_its_disks_and_keeps_running(cluster: Cluster) -> None:
-    at = "nodes/pve01/qemu/4100"
+    vm_path = "nodes/pve01/qemu/4100"
 
     async def scenario(api: Api) -> None:
         await api.download()
         await api.create(scsi1="tank:10")
-        assert await api.task("POST", f"{at}/status/start") == "OK"
-        refused = await api.call("POST", f"{at}/migrate", target="pve03")
+        assert await api.task("POST", f"{vm_path}/status/start") == "OK"
+        refused = await api.call("POST", f"{vm_path}/migrate", target="pve03")
         assert refused.reason == "can't migrate running VM without --online"
-        assert (await api.call("POST", f"{at}/migrate", target="pve01")).status == 400
-        assert await api.task("POST", f"{at}/migrate", target="pve03", online=1) == "migration aborted"
-        whole = {"online": 1, "with-local-disks": 1}
-        assert await api.task("POST", f"{at}/migrate", target="pve02", **whole) == "migration aborted"  # has no tank
-        assert await api.task("POST", f"{at}/migrate", target="pve03", **whole) == "OK"
+        assert (await api.call("POST", f"{vm_path}/migrate", target="pve01")).status == 400
+        assert await api.task("POST", f"{vm_path}/migrate", target="pve03", online=1) == "migration aborted"
+        with_disks = {"online": 1, "with-local-disks": 1}
+        assert (
+            await api.task("POST", f"{vm_path}/migrate", target="pve02", **with_disks) == "migration aborted"
+        )  # has no tank
+        assert await api.task("POST", f"{vm_path}/migrate", target="pve03", **with_disks) == "OK"
         assert (await api.get("nodes/pve03/qemu/4100/status/current"))["status"] == "running"
         assert (await api.call("GET", CONFIG)).status == 500
         assert {v["volid"] for v in await api.get("nodes/pve03/storage/tank/content")} == {"tank:vm-4100-disk-0"}
@@ -327,7 +329,7 @@ def test_a_vm_is_migrated_with_its_disks_and_keeps_running(cluster: Cluster) -> 
     cluster.run(scenario)
 
 
-def test_a_vm_with_another_s_disk_is_not_migrated(cluster: Cluster) -> None:
+def test_a_vm_that_uses_the_disk_of_another_vm_is_not_migrated(cluster: Cluster) -> None:
     async def scenario(api: Api) -> None:
         await api.download()
         await api.create(4600, scsi1="tank:10")

@@ -30,8 +30,8 @@ NODE = MachineSpec(
         "scsi1": DriveSpec({**DISK, "serial": "data-4600"}, Path("/data"), 1 << 30),
     },
 )  # fmt: skip
-#: What qemu-server 9.2.6 gave a VM with that configuration.
-SHOWN_BY_9 = f"""
+#: The devices that qemu-server 9.2.6 gave a VM with that configuration.
+DEVICES_OF_VERSION_9 = f"""
 pci-bridge,id=pci.1,chassis_nr=1,bus=pci.0,addr=0x1e
 pci-bridge,id=pci.2,chassis_nr=2,bus=pci.0,addr=0x1f
 pci-bridge,id=pci.3,chassis_nr=3,bus=pci.0,addr=0x5
@@ -61,9 +61,9 @@ def configured(**config):
 
 
 def test_version_9_has_the_devices_that_qemu_server_gives():
-    # Both say what the guest sees either way: an empty drive, and the write cache that -drive turns on by itself.
-    ours = [device.replace("drive=drive-ide3,", "") for device in values("-device")]
-    assert sorted(ours) == sorted(SHOWN_BY_9.replace(",write-cache=on", "").split())
+    # Ignore two differences that the guest cannot see: an empty drive, and the write cache that -drive enables by default.
+    devices = [device.replace("drive=drive-ide3,", "") for device in values("-device")]
+    assert sorted(devices) == sorted(DEVICES_OF_VERSION_9.replace(",write-cache=on", "").split())
 
 
 def test_version_8_4_sets_no_device_id_and_no_mtu():
@@ -72,11 +72,11 @@ def test_version_8_4_sets_no_device_id_and_no_mtu():
     assert not [device for device in old if "device_id" in device or "host_mtu" in device]
 
 
-def test_the_declared_mtu_reaches_the_card():
+def test_the_declared_mtu_is_set_on_the_nic():
     assert values("-device", configured(net0="virtio=BC:24:11:00:10:04,mtu=1400"))[-1].endswith(",host_mtu=1400")
 
 
-def test_kvm_gets_the_declared_processors_and_emulation_half_of_this_machine(monkeypatch):
+def test_kvm_uses_the_declared_cpus_and_emulation_half_of_the_host_cpus(monkeypatch):
     monkeypatch.setattr("os.cpu_count", lambda: 4)
     large = configured(cores="8", cpu="host")
     assert [values(option, large, kvm=True)[0].split(",")[0] for option in ("-accel", "-cpu", "-smp")] == [
@@ -87,7 +87,7 @@ def test_kvm_gets_the_declared_processors_and_emulation_half_of_this_machine(mon
     assert [values(option, large)[0].split(",")[0] for option in ("-accel", "-cpu", "-smp")] == ["tcg", "max", "2"]
 
 
-def test_an_emulated_processor_with_aes_has_what_the_kernel_uses_with_it():
+def test_an_emulated_cpu_with_aes_also_has_pclmulqdq():
     assert {"+aes", "+pclmulqdq"} <= set(values("-cpu")[0].split(","))
     assert "+pclmulqdq" not in values("-cpu", kvm=True)[0]
 
@@ -96,7 +96,7 @@ def test_without_the_agent_option_there_is_no_channel():
     assert not [device for device in values("-device", configured(agent="0")) if "qga0" in device]
 
 
-def test_a_comma_in_a_path_stays_part_of_it():
+def test_a_comma_in_a_path_is_escaped():
     assert any(drive.startswith("file=/boot,,volume/disk.qcow2,format=qcow2,") for drive in values("-drive"))
 
 

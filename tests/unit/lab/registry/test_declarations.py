@@ -1,4 +1,4 @@
-"""The declared images: names as stacks write them, and what the declarations refer to."""
+"""The lab's image declarations: name lookup and consistency."""
 
 import os
 
@@ -19,7 +19,7 @@ ALL = sorted(str(path.parent.relative_to(FOLDER)) for path in FOLDER.rglob("imag
         ("serversideup/php:8.4-fpm", "serversideup/php", "8.4-fpm"),
     ],
 )
-def test_a_public_name_leads_to_its_image_whatever_the_tag(name: str, repository: str, tag: str) -> None:
+def test_a_public_image_name_resolves_with_any_tag(name: str, repository: str, tag: str) -> None:
     found = find(name)
     assert found is not None
     assert (found[0].repository, found[1]) == (repository, tag)
@@ -36,13 +36,13 @@ def test_a_public_name_leads_to_its_image_whatever_the_tag(name: str, repository
         "debian:13",
     ],
 )
-def test_other_names_are_not_known(name: str) -> None:
+def test_other_image_names_do_not_resolve(name: str) -> None:
     assert find(name) is None
 
 
 @pytest.mark.parametrize("repository", ALL)
-def test_a_declaration_is_whole(repository: str) -> None:
-    """It stands on an image that is there, owners of directories exist, and its scripts may be executed."""
+def test_an_image_declaration_is_consistent(repository: str) -> None:
+    """The parent image and the directory owners exist, and the scripts are executable."""
     image = Image(repository)
     assert image.parent or repository == "busybox"
     assert set(image.declared.directories.values()) <= {"root", *image.users}
@@ -52,5 +52,5 @@ def test_a_declaration_is_whole(repository: str) -> None:
             assert os.access(path, os.X_OK), path
 
 
-def test_parts_are_no_images_of_their_own() -> None:
+def test_base_layers_are_not_listed_as_images() -> None:
     assert set(ALL) - set(registry.known()) == {"base", "debian"}

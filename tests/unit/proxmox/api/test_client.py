@@ -56,33 +56,36 @@ class Path:
 
 
 class Api:
-    """A Proxmox VE API: answers by path, the last of several stays; and what was asked."""
+    """A fake Proxmox VE API that records requests. Responses are queued by path, and the last one repeats."""
 
     def __init__(self) -> None:
-        self.answers: dict[str, list[Any]] = {"GET version": [{"version": "9.1"}], f"GET {TASK}": [ended("OK")]}
-        self.answers |= {"GET nodes/pve01/storage": [[]], f"GET {BASE}/config": [{}]}
-        self.asked: list[tuple[str, dict[str, Any]]] = []
-        #: by call, what others answer after it
+        self.responses: dict[str, list[Any]] = {
+            "GET version": [{"version": "9.1"}],
+            f"GET {TASK}": [finished_task("OK")],
+        }
+        self.responses |= {"GET nodes/pve01/storage": [[]], f"GET {BASE}/config": [{}]}
+        self.requests_sent: list[tuple[str, dict[str, Any]]] = []
+        #: for each call, the responses that other calls return after it
         self.effects: dict[str, dict[str, list[Any]]] = {}
 
-    def has(self, call: str, *answers: Any) -> None:
-        self.answers[call] = list(answers)
+    def stub(self, call: str, *responses: Any) -> None:
+        self.responses[call] = list(responses)
 
     def answer(self, method: str, path: str, parameters: dict[str, Any]) -> Any:
         call = f"{method} {path}"
-        self.asked.append((call, parameters))
-        self.answers |= self.effects.get(call, {})
-        answers = self.answers[call]
-        found = answers.pop(0) if len(answers) > 1 else answers[0]
+        self.requests_sent.append((call, parameters))
+        self.responses |= self.effects.get(call, {})
+        responses = self.responses[call]
+        found = responses.pop(0) if len(responses) > 1 else responses[0]
         if isinstance(found, Exception):
             raise found
         return found
 
     def changes(self) -> list[tuple[str, dict[str, Any]]]:
-        return [(call, parameters) for call, parameters in self.asked if not call.startswith("GET")]
+        return [(call, parameters) for call, parameters in self.requests_sent if not call.startswith("GET")]
 
 
-def ended(status: str) -> dict[str, str]:
+def finished_task(status: str) -> dict[str, str]:
     return {"status": "stopped", "exitstatus": status}
 
 
@@ -102,7 +105,7 @@ def proxmox(api: Api) -> Client:
 # -- endpoints ---------------------------------------------------------------------------------------------------------
 
 
-def test_the_first_endpoint_that_answers_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_client_uses_the_first_endpoint_that_accepts_the_login(monkeypatch: pytest.MonkeyPatch) -> None:
     api = Api()
 
     def login(endpoint: str, _: bool) -> Path:
@@ -115,7 +118,7 @@ def test_the_first_endpoint_that_answers_is_used(monkeypatch: pytest.MonkeyPatch
     assert (found.endpoint, found.version) == ("https://pve03:8006", "9.1")
 
 
-def test_when_none_answers_each_is_named_with_its_reason_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_error_lists_each_failed_endpoint_and_its_reason_on_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     secret = "00000000-aaaa-bbbb-cccc-000000000000"
     monkeypatch.setenv("PROXMOX_VE_API_TOKEN", f"root@pam!t={secret}")
     with pytest.raises(ProxmoxError) as failed:
@@ -126,7 +129,7 @@ def test_when_none_answers_each_is_named_with_its_reason_in_one_line(monkeypatch
     assert secret not in text
 
 
-def test_without_credentials_it_says_which_are_wanted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_credentials_are_reported_by_variable_name(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("PROXMOX_VE_API_TOKEN", "PROXMOX_VE_USERNAME", "PROXMOX_VE_PASSWORD"):
         monkeypatch.delenv(name, raising=False)
     with golden.raises(ProxmoxError, "PROXMOX_VE_API_TOKEN"):
@@ -147,7 +150,7 @@ def test_reasons_are_short(error: Exception, reason: str) -> None:
 
 
 class _Unauthorised(http.server.BaseHTTPRequestHandler):
-    """As the API answers who brings no credentials."""
+    """Responds like the API to a request without credentials."""
 
     def do_GET(self) -> None:
         self.send_response(401)
@@ -159,7 +162,7 @@ class _Unauthorised(http.server.BaseHTTPRequestHandler):
 
 @pytest.fixture
 def https(tmp_path: pathlib.Path) -> Iterator[str]:
-    """An endpoint with a certificate that nobody trusts."""
+    """An endpoint with an untrusted certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "pve")])
     now = datetime.datetime.now(datetime.UTC)
@@ -182,8 +185,8 @@ def https(tmp_path: pathlib.Path) -> Iterator[str]:
         server.shutdown()
 
 
-def test_the_first_endpoint_that_answers_is_taken(https: str) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as silent:  # an open port and nobody behind it
+def test_first_answering_skips_closed_and_unresponsive_endpoints(https: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:  # an open port that never responds
         dead = f"https://127.0.0.1:{silent.getsockname()[1]}"
         assert first_answering(["https://127.0.0.1:1", dead, https, "https://127.0.0.2:1"]) == https
         assert first_answering([dead, "https://127.0.0.2:1"]) == dead
@@ -192,8 +195,8 @@ def test_the_first_endpoint_that_answers_is_taken(https: str) -> None:
 # -- guests ------------------------------------------------------------------------------------------------------------
 
 
-def test_guests_are_listed_with_what_may_be_missing(api: Api, proxmox: Client) -> None:
-    api.has(
+def test_guests_are_listed_with_defaults_for_missing_fields(api: Api, proxmox: Client) -> None:
+    api.stub(
         "GET cluster/resources",
         [
             {"vmid": 4100, "name": "a", "node": "pve01", "type": "qemu", "status": "running", "tags": "swarm-lab;x"},
@@ -206,13 +209,13 @@ def test_guests_are_listed_with_what_may_be_missing(api: Api, proxmox: Client) -
     assert (first.lock, second.lock) == ("", "backup")
 
 
-def test_a_container_is_read_where_containers_are(api: Api, proxmox: Client) -> None:
-    api.has("GET nodes/pve02/lxc/200/config", {"description": "c"})
+def test_a_container_config_is_read_from_the_lxc_path(api: Api, proxmox: Client) -> None:
+    api.stub("GET nodes/pve02/lxc/200/config", {"description": "c"})
     assert proxmox.config(Guest(200, "", "pve02", "lxc", "", ())) == {"description": "c"}
 
 
-def test_a_call_that_fails_says_what_was_tried_and_where(api: Api, proxmox: Client) -> None:
-    api.has(f"GET {BASE}/config", ResourceException(500, "Internal Server Error", "no such VM"))
+def test_a_failed_call_reports_the_operation_and_the_endpoint(api: Api, proxmox: Client) -> None:
+    api.stub(f"GET {BASE}/config", ResourceException(500, "Internal Server Error", "no such VM"))
     with pytest.raises(ProxmoxError) as failed:
         proxmox.config(VM)
     golden.check(failed.value, "4100", "docker-app-1", "pve01", "https://pve01:8006", "500 Internal Server Error")
@@ -222,7 +225,7 @@ def test_a_call_that_fails_says_what_was_tried_and_where(api: Api, proxmox: Clie
 def test_credentials_that_do_not_see_every_guest_are_refused(
     api: Api, proxmox: Client, granted: dict[str, Any], enough: bool
 ) -> None:
-    api.has("GET access/permissions", granted)
+    api.stub("GET access/permissions", granted)
     if enough:
         proxmox.require_all_guests_visible()
     else:
@@ -236,19 +239,19 @@ def test_credentials_that_do_not_see_every_guest_are_refused(
 CURRENT = f"GET {BASE}/status/current"
 
 
-def running(api: Api, status: str = "running", *, late: int = 0) -> None:
-    """A machine that does as it is told, or ``late``: so many times it is still seen as it was."""
-    api.has(CURRENT, {"status": status})
+def stub_power(api: Api, status: str = "running", *, stale_polls: int = 0) -> None:
+    """Stub a VM that obeys power requests, but reports its old state for the first ``stale_polls`` polls."""
+    api.stub(CURRENT, {"status": status})
     for action, before, after in (("start", "stopped", "running"), ("stop", "running", "stopped")):
-        seen = [*[{"status": before}] * late, {"status": after}]
+        seen = [*[{"status": before}] * stale_polls, {"status": after}]
         for call in (action, "shutdown") if action == "stop" else (action,):
-            api.has(f"POST {BASE}/status/{call}", "UPID:1")
+            api.stub(f"POST {BASE}/status/{call}", "UPID:1")
             api.effects[f"POST {BASE}/status/{call}"] = {CURRENT: list(seen)}
-    api.has(f"DELETE {BASE}", "UPID:1")
+    api.stub(f"DELETE {BASE}", "UPID:1")
 
 
-def test_a_power_cycle_is_off_and_on_and_not_a_reboot(api: Api, proxmox: Client) -> None:
-    running(api)
+def test_a_power_cycle_is_a_shutdown_and_a_start_and_not_a_reboot(api: Api, proxmox: Client) -> None:
+    stub_power(api)
     proxmox.power_cycle(VM, timeout=300)
     assert api.changes() == [
         (f"POST {BASE}/status/shutdown", {"forceStop": 1, "timeout": 150}),
@@ -256,29 +259,29 @@ def test_a_power_cycle_is_off_and_on_and_not_a_reboot(api: Api, proxmox: Client)
     ]
 
 
-def test_a_machine_that_is_off_is_only_started(api: Api, proxmox: Client) -> None:
-    running(api, "stopped")
+def test_a_power_cycle_only_starts_a_stopped_vm(api: Api, proxmox: Client) -> None:
+    stub_power(api, "stopped")
     proxmox.power_cycle(VM, timeout=300)
     assert api.changes() == [(f"POST {BASE}/status/start", {})]
 
 
-def test_the_task_is_followed_to_its_end(api: Api, proxmox: Client) -> None:
-    running(api)
-    api.has(f"GET {TASK}", {"status": "running"}, {"status": "running"}, ended("WARNINGS: 1"))
+def test_a_task_is_polled_until_it_ends(api: Api, proxmox: Client) -> None:
+    stub_power(api)
+    api.stub(f"GET {TASK}", {"status": "running"}, {"status": "running"}, finished_task("WARNINGS: 1"))
     proxmox.power(VM, "start", timeout=10)
-    assert [call for call, _ in api.asked].count(f"GET {TASK}") == 3
+    assert [call for call, _ in api.requests_sent].count(f"GET {TASK}") == 3
 
 
-def test_a_task_that_fails_is_an_error_with_its_words(api: Api, proxmox: Client) -> None:
-    running(api)
-    api.has(f"GET {TASK}", ended("can't lock file '/var/lock/qemu-server/lock-4100.conf' - got timeout"))
+def test_a_failed_task_raises_an_error_with_its_exit_status(api: Api, proxmox: Client) -> None:
+    stub_power(api)
+    api.stub(f"GET {TASK}", finished_task("can't lock file '/var/lock/qemu-server/lock-4100.conf' - got timeout"))
     with golden.raises(ProxmoxError, "4100", "docker-app-1", "pve01", "can't lock file"):
         proxmox.power(VM, "start", timeout=10)
 
 
-def test_a_task_that_does_not_end_is_not_waited_for_for_ever(api: Api, proxmox: Client) -> None:
-    running(api)
-    api.has(f"GET {TASK}", {"status": "running"})
+def test_waiting_for_a_power_task_times_out(api: Api, proxmox: Client) -> None:
+    stub_power(api)
+    api.stub(f"GET {TASK}", {"status": "running"})
     with golden.raises(ProxmoxError, "UPID:1"):
         proxmox.power(VM, "start", timeout=0.01)
 
@@ -287,7 +290,7 @@ def test_a_task_that_does_not_end_is_not_waited_for_for_ever(api: Api, proxmox: 
 def test_a_machine_is_stopped_and_removed_with_its_own_disks(
     api: Api, proxmox: Client, status: str, stops: int
 ) -> None:
-    running(api, status)
+    stub_power(api, status)
     proxmox.destroy(VM, timeout=10)
     *before, last = api.changes()
     assert [call for call, _ in before] == [f"POST {BASE}/status/stop"] * stops
@@ -295,67 +298,67 @@ def test_a_machine_is_stopped_and_removed_with_its_own_disks(
 
 
 def test_under_ha_a_machine_is_started_only_once_it_is_off(api: Api, proxmox: Client) -> None:
-    """There the task ends when the wish is noted. A start before the stop is done would be undone by it."""
-    running(api, late=3)
+    """Under HA, the task ends once the request is queued. A pending stop would override an early start."""
+    stub_power(api, stale_polls=3)
     proxmox.power_cycle(VM, timeout=300)
-    calls = [call for call, _ in api.asked if call == CURRENT or call.startswith("POST")]
+    calls = [call for call, _ in api.requests_sent if call == CURRENT or call.startswith("POST")]
     assert calls[calls.index(f"POST {BASE}/status/shutdown") :][:5] == [f"POST {BASE}/status/shutdown", *[CURRENT] * 4]
     assert calls[-5:] == [f"POST {BASE}/status/start", *[CURRENT] * 4], "and it is seen running in the end"
 
 
-def test_a_machine_that_stays_as_it_was_is_named(api: Api, proxmox: Client) -> None:
-    running(api, late=10**4)
+def test_a_vm_whose_power_state_does_not_change_is_reported(api: Api, proxmox: Client) -> None:
+    stub_power(api, stale_polls=10**4)
     with golden.raises(ProxmoxError, "4100", "docker-app-1", "pve01", "HA"):
         proxmox.power(VM, "stop", timeout=0.01)
 
 
-def test_a_lock_is_waited_for(api: Api, proxmox: Client) -> None:
+def test_wait_unlocked_waits_for_a_lock_until_the_timeout(api: Api, proxmox: Client) -> None:
     backup = {"status": "running", "lock": "backup"}
-    told: list[str] = []
-    api.has(CURRENT, backup, backup, {"status": "running"})
-    proxmox.wait_unlocked(VM, timeout=10, say=told.append)
-    golden.check(told, "4100", "docker-app-1", "pve01", "backup", "10 s")
-    api.has(CURRENT, backup)
-    words = r"still locked \(backup\) after 0 s.*on pve01.*`qm unlock 4100`"
-    with pytest.raises(VmNotFree, match=words):
+    messages: list[str] = []
+    api.stub(CURRENT, backup, backup, {"status": "running"})
+    proxmox.wait_unlocked(VM, timeout=10, say=messages.append)
+    golden.check(messages, "4100", "docker-app-1", "pve01", "backup", "10 s")
+    api.stub(CURRENT, backup)
+    pattern = r"still locked \(backup\) after 0 s.*on pve01.*`qm unlock 4100`"
+    with pytest.raises(VmNotFree, match=pattern):
         proxmox.wait_unlocked(VM, timeout=0.01)
 
 
 def test_a_machine_is_started_while_it_is_backed_up(api: Api, proxmox: Client) -> None:
-    running(api, "stopped")
-    api.has(CURRENT, {"status": "running", "qmpstatus": "prelaunch", "lock": "backup"})
+    stub_power(api, "stopped")
+    api.stub(CURRENT, {"status": "running", "qmpstatus": "prelaunch", "lock": "backup"})
     proxmox.power(VM, "start", timeout=10)
     assert api.changes() == [(f"POST {BASE}/status/start", {})]
 
 
-def test_a_machine_that_sleeps_on_disk_can_be_started(api: Api, proxmox: Client) -> None:
-    api.has(CURRENT, {"status": "stopped", "lock": "suspended"})
+def test_wait_unlocked_ignores_the_lock_of_a_hibernated_vm(api: Api, proxmox: Client) -> None:
+    api.stub(CURRENT, {"status": "stopped", "lock": "suspended"})
     proxmox.wait_unlocked(VM, timeout=0.0)
 
 
 @pytest.mark.parametrize("change", ["stop", "remove"])
-def test_a_machine_is_switched_and_removed_when_its_backup_is_done(api: Api, proxmox: Client, change: str) -> None:
-    running(api)
-    api.has(CURRENT, *[{"status": "running", "lock": "backup"}] * 3, {"status": "running"})
+def test_stop_and_destroy_wait_for_a_backup_to_finish(api: Api, proxmox: Client, change: str) -> None:
+    stub_power(api)
+    api.stub(CURRENT, *[{"status": "running", "lock": "backup"}] * 3, {"status": "running"})
     if change == "stop":
         proxmox.power(VM, "stop", timeout=10)
     else:
         proxmox.destroy(VM, timeout=10)
-    first = next(at for at, (call, _) in enumerate(api.asked) if not call.startswith("GET"))
-    assert [call for call, _ in api.asked[:first]].count(CURRENT) >= 4
+    first = next(at for at, (call, _) in enumerate(api.requests_sent) if not call.startswith("GET"))
+    assert [call for call, _ in api.requests_sent[:first]].count(CURRENT) >= 4
 
 
-def test_a_cluster_that_takes_no_changes_is_known_before_a_machine_goes_off(api: Api, proxmox: Client) -> None:
-    """It would stop, and not start again."""
-    api.has(CURRENT, {"status": "running", "name": "docker-app-1"})
-    api.has(f"PUT {BASE}/config", None)
+def test_a_read_only_cluster_is_detected_before_a_vm_is_stopped(api: Api, proxmox: Client) -> None:
+    """Otherwise the VM would stop and fail to start again."""
+    api.stub(CURRENT, {"status": "running", "name": "docker-app-1"})
+    api.stub(f"PUT {BASE}/config", None)
     proxmox.require_writable(VM)
     assert api.changes() == [(f"PUT {BASE}/config", {"name": "docker-app-1"})]
     file = "unable to open file '/etc/pve/nodes/pve01/qemu-server/4100.conf.tmp.77' - Permission denied"
-    api.has(f"PUT {BASE}/config", ResourceException(500, "Internal Server Error", file))
+    api.stub(f"PUT {BASE}/config", ResourceException(500, "Internal Server Error", file))
     with golden.raises(VmNotFree, "4100", "pve01", "Permission denied", "pvecm status"):
         proxmox.require_writable(VM)
-    api.has(f"PUT {BASE}/config", ResourceException(403, "Forbidden", "Permission check failed"))
+    api.stub(f"PUT {BASE}/config", ResourceException(403, "Forbidden", "Permission check failed"))
     with pytest.raises(ProxmoxError) as other:
         proxmox.require_writable(VM)
     assert not isinstance(other.value, VmNotFree)
@@ -364,23 +367,23 @@ def test_a_cluster_that_takes_no_changes_is_known_before_a_machine_goes_off(api:
 # -- the inventory -----------------------------------------------------------------------------------------------------
 
 
-def listed(api: Api) -> Callable[[], int]:
+def stub_inventory(api: Api) -> Callable[[], int]:
     """A cluster of two guests, one of which cannot be read; returns how often it was listed."""
     guests = [{"vmid": i, "name": f"g{i}", "node": "pve01", "type": "qemu"} for i in (1, 2)]
-    api.has("GET cluster/resources", guests)
-    api.has("GET access/permissions", {"/vms": {"VM.Audit": 1}})
-    api.has("GET nodes", [{"node": "pve01", "status": "online"}])
-    api.has("GET nodes/pve01/version", {"version": "9.1"})
-    api.has("GET nodes/pve01/qemu/1/config", {"description": "one"})
-    api.has("GET nodes/pve01/qemu/2/config", ResourceException(595, "No route to host", "pve01"))
-    return lambda: [call for call, _ in api.asked].count("GET cluster/resources")
+    api.stub("GET cluster/resources", guests)
+    api.stub("GET access/permissions", {"/vms": {"VM.Audit": 1}})
+    api.stub("GET nodes", [{"node": "pve01", "status": "online"}])
+    api.stub("GET nodes/pve01/version", {"version": "9.1"})
+    api.stub("GET nodes/pve01/qemu/1/config", {"description": "one"})
+    api.stub("GET nodes/pve01/qemu/2/config", ResourceException(595, "No route to host", "pve01"))
+    return lambda: [call for call, _ in api.requests_sent].count("GET cluster/resources")
 
 
-def test_claims_made_at_the_same_moment_share_one_reading(
+def test_claims_in_quick_succession_share_one_cached_inventory(
     api: Api, proxmox: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ownership, "_cache", {})
-    count = listed(api)
+    count = stub_inventory(api)
     found = ownership.inventory(proxmox)
     assert ownership.inventory(proxmox) is found
     assert count() == 1
@@ -390,39 +393,39 @@ def test_claims_made_at_the_same_moment_share_one_reading(
     assert count() == 2
 
 
-def test_guests_of_a_host_that_is_off_are_not_asked_for(
+def test_guest_configs_on_an_offline_host_are_not_requested(
     api: Api, proxmox: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ownership, "_cache", {})
-    listed(api)
-    api.has("GET nodes", [{"node": "pve01", "status": "offline"}])
+    stub_inventory(api)
+    api.stub("GET nodes", [{"node": "pve01", "status": "offline"}])
     found = ownership.inventory(proxmox)
     assert ([guest.vm_id for guest in found.guests], found.configs) == ([1, 2], {})
     assert found.unavailable == {"pve01": "is offline"}
 
 
-def test_hosts_that_nothing_can_be_asked_of_are_told_apart(api: Api, proxmox: Client) -> None:
+def test_each_unavailable_host_is_reported_with_its_reason(api: Api, proxmox: Client) -> None:
     states = {"pve01": "online", "pve02": "offline", "pve03": "unknown", "pve04": "online", "pve05": "online"}
-    api.has("GET nodes", [{"node": name, "status": state} for name, state in states.items()])
-    api.has("GET nodes/pve01/version", {"version": "9.1"})
-    api.has("GET nodes/pve03/version", ResourceException(595, "No route to host", ""))
-    api.has("GET nodes/pve04/version", requests.ReadTimeout("Read timed out."))
-    api.has("GET nodes/pve05/version", ResourceException(403, "Forbidden", "Permission check failed"))
+    api.stub("GET nodes", [{"node": name, "status": state} for name, state in states.items()])
+    api.stub("GET nodes/pve01/version", {"version": "9.1"})
+    api.stub("GET nodes/pve03/version", ResourceException(595, "No route to host", ""))
+    api.stub("GET nodes/pve04/version", requests.ReadTimeout("Read timed out."))
+    api.stub("GET nodes/pve05/version", ResourceException(403, "Forbidden", "Permission check failed"))
     found = unavailable_hosts(proxmox, ["pve01", "pve02", "pve03", "pve04", "pve05", "pve09"])
     assert sorted(found) == ["pve02", "pve03", "pve04", "pve09"]
     assert ("595" in found["pve03"], "Read timed out" in found["pve04"], found["pve09"]) == (True, True, NO_MEMBER)
     golden.check(dict(sorted(found.items())))
-    api.asked.clear()
-    assert unavailable_hosts(proxmox, []) == {} and api.asked == []
+    api.requests_sent.clear()
+    assert unavailable_hosts(proxmox, []) == {} and api.requests_sent == []
 
 
-def test_a_task_is_followed_over_an_answer_that_did_not_come(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The task goes on whatever one poll was like; only the deadline ends the wait."""
+def test_task_polling_continues_after_a_failed_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A failed poll does not affect the task, so only the timeout ends the wait."""
     lost = ProxmoxError("timed out")
-    answers: list[object] = [lost, {"status": "running"}, lost, {"status": "stopped", "exitstatus": "OK"}, lost]
+    responses: list[object] = [lost, {"status": "running"}, lost, {"status": "stopped", "exitstatus": "OK"}, lost]
 
     def call(*_: object) -> object:
-        answer = answers.pop(0)
+        answer = responses.pop(0)
         if isinstance(answer, Exception):
             raise answer
         return answer
@@ -434,50 +437,52 @@ def test_a_task_is_followed_over_an_answer_that_did_not_come(monkeypatch: pytest
     client._wait_for_task(VM, "start", "UPID:1", 30)
     with pytest.raises(ProxmoxError, match="timed out"):
         client._wait_for_task(VM, "start", "UPID:1", -1)
-    assert answers == []
+    assert responses == []
 
 
-# -- machines that were there before -----------------------------------------------------------------------------------
+# -- imported VMs ------------------------------------------------------------------------------------------------------
 
 
 def test_notes_and_tags_are_written_together_and_nothing_else(api: Api, proxmox: Client) -> None:
-    api.has(f"PUT {BASE}/config", None)
+    api.stub(f"PUT {BASE}/config", None)
     proxmox.set_notes(VM, description="by hand\nours", tags=["swarm-prod", "prod"])
     assert api.changes() == [(f"PUT {BASE}/config", {"description": "by hand\nours", "tags": "prod;swarm-prod"})]
 
 
-def test_the_guest_agent_tells_addresses_by_mac_address(api: Api, proxmox: Client) -> None:
+def test_the_guest_agent_reports_addresses_by_mac_address(api: Api, proxmox: Client) -> None:
     ipv4 = {"ip-address": "192.168.4.30", "ip-address-type": "ipv4", "prefix": 24}
     ipv6 = {"ip-address": "fe80::1", "ip-address-type": "ipv6", "prefix": 64}
     interfaces = [
         {"name": "ens18", "hardware-address": "bc:24:11:00:41:00", "ip-addresses": [ipv4, ipv6]},
         {"name": "ens19", "hardware-address": "bc:24:11:00:42:00"},
     ]
-    api.has(f"GET {BASE}/agent/network-get-interfaces", {"result": interfaces})
+    api.stub(f"GET {BASE}/agent/network-get-interfaces", {"result": interfaces})
     assert proxmox.addresses(VM) == {"BC:24:11:00:41:00": {"192.168.4.30"}, "BC:24:11:00:42:00": set()}
 
 
-def test_an_agent_that_does_not_answer_tells_nothing(api: Api, proxmox: Client) -> None:
-    api.has(f"GET {BASE}/agent/network-get-interfaces", ResourceException(500, "QEMU guest agent is not running", ""))
+def test_addresses_are_unknown_if_the_guest_agent_is_not_running(api: Api, proxmox: Client) -> None:
+    api.stub(f"GET {BASE}/agent/network-get-interfaces", ResourceException(500, "QEMU guest agent is not running", ""))
     assert proxmox.addresses(VM) is None
 
 
 # -- tasks of earlier runs ---------------------------------------------------------------------------------------------
 
 
-def at_work(vm_id: int, **more: Any) -> dict[str, Any]:
+def active_task(vm_id: int, **more: Any) -> dict[str, Any]:
     return {"upid": f"UPID:{vm_id}", "type": "qmdestroy", "id": str(vm_id), **more}
 
 
-def test_tasks_at_work_on_our_machines_are_waited_for(proxmox: Client, api: Api) -> None:
-    api.has("GET nodes/pve01/tasks", [at_work(4100), at_work(900)], [at_work(4100, endtime=7), at_work(900)])
-    api.has("GET nodes/pve02/tasks", [])
+def test_wait_for_tasks_waits_only_for_the_given_vms(proxmox: Client, api: Api) -> None:
+    api.stub(
+        "GET nodes/pve01/tasks", [active_task(4100), active_task(900)], [active_task(4100, endtime=7), active_task(900)]
+    )
+    api.stub("GET nodes/pve02/tasks", [])
     proxmox.wait_for_tasks({"pve02", "pve01"}, {4100, 4200}, timeout=5)
-    asked = [call for call, parameters in api.asked if parameters == {"source": "active"}]
-    assert asked == ["GET nodes/pve01/tasks"] * 2 + ["GET nodes/pve02/tasks"]
+    requests_sent = [call for call, parameters in api.requests_sent if parameters == {"source": "active"}]
+    assert requests_sent == ["GET nodes/pve01/tasks"] * 2 + ["GET nodes/pve02/tasks"]
 
 
-def test_a_task_that_does_not_end_is_named(proxmox: Client, api: Api) -> None:
-    api.has("GET nodes/pve01/tasks", [at_work(4100)])
+def test_wait_for_tasks_names_the_task_on_timeout(proxmox: Client, api: Api) -> None:
+    api.stub("GET nodes/pve01/tasks", [active_task(4100)])
     with golden.raises(ProxmoxError, "qmdestroy", "4100", "pve01"):
         proxmox.wait_for_tasks({"pve01"}, {4100}, timeout=0.01)

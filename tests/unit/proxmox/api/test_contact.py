@@ -1,4 +1,4 @@
-"""What `doctor` says of an endpoint: a certificate of its own, a wrong clock, a host that is off."""
+"""The endpoint checks of `doctor`: a self-signed certificate, clock skew and an offline host."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ PEM = serialization.Encoding.PEM
 
 
 def certificate(file: Path, address: str, first: int, last: int) -> Path:
-    """A certificate that signs itself, valid from ``first`` to ``last`` in days from now, with its key."""
+    """A self-signed certificate, valid from ``first`` to ``last`` in days from now, with its key."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "pve1")])
-    made = (
+    signed = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
         .not_valid_before(now + datetime.timedelta(first))
         .not_valid_after(now + datetime.timedelta(last))
@@ -36,13 +36,13 @@ def certificate(file: Path, address: str, first: int, last: int) -> Path:
         .sign(key, hashes.SHA256())
     )
     private = key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    file.write_bytes(private + made.public_bytes(PEM))
+    file.write_bytes(private + signed.public_bytes(PEM))
     return file
 
 
 @contextmanager
 def host(pem: Path, ahead: float = 0) -> Iterator[str]:
-    """An API on loopback whose clock is so many seconds ahead: without a login it answers 401, with the time."""
+    """An API on loopback whose clock is ``ahead`` seconds fast: without a login it answers 401, with the time."""
 
     class Api(http.server.BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -53,7 +53,7 @@ def host(pem: Path, ahead: float = 0) -> Iterator[str]:
 
     class Server(http.server.ThreadingHTTPServer):
         def handle_error(self, request: object, client_address: object) -> None:
-            """Whoever does not trust the certificate hangs up."""
+            """Ignore the disconnects of clients that do not trust the certificate."""
 
     server = Server(("127.0.0.1", 0), Api)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -79,7 +79,7 @@ def host(pem: Path, ahead: float = 0) -> Iterator[str]:
         ("127.0.0.9", (-1, 1), 0, True, "not valid for '127.0.0.1'", "swarm:proxmox.endpoints"),
     ],
 )
-def test_what_is_wrong_with_an_endpoint(
+def test_certificate_and_clock_problems_are_reported_with_a_fix(
     address: str, days: tuple[int, int], ahead: int, trusted: bool, problem: str, fix: str,
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
 ) -> None:  # fmt: skip
@@ -96,7 +96,7 @@ def test_what_is_wrong_with_an_endpoint(
         golden.check(last.problem)
 
 
-def test_one_that_is_off_and_a_bundle_that_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unreachable_endpoint_and_a_missing_ca_bundle_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as closed:
         endpoint = f"https://127.0.0.1:{closed.getsockname()[1]}"
     monkeypatch.delenv("SSL_CERT_FILE", raising=False)
