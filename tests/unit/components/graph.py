@@ -1,6 +1,6 @@
-"""Build the cluster's graph without an engine, and look at what was registered.
+"""Build the cluster's resource graph without an engine, and inspect the registered resources.
 
-Pulumi's own mocks do not hand resource options on, so the monitor underneath records whole registration requests.
+Pulumi's mocks do not expose resource options, so the mock monitor records complete registration requests.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ ROOT = Path(__file__).parents[3]
 PROJECT = "swarm"
 STACK = "prod"
 DYNAMIC = "pulumi-python:dynamic/swarm:"
-#: What the mocks give as a host key's private half, wherever it goes.
+#: The private host key that the mocks return, so that tests can trace it.
 PRIVATE = "the private half"
 UNLOCK = "the key that unlocks"
-#: How a secret travels in a registration request (sdk/go/common/resource/sig).
+#: The marker of a secret in a registration request (sdk/go/common/resource/sig).
 SECRET = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
-#: How a value that is not known yet travels (pulumi.runtime.rpc.UNKNOWN).
+#: The marker of an unknown value (pulumi.runtime.rpc.UNKNOWN).
 UNKNOWN = "04da6b54-80e4-46f7-96ec-b56ff0331ba9"
 
 
 def stack_config() -> dict[str, str]:
-    """The production stack's configuration as Pulumi hands it to the program."""
+    """Return the production stack's configuration as Pulumi passes it to the program."""
     raw = read_stack_file(ROOT / "Pulumi.prod.yaml", PROJECT)
     return {f"{PROJECT}:{key}": value if isinstance(value, str) else json.dumps(value) for key, value in raw.items()}
 
@@ -56,7 +56,7 @@ def _prod_file() -> dict[str, object]:
 
 
 def prod(**changes: Callable[[Any], Any]) -> Settings:
-    """The production stack's settings; each change is given what is under its key and returns what shall be there."""
+    """Return the production settings. Each function in ``changes`` maps its section's value to the new value."""
     raw = copy.deepcopy(_prod_file())
     for key, change in changes.items():
         raw[key] = change(raw.get(key))
@@ -65,7 +65,7 @@ def prod(**changes: Callable[[Any], Any]) -> Settings:
 
 @dataclass(frozen=True)
 class Registered:
-    """One resource as the engine would have got it."""
+    """One resource registration, as the engine would receive it."""
 
     urn: str
     request: Any
@@ -73,7 +73,7 @@ class Registered:
 
     @property
     def kind(self) -> str:
-        """The last word of the type."""
+        """The last part of the type token."""
         return str(self.request.type).rpartition(":")[2]
 
     @property
@@ -112,11 +112,11 @@ class Graph:
         return self._by_urn[urn]
 
     def direct(self, key: str) -> set[str]:
-        """What a resource depends on, explicitly or through its inputs."""
+        """Return a resource's direct dependencies, explicit or through its inputs."""
         return {self._by_urn[urn] for urn in self[key].request.dependencies}
 
-    def behind(self, key: str) -> set[str]:
-        """Everything that must be done before a resource, however long the way."""
+    def transitive(self, key: str) -> set[str]:
+        """Return a resource's direct and indirect dependencies."""
         found: set[str] = set()
         todo = [key]
         while todo:
@@ -126,8 +126,8 @@ class Graph:
         return found
 
 
-class _Answers(mocks.Mocks):
-    """Answers as the providers would in ``up``; in a preview only inputs are known, as from a real engine."""
+class _Mocks(mocks.Mocks):
+    """Mocks the providers in ``up``. In a preview only inputs are known, as with a real engine."""
 
     def __init__(self, graph: Graph, last_outputs: Mapping[str, Any], preview: bool, state: Mapping[str, Any]) -> None:
         self._state = state
@@ -180,17 +180,17 @@ class _Answers(mocks.Mocks):
 
 
 class _Recorder(mocks.MockMonitor):
-    def __init__(self, answers: _Answers, graph: Graph) -> None:
-        super().__init__(answers)
+    def __init__(self, provider_mocks: _Mocks, graph: Graph) -> None:
+        super().__init__(provider_mocks)
         self._graph = graph
 
     def make_urn(self, parent: str, type_: str, name: str) -> str:
-        """As the engine does it; the mocks' own leaves grandparents out."""
-        above = parent.split("::")[2] if parent else ""
-        kind = f"{above}${type_}" if above not in ("", "pulumi:pulumi:Stack") else type_
+        """Build a URN as the engine does. The inherited method omits grandparent types."""
+        parent_type = parent.split("::")[2] if parent else ""
+        kind = f"{parent_type}${type_}" if parent_type not in ("", "pulumi:pulumi:Stack") else type_
         return f"urn:pulumi:{STACK}::{PROJECT}::{kind}::{name}"
 
-    def RegisterResource(self, request: Any) -> Any:  # noqa: N802 - the name of the call
+    def RegisterResource(self, request: Any) -> Any:  # noqa: N802 - the gRPC method name
         answer = super().RegisterResource(request)
         if request.type != "pulumi:pulumi:Stack":
             self._graph.add(Registered(answer.urn, request, MessageToDict(request.object)))
@@ -205,7 +205,7 @@ class _Recorder(mocks.MockMonitor):
 
 @contextmanager
 def failing(key: str) -> Iterator[None]:
-    """Answer for one resource as the engine does under ``--continue-on-error`` when its step has failed."""
+    """Report one resource's step as failed, as the engine does with ``--continue-on-error``."""
     register = _Recorder.RegisterResource
 
     def answer(recorder: _Recorder, request: Any) -> Any:
@@ -218,18 +218,18 @@ def failing(key: str) -> Iterator[None]:
         yield
 
 
-def _log_unless_meant(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Nobody reads most outputs of a resource that is `failing`."""
+def _log_unless_expected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Ignore the unretrieved exceptions in the outputs of a `failing` resource."""
     if not isinstance(context.get("exception"), ResourceRegistrationFailed):
         loop.default_exception_handler(context)
 
 
 @contextmanager
-def _quick() -> Iterator[None]:
-    """Leave out what took more than half of a run's time, and changes nothing in its graph.
+def _skip_slow_bookkeeping() -> Iterator[None]:
+    """Skip SDK work that takes more than half of a run's time and does not affect the graph.
 
-    Pulumi goes over all outputs that are open each time one of them is done, and looks up the lines in the program that each
-    resource comes from.
+    Pulumi scans all pending outputs each time one of them resolves, and collects a stack trace for each
+    resource.
     """
     with (
         patch.object(asyncio, "FIRST_COMPLETED", asyncio.FIRST_EXCEPTION),
@@ -244,32 +244,32 @@ def run(
     preview: bool = False,
     state: Mapping[str, Any] | None = None,
 ) -> Graph:
-    """Run a Pulumi program and return what it registered. ``state`` has the recorded resources, by URN."""
+    """Run a Pulumi program and return its resource graph. ``state`` has the recorded resources, by URN."""
     graph = Graph()
-    answers = _Answers(graph, last_outputs or {}, preview, state or {})
+    provider_mocks = _Mocks(graph, last_outputs or {}, preview, state or {})
     loop = asyncio.new_event_loop()
-    loop.set_exception_handler(_log_unless_meant)
+    loop.set_exception_handler(_log_unless_expected)
     asyncio.set_event_loop(loop)
-    runtime.set_root_resource(object())  # type: ignore[arg-type]  # else set_mocks makes a stack besides run_in_stack's
+    runtime.set_root_resource(object())  # type: ignore[arg-type]  # prevents a second root stack from set_mocks
     mocks.set_mocks(
-        answers,
+        provider_mocks,
         project=PROJECT,
         stack=STACK,
         preview=preview,
         organization="organization",
-        monitor=_Recorder(answers, graph),
+        monitor=_Recorder(provider_mocks, graph),
     )
     runtime.set_root_resource(None)  # type: ignore[arg-type]
 
-    def once() -> None:
+    def run_program() -> None:
         program()
 
     try:
-        with _quick():
-            loop.run_until_complete(run_in_stack(once))
+        with _skip_slow_bookkeeping():
+            loop.run_until_complete(run_in_stack(run_program))
             loop.run_until_complete(loop.shutdown_default_executor())
     except Exception:
-        # Pulumi keeps what a failed program left unfinished, and the next run would wait for it on this closed loop.
+        # Pulumi keeps a failed program's pending tasks, and the next run would wait for them on this closed loop.
         while pending := asyncio.all_tasks(loop):
             for task in pending:
                 task.cancel()
@@ -295,12 +295,12 @@ def build(
     engines: Upgrade | None = None,
     preview: bool = False,
 ) -> Graph:
-    """The graph of a cluster. The same one is built once."""
-    told = {name: value for name, value in os.environ.items() if name.startswith(("PROXMOX_", "SSH_"))}
-    asked = repr((settings, established, there and sorted(there), first, engines, preview, told))
-    if asked not in _BUILT:
+    """Return the graph of a cluster, cached by arguments and environment."""
+    variables = {name: value for name, value in os.environ.items() if name.startswith(("PROXMOX_", "SSH_"))}
+    cache_key = repr((settings, established, there and sorted(there), first, engines, preview, variables))
+    if cache_key not in _BUILT:
         endpoint = settings.proxmox.endpoints[0]
-        _BUILT[asked] = run(
+        _BUILT[cache_key] = run(
             lambda: SwarmCluster(
                 settings.stack,
                 settings,
@@ -312,7 +312,7 @@ def build(
             ),
             preview=preview,
         )
-    return _BUILT[asked]
+    return _BUILT[cache_key]
 
 
 def run_main(
@@ -322,7 +322,7 @@ def run_main(
     state: Mapping[str, Any] | None = None,
     program: Callable[[], object] = lambda: runpy.run_path(str(ROOT / "__main__.py")),
 ) -> Graph:
-    """The whole program, as ``pulumi up`` runs it, or ``pulumi preview``."""
+    """Run the complete program as ``pulumi up`` or ``pulumi preview`` does."""
     pulumi.runtime.set_all_config(dict(config))
     try:
         return run(program, last_outputs, preview, state)
@@ -331,10 +331,10 @@ def run_main(
 
 
 def bring_up() -> Graph:
-    """Production as it is built from nothing."""
+    """Return the graph of the production stack's first deployment."""
     return build(prod(), established=False)
 
 
 def rolling() -> Graph:
-    """Production in every later run."""
+    """Return the graph of the production stack's later, rolling updates."""
     return build(prod(), established=True)

@@ -1,4 +1,4 @@
-"""Nodes that were there before: imported, with nothing made for them, until a higher generation rebuilds them."""
+"""Adopted VMs are imported, and nothing is created for them until a higher generation rebuilds them."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from proxmox_swarm.settings import Settings
 from tests.unit.components.graph import Graph, bring_up, build, prod, rolling
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAKYnp5dx6trJn0rTM0UWOuFSqsr5+X12QS2CeTCtPs6"
-#: Arguments of a VM that say how the provider goes about it, not what the machine is.
-OF_THE_PROVIDER = {
+#: VM arguments that control the provider's behavior and do not describe the VM.
+PROVIDER_OPTIONS = {
     "delete_unreferenced_disks_on_destroy",
     "migrate",
     "purge_on_destroy",
@@ -26,8 +26,8 @@ OF_THE_PROVIDER = {
 }
 
 
-def adopting(*names: str, **more: Any) -> Settings:
-    """Production with nodes that were there before."""
+def adoption_settings(*names: str, **more: Any) -> Settings:
+    """Return the production settings with these nodes adopted."""
 
     def change(nodes: Any) -> Any:
         return {
@@ -38,19 +38,19 @@ def adopting(*names: str, **more: Any) -> Settings:
 
 
 def adopted(*names: str, established: bool = False, **more: Any) -> Graph:
-    return build(adopting(*names, **more), established=established)
+    return build(adoption_settings(*names, **more), established=established)
 
 
 @pytest.mark.parametrize("established", [False, True])
-def test_nothing_is_made_for_an_adopted_machine_and_no_urn_is_another(established: bool) -> None:
+def test_an_adopted_vm_gets_no_first_boot_file_or_holder_and_no_urn_changes(established: bool) -> None:
     graph = adopted("docker-infra-1", established=established)
-    usual = (rolling if established else bring_up)()
-    gone = {"FirstBoot docker-infra-1", "FileLegacy docker-infra-1", "VmLegacy docker-infra-1-data"}
-    assert set(usual.resources) - set(graph.resources) == gone
-    assert set(graph.urns()) < set(usual.urns())
+    baseline = (rolling if established else bring_up)()
+    omitted = {"FirstBoot docker-infra-1", "FileLegacy docker-infra-1", "VmLegacy docker-infra-1-data"}
+    assert set(baseline.resources) - set(graph.resources) == omitted
+    assert set(graph.urns()) < set(baseline.urns())
 
 
-def test_only_adopted_machines_are_imported_under_a_name_that_never_changes() -> None:
+def test_only_adopted_vms_are_imported_and_the_import_id_is_stable() -> None:
     graph = adopted("docker-app-2", "docker-infra-1")
     imported = {key: r.request.importId for key, r in graph.resources.items() if r.request.importId}
     assert imported == {"VmLegacy docker-app-2": "adopted/4101", "VmLegacy docker-infra-1": "adopted/4200"}
@@ -58,26 +58,26 @@ def test_only_adopted_machines_are_imported_under_a_name_that_never_changes() ->
     assert moved["VmLegacy docker-infra-1"].request.importId == "adopted/4200"
 
 
-def test_a_preview_without_a_way_to_the_api_imports_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_preview_without_api_access_imports_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PROXMOX_SWARM_NO_IMPORT", "1")
     assert adopted("docker-app-2")["VmLegacy docker-app-2"].request.importId == ""
 
 
-def test_of_an_adopted_machine_every_property_is_left_as_found_or_ours_knowingly() -> None:
+def test_every_property_of_an_adopted_vm_is_explicitly_managed_or_ignored() -> None:
     graph = adopted("docker-app-2")
     vm = graph["VmLegacy docker-app-2"]
     assert set(vm.request.ignoreChanges) == set(UNMANAGED)
-    ours = {"name", "nodeName", "vmId", "started", "agent", "cpu", "memory", "stopOnDestroy", "rebootAfterUpdate"}
-    ours |= {"deleteUnreferencedDisksOnDestroy", "purgeOnDestroy"}
-    assert set(vm.inputs) == ours
+    managed = {"name", "nodeName", "vmId", "started", "agent", "cpu", "memory", "stopOnDestroy", "rebootAfterUpdate"}
+    managed |= {"deleteUnreferencedDisksOnDestroy", "purgeOnDestroy"}
+    assert set(vm.inputs) == managed
     assert (vm.inputs["cpu"], vm.inputs["memory"]) == ({"cores": 4.0}, {"dedicated": 8192.0})
     arguments = {
         name
         for name in inspect.signature(pve.VmLegacy._internal_init).parameters
         if name not in ("self", "resource_name", "opts", "__props__", "__self__")
     }
-    known = {path.split(".")[0] for path in UNMANAGED} | ours
-    unknown = {name for name in arguments - OF_THE_PROVIDER if _camel(name) not in known}
+    known = {path.split(".")[0] for path in UNMANAGED} | managed
+    unknown = {name for name in arguments - PROVIDER_OPTIONS if _camel(name) not in known}
     assert unknown == set(), "the provider has new arguments: decide whether they are left as found"
 
 
@@ -91,7 +91,7 @@ def test_a_new_image_rebuilds_no_adopted_machine() -> None:
     assert trigger == "adopted"
 
 
-def test_an_adopted_machine_is_claimed_by_what_is_known_of_it() -> None:
+def test_the_claim_of_an_adopted_vm_has_its_declared_hardware() -> None:
     mac = {"macs": {"main": "BC:24:11:00:41:01"}}
     claim = adopted("docker-app-2", **mac)["Claim docker-app-2"]
     assert claim.inputs["vm_ids"] == [4101.0]
@@ -108,7 +108,7 @@ def test_an_adopted_machine_is_claimed_by_what_is_known_of_it() -> None:
     assert "adopted" not in bring_up()["Claim docker-app-2"].inputs
 
 
-def test_the_declared_host_key_is_known_wherever_the_node_is_spoken_to() -> None:
+def test_every_connection_to_an_adopted_node_uses_the_declared_host_key() -> None:
     graph = adopted("docker-app-2")
     assert graph["HostState docker-app-2"].inputs["host_key"] == KEY
     assert graph["Member docker-app-2"].inputs["host_key"] == KEY
@@ -116,7 +116,7 @@ def test_the_declared_host_key_is_known_wherever_the_node_is_spoken_to() -> None
     assert graph["Member docker-infra-1"].inputs["managers"][0]["host_key"] == "ssh-ed25519 docker-app-1"
 
 
-def test_of_daemon_json_only_what_is_written_in_the_settings_is_declared_for_it() -> None:
+def test_an_adopted_node_gets_no_daemon_json_defaults() -> None:
     graph = adopted("docker-app-2")
     pools = {"default-address-pools": [{"base": "172.20.0.0/16", "size": 24.0}]}
     assert graph["HostState docker-app-2"].inputs["wanted"]["daemon"] == pools
@@ -126,15 +126,15 @@ def test_of_daemon_json_only_what_is_written_in_the_settings_is_declared_for_it(
         assert "adopted" not in graph[f"{kind} docker-app-1"].inputs
 
 
-def test_the_image_goes_only_to_hosts_that_make_machines() -> None:
-    every = [*(f"docker-app-{i}" for i in (1, 2, 3)), *(f"docker-infra-{i}" for i in (1, 2, 3)), "swarmpit-mgmt"]
-    assert [file.name for file in adopted(*every).of("File")] == []
-    on_pve02 = [name for name in every if name.endswith("-2")]
+def test_the_image_is_downloaded_only_to_hosts_that_create_vms() -> None:
+    all_nodes = [*(f"docker-app-{i}" for i in (1, 2, 3)), *(f"docker-infra-{i}" for i in (1, 2, 3)), "swarmpit-mgmt"]
+    assert [file.name for file in adopted(*all_nodes).of("File")] == []
+    on_pve02 = [name for name in all_nodes if name.endswith("-2")]
     assert sorted(file.name for file in adopted(*on_pve02).of("File")) == ["image-pve01", "image-pve03"]
 
 
-def test_a_higher_generation_makes_it_a_node_like_any_other_with_the_host_key_it_had() -> None:
-    graph = build(adopting("docker-app-2", generation=2, discard=["scsi1"]), established=True)
+def test_a_higher_generation_rebuilds_an_adopted_vm_and_keeps_its_host_key() -> None:
+    graph = build(adoption_settings("docker-app-2", generation=2, discard=["scsi1"]), established=True)
     assert set(graph.resources) == set(rolling().resources)
     vm = graph["VmLegacy docker-app-2"].request
     assert vm.importId == ""

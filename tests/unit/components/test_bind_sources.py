@@ -1,4 +1,4 @@
-"""A preview warns of a bind mount that a node does not have, and asks no node about one that works already."""
+"""A preview warns if a bind mount's source is missing on a node. Deployed mounts are not checked."""
 
 import subprocess
 from contextlib import nullcontext
@@ -16,8 +16,8 @@ from tests.unit.components.test_workload_checks import PINNED, SETTINGS, refused
 
 
 @pytest.fixture(autouse=True)
-def asked(monkeypatch):
-    """The nodes that were asked. Each has this machine's files, and docker-app-3 does not answer."""
+def contacted(monkeypatch):
+    """The contacted nodes. Each has this machine's files, and docker-app-3 is unreachable."""
     nodes = []
 
     def connect(target, _timeout):
@@ -32,7 +32,7 @@ def asked(monkeypatch):
     return nodes
 
 
-def mounting(*sources, **options):
+def stack_with_binds(*sources, **options):
     found = stack(**options)
     mounts = [{"Type": "bind", "Source": str(source), "Target": f"/{n}"} for n, source in enumerate(sources)]
     mounts.append({"Type": "volume", "Source": "data", "Target": "/data"})
@@ -40,38 +40,41 @@ def mounting(*sources, **options):
     return found
 
 
-def test_the_missing_path_and_the_nodes_that_answered_are_named(tmp_path, warnings):  # noqa: F811
+def test_the_warning_names_the_missing_path_and_the_reachable_nodes(tmp_path, warnings):  # noqa: F811
     missing = tmp_path / "no $(such) 'path"
-    assert refused(mounting(tmp_path, missing)) == []
+    assert refused(stack_with_binds(tmp_path, missing)) == []
     (warning,) = warnings
     assert "a_web" in warning and str(missing) in warning
     assert {node for node in SETTINGS.nodes if node not in warning} == {"docker-app-3"}
 
 
-def test_only_nodes_that_may_run_the_service_are_asked(tmp_path, asked, warnings):  # noqa: F811
-    refused(mounting(tmp_path, Placement=PINNED))
-    assert (asked, warnings) == (["docker-app-1"], [])
+def test_only_nodes_that_may_run_the_service_are_contacted(tmp_path, contacted, warnings):  # noqa: F811
+    refused(stack_with_binds(tmp_path, Placement=PINNED))
+    assert (contacted, warnings) == (["docker-app-1"], [])
 
 
-def test_no_node_is_asked_about_a_deployed_mount_or_one_that_cannot_be_checked(asked):
-    refused(mounting("/old", "/var/run/docker.sock", "/a/{{.Task.Slot}}", env="2"), before=[mounting("/old")])
-    refused(replace(mounting("/srv/private"), hidden=frozenset({"private"})))
-    assert asked == []
+def test_no_node_is_contacted_for_a_deployed_or_uncheckable_mount(contacted):
+    refused(
+        stack_with_binds("/old", "/var/run/docker.sock", "/a/{{.Task.Slot}}", env="2"),
+        before=[stack_with_binds("/old")],
+    )
+    refused(replace(stack_with_binds("/srv/private"), hidden=frozenset({"private"})))
+    assert contacted == []
 
 
-@pytest.mark.parametrize("off", [(pulumi.runtime, "is_dry_run"), (bind_sources, "has_credentials")])
-def test_only_a_preview_with_credentials_asks(asked, monkeypatch, off):
-    monkeypatch.setattr(*off, lambda *_: False)
-    refused(mounting("/new"))
-    assert asked == []
+@pytest.mark.parametrize("disabled", [(pulumi.runtime, "is_dry_run"), (bind_sources, "has_credentials")])
+def test_only_a_preview_with_credentials_checks_bind_sources(contacted, monkeypatch, disabled):
+    monkeypatch.setattr(*disabled, lambda *_: False)
+    refused(stack_with_binds("/new"))
+    assert contacted == []
 
 
-def test_a_node_that_a_rules_label_excludes_is_not_asked(tmp_path, asked, monkeypatch):
+def test_a_node_excluded_by_a_label_rule_is_not_contacted(tmp_path, contacted, monkeypatch):
     ruled = [
         replace(node, ruled={"HAS_DB_DATA": str(node.name == "docker-app-2").lower()})
         for node in planned.declared_nodes(SETTINGS)
     ]
     monkeypatch.setattr(planned, "declared_nodes", lambda *_: ruled)
     monkeypatch.setattr(type(ruled[0]), "with_findings", lambda node, *_: node)
-    refused(mounting(tmp_path, Placement={"Constraints": ["node.labels.HAS_DB_DATA == true"]}))
-    assert asked == ["docker-app-2"]
+    refused(stack_with_binds(tmp_path, Placement={"Constraints": ["node.labels.HAS_DB_DATA == true"]}))
+    assert contacted == ["docker-app-2"]

@@ -20,8 +20,8 @@ from proxmox_swarm.settings.secret_commands import KEEP_VARIABLE
 from proxmox_swarm.settings.stackfile import ENCRYPTED
 from tests.unit.components import graph
 
-WORDS = ["sh", "-c", "echo >> runs; echo new"]
-SECRETS = {"a": {"command": WORDS}, "b": {"command": WORDS}}
+COMMAND = ["sh", "-c", "echo >> runs; echo new"]
+SECRETS = {"a": {"command": COMMAND}, "b": {"command": COMMAND}}
 CREDENTIALS = {"PROXMOX_VE_API_TOKEN": "root@pam!swarm=1"}
 
 
@@ -33,7 +33,7 @@ def read(tmp_path, monkeypatch):
         monkeypatch.delenv(name, raising=False)
     Path("runs").touch()
 
-    def start(*, preview, variables, deployed=WORDS, **sections):
+    def start(*, preview, variables, deployed=COMMAND, **sections):
         for name, value in variables.items():
             monkeypatch.setenv(name, value)
         outputs = {"secretCommands": {**graph.SECRET, "value": {shlex.join(deployed): "old"}}}
@@ -64,7 +64,9 @@ def read(tmp_path, monkeypatch):
     ],
     ids=["up", "preview", "plain preview without credentials", "plan without credentials", "drift", "keep"],
 )
-def test_a_command_that_the_last_up_ran(read, preview, variables, expected):
+def test_a_deployed_secret_command_runs_again_or_keeps_its_value_depending_on_the_run(
+    read, preview, variables, expected
+):
     assert read(preview=preview, variables=variables) == expected
 
 
@@ -84,7 +86,7 @@ def test_one_up_runs_a_command_once(read, tmp_path):
         assert read(preview=preview, variables=stack.environment, deployed=["other"]) == ("new", 1)
 
 
-def test_a_printed_value_is_checked_like_one_in_the_file(read):
+def test_command_output_is_validated_like_a_secret_in_the_stack_file(read):
     mount = {"type": "ceph", "source": "192.168.4.2:/", "path": "/mnt/a", "user": "swarm", "secret": "a"}
     with pytest.raises(pulumi.RunError, match=r"secrets\.a.*ceph auth get-key") as refused:
         read(preview=False, variables=CREDENTIALS, os={"mounts": [mount]})

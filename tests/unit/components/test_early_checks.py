@@ -1,4 +1,4 @@
-"""What a provider would refuse is refused before a run without a preview deletes the services on a network."""
+"""Providers' checks run early, before an update without a preview deletes the services on a network."""
 
 import asyncio
 import base64
@@ -25,7 +25,7 @@ OLD, NEW = "10.7.0.0/24", "10.8.0.0/24"
 
 
 @pytest.fixture(autouse=True)
-def asked(monkeypatch):
+def image_checks(monkeypatch):
     """The login of each image check, which goes to a fake swarm whose registry lacks nginx:2."""
     world, real, logins = World(["a"]), image_check.check, []
     swarm = world.build(["a"], [])
@@ -40,7 +40,7 @@ def asked(monkeypatch):
     return logins
 
 
-def running(image, name="a", subnet=NEW):
+def stack_with_image(image, name="a", subnet=NEW):
     found = stack(name, subnet)
     found.services[f"{name}_web"]["TaskTemplate"]["ContainerSpec"]["Image"] = image
     return found
@@ -61,33 +61,37 @@ def refused(after, settings=SETTINGS):
     return []
 
 
-@pytest.mark.parametrize("after", [running("nginx:2"), running("nginx:2", "b", OLD)], ids=["changed", "renamed"])
+@pytest.mark.parametrize(
+    "after", [stack_with_image("nginx:2"), stack_with_image("nginx:2", "b", OLD)], ids=["changed", "renamed"]
+)
 def test_a_missing_image_is_refused_before_its_network_is_replaced(after):
     (reason,) = refused(after)
     assert f"{after.name}_web" in reason and "nginx:2" in reason
 
 
-def test_an_image_that_exists_is_accepted(asked):
-    assert (refused(running("nginx:3")), asked) == ([], [""])
+def test_an_image_that_exists_is_accepted(image_checks):
+    assert (refused(stack_with_image("nginx:3")), image_checks) == ([], [""])
 
 
 @pytest.mark.parametrize(
-    "after", [running("nginx"), running("nginx:2", subnet=OLD)], ids=["same image", "same network"]
+    "after", [stack_with_image("nginx"), stack_with_image("nginx:2", subnet=OLD)], ids=["same image", "same network"]
 )
-def test_no_registry_is_asked_unless_both_change(asked, after):
-    assert (refused(after), asked) == ([], [])
+def test_the_registry_is_contacted_only_if_image_and_network_both_change(image_checks, after):
+    assert (refused(after), image_checks) == ([], [])
 
 
-def test_the_check_uses_the_registry_login(asked):
+def test_the_check_uses_the_registry_login(image_checks):
     registries = {"docker.io": SimpleNamespace(username="me", password="token")}
-    refused(running("nginx:3"), replace(SETTINGS, registries=registries, secrets={"token": SecretStr("s3cret")}))
-    sent = json.loads(base64.urlsafe_b64decode(asked[0]))
+    refused(
+        stack_with_image("nginx:3"), replace(SETTINGS, registries=registries, secrets={"token": SecretStr("s3cret")})
+    )
+    sent = json.loads(base64.urlsafe_b64decode(image_checks[0]))
     assert (sent["username"], sent["password"]) == ("me", "s3cret")
 
 
 def test_a_wrong_label_and_unusable_contents_are_refused():
     contents = {"secrets": {"a_key": Content(b"")}, "configs": {"a_big": Content(bytes(1000 * 1024))}}
-    after = replace(running("nginx"), **contents)
+    after = replace(stack_with_image("nginx"), **contents)
     after.services["a_web"]["Labels"] = {"proxmox-swarm.replicas": "extern"}
     reasons = refused(after)
     assert [name in reason for name, reason in zip(("a_web", "a_key", "a_big"), reasons, strict=True)] == [True] * 3

@@ -1,4 +1,4 @@
-"""When the program asks nodes about their engines, which ones, and what it makes of the answer."""
+"""The program queries nodes for their engine versions and plans the upgrade from the result."""
 
 from __future__ import annotations
 
@@ -30,49 +30,51 @@ def settings(version: str | None, **nodes: Any) -> Settings:
 
 
 def recorded(version: str | None, **others: str) -> dict[str, Any]:
-    """What state holds, by URN: as many other things too."""
+    """Return the recorded resources by URN, including unrelated ones."""
     found: dict[str, Any] = {
         f"{URN}Cluster::managers": {"type": f"{DYNAMIC}Cluster", "outputs": {"cluster_id": "7q3x"}}
     }
     found["other"] = {"type": "proxmoxve:index/vmLegacy:VmLegacy", "outputs": {}}
     for name in [*NAMES, "gone"]:
-        at = {"node": name, "address": f"at {name}", "user": "ops", "host_key": "ssh-ed25519 A"}
+        login = {"node": name, "address": f"at {name}", "user": "ops", "host_key": "ssh-ed25519 A"}
         found[f"{URN}HostState::{name}"] = {
             "type": f"{DYNAMIC}HostState",
-            "outputs": {**at, "docker": others.get(name, version)},
+            "outputs": {**login, "docker": others.get(name, version)},
         }
         found[f"{URN}FirstBoot::{name}"] = {"type": f"{DYNAMIC}FirstBoot", "outputs": {"node": name, "generation": 1.0}}
     return found
 
 
-class Swarm:
-    """Stands for the nodes: who was asked, and the answer."""
+class FakeSwarm:
+    """Records which nodes are queried, and returns a preset result."""
 
     def __init__(self) -> None:
         self.state: Mapping[str, Any] = {}
-        self.asked: list[tuple[list[str], list[str], str, str]] = []
-        self.answer: Upgrade | SwarmError = Upgrade({})
+        self.queries: list[tuple[list[str], list[str], str, str]] = []
+        self.result: Upgrade | SwarmError = Upgrade({})
 
     async def invoke(self, token: str, args: Mapping[str, Any]) -> Any:
         assert token == "pulumi:pulumi:readStackResourceOutputs" and set(args) == {"stackName"}
         return {"outputs": self.state}
 
     def plan(self, handle: Any, hosts: Any, version: str) -> Upgrade:
-        self.asked.append(([host.node for host in hosts], [host.node for host in handle.managers], handle.id, version))
-        if isinstance(self.answer, SwarmError):
-            raise self.answer
-        return self.answer
+        self.queries.append(
+            ([host.node for host in hosts], [host.node for host in handle.managers], handle.id, version)
+        )
+        if isinstance(self.result, SwarmError):
+            raise self.result
+        return self.result
 
 
 @pytest.fixture
-def swarm(monkeypatch: pytest.MonkeyPatch) -> Swarm:
-    made = Swarm()
-    monkeypatch.setattr(pulumi.runtime, "invoke_async", made.invoke)
-    monkeypatch.setattr(domain, "plan", made.plan)
+def swarm(monkeypatch: pytest.MonkeyPatch) -> FakeSwarm:
+    fake = FakeSwarm()
+    monkeypatch.setattr(pulumi.runtime, "invoke_async", fake.invoke)
+    monkeypatch.setattr(domain, "plan", fake.plan)
     monkeypatch.setattr(pulumi, "get_organization", lambda: "organization")
     monkeypatch.setattr(pulumi, "get_project", lambda: "swarm")
     monkeypatch.setattr(pulumi, "get_stack", lambda: "prod")
-    return made
+    return fake
 
 
 def find(settings: Settings) -> Upgrade | None:
@@ -80,51 +82,51 @@ def find(settings: Settings) -> Upgrade | None:
 
 
 @pytest.mark.parametrize(("declared", "before"), [(None, "29.8.2"), (None, None), ("29.8.2", "29.8.2")])
-def test_no_node_is_asked_for_a_version_that_was_there_before(
-    swarm: Swarm, declared: str | None, before: str | None
+def test_no_node_is_queried_if_the_docker_version_is_unset_or_unchanged(
+    swarm: FakeSwarm, declared: str | None, before: str | None
 ) -> None:
-    """Whatever engine it has: an old settings file means what it meant."""
+    """Existing settings keep their meaning, regardless of the installed engine version."""
     swarm.state = recorded(before)
-    assert find(settings(declared)) is None and swarm.asked == []
+    assert find(settings(declared)) is None and swarm.queries == []
 
 
-def test_nodes_that_were_not_seen_to_yet_are_asked(swarm: Swarm) -> None:
+def test_nodes_that_are_not_upgraded_yet_are_queried(swarm: FakeSwarm) -> None:
     swarm.state = recorded("29.8.2", **{NAMES[6]: "29.9.0"})
-    swarm.answer = Upgrade({NAMES[0]: "29.8.2"})
-    assert find(settings("29.9.0")) == swarm.answer
-    assert swarm.asked == [(NAMES[:6], MANAGERS, "7q3x", "29.9.0")]
+    swarm.result = Upgrade({NAMES[0]: "29.8.2"})
+    assert find(settings("29.9.0")) == swarm.result
+    assert swarm.queries == [(NAMES[:6], MANAGERS, "7q3x", "29.9.0")]
 
 
-def test_a_node_that_is_rebuilt_is_not_asked_and_may_go_back(swarm: Swarm) -> None:
+def test_a_rebuilt_node_is_not_queried_and_may_be_downgraded(swarm: FakeSwarm) -> None:
     swarm.state = recorded("29.8.2", **{NAMES[6]: "29.9.0"})
-    assert find(settings("29.8.2", **{NAMES[6]: {"generation": 2}})) is None and swarm.asked == []
+    assert find(settings("29.8.2", **{NAMES[6]: {"generation": 2}})) is None and swarm.queries == []
 
 
-def test_a_refusal_ends_the_program_with_its_first_line(swarm: Swarm) -> None:
+def test_a_refusal_ends_the_program_with_its_first_line(swarm: FakeSwarm) -> None:
     swarm.state = recorded(None)
-    swarm.answer = SwarmError("taking engines to docker.version 29.9.0", cause="no\nlog", hint="Do this.")
+    swarm.result = SwarmError("taking engines to docker.version 29.9.0", cause="no\nlog", hint="Do this.")
     with pytest.raises(pulumi.RunError) as refused:
         find(settings("29.9.0"))
     assert str(refused.value) == "taking engines to docker.version 29.9.0: no. Do this."
 
 
-def test_what_there_is_to_know_is_a_warning(swarm: Swarm, monkeypatch: pytest.MonkeyPatch) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(pulumi.log, "warn", said.append)
+def test_upgrade_notes_are_logged_as_warnings(swarm: FakeSwarm, monkeypatch: pytest.MonkeyPatch) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", warnings.append)
     swarm.state = recorded(None)
-    swarm.answer = Upgrade({}, (), ["it stays"])
+    swarm.result = Upgrade({}, (), ["it stays"])
     find(settings("29.9.0"))
-    assert said == ["it stays"]
+    assert warnings == ["it stays"]
 
 
-def test_only_what_is_upgraded_has_another_input_and_only_the_order_changes() -> None:
+def test_an_engine_upgrade_changes_only_the_order_and_the_inputs_of_upgraded_nodes() -> None:
     upgrade = Upgrade(dict.fromkeys(NAMES[1:], "29.8.2"), [MANAGERS[2], MANAGERS[1], MANAGERS[0]])
     graph, before = build(prod(), established=True, engines=upgrade), rolling()
     assert graph.resources.keys() == before.resources.keys()
     for key, resource in graph.resources.items():
-        if key == "Undeclared undeclared":  # lists the members in their order, which is no change of it
+        if key == "Undeclared undeclared":  # only the order of its members differs, which is not a change
             continue
         new = {"replaced_engine": "29.8.2"} if key in {f"HostState {name}" for name in NAMES[1:]} else {}
         assert resource.inputs == {**before[key].inputs, **new}
-    assert f"Member {MANAGERS[1]}" in graph.behind(f"HostState {MANAGERS[0]}")
-    assert {f"Member {name}" for name in NAMES[3:]} <= graph.behind(f"HostState {MANAGERS[2]}")
+    assert f"Member {MANAGERS[1]}" in graph.transitive(f"HostState {MANAGERS[0]}")
+    assert {f"Member {name}" for name in NAMES[3:]} <= graph.transitive(f"HostState {MANAGERS[2]}")

@@ -1,4 +1,4 @@
-"""examples/app as its program declares it, from nothing of the cluster but the outputs of its stack."""
+"""The resources of examples/app, which uses only the outputs of the cluster's stack."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def preview(monkeypatch: pytest.MonkeyPatch, **config: str) -> Graph:
         pulumi.runtime.set_all_config({})
 
 
-def test_a_preview_knows_how_the_nodes_are_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_preview_gets_the_node_connections_from_the_stack_reference(monkeypatch: pytest.MonkeyPatch) -> None:
     app = preview(monkeypatch)
     assert {r.name for r in app.of("Service")} == {"app_web", "app_watch", "app_check", "app_prepare"}
     for service in app.of("Service"):

@@ -18,7 +18,7 @@ def graph_of(**sections):
     return run(lambda: SwarmCluster("robots", settings, endpoint="", established=False))
 
 
-def test_the_firewall_opens_each_host_s_own_ssh_port_and_its_dhcp_client():
+def test_the_firewall_opens_the_ssh_port_and_dhcp_client_port_of_each_host():
     graph = graph_of(nodes={"ida": host("192.168.1.11", port=2222)}, os={"firewall": {"ssh": ["192.168.1.0/24"]}})
     anton, ida = (graph[f"Firewall {name}"].inputs for name in ("anton", "ida"))
     assert set(anton["open"]) == {"ping", "22/tcp", "68/udp"}
@@ -26,12 +26,12 @@ def test_the_firewall_opens_each_host_s_own_ssh_port_and_its_dhcp_client():
     assert (ida["open"]["2222/tcp"], ida["existing_host"]) == (["192.168.1.0/24"], True)
 
 
-def test_a_host_finds_the_prefix_of_the_virtual_ip_itself():
+def test_an_existing_host_detects_the_prefix_length_of_the_virtual_ip():
     inputs = graph_of(cluster={"virtualIp": {"address": "192.168.1.5"}})["VirtualIp anton"].inputs
     assert (inputs["virtual"], inputs.get("prefix")) == ("192.168.1.5", None)
 
 
-def test_the_virtual_ip_is_not_a_host_s_address():
+def test_a_virtual_ip_that_equals_a_host_address_is_refused():
     assert refused(cluster={"virtualIp": {"address": "192.168.1.10"}}) == [("cluster", "virtualIp", "address")]
 
 

@@ -34,7 +34,7 @@ def test_a_swarm_ref_returns_child_options_under_both_names(method):
     assert (options.parent, options.depends_on, options.deleted_with) == (PARENT, [OTHER], CLUSTER)
 
 
-def test_named_is_versioned_object():
+def test_named_is_an_alias_of_versioned_object():
     assert Named is VersionedObject
 
 

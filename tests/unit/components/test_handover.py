@@ -1,4 +1,4 @@
-"""What the program hands over, from the state and the declared stacks."""
+"""The program derives port and subnet handovers from the state and the declared stacks."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_a_changed_network_is_checked_and_one_that_becomes_an_overlay_keeps_its_
     assert (moved.moved, moved.stopping) == ({"back": next(iter(state))}, {})
 
 
-def test_a_run_with_a_target_is_refused_and_the_input_is_no_change(monkeypatch):
+def test_a_handover_is_refused_in_a_targeted_run_and_its_input_causes_no_diff(monkeypatch):
     olds = {"name": "s_front", "network_ids": []}
     news = {**olds, "predecessors": {"removed": {"t_web": "port"}}}
     monkeypatch.setattr(provider_run.current.declared, "managers", None)
@@ -124,7 +124,7 @@ def test_a_service_waits_for_a_replaced_network_that_it_leaves():
     assert found.before("s_web") == []
 
 
-def test_a_service_waits_for_the_network_that_takes_the_subnet_of_its_own():
+def test_a_service_waits_for_the_network_that_takes_over_its_subnet():
     found = find(network("back", SUBNET) | service("s_db", ON_BACK), {"s_db": {}}, {"rear": SUBNET})
     found.made.update(rear="rear")
     assert found.before("s_db") == ["rear"]

@@ -29,7 +29,7 @@ PLAIN = claim.Inspection(True, "debian trixie", True, "running", {}, INFO, ["own
 MEMBER = replace(PLAIN, info={**INFO, "Swarm": {"LocalNodeState": "active", "Cluster": {"ID": SWARM}}})
 
 
-def has(monkeypatch, found):
+def stub_inspection(monkeypatch, found):
     monkeypatch.setattr(claim, "inspect", lambda _: found)
     monkeypatch.setattr(connection, "connect", lambda *_: SSH)
 
@@ -59,8 +59,8 @@ def claim_of(node, **changes):
         ({}, {"features": {"containerd-snapshotter": True}}, "containerd-snapshotter"),
     ],
 )
-def test_what_cannot_work_is_refused(monkeypatch, changes, daemon, named):
-    has(monkeypatch, replace(PLAIN, **changes))
+def test_an_incompatible_host_is_refused(monkeypatch, changes, daemon, named):
+    stub_inspection(monkeypatch, replace(PLAIN, **changes))
     with pytest.raises(claim.HostRefused, match=named):
         admit(SSH, daemon, [], "swarm-robots")
 
@@ -76,16 +76,16 @@ def test_a_missing_tool_is_named(monkeypatch, missing, named):
         claim.inspect(ssh)
 
 
-def test_only_keys_that_wait_for_a_restart_are_announced(monkeypatch):
-    has(monkeypatch, PLAIN)
+def test_only_daemon_keys_that_need_a_restart_are_reported(monkeypatch):
+    stub_inspection(monkeypatch, PLAIN)
     assert admit(SSH, {"debug": True, "storage-driver": "overlay2"}, [], "swarm-robots") != []
     assert admit(SSH, {"debug": True}, [], "swarm-robots") == []
-    has(monkeypatch, replace(PLAIN, containers=[]))
+    stub_inspection(monkeypatch, replace(PLAIN, containers=[]))
     assert admit(SSH, {"log-driver": "local"}, [], "swarm-robots") == []
 
 
-def test_a_host_may_be_only_in_the_stack_s_own_or_adopted_swarm(monkeypatch):
-    has(monkeypatch, MEMBER)
+def test_a_host_in_another_swarm_is_refused_unless_that_swarm_is_adopted(monkeypatch):
+    stub_inspection(monkeypatch, MEMBER)
     assert SWARM in problems(only_hosts())[0]
     assert problems(only_hosts(cluster={"adopt": SWARM})) == []
     assert problems(only_hosts(), Cluster={"managers": {"cluster_id": SWARM}}) == []
@@ -105,10 +105,10 @@ def test_a_new_name_for_a_host_is_refused():
     assert "anton" in problem and "berta" in problem
 
 
-def test_a_new_key_is_refused_while_the_old_one_answers(monkeypatch):
+def test_a_new_host_key_is_refused_while_the_old_host_is_reachable(monkeypatch):
     settings = only_hosts()
     claims = {"anton": claim_of(settings.hosts["anton"], host_key="old", address="192.168.1.99")}
-    has(monkeypatch, PLAIN)
+    stub_inspection(monkeypatch, PLAIN)
     assert "192.168.1.99" in problems(settings, HostClaim=claims)[0]
 
     def connect(target, _):
@@ -134,17 +134,19 @@ def test_a_destroy_makes_hosts_leave_before_it_undoes_their_settings(established
         assert not any(graph[f"{kind} {name}"].request.deletedWith for kind in ("Departure", "HostClaim"))
 
 
-def test_a_host_of_another_stack_is_refused_whatever_swarm_it_is_in(monkeypatch):
+def test_a_host_of_another_stack_is_refused_regardless_of_swarm_membership(monkeypatch):
     for found in (PLAIN, MEMBER):
-        has(monkeypatch, replace(found, stack="swarm-prod"))
+        stub_inspection(monkeypatch, replace(found, stack="swarm-prod"))
         assert "swarm-prod" in problems(only_hosts(cluster={"adopt": SWARM}))[0]
-        has(monkeypatch, replace(found, stack="swarm-robots"))
+        stub_inspection(monkeypatch, replace(found, stack="swarm-robots"))
         assert problems(only_hosts(cluster={"adopt": SWARM})) == []
 
 
 @pytest.mark.parametrize(("daemon", "refusals"), [({}, 0), ({"storage-driver": "zfs"}, 1)])
-def test_a_key_that_keeps_a_member_s_engine_from_starting_can_be_removed(monkeypatch, daemon, refusals):
-    has(monkeypatch, replace(PLAIN, engine="stopped", info={}, containers=[], daemon={"log-driver": "typo"}))
+def test_a_daemon_key_that_prevents_the_engine_from_starting_can_be_removed(monkeypatch, daemon, refusals):
+    stub_inspection(
+        monkeypatch, replace(PLAIN, engine="stopped", info={}, containers=[], daemon={"log-driver": "typo"})
+    )
     settings = only_hosts(docker={"daemon": daemon})
     states = {"anton": {"declared": {"daemon": {"log-driver": "typo"}}}}
     found = problems(settings, HostClaim={"anton": claim_of(settings.hosts["anton"])}, HostState=states)
@@ -156,7 +158,7 @@ def test_an_excluded_host_is_not_contacted(monkeypatch):
     assert refusals_in(host_admission.examine(only_hosts(), State(), ["anton"])) == []
 
 
-def test_a_host_is_declared_by_its_key_too():
+def test_undeclared_node_detection_gets_the_address_and_host_key_fingerprint():
     settings = only_hosts()
     graph = run(lambda: SwarmCluster("robots", settings, established=True))
     key = asyncssh.import_public_key(settings.hosts["anton"].host_key)

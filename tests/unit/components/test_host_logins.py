@@ -1,4 +1,4 @@
-"""Another address, user or port of a host is only recorded, so the run checks it first."""
+"""A host's changed address, user or port is only recorded, so the run tests the login first."""
 
 import pytest
 
@@ -15,7 +15,7 @@ NODE = SETTINGS.hosts["anton"]
 
 
 def problems(monkeypatch, former, errors, excluded=()):
-    """``errors`` has what the declared and the former login raise. Also returns the number of logins."""
+    """Return the refusals and the number of logins. The declared and the former login raise ``errors``."""
     tried = []
 
     def connect(target, _timeout):
@@ -44,7 +44,7 @@ def test_a_login_that_fails_is_refused_while_the_former_one_works(monkeypatch, f
 
 
 @pytest.mark.parametrize("errors", [(None, None), (None, Unreachable), (AuthenticationFailed, AuthenticationFailed)])
-def test_a_login_that_works_or_cannot_be_judged_is_accepted(monkeypatch, errors):
+def test_a_changed_login_is_accepted_if_it_works_or_both_logins_fail(monkeypatch, errors):
     assert problems(monkeypatch, {"user": "former"}, errors)[0] == []
 
 

@@ -1,4 +1,4 @@
-"""What VMs and images are created with, and which of it must not change those that exist."""
+"""Inputs of new VMs and images, some of which must not change existing ones."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ def with_os(**values):
     return build(prod(os=lambda _: values), established=True)
 
 
-def test_no_delete_searches_other_storages():
+def test_deleting_a_vm_does_not_delete_unreferenced_disks():
     assert {vm.inputs.get("deleteUnreferencedDisksOnDestroy") for vm in rolling().of("VmLegacy")} == {False}
 
 
@@ -33,14 +33,14 @@ def test_a_new_data_disk_is_backed_up_with_its_node_only():
     assert [disk.get("backup", True) for disk in graph[NODE].inputs["disks"]] == [True, True]
 
 
-def test_a_download_may_take_an_hour():
+def test_the_image_download_timeout_is_one_hour():
     images = rolling().of("File")
     assert {(image.inputs.get("uploadTimeout"), *image.request.ignoreChanges) for image in images} == {
         (3600, "uploadTimeout")
     }
 
 
-def test_other_mac_addresses_come_with_a_rebuild():
+def test_a_new_mac_seed_rebuilds_the_vm():
     before = rolling()[NODE]
     after = build(prod(proxmox=lambda raw: {**raw, "macSeed": "x1"}), established=True)[NODE]
     assert before.inputs["networkDevices"][0]["macAddress"] != after.inputs["networkDevices"][0]["macAddress"]

@@ -11,7 +11,7 @@ from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from tests.unit.components.graph import prod, run
 
 SETTINGS = prod(os=lambda keys: {**(keys or {}), "firewall": {"proxmox": True}})
-OF_VMS = {"proxmoxve", "File", "FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "VmFirewall"}
+VM_KINDS = {"proxmoxve", "File", "FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "VmFirewall"}
 
 
 class SshHost(Machine):
@@ -35,10 +35,10 @@ def use_hosts(monkeypatch, names):
 
 
 @pytest.mark.parametrize("established", [False, True])
-def test_a_swarm_of_ssh_hosts_has_no_resource_of_proxmox(monkeypatch, established):
+def test_a_swarm_of_ssh_hosts_has_no_proxmox_resources(monkeypatch, established):
     use_hosts(monkeypatch, SETTINGS.nodes)
     graph = graph_of(established=established)
-    assert not OF_VMS & {resource.kind for resource in graph.resources.values()}
+    assert not VM_KINDS & {resource.kind for resource in graph.resources.values()}
     for name in SETTINGS.nodes:
         member = graph[f"Member {name}"]
         assert (member.inputs["host_key"], member.inputs.get("proxmox")) == (f"key of {name}", None)
@@ -46,15 +46,15 @@ def test_a_swarm_of_ssh_hosts_has_no_resource_of_proxmox(monkeypatch, establishe
         assert not graph[f"Firewall {name}"].request.deletedWith, "the host outlives its node"
 
 
-def test_an_ssh_host_takes_its_turn_among_vms(monkeypatch):
+def test_an_ssh_host_is_part_of_the_rolling_order_with_vms(monkeypatch):
     first, second = (node.name for node in SETTINGS.managers[:2])
     use_hosts(monkeypatch, {first})
     graph = graph_of(established=True)
-    assert not {f"{kind} {first}" for kind in OF_VMS} & graph.resources.keys()
+    assert not {f"{kind} {first}" for kind in VM_KINDS} & graph.resources.keys()
     assert f"Member {first}" in graph.direct(f"VmLegacy {second}")
 
 
-def test_the_former_argument_names_mean_the_same():
+def test_the_former_argument_names_have_the_same_effect():
     names = [node.name for node in SETTINGS.workers]
 
     def effect(**options):

@@ -1,4 +1,4 @@
-"""NodeCommand: what it hands to pulumi-command, and what a shell makes of that."""
+"""NodeCommand: its inputs to pulumi-command, and their behavior in a shell."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def known_hosts(tmp_path, monkeypatch):
     return tmp_path / ".ssh" / "known_hosts"
 
 
-def public(kind):
+def public_key(kind):
     return " ".join(asyncssh.generate_private_key(kind).export_public_key().decode().split()[:2])
 
 
@@ -62,14 +62,14 @@ def in_other_project(name=NAME, **node):
     return run(program, {"access": access, "clusterId": "c1", "nodes": [{"name": NAME, **node}]})["Command x"]
 
 
-def execute(made):
-    """As sshd would: the command line through a shell."""
-    line, stdin = made.inputs["create"], plain(made.inputs["stdin"])
+def execute(resource):
+    """Run the command line in a shell, as sshd does."""
+    line, stdin = resource.inputs["create"], plain(resource.inputs["stdin"])
     return subprocess.run(["sh", "-c", line], input=stdin, capture_output=True, text=True, timeout=60, check=False)
 
 
 @pytest.mark.parametrize("find", [lambda cluster: cluster.node(NAME), lambda cluster: cluster.ref().node(NAME)])
-def test_it_runs_after_the_join_with_the_host_key_and_no_private_key(find, monkeypatch, tmp_path):
+def test_a_node_command_runs_after_the_join_with_the_host_key_and_no_private_key(find, monkeypatch, tmp_path):
     monkeypatch.setenv("PROXMOX_SWARM_SSH_KEY", str(tmp_path / "key"))
     graph = in_cluster(find)
     inputs = graph["Command x"].inputs
@@ -82,7 +82,7 @@ def test_it_runs_after_the_join_with_the_host_key_and_no_private_key(find, monke
     assert "delete" not in inputs
 
 
-def test_another_project_sees_a_rebuild():
+def test_a_rebuild_triggers_a_node_command_in_another_project():
     before, after = in_other_project(engineId="e1").inputs, in_other_project(engineId="e2").inputs
     assert [key for key in before if before[key] != after[key]] == ["triggers"]
     assert plain(after["connection"])["hostKey"] == ACCESS["host_key"]
@@ -95,25 +95,25 @@ def test_an_unknown_node_is_refused_with_the_known_names():
         in_other_project("typo", engineId="e1")
 
 
-def test_outputs_that_cannot_show_a_rebuild_are_refused():
+def test_stack_outputs_without_an_engine_id_are_refused():
     with pytest.raises(OutdatedOutputs, match=NAME):
         in_other_project()
 
 
-def test_the_inputs_are_those_of_the_package(known_hosts, monkeypatch):
+def test_the_inputs_match_the_pulumi_command_schema(known_hosts, monkeypatch):
     monkeypatch.setenv("PROXMOX_SWARM_SSH_JUMP", "me@gate.example.org")
-    known_hosts.write_text(f"gate.example.org {public('ssh-ed25519')}\n")
-    made = command(secrets={"A": "b"})
-    connection = plain(made.inputs["connection"])
-    options = {*made.request.ignoreChanges, *made.request.replaceOnChanges} - {"triggers[*]"}
-    assert made.request.type == "command:remote:Command"
+    known_hosts.write_text(f"gate.example.org {public_key('ssh-ed25519')}\n")
+    resource = command(secrets={"A": "b"})
+    connection = plain(resource.inputs["connection"])
+    options = {*resource.request.ignoreChanges, *resource.request.replaceOnChanges} - {"triggers[*]"}
+    assert resource.request.type == "command:remote:Command"
     for names, declared in (
-        ({*made.inputs, *options}, remote.CommandArgs),
+        ({*resource.inputs, *options}, remote.CommandArgs),
         (connection, remote.ConnectionArgs),
         (connection["proxy"], remote.ProxyConnectionArgs),
     ):
         assert set(names) <= set(_types.input_type_types(declared))
-    assert set(made.request.additionalSecretOutputs) <= set(_types.resource_types(remote.Command))
+    assert set(resource.request.additionalSecretOutputs) <= set(_types.resource_types(remote.Command))
 
 
 @pytest.mark.parametrize(
@@ -126,9 +126,9 @@ def test_the_inputs_are_those_of_the_package(known_hosts, monkeypatch):
 )
 def test_the_jump_host_is_pinned_by_a_key_that_the_provider_can_use(known_hosts, monkeypatch, jump, entry, host, port):
     monkeypatch.setenv("PROXMOX_SWARM_SSH_JUMP", jump)
-    usable, revoked = public("ecdsa-sha2-nistp256"), public("ssh-ed25519")
-    lines = [f"{entry} {key}" for key in (public("ssh-rsa"), revoked, usable)]
-    known_hosts.write_text("\n".join([*lines, f"@revoked {entry} {revoked}", f"other {public('ssh-ed25519')}"]))
+    usable, revoked = public_key("ecdsa-sha2-nistp256"), public_key("ssh-ed25519")
+    lines = [f"{entry} {key}" for key in (public_key("ssh-rsa"), revoked, usable)]
+    known_hosts.write_text("\n".join([*lines, f"@revoked {entry} {revoked}", f"other {public_key('ssh-ed25519')}"]))
     proxy = plain(command().inputs["connection"])["proxy"]
     assert (proxy["user"], proxy["host"], proxy["port"], proxy["hostKey"]) == ("me", host, port, usable)
 
@@ -137,30 +137,30 @@ def test_the_jump_host_is_pinned_by_a_key_that_the_provider_can_use(known_hosts,
 def test_a_jump_host_without_a_usable_key_is_refused_in_the_preview(known_hosts, monkeypatch, kind):
     monkeypatch.setenv("PROXMOX_SWARM_SSH_JUMP", "me@gate.example.org")
     if kind:
-        known_hosts.write_text(f"gate.example.org {public(kind)}\n")
+        known_hosts.write_text(f"gate.example.org {public_key(kind)}\n")
     with pytest.raises(HostKeyMismatch, match=r"gate\.example\.org"):
         command(preview=True)
 
 
 def test_values_reach_the_script_as_text_and_no_command_consumes_the_script():
     value = 'it\'s $(echo no) `echo no`\n\\ "two"'
-    done = execute(command('cat\nprintf "%s|" "$NODE_NAME" "$NODE_ADDRESS" "$A"', env={"A": value}))
-    assert (done.returncode, done.stdout) == (0, f"{NAME}|192.168.4.31|{value}|")
+    result = execute(command('cat\nprintf "%s|" "$NODE_NAME" "$NODE_ADDRESS" "$A"', env={"A": value}))
+    assert (result.returncode, result.stdout) == (0, f"{NAME}|192.168.4.31|{value}|")
 
 
 def test_the_script_stops_at_its_first_failure_and_at_the_timeout():
-    done = execute(command("sh -c 'exit 3'\necho reached"))
-    assert (done.returncode, done.stdout) == (3, "")
+    result = execute(command("sh -c 'exit 3'\necho reached"))
+    assert (result.returncode, result.stdout) == (3, "")
     assert execute(command("sleep 30", timeout=1)).returncode == 124
 
 
 def test_secrets_are_encrypted_and_so_is_the_output():
-    made = command('printf %s "$TOKEN"', secrets={"TOKEN": "hunter2"})
-    assert SECRET.items() <= made.inputs["stdin"].items()
-    assert [key for key, value in made.inputs.items() if "hunter2" in json.dumps(value)] == ["stdin"]
-    assert {"stdout", "stderr"} <= set(made.request.additionalSecretOutputs)
-    assert made.inputs["logging"] == "none"
-    assert execute(made).stdout == "hunter2"
+    resource = command('printf %s "$TOKEN"', secrets={"TOKEN": "hunter2"})
+    assert SECRET.items() <= resource.inputs["stdin"].items()
+    assert [key for key, value in resource.inputs.items() if "hunter2" in json.dumps(value)] == ["stdin"]
+    assert {"stdout", "stderr"} <= set(resource.request.additionalSecretOutputs)
+    assert resource.inputs["logging"] == "none"
+    assert execute(resource).stdout == "hunter2"
 
 
 @pytest.mark.parametrize(
@@ -182,7 +182,7 @@ def test_up_warns_when_there_is_no_agent(monkeypatch):
     assert len(warnings) == 1 and NAME in warnings[0]
 
 
-def test_programs_without_it_do_not_import_the_package():
+def test_programs_without_a_node_command_do_not_import_pulumi_command():
     modules = ", ".join(f"proxmox_swarm.components.{name}" for name in ("program", "stack", "swarm_ref"))
     code = f"import sys, {modules}; sys.exit('pulumi_command' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True, timeout=120)

@@ -132,7 +132,7 @@ def test_named_volumes_are_guarded_only_with_the_setting(site, node, change, sou
 @pytest.mark.parametrize(
     ("node", "empty", "outcome"), [(PLAIN, False, "deleted"), (PLAIN, True, None), (WITH_DISK, False, "starts")]
 )
-def test_the_volume_of_an_image(site, node, empty, outcome):
+def test_an_image_volume_blocks_a_rebuild_only_if_its_data_would_be_deleted(site, node, empty, outcome):
     site.service(None, node, empty=empty)
     assert bool(site.refusal({node: REBUILD})) == (outcome == "deleted")
     assert site.lost.get("db:/data") == outcome
@@ -150,7 +150,7 @@ def test_caches_old_copies_and_data_without_a_service_are_only_listed(site):
 
 
 @pytest.mark.parametrize("homes", [[], [Home("/srv/db", PLAIN)]])
-def test_a_service_without_a_task_counts(site, homes):
+def test_data_of_a_service_without_tasks_blocks_a_rebuild(site, homes):
     site.service("/srv/db", replicas=0)
     site.homes += homes
     assert "/srv/db" in site.refusal({PLAIN: REBUILD})
@@ -185,7 +185,7 @@ def test_a_deleted_holder_vm_needs_no_permission(site):
 
 
 @pytest.mark.parametrize("replicas", [0, 1])
-def test_a_host_that_is_added_has_not_lost_its_empty_volumes(site, replicas):
+def test_empty_volumes_of_an_added_host_are_not_reported_as_lost(site, replicas):
     site.service("files", empty=True, replicas=replicas)
     data = NodeData(PLAIN, site.survey()).read(site.world.target(PLAIN))
     assert "files" in data.items and not data.effects(Event(missing=ALL_DISKS))

@@ -17,7 +17,7 @@ from tests.unit.components.graph import ROOT, run
 
 NAMES = ("anton", "berta", "ida", "olga")
 KEYS = {name: asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode().strip() for name in NAMES}
-OFF = Unreachable("connecting by SSH", cause="no answer", hint="")
+UNREACHABLE = Unreachable("connecting by SSH", cause="no answer", hint="")
 
 
 def settings(ida=None, **sections):
@@ -35,17 +35,17 @@ def state_of(graph):
     return State.from_invoke({"outputs": {one.urn: {"outputs": one.inputs} for one in graph.resources.values()}})
 
 
-def own(graph):
+def worker_resources(graph):
     return {key: one for key, one in graph.resources.items() if one.inputs.get("node") == "ida"}
 
 
 @pytest.fixture
 def probe(monkeypatch):
-    """Runs ``find`` with these hosts off, and returns the offline workers and the warnings."""
+    """Runs ``find`` with these hosts offline, and returns the offline workers and the warnings."""
 
-    def find(declared, recorded, off, preview=False):
+    def find(declared, recorded, errors, preview=False):
         warnings = []
-        monkeypatch.setattr(presence, "offline_error", lambda target: off.get(target.node))
+        monkeypatch.setattr(presence, "offline_error", lambda target: errors.get(target.node))
         monkeypatch.setattr(offline, "leads_from", lambda _managers: None)
         monkeypatch.setattr(pulumi.log, "warn", warnings.append)
         monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: preview)
@@ -56,45 +56,47 @@ def probe(monkeypatch):
     return find
 
 
-def test_it_keeps_the_recorded_resources_in_their_order_whatever_the_settings_say(probe):
+def test_an_offline_worker_keeps_its_recorded_resources_and_order_despite_changed_settings(probe):
     before = graph_of(settings({"hooks": {"beforeJoin": "a", "afterJoin": "b"}}))
     changed = settings({"labels": {"new": "1"}}, os={"firewall": {}})
-    found, _ = probe(changed, state_of(before), {"ida": OFF})
+    found, _ = probe(changed, state_of(before), {"ida": UNREACHABLE})
     now = graph_of(changed, offline=found)
-    assert {one.urn for one in own(now).values()} == {one.urn for one in own(before).values()}
-    for key, one in own(now).items():
+    assert {one.urn for one in worker_resources(now).values()} == {one.urn for one in worker_resources(before).values()}
+    for key, one in worker_resources(now).items():
         assert {*before[key].inputs} <= {*one.request.ignoreChanges, "node", "managers", "may_be_offline"}
-        assert before.behind(key) & own(before).keys() <= now.behind(key)
+        assert before.transitive(key) & worker_resources(before).keys() <= now.transitive(key)
     assert now["Member ida"].request.deletedWith == before["Member ida"].request.deletedWith
-    assert "Member berta" in now.direct("Member olga") and "Member ida" not in now.behind("Member olga")
+    assert "Member berta" in now.direct("Member olga") and "Member ida" not in now.transitive("Member olga")
     assert list(now["CaRotation ca"].request.ignoreChanges) == ["generation"]
 
 
 @pytest.mark.parametrize("established", [False, True])
-def test_one_that_has_never_been_on_has_no_resources(established):
+def test_a_worker_that_has_never_been_online_has_no_resources(established):
     graph = graph_of(settings(), offline={"ida": {}}, established=established)
-    assert not own(graph)
+    assert not worker_resources(graph)
     assert len(graph.of("Member")) == 3
     assert not graph["CaRotation ca"].request.ignoreChanges
 
 
 def test_a_preview_that_reaches_no_node_shows_the_changes(probe):
-    recorded, nobody = state_of(graph_of(settings())), {"ida": OFF, "anton": OFF}
-    assert list(probe(settings(), recorded, nobody, preview=True)[0]) == []
-    assert list(probe(settings(), recorded, nobody)[0]) == ["ida"]
-    assert list(probe(settings(), recorded, {"ida": OFF}, preview=True)[0]) == ["ida"]
+    recorded, all_offline = state_of(graph_of(settings())), {"ida": UNREACHABLE, "anton": UNREACHABLE}
+    assert list(probe(settings(), recorded, all_offline, preview=True)[0]) == []
+    assert list(probe(settings(), recorded, all_offline)[0]) == ["ida"]
+    assert list(probe(settings(), recorded, {"ida": UNREACHABLE}, preview=True)[0]) == ["ida"]
 
 
-def test_another_machine_and_a_postponed_rotation_each_get_a_warning(probe):
+def test_a_host_key_mismatch_and_a_postponed_rotation_each_get_a_warning(probe):
     recorded = state_of(graph_of(settings()))
     other = HostKeyMismatch("checking the host key", cause="it differs", hint="")
-    assert len(probe(settings(), recorded, {"ida": OFF})[1]) == 1
+    assert len(probe(settings(), recorded, {"ida": UNREACHABLE})[1]) == 1
     assert "192.0.2.3" in probe(settings(), recorded, {"ida": other})[1][0]
-    assert len(probe(settings(cluster={"rotate": {"ca": 2}}), recorded, {"ida": OFF})[1]) == 2
+    assert len(probe(settings(cluster={"rotate": {"ca": 2}}), recorded, {"ida": UNREACHABLE})[1]) == 2
 
 
 def test_a_former_manager_is_not_skipped(probe):
     urn = f"urn:pulumi:prod::swarm::swarm:index:SwarmCluster$swarm:index:ManagerQuorum${DYNAMIC}Member::ida"
     assert probe(
-        settings(), State.from_invoke({"outputs": {urn: {"outputs": {"node": "ida", "role": "manager"}}}}), {"ida": OFF}
+        settings(),
+        State.from_invoke({"outputs": {urn: {"outputs": {"node": "ida", "role": "manager"}}}}),
+        {"ida": UNREACHABLE},
     ) == ({}, [])

@@ -14,7 +14,7 @@ from tests.unit.components.graph import Graph, build, prod
 MANAGER, WORKER = "docker-app-1", "docker-infra-1"
 
 
-def single(manager: dict[str, Any] | None = None, **changes: Callable[[Any], Any]) -> Settings:
+def single_manager(manager: dict[str, Any] | None = None, **changes: Callable[[Any], Any]) -> Settings:
     def nodes(found: Any) -> Any:
         return {MANAGER: {**found[MANAGER], "data": 5, **(manager or {})}, WORKER: found[WORKER]}
 
@@ -23,12 +23,12 @@ def single(manager: dict[str, Any] | None = None, **changes: Callable[[Any], Any
 
 def assert_in_order(graph: Graph, *keys: str) -> None:
     for index in range(1, len(keys)):
-        assert keys[index - 1] in graph.behind(keys[index]), keys[index - 1 : index + 1]
+        assert keys[index - 1] in graph.transitive(keys[index]), keys[index - 1 : index + 1]
 
 
 @pytest.mark.parametrize("established", [False, True])
 def test_the_state_is_saved_before_the_vm_and_restored_before_anything_needs_a_manager(established: bool) -> None:
-    graph = build(single(os=lambda os: {**os, "firewall": {}}), established=established)
+    graph = build(single_manager(os=lambda os: {**os, "firewall": {}}), established=established)
     own = [
         f"{kind} {MANAGER}"
         for kind in ("SavedState", "FileLegacy", "VmLegacy", "HostState", "Firewall", "RestoredState")
@@ -37,8 +37,8 @@ def test_the_state_is_saved_before_the_vm_and_restored_before_anything_needs_a_m
     assert list(graph[own[0]].request.additionalSecretOutputs) == ["copy"]
 
 
-def test_an_upgrade_of_the_engines_still_takes_the_manager_last() -> None:
-    graph = build(single(), established=True, engines=Upgrade({MANAGER: "28.0.0"}, (MANAGER,), ()))
+def test_an_engine_upgrade_updates_the_only_manager_last() -> None:
+    graph = build(single_manager(), established=True, engines=Upgrade({MANAGER: "28.0.0"}, (MANAGER,), ()))
     assert_in_order(graph, f"Member {WORKER}", f"HostState {MANAGER}", f"RestoredState {MANAGER}", f"Member {MANAGER}")
     assert_in_order(graph, f"SavedState {MANAGER}", f"VmLegacy {MANAGER}")
 
@@ -46,22 +46,24 @@ def test_an_upgrade_of_the_engines_still_takes_the_manager_last() -> None:
 @pytest.mark.parametrize(
     "changed",
     [
-        lambda: single({"generation": 2}),
-        lambda: single({"ip": 35}),
-        lambda: single({"id": 4150}),
-        lambda: single({"host": "pve03"}),
-        lambda: single({"data": 0}),
-        lambda: single(proxmox=lambda found: {**found, "image": {**found["image"], "sha512": "b" * 128}}),
-        lambda: single(proxmox=lambda found: {**found, "macSeed": "other"}),
+        lambda: single_manager({"generation": 2}),
+        lambda: single_manager({"ip": 35}),
+        lambda: single_manager({"id": 4150}),
+        lambda: single_manager({"host": "pve03"}),
+        lambda: single_manager({"data": 0}),
+        lambda: single_manager(proxmox=lambda found: {**found, "image": {**found["image"], "sha512": "b" * 128}}),
+        lambda: single_manager(proxmox=lambda found: {**found, "macSeed": "other"}),
     ],
 )
-def test_whatever_replaces_the_vm_saves_the_state(changed: Callable[[], Settings]) -> None:
-    assert saved_for(changed()) != saved_for(single())
+def test_every_vm_replacement_saves_the_swarm_state(changed: Callable[[], Settings]) -> None:
+    assert save_trigger(changed()) != save_trigger(single_manager())
 
 
-def test_a_change_in_place_does_not() -> None:
-    assert saved_for(single({"memory": 16, "cpu": 8, "data": 9, "labels": {"a": "b"}})) == saved_for(single())
+def test_an_in_place_change_does_not_save_the_swarm_state() -> None:
+    assert save_trigger(single_manager({"memory": 16, "cpu": 8, "data": 9, "labels": {"a": "b"}})) == save_trigger(
+        single_manager()
+    )
 
 
-def saved_for(settings: Settings) -> Any:
+def save_trigger(settings: Settings) -> Any:
     return build(settings, established=True)[f"SavedState {MANAGER}"].inputs["rebuilt_for"]

@@ -1,4 +1,4 @@
-"""What each resource is registered with, besides its inputs: protection, deletion, replacement, aliases, secrets."""
+"""Resource options: protection, deletion, replacement, aliases and secrets."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ DATA_NODES = ["docker-infra-1", "docker-infra-2", "docker-infra-3"]
 
 
 def changed(key: str, node: str = "", **values: Any) -> Settings:
-    """Production with some values of a top-level key changed: of all of it, or of one node or pool in it."""
+    """Return the production settings with changed values in a section, or in one of its nodes or pools."""
 
     def change(raw: Any) -> Any:
         return {**raw, node: {**raw[node], **values}} if node else {**raw, **values}
@@ -30,7 +30,7 @@ def changed(key: str, node: str = "", **values: Any) -> Settings:
     return prod(**{key: change})
 
 
-def having(graph: Graph, option: Callable[[Any], Any]) -> set[str]:
+def with_option(graph: Graph, option: Callable[[Any], Any]) -> set[str]:
     return {key for key, resource in graph.resources.items() if option(resource.request)}
 
 
@@ -42,50 +42,53 @@ def names(graph: Graph, *kinds: str) -> set[str]:
 def test_claims_data_holders_and_the_cluster_are_protected_and_nothing_else(graph: Callable[[], Graph]) -> None:
     built = graph()
     holders = {f"VmLegacy {node}-data" for node in DATA_NODES}
-    assert having(built, lambda r: r.protect) == names(built, "Claim") | holders | {"Cluster managers", "CaRotation ca"}
+    assert with_option(built, lambda r: r.protect) == names(built, "Claim") | holders | {
+        "Cluster managers",
+        "CaRotation ca",
+    }
 
 
 def test_without_protection_nothing_is_protected() -> None:
-    assert having(build(changed("proxmox", protect=False), established=True), lambda r: r.protect) == set()
+    assert with_option(build(changed("proxmox", protect=False), established=True), lambda r: r.protect) == set()
 
 
 @pytest.mark.parametrize("graph", [bring_up, rolling])
-def test_only_what_the_swarm_itself_holds_goes_with_it(graph: Callable[[], Graph]) -> None:
+def test_only_resources_stored_in_the_swarm_are_deleted_with_the_cluster(graph: Callable[[], Graph]) -> None:
     built = graph()
-    gone_with = {key: r.request.deletedWith for key, r in built.resources.items() if r.request.deletedWith}
-    assert set(gone_with) == names(
+    deleted_with = {key: r.request.deletedWith for key, r in built.resources.items() if r.request.deletedWith}
+    assert set(deleted_with) == names(
         built, "Member", "ClusterSettings", "Autolock", "TokenRotation", "CaRotation", "Undeclared"
     )
-    assert {built.key_of(urn) for urn in gone_with.values()} == {"Cluster managers"}
+    assert {built.key_of(urn) for urn in deleted_with.values()} == {"Cluster managers"}
 
 
-def test_names_and_addresses_are_fixed_so_the_old_goes_before_the_new_comes() -> None:
+def test_resources_with_fixed_names_and_addresses_use_delete_before_replace() -> None:
     graph = bring_up()
-    deleted_first = having(graph, lambda r: r.deleteBeforeReplace)
+    deleted_first = with_option(graph, lambda r: r.deleteBeforeReplace)
     assert deleted_first == names(graph, "VmLegacy", "HostState", "Member")
 
 
-def test_nothing_is_kept_on_delete_or_imported() -> None:
+def test_no_resource_is_retained_on_delete_or_imported() -> None:
     graph = bring_up()
-    assert having(graph, lambda r: r.retainOnDelete) == set()
-    assert having(graph, lambda r: r.importId) == set()
+    assert with_option(graph, lambda r: r.retainOnDelete) == set()
+    assert with_option(graph, lambda r: r.importId) == set()
 
 
-def test_no_disk_is_taken_from_a_machine_that_runs() -> None:
+def test_moving_or_detaching_a_disk_replaces_the_vm() -> None:
     graph = rolling()
     found = {vm.name: list(vm.request.replaceOnChanges) for vm in graph.of("VmLegacy")}
     assert found["docker-app-1"] == ["disks[0].datastoreId", "disks[1]"]
     assert found["docker-infra-1"] == found["docker-infra-1-data"] == ["disks[0].datastoreId"]
 
 
-def test_who_mounts_a_data_disk_is_asked_before_it_is_made_anew() -> None:
-    """Pulumi asks whatever has an input of what it is to replace."""
+def test_host_state_has_a_property_dependency_on_the_data_disk_holder() -> None:
+    """Pulumi diffs every resource that has an input from the resource being replaced."""
     sources = {host.name: set(host.request.propertyDependencies["disk"].urns) for host in rolling().of("HostState")}
     assert {name for name, urns in sources.items() if urns} == set(DATA_NODES)
     assert {urn.split("::")[-1] for urn in sources["docker-infra-1"]} == {"docker-infra-1-data"}
 
 
-def test_the_replacement_trigger_says_in_words_what_a_machine_was_made_with() -> None:
+def test_the_replacement_trigger_is_a_readable_description_of_the_vm() -> None:
     found = {
         vm.name: vm.request.replacement_trigger.string_value
         for vm in rolling().of("VmLegacy")
@@ -127,12 +130,12 @@ IMAGE = {
         (changed("access", user="ops"), 0),
     ],
 )
-def test_only_what_a_living_machine_cannot_take_over_rebuilds_it(settings: Settings, rebuilt: int) -> None:
+def test_only_changes_that_cannot_be_applied_in_place_rebuild_a_vm(settings: Settings, rebuilt: int) -> None:
     before, after = triggers(prod()), triggers(settings)
     assert len([name for name in before if before[name] != after[name]]) == rebuilt
 
 
-def test_what_the_provider_reads_back_differently_is_ignored() -> None:
+def test_properties_that_the_provider_reads_back_differently_are_ignored() -> None:
     graph = bring_up()
     always = {*MANUAL_OPTIONS, "nodeName"}
     ignored = {vm.name: [key for key in vm.request.ignoreChanges if key not in always] for vm in graph.of("VmLegacy")}
@@ -141,12 +144,12 @@ def test_what_the_provider_reads_back_differently_is_ignored() -> None:
     # The holder grows a data disk; the machine it is attached to must not try.
     assert ignored["docker-infra-1"] == ["initialization.dns", "disks[0].speed", "disks[1].speed", "disks[1].size"]
     assert {key for key, value in ignored.items() if len(value) == 4} == set(DATA_NODES)
-    assert having(graph, lambda r: list(r.ignoreChanges)) == names(graph, "VmLegacy", "File")
-    assert having(graph, lambda r: always <= set(r.ignoreChanges)) == names(graph, "VmLegacy")
+    assert with_option(graph, lambda r: list(r.ignoreChanges)) == names(graph, "VmLegacy", "File")
+    assert with_option(graph, lambda r: always <= set(r.ignoreChanges)) == names(graph, "VmLegacy")
 
 
 def alias_urns(graph: Graph, key: str) -> set[str]:
-    """Where else the engine looks for a resource in the last state (sdk/go/common/resource/urn)."""
+    """Return the alias URNs that the engine looks up in the previous state (sdk/go/common/resource/urn)."""
     found = set()
     for alias in graph[key].request.aliases:
         parent = alias.spec.parentUrn.split("::")
@@ -155,8 +158,8 @@ def alias_urns(graph: Graph, key: str) -> set[str]:
     return found
 
 
-def promoted(node: str, role: str) -> Settings:
-    """Production with a node in another role; what that does to the quorum is meant."""
+def with_role(node: str, role: str) -> Settings:
+    """Return the production settings with a node's role changed and the quorum guards relaxed."""
 
     def change(raw: Any) -> Any:
         return {**raw, node: {**raw[node], "role": role}}
@@ -166,40 +169,40 @@ def promoted(node: str, role: str) -> Settings:
 
 @cache
 def with_promoted_worker() -> Graph:
-    return build(promoted("swarmpit-mgmt", "manager"), established=True)
+    return build(with_role("swarmpit-mgmt", "manager"), established=True)
 
 
 def test_a_worker_that_becomes_a_manager_keeps_its_member() -> None:
     before, after = rolling(), with_promoted_worker()
-    was, now = before["Member swarmpit-mgmt"].urn, after["Member swarmpit-mgmt"].urn
-    assert was != now
-    assert was in alias_urns(after, "Member swarmpit-mgmt")
+    old_urn, new_urn = before["Member swarmpit-mgmt"].urn, after["Member swarmpit-mgmt"].urn
+    assert old_urn != new_urn
+    assert old_urn in alias_urns(after, "Member swarmpit-mgmt")
 
 
 def test_a_manager_that_becomes_a_worker_keeps_its_member() -> None:
-    before, after = rolling(), build(promoted("docker-app-3", "worker"), established=True)
-    was, now = before["Member docker-app-3"].urn, after["Member docker-app-3"].urn
-    assert was != now
-    assert was in alias_urns(after, "Member docker-app-3")
+    before, after = rolling(), build(with_role("docker-app-3", "worker"), established=True)
+    old_urn, new_urn = before["Member docker-app-3"].urn, after["Member docker-app-3"].urn
+    assert old_urn != new_urn
+    assert old_urn in alias_urns(after, "Member docker-app-3")
 
 
-def test_a_node_that_changes_its_role_changes_nothing_else_by_name() -> None:
+def test_a_role_change_affects_only_the_urns_of_the_member_and_its_pool() -> None:
     after = with_promoted_worker()
     moved = {rolling().key_of(urn) for urn in set(rolling().urns()) - set(after.urns())}
     assert moved == {"Member swarmpit-mgmt", "WorkerPool mgmt"}
 
 
-def test_a_worker_keeps_its_name_in_the_tree_when_it_changes_pools() -> None:
+def test_a_worker_keeps_its_urn_when_it_changes_pools() -> None:
     after = build(changed("nodes", "swarmpit-mgmt", pool="infra"), established=True)
     assert after["Member swarmpit-mgmt"].urn == rolling()["Member swarmpit-mgmt"].urn
 
 
-def test_every_member_is_found_under_both_parents() -> None:
+def test_every_member_has_an_alias_for_the_other_role() -> None:
     graph = bring_up()
     for member in graph.of("Member"):
         known = {urn.split("::")[2].split("$")[1] for urn in {member.urn} | alias_urns(graph, str(member))}
         assert known == {"swarm:index:ManagerQuorum", "swarm:index:WorkerPool"}
-    assert having(graph, lambda r: list(r.aliases)) == names(graph, "Member")
+    assert with_option(graph, lambda r: list(r.aliases)) == names(graph, "Member")
 
 
 def test_the_first_boots_private_outputs_are_secret() -> None:
@@ -208,27 +211,27 @@ def test_the_first_boots_private_outputs_are_secret() -> None:
         assert set(boot.request.additionalSecretOutputs) == {"user_data", "host_private_key"}
 
 
-def holders_of(value: Any, text: str, secret: bool = False) -> list[bool]:
-    """For each place where a text stands in a request's properties, whether it is marked secret there."""
+def secret_flags(value: Any, text: str, secret: bool = False) -> list[bool]:
+    """Return, for each occurrence of a text in a request's properties, whether it is marked secret."""
     if isinstance(value, str):
         return [secret] if text in value else []
     if isinstance(value, dict):
         marked = secret or SECRET.items() <= value.items()
-        return [found for part in value.values() for found in holders_of(part, text, marked)]
+        return [found for part in value.values() for found in secret_flags(part, text, marked)]
     if isinstance(value, list):
-        return [found for part in value for found in holders_of(part, text, secret)]
+        return [found for part in value for found in secret_flags(part, text, secret)]
     return []
 
 
-def test_a_private_host_key_goes_into_the_snippet_alone_and_as_a_secret() -> None:
+def test_a_private_host_key_appears_only_in_the_snippet_and_as_a_secret() -> None:
     graph = bring_up()
-    places = {key: holders_of(MessageToDict(r.request.object), PRIVATE) for key, r in graph.resources.items()}
+    places = {key: secret_flags(MessageToDict(r.request.object), PRIVATE) for key, r in graph.resources.items()}
     assert {key for key, found in places.items() if found} == names(graph, "FileLegacy")
     assert all(all(found) for found in places.values())
 
 
 def test_no_credential_of_the_environment_becomes_an_input(monkeypatch: pytest.MonkeyPatch) -> None:
-    words = {
+    credentials = {
         "PROXMOX_VE_API_TOKEN": "root@pam!t=token-canary",
         "PROXMOX_VE_PASSWORD": "password-canary",
         "PROXMOX_VE_USERNAME": "user-canary",
@@ -237,7 +240,7 @@ def test_no_credential_of_the_environment_becomes_an_input(monkeypatch: pytest.M
         "PROXMOX_SWARM_SSH_JUMP": "jump-canary@host",
         "SSH_AUTH_SOCK": "/agent-canary",
     }
-    for name, value in words.items():
+    for name, value in credentials.items():
         monkeypatch.setenv(name, value)
     graph = build(prod(), established=False)
     everything = json.dumps([MessageToDict(resource.request.object) for resource in graph.resources.values()])
@@ -248,32 +251,38 @@ def test_the_provider_gets_its_credentials_from_the_environment_only() -> None:
     assert set(bring_up()["proxmoxve proxmox"].inputs) == {"endpoint", "insecure"}
 
 
-def test_managers_share_an_address_where_one_is_declared() -> None:
+def test_managers_share_a_declared_virtual_ip() -> None:
     assert not build(prod(), established=True).of("VirtualIp")
     shared = changed("cluster", virtualIp={"address": "192.168.4.20", "port": 80})
     graph = build(shared, established=True)
-    held = {
+    virtual_ips = {
         each.name: (each.inputs["virtual"], each.inputs["port"], each.inputs["peers"]) for each in graph.of("VirtualIp")
     }
     peers = ["192.168.4.30", "192.168.4.31", "192.168.4.32"]
-    assert held == dict.fromkeys(("docker-app-1", "docker-app-2", "docker-app-3"), ("192.168.4.20", 80.0, peers))
+    assert virtual_ips == dict.fromkeys(("docker-app-1", "docker-app-2", "docker-app-3"), ("192.168.4.20", 80.0, peers))
 
 
-def test_a_node_s_firewall_stands_before_it_joins_and_knows_all_nodes() -> None:
+def test_the_firewall_is_configured_before_the_join_and_lists_all_nodes() -> None:
     assert not build(prod(), established=True).of("Firewall")
-    walled = changed("os", firewall={"allow": [{"ports": [80]}]})
-    graph = build(walled, established=True)
+    with_firewall = changed("os", firewall={"allow": [{"ports": [80]}]})
+    graph = build(with_firewall, established=True)
     assert len(graph.of("Firewall")) == 7
-    wall, member = graph["Firewall docker-app-2"], graph["Member docker-app-2"]
-    assert wall.urn in member.request.dependencies
-    assert wall.inputs["nodes"]["docker-infra-1"] == ["192.168.4.40", "192.168.12.40"]
-    assert wall.inputs["open"]["80/tcp"] == ["0.0.0.0/0", "::/0"]
-    assert graph.key_of(wall.request.deletedWith) == "VmLegacy docker-app-2", "nobody asks a machine that is deleted"
-    assert [manager["node"] for manager in wall.inputs["managers"]] == ["docker-app-1", "docker-app-2", "docker-app-3"]
-    assert build(walled, established=False)["Firewall docker-app-2"].inputs["managers"] == []
+    firewall, member = graph["Firewall docker-app-2"], graph["Member docker-app-2"]
+    assert firewall.urn in member.request.dependencies
+    assert firewall.inputs["nodes"]["docker-infra-1"] == ["192.168.4.40", "192.168.12.40"]
+    assert firewall.inputs["open"]["80/tcp"] == ["0.0.0.0/0", "::/0"]
+    assert graph.key_of(firewall.request.deletedWith) == "VmLegacy docker-app-2", (
+        "nobody asks a machine that is deleted"
+    )
+    assert [manager["node"] for manager in firewall.inputs["managers"]] == [
+        "docker-app-1",
+        "docker-app-2",
+        "docker-app-3",
+    ]
+    assert build(with_firewall, established=False)["Firewall docker-app-2"].inputs["managers"] == []
 
 
-def test_people_from_a_directory_are_let_in_on_every_node_and_the_password_is_a_secret() -> None:
+def test_ldap_is_configured_on_every_node_and_the_password_is_a_secret() -> None:
     assert not build(prod(), established=True).of("Ldap")
     ldap = {"uris": ["ldaps://ldap.example.org"], "base": "dc=example", "login": ["admins"], "ssh": ["publickey"]}
     account = {"bind": "cn=reader", "password": "reader"}
@@ -295,7 +304,7 @@ def test_people_from_a_directory_are_let_in_on_every_node_and_the_password_is_a_
     )
 
 
-def test_files_that_outlive_a_node_have_three_servers_and_are_mounted_on_all_nodes() -> None:
+def test_a_glusterfs_volume_has_three_servers_and_is_mounted_on_all_nodes() -> None:
     kinds = ("GlusterServer", "GlusterVolume", "Mount")
     assert not any(build(prod(), established=True).of(kind) for kind in kinds)
     settings = prod(glusterfs=lambda _: {"shared": {"nodes": DATA_NODES, "path": "/mnt/shared"}})
@@ -316,7 +325,7 @@ def test_files_that_outlive_a_node_have_three_servers_and_are_mounted_on_all_nod
         assert {server.urn, mount.urn} <= {*graph["Member docker-infra-2"].request.dependencies}
 
 
-def test_folders_of_stacks_are_made_on_the_volume_that_they_are_on() -> None:
+def test_bind_mount_folders_are_created_on_their_glusterfs_volume() -> None:
     settings = prod(glusterfs=lambda _: {"shared": {"nodes": DATA_NODES, "path": "/mnt/shared"}})
 
     def service(*sources: str, kind: str = "bind") -> dict[str, Any]:
@@ -336,7 +345,7 @@ def test_folders_of_stacks_are_made_on_the_volume_that_they_are_on() -> None:
     assert graph["GlusterVolume shared"].inputs["folders"] == ["a/b", "wiki"]
 
 
-def test_network_mounts_are_there_before_a_node_joins() -> None:
+def test_network_file_systems_are_mounted_before_a_node_joins() -> None:
     assert not build(prod(), established=True).of("Mount")
     mounts = [{"source": "nas:/a", "path": "/mnt/a"}, {"source": "nas:/b", "path": "/mnt/b", "options": "ro"}]
     for established in (True, False):
@@ -349,7 +358,7 @@ def test_network_mounts_are_there_before_a_node_joins() -> None:
         assert graph.key_of(mount.request.deletedWith) == "VmLegacy docker-app-2"
 
 
-def test_the_key_of_cephfs_is_a_secret_and_nfs_is_recorded_as_before() -> None:
+def test_the_cephfs_key_is_a_secret_and_nfs_inputs_are_unchanged() -> None:
     key = "AQ" * 19 + "=="
     mounts = [
         {"source": "10.0.0.1,10.0.0.2:/", "path": "/mnt/a", "type": "ceph", "user": "swarm", "secret": "cephfs"},
@@ -368,7 +377,7 @@ def test_the_key_of_cephfs_is_a_secret_and_nfs_is_recorded_as_before() -> None:
     assert not nfs.request.additionalSecretOutputs
 
 
-def test_hooks_stand_before_and_after_the_join() -> None:
+def test_hooks_run_before_and_after_the_join() -> None:
     assert not [*build(prod(), established=True).of("BeforeJoin"), *build(prod(), established=True).of("InSwarm")]
     hooks: dict[str, Any] = {"beforeJoin": "mount -a", "beforeLeave": "umount -a"}
     graph = build(changed("nodes", "docker-infra-1", hooks=hooks), established=True)
@@ -379,16 +388,16 @@ def test_hooks_stand_before_and_after_the_join() -> None:
     assert (before.name, after.name) == ("docker-infra-1", "docker-infra-1"), "as what is left alone with the node"
     assert "secrets" not in before.inputs
     hooks["secrets"] = {"KEY": "vpn"}
-    typed = prod(
+    with_secret = prod(
         nodes=lambda raw: {**raw, "docker-infra-1": {**raw["docker-infra-1"], "hooks": hooks}},
         secrets=lambda raw: {**(raw or {}), "vpn": "canary"},
     )
-    for hook in (build(typed, established=True).of(kind)[0] for kind in ("BeforeJoin", "InSwarm")):
+    for hook in (build(with_secret, established=True).of(kind)[0] for kind in ("BeforeJoin", "InSwarm")):
         assert hook.inputs["secrets"] == {**SECRET, "value": {"KEY": "canary"}}
         assert hook.request.additionalSecretOutputs == ["secrets"]
 
 
-def test_the_notes_of_a_machine_lead_to_its_settings() -> None:
+def test_the_vm_description_links_to_the_settings() -> None:
     plain, linked = (
         build(settings, established=True)["VmLegacy docker-app-1"].inputs["description"]
         for settings in (prod(), changed("proxmox", link="https://git.example.org/swarm"))
@@ -414,13 +423,13 @@ def hardware(settings: Settings) -> dict[str, Any]:
         (changed("networks", "storage", bridge="vmbr1"), 0),
     ],
 )
-def test_what_a_machine_takes_over_at_its_next_start_power_cycles_it(settings: Settings, cycled: int) -> None:
+def test_changes_that_apply_at_boot_power_cycle_the_vm(settings: Settings, cycled: int) -> None:
     before, after = hardware(prod()), hardware(settings)
     assert len([name for name in before if before[name] != after[name]]) == cycled
 
 
 def under_ha(hosts: int = 3, **ha: Any) -> Graph:
-    """Production under HA, with so many hosts declared."""
+    """Return the production graph with HA enabled and this number of hosts."""
     more = {f"pve0{number}": {"datastore": "tank"} for number in range(4, hosts + 1)}
 
     def declared(raw: Any) -> Any:
@@ -432,7 +441,7 @@ def under_ha(hosts: int = 3, **ha: Any) -> Graph:
     return build(prod(proxmox=declared, pools=pools), established=True)
 
 
-def test_a_machine_under_ha_prefers_its_host_and_its_data_disk_comes_along() -> None:
+def test_an_ha_rule_keeps_a_vm_and_its_data_disk_on_the_preferred_host() -> None:
     assert not [*rolling().of("Haresource"), *rolling().of("Harule")]
     graph = under_ha()
     assert {each.name: each.inputs["state"] for each in graph.of("Haresource")} == {
@@ -447,8 +456,8 @@ def test_a_machine_under_ha_prefers_its_host_and_its_data_disk_comes_along() -> 
     )
 
 
-def test_what_is_made_anew_leaves_ha_before_and_comes_back_afterwards() -> None:
-    """Pulumi asks whatever has an input of what it is to replace; Proxmox VE drops the rest with the machine."""
+def test_ha_resources_are_deleted_before_a_vm_replacement_and_recreated_after_it() -> None:
+    """Pulumi diffs only resources with an input from the replaced VM. Proxmox VE deletes the others with the VM."""
     graph = under_ha()
     for kind, key in (("Haresource", "resourceId"), ("Harule", "resources")):
         request = graph[f"{kind} docker-app-1"].request
@@ -456,12 +465,12 @@ def test_what_is_made_anew_leaves_ha_before_and_comes_back_afterwards() -> None:
         assert request.propertyDependencies[key].urns
 
 
-def test_managers_share_no_host_where_there_is_one_to_spare() -> None:
+def test_managers_get_an_ha_anti_affinity_rule_if_there_is_a_spare_host() -> None:
     rule = under_ha(hosts=4)["Harule managers"]
     assert (rule.inputs["affinity"], len(rule.inputs["resources"])) == ("negative", 3)
 
 
-def test_a_group_of_proxmox_ve_8_stands_for_the_rules() -> None:
+def test_an_ha_group_of_proxmox_ve_8_replaces_the_ha_rules() -> None:
     graph = under_ha(hosts=4, group="swarm", maxRestart=2)
     assert not graph.of("Harule")
     found = graph["Haresource docker-app-1"]

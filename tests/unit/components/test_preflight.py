@@ -1,4 +1,4 @@
-"""What the program refuses before it registers a resource: on the state of a release, with the lab's Proxmox VE API."""
+"""Preflight checks, tested with the state of a release and the lab's Proxmox VE API."""
 
 import asyncio
 import copy
@@ -36,7 +36,7 @@ STATE = {
 
 
 def declared(nodes=(), rename=("", ""), protect=True, **more):
-    """The settings that the state was made from, with nodes changed or (None) removed, and a host renamed."""
+    """Return the settings of the recorded state, with nodes changed or (None) removed, and a host renamed."""
     raw = read_stack_file(RECORD / "settings" / "Pulumi.lab.yaml", "swarm")
     raw = {**json.loads(json.dumps(raw).replace(*rename)), "include": ["settings.yaml"], "stacks": {}, **more}
     raw["proxmox"]["protect"] = protect
@@ -52,7 +52,7 @@ def state(rename=("", "")):
 
 
 class Requests:
-    """Sends what the client asks of proxmoxer to the lab's API."""
+    """Forwards the client's proxmoxer requests to the lab's API."""
 
     def __init__(self, send, path=""):
         self._send, self._path = send, path
@@ -70,31 +70,31 @@ class Requests:
 class Site:
     def __init__(self, folder, monkeypatch):
         self.folder, self.monkeypatch = folder, monkeypatch
-        self.places = {name: node.host for name, node in declared().nodes.items()}
-        self.down, self.lacking, self.warnings = [], [], []
+        self.vm_hosts = {name: node.host for name, node in declared().nodes.items()}
+        self.down, self.missing_privileges, self.warnings = [], [], []
         monkeypatch.setenv("PROXMOX_VE_API_TOKEN", "root@pam!swarm=x")
         monkeypatch.setattr(pulumi.log, "warn", self.warnings.append)
         monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
 
     def check(self, settings, recorded=None, **run):
-        """The lines of the refusal."""
+        """Run the preflight checks and return the lines of the refusal."""
 
         async def scenario(api):
             loop = asyncio.get_running_loop()
             for name, node in declared().nodes.items():
-                made = await api.task("POST", f"nodes/{self.places[name]}/qemu", vmid=node.vm_id, name=name)
-                assert made == "OK"
+                status = await api.task("POST", f"nodes/{self.vm_hosts[name]}/qemu", vmid=node.vm_id, name=name)
+                assert status == "OK"
             report(api.pve)
             for host in self.down:
                 api.pve.faults.add(Fault("api-down", host=host))
 
             def send(path, parameters):
-                answer = asyncio.run_coroutine_threadsafe(api.call("GET", path, **parameters), loop).result()
-                if answer.status != 200:
-                    raise ResourceException(answer.status, answer.reason, "")
-                for right in self.lacking if path == "access/permissions" else ():
-                    answer.data.get("/", {}).pop(right, None)
-                return answer.data
+                response = asyncio.run_coroutine_threadsafe(api.call("GET", path, **parameters), loop).result()
+                if response.status != 200:
+                    raise ResourceException(response.status, response.reason, "")
+                for privilege in self.missing_privileges if path == "access/permissions" else ():
+                    response.data.get("/", {}).pop(privilege, None)
+                return response.data
 
             self.monkeypatch.setattr(client, "log_in", lambda *_: Requests(send))
             return await refusal(settings, recorded, **run)
@@ -113,7 +113,7 @@ async def refusal(settings, recorded=None, **run):
 
 
 def offline(settings, recorded=None, **run):
-    """The refusal without Proxmox VE."""
+    """Run the preflight checks without Proxmox VE and return the lines of the refusal."""
     return asyncio.run(refusal(settings, recorded, **run))
 
 
@@ -132,18 +132,18 @@ def site(tmp_path, monkeypatch):
     return Site(tmp_path, monkeypatch)
 
 
-def test_the_state_of_a_release_passes_without_a_word(site):
+def test_the_state_of_a_release_passes_without_warnings(site):
     assert site.check(declared()) == [] and site.warnings == []
 
 
 def test_a_migrated_vm_is_reported_and_kept(site):
-    site.places[PLAIN] = "pve03"
+    site.vm_hosts[PLAIN] = "pve03"
     assert site.check(declared({PLAIN: {"labels": {"a": "b"}}})) == []
     names(site.warnings, PLAIN, "pve03", "pve01", "--refresh")
 
 
 def test_a_migrated_vm_is_not_restarted_where_it_could_not_start(site):
-    site.places[PLAIN] = "pve03"
+    site.vm_hosts[PLAIN] = "pve03"
     names(site.check(declared({PLAIN: {"memory": 2}})), PLAIN, "pve03", "pve01", "local")
     assert site.check(declared({PLAIN: {"memory": 2, "generation": 2}})) == []
     assert site.check(declared({PLAIN: {"memory": 2}}), excluded=(PLAIN,)) == []
@@ -155,7 +155,7 @@ def test_settings_with_the_old_name_of_a_host_are_refused_with_the_new_one(site)
 
 
 @pytest.mark.parametrize("refreshed", [False, True])
-def test_a_state_with_the_old_name_of_a_host_is_left_to_the_command(site, refreshed):
+def test_a_state_with_the_old_name_of_a_host_requires_proxmox_swarm_up(site, refreshed):
     before = state(("pve02", "rack-2"))
     for name in ON_PVE02 if refreshed else ():
         before.vms[name].outputs["nodeName"] = "pve02"
@@ -178,15 +178,15 @@ def test_an_offline_host_is_refused_unless_its_nodes_are_excluded(site):
         ("new", {"pool": "infra", "host": "pve02", "id": 4205, "ip": 45}, ["pve02"]),
     ],
 )
-def test_no_node_leaves_or_comes_to_an_offline_host(site, name, change, words):
+def test_nodes_cannot_be_added_to_or_removed_from_an_offline_host(site, name, change, words):
     site.down = ["pve02"]
     names(site.check(declared({name: change}), excluded=ON_PVE02, prepared=True), name, *words)
 
 
-def test_a_start_order_needs_the_right(site):
+def test_a_start_order_needs_the_sys_modify_privilege(site):
     ordered = declared({PLAIN: {"startup": {"order": 1}}})
     assert site.check(ordered) == []
-    site.lacking = ["Sys.Modify"]
+    site.missing_privileges = ["Sys.Modify"]
     assert site.check(declared()) == []
     names(site.check(ordered), "Sys.Modify", "--roles SwarmStartup --propagate 0")
 
@@ -196,7 +196,7 @@ def test_ha_needs_shared_storage(site):
 
 
 @pytest.mark.parametrize("token", [None, endpoint.PLACEHOLDER_TOKEN])
-def test_without_credentials_proxmox_is_not_asked(monkeypatch, token):
+def test_without_credentials_proxmox_is_not_contacted(monkeypatch, token):
     if token:
         monkeypatch.setenv("PROXMOX_VE_API_TOKEN", token)
     monkeypatch.setattr(host_checks, "Client", lambda *_, **__: pytest.fail("asked"))
@@ -204,11 +204,11 @@ def test_without_credentials_proxmox_is_not_asked(monkeypatch, token):
 
 
 @pytest.mark.parametrize(("host", "preview", "refused"), [("pve01", False, 0), ("pve03", True, 0), ("pve03", False, 1)])
-def test_without_an_answer_only_the_change_of_a_host_is_refused(site, monkeypatch, host, preview, refused):
-    def silent(*_, **__):
+def test_an_api_timeout_blocks_only_moving_a_vm_to_another_host(site, monkeypatch, host, preview, refused):
+    def time_out(*_, **__):
         raise client.ProxmoxError("timeout")
 
-    monkeypatch.setattr(host_checks, "Client", silent)
+    monkeypatch.setattr(host_checks, "Client", time_out)
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: preview)
     lines = offline(declared({PLAIN: {"host": host}}))
     assert len(lines) == refused
@@ -216,7 +216,7 @@ def test_without_an_answer_only_the_change_of_a_host_is_refused(site, monkeypatc
 
 
 @pytest.mark.parametrize(("change", "name"), [(None, WITH_DISK), ({"data": 0}, f"{WITH_DISK}-data")])
-def test_what_is_protected_is_deleted_by_the_command_alone(change, name):
+def test_deleting_a_protected_node_or_disk_requires_the_remove_option(change, name):
     names(offline(declared({WITH_DISK: change})), f"{UP} --remove {name}`")
     assert offline(declared({WITH_DISK: change}), prepared=True) == []
     unprotected = state()
@@ -226,16 +226,16 @@ def test_what_is_protected_is_deleted_by_the_command_alone(change, name):
 
 
 @pytest.mark.parametrize("change", [{"host": "pve03"}, {"dataId": 4790}])
-def test_a_data_disk_does_not_move(change):
+def test_moving_a_data_disk_is_refused(change):
     names(offline(declared({WITH_DISK: change}), prepared=True), WITH_DISK, "pve02", "4701")
 
 
-def test_new_managers_need_one_that_stays():
+def test_replacing_all_managers_with_new_nodes_is_refused():
     guards = {"fewerManagers": True}
-    gone = {f"docker-app-{number}": {"role": "worker"} for number in (1, 2, 3)}
+    demoted = {f"docker-app-{number}": {"role": "worker"} for number in (1, 2, 3)}
     new = {"new": {"pool": "app", "host": "pve03", "id": 4109, "ip": 39}}
-    names(offline(declared({**gone, **new}, guards=guards), prepared=True), "new", "docker-app-1")
-    assert offline(declared({**gone, PLAIN: {"role": "manager"}}, guards=guards)) == []
+    names(offline(declared({**demoted, **new}, guards=guards), prepared=True), "new", "docker-app-1")
+    assert offline(declared({**demoted, PLAIN: {"role": "manager"}}, guards=guards)) == []
 
 
 def test_a_failed_rebuild_may_be_finished_but_not_undone():
@@ -249,13 +249,13 @@ def test_a_failed_rebuild_may_be_finished_but_not_undone():
 
 
 def test_a_first_boot_file_has_another_name_after_each_move():
-    home, away = (declared({PLAIN: {"host": host}}).nodes[PLAIN] for host in ("pve01", "pve03"))
+    home, relocated = (declared({PLAIN: {"host": host}}).nodes[PLAIN] for host in ("pve01", "pve03"))
     before, moved = state(), state()
-    ending = rebuild.file_ending(away, before)
+    ending = rebuild.file_ending(relocated, before)
     assert rebuild.file_ending(home, before) == ".yaml" != ending
     snippet = moved.snippets[PLAIN].outputs
     snippet.update(nodeName="pve03", id=snippet["id"].replace(".yaml", ending))
-    assert (rebuild.file_ending(away, moved), rebuild.file_ending(home, moved)) == (ending, ".yaml")
+    assert (rebuild.file_ending(relocated, moved), rebuild.file_ending(home, moved)) == (ending, ".yaml")
     assert rebuild.digest_in(snippet["id"]) == before.first_boots[PLAIN].outputs["digest"]
 
 
@@ -268,8 +268,8 @@ def test_an_earlier_generation_does_not_get_its_old_file_name_back():
 
 def test_only_this_stacks_leftover_uploads_are_deleted(tmp_path, monkeypatch):
     monkeypatch.setenv("PROXMOX_VE_TMPDIR", str(tmp_path))
-    ours = state().first_boots[PLAIN].outputs["user_data"]
-    for name, text in {"raw1": ours, "raw2": "#cloud-config\nhostname: other\n", "notes": ours}.items():
+    user_data = state().first_boots[PLAIN].outputs["user_data"]
+    for name, text in {"raw1": user_data, "raw2": "#cloud-config\nhostname: other\n", "notes": user_data}.items():
         (tmp_path / name).write_text(text)
     stale_uploads.remove(state())
     assert sorted(file.name for file in tmp_path.iterdir()) == ["notes", "raw2"]
@@ -280,7 +280,7 @@ def test_the_program_refuses_before_it_registers_anything(monkeypatch):
     monkeypatch.setattr(endpoint, "first_answering", lambda endpoints: endpoints[0])
     monkeypatch.setattr(graph.Graph, "add", lambda _, resource: registered.append(resource))
     monkeypatch.setattr(
-        graph._Answers, "call", lambda _, args: {"outputs": copy.deepcopy(STATE) if "stackName" in args.args else {}}
+        graph._Mocks, "call", lambda _, args: {"outputs": copy.deepcopy(STATE) if "stackName" in args.args else {}}
     )
     config = graph.stack_config()
     nodes = json.loads(config["swarm:nodes"])

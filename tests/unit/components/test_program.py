@@ -1,4 +1,4 @@
-"""The whole program on the production stack: its outputs, and which shape of the graph it takes."""
+"""The complete program on the production stack: its outputs, and its choice of bring-up or rolling order."""
 
 from __future__ import annotations
 
@@ -64,13 +64,13 @@ NODE = {
 }
 
 
-ASKED: list[tuple[str, ...]] = []
+PROBED_ENDPOINTS: list[tuple[str, ...]] = []
 
 
 @pytest.fixture(scope="module", autouse=True)
 def no_network() -> Iterator[None]:
     def first(endpoints: Any) -> str:
-        ASKED.append(tuple(endpoints))
+        PROBED_ENDPOINTS.append(tuple(endpoints))
         return str(endpoints[1])
 
     with pytest.MonkeyPatch.context() as patch:
@@ -82,17 +82,17 @@ def no_network() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def fresh(no_network: None) -> Graph:
-    """The program on a stack that has never been up."""
+    """The graph of a stack that has never been deployed."""
     return run_main(stack_config())
 
 
 def edges(graph: Graph) -> dict[str, set[str]]:
-    """What each resource of the cluster itself depends on."""
+    """Return the direct dependencies of each resource, except for workloads."""
     own = [key for key, resource in graph.resources.items() if "swarm:index:Workloads" not in resource.urn]
     return {key: graph.direct(key) for key in own}
 
 
-def test_outputs_have_these_names_and_no_others(fresh: Graph) -> None:
+def test_the_stack_has_exactly_the_expected_outputs(fresh: Graph) -> None:
     outputs = fresh.outputs
     assert set(outputs) == OUTPUTS
     assert len(outputs["nodes"]) == 7
@@ -111,7 +111,7 @@ def test_every_output_is_documented_and_nothing_else_is() -> None:
     assert first_column("### The `nodes` output") == NODE | {"devices"}
 
 
-def test_outputs_say_what_is_there(fresh: Graph) -> None:
+def test_outputs_describe_the_cluster(fresh: Graph) -> None:
     outputs = fresh.outputs
     assert outputs["clusterId"] == "the cluster's id"
     assert outputs["managerAddresses"] == ["192.168.4.30", "192.168.4.31", "192.168.4.32"]
@@ -137,7 +137,7 @@ def test_outputs_say_what_is_there(fresh: Graph) -> None:
     }
 
 
-def test_the_unlock_keys_are_secret_and_no_other_output_is_or_holds_one(fresh: Graph) -> None:
+def test_the_unlock_keys_are_the_only_secrets_in_the_outputs(fresh: Graph) -> None:
     assert all(fresh.outputs[name] == {**SECRET, "value": UNLOCK} for name in SECRETS)
     text = json.dumps({name: value for name, value in fresh.outputs.items() if name not in SECRETS})
     assert PRIVATE not in text and UNLOCK not in text
@@ -146,11 +146,11 @@ def test_the_unlock_keys_are_secret_and_no_other_output_is_or_holds_one(fresh: G
     assert "SWMTKN" not in text
 
 
-def test_a_fresh_stack_is_brought_up(fresh: Graph) -> None:
+def test_a_new_stack_uses_the_bring_up_order(fresh: Graph) -> None:
     assert edges(fresh) == edges(bring_up())
 
 
-def test_a_cluster_that_stands_rolls_and_takes_the_nodes_first_that_are_not_well(
+def test_an_established_cluster_gets_a_rolling_update_with_unhealthy_nodes_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PROXMOX_SWARM_FIRST", "docker-app-3 swarmpit-mgmt")
@@ -158,53 +158,55 @@ def test_a_cluster_that_stands_rolls_and_takes_the_nodes_first_that_are_not_well
     assert edges(graph) == edges(build(prod(), established=True, first=["docker-app-3", "swarmpit-mgmt"]))
 
 
-def test_workers_that_the_last_up_did_not_have_wait_for_no_turn() -> None:
+def test_new_workers_do_not_wait_for_the_rolling_update_of_other_workers() -> None:
     nodes = [{"name": node.name} for node in prod().nodes.values() if node.name != "docker-infra-2"]
     graph = run_main(stack_config(), {"clusterId": "7q3x", "nodes": nodes})
-    there = {node["name"] for node in nodes}
-    assert edges(graph) == edges(build(prod(), established=True, there=there))
-    assert "Member docker-infra-1" not in graph.behind("VmLegacy docker-infra-2")
+    existing = {node["name"] for node in nodes}
+    assert edges(graph) == edges(build(prod(), established=True, there=existing))
+    assert "Member docker-infra-1" not in graph.transitive("VmLegacy docker-infra-2")
 
 
-def test_disks_that_people_moved_stay_until_another_datastore_is_declared(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_manually_moved_disks_stay_until_another_datastore_is_declared(monkeypatch: pytest.MonkeyPatch) -> None:
     config = {**stack_config(), "swarm:stacks": "{}"}
     first = run_main(config)
     last = {"clusterId": "7q3x", "nodes": first.outputs["nodes"]}
 
-    def having(graph: Graph, ignored: Collection[str]) -> set[str]:
+    def vms_ignoring(graph: Graph, ignored: Collection[str]) -> set[str]:
         return {vm.name for vm in graph.of("VmLegacy") if set(ignored) <= set(vm.request.ignoreChanges)}
 
     nodes = {*prod().nodes}
-    assert having(first, OWN_DISKS) == set(), "what is made now is made where it is declared"
-    assert having(run_main(config, last), OWN_DISKS) == nodes
-    unnoted = [{key: value for key, value in node.items() if key != "datastore"} for node in last["nodes"]]
-    assert having(run_main(config, {**last, "nodes": unnoted}), OWN_DISKS) == nodes, "a state from before it was noted"
+    assert vms_ignoring(first, OWN_DISKS) == set(), "what is made now is made where it is declared"
+    assert vms_ignoring(run_main(config, last), OWN_DISKS) == nodes
+    without_datastore = [{key: value for key, value in node.items() if key != "datastore"} for node in last["nodes"]]
+    assert vms_ignoring(run_main(config, {**last, "nodes": without_datastore}), OWN_DISKS) == nodes, (
+        "a state from before it was noted"
+    )
 
     declared = json.loads(config["swarm:nodes"])
     declared["docker-app-1"]["datastore"] = "local-lvm"
     hosts = json.loads(config["swarm:proxmox"])
     hosts["hosts"]["pve01"]["datastores"] = ["local-lvm"]
     moved = {**config, "swarm:nodes": json.dumps(declared), "swarm:proxmox": json.dumps(hosts)}
-    assert having(run_main(moved, last), OWN_DISKS) == nodes - {"docker-app-1"}
-    # Left alone in a run, it is still to be moved by the next.
+    assert vms_ignoring(run_main(moved, last), OWN_DISKS) == nodes - {"docker-app-1"}
+    # A node that is excluded from one run must still be moved by the next.
     for name, value in RunOptions(excluded=("docker-app-1",)).added_to({}).items():
         monkeypatch.setenv(name, value)
     assert run_main(moved, last).outputs["nodes"] == last["nodes"]
 
 
-def test_a_firewall_names_the_members_that_it_would_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_firewall_warns_about_undeclared_members_that_it_would_block(monkeypatch: pytest.MonkeyPatch) -> None:
     warned: list[str] = []
     monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: warned.append(text))
     last = {"clusterId": "7q3x", "undeclared": [{"hostname": "old-1", "address": "192.168.4.9", "id": "x"}]}
     config = {**stack_config(), "swarm:stacks": "{}"}
     run_main(config, last)
     assert not [text for text in warned if "firewall" in text]
-    walled = json.dumps({**json.loads(config["swarm:os"]), "firewall": {}})
-    run_main({**config, "swarm:os": walled}, last)
+    with_firewall = json.dumps({**json.loads(config["swarm:os"]), "firewall": {}})
+    run_main({**config, "swarm:os": with_firewall}, last)
     golden.check([text for text in warned if "firewall" in text], "old-1")
 
 
-def test_a_published_port_that_the_firewall_keeps_closed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_published_port_that_the_firewall_blocks_gets_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     warned: list[str] = []
     monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: warned.append(text))
     config = stack_config()
@@ -218,12 +220,12 @@ def test_a_published_port_that_the_firewall_keeps_closed_is_named(monkeypatch: p
     assert hints([{"ports": [80]}]) == []
 
 
-def stood(last: dict[str, Any], said: bool | None = None) -> tuple[LastUp, list[tuple[str, Any]]]:
-    """What the stack thinks of its last self, and what it asked the engine for that."""
+def read_last_up(last: dict[str, Any], override: bool | None = None) -> tuple[LastUp, list[tuple[str, Any]]]:
+    """Return the result of ``last_up`` and the engine calls that it made."""
     found: list[LastUp] = []
 
     async def main() -> None:
-        found.append(await last_up(said))
+        found.append(await last_up(override))
 
     graph = run(lambda: pulumi.run(main), last)
     assert graph.urns() == [], "asking must not make a resource: a refresh would show its drift"
@@ -244,22 +246,22 @@ def stood(last: dict[str, Any], said: bool | None = None) -> tuple[LastUp, list[
         ),
     ],
 )
-def test_a_cluster_stands_once_an_up_has_ended_with_one(last: dict[str, Any], expected: LastUp) -> None:
-    asked = [("pulumi:pulumi:readStackOutputs", {"name": "organization/swarm/prod"})]
-    assert stood(last) == (expected, asked)
+def test_a_cluster_is_established_once_the_outputs_have_a_cluster_id(last: dict[str, Any], expected: LastUp) -> None:
+    expected_calls = [("pulumi:pulumi:readStackOutputs", {"name": "organization/swarm/prod"})]
+    assert read_last_up(last) == (expected, expected_calls)
 
 
-@pytest.mark.parametrize("said", [True, False])
-def test_it_can_be_said_instead(said: bool) -> None:
-    assert stood({} if said else {"clusterId": "7q3x"}, said) == (LastUp(said), [])
+@pytest.mark.parametrize("override", [True, False])
+def test_the_established_option_overrides_the_last_outputs(override: bool) -> None:
+    assert read_last_up({} if override else {"clusterId": "7q3x"}, override) == (LastUp(override), [])
 
 
-def test_the_provider_talks_to_the_endpoint_that_answers(fresh: Graph) -> None:
-    assert ASKED[0] == ("https://pve01:8006", "https://pve02:8006", "https://pve03:8006")
+def test_the_provider_uses_the_first_reachable_endpoint(fresh: Graph) -> None:
+    assert PROBED_ENDPOINTS[0] == ("https://pve01:8006", "https://pve02:8006", "https://pve03:8006")
     assert fresh["proxmoxve proxmox"].inputs["endpoint"] == "https://pve02:8006"
 
 
-def test_bad_settings_end_the_program_with_every_problem_and_no_resource() -> None:
+def test_invalid_settings_fail_the_program_with_every_problem() -> None:
     config = stack_config()
     nodes = json.loads(config["swarm:nodes"])
     nodes["docker-app-1"]["host"] = "pve09"
@@ -273,5 +275,5 @@ def test_bad_settings_end_the_program_with_every_problem_and_no_resource() -> No
 def test_a_finding_of_the_last_up_is_not_reported_as_current(monkeypatch: pytest.MonkeyPatch) -> None:
     warned: list[str] = []
     monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: warned.append(text))
-    stood({"clusterId": "7q3x", "nodes": [{"name": "otto", "detail": "no-route"}]})
+    read_last_up({"clusterId": "7q3x", "nodes": [{"name": "otto", "detail": "no-route"}]})
     assert [("otto: no-route" in text, "`up`" in text) for text in warned] == [(True, True)]

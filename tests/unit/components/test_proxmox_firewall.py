@@ -1,4 +1,4 @@
-"""Where the VMs' firewalls are in the graph: their order is what keeps nodes from being cut off."""
+"""The dependency order of VM firewalls, which keeps nodes from being blocked."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NODE = "docker-infra-1"
 
 
 @pytest.mark.parametrize("established", [False, True])
-def test_a_node_is_let_in_before_its_vm_and_filtered_before_it_joins(established: bool) -> None:
+def test_a_node_is_allowed_before_its_vm_is_created_and_filtered_before_it_joins(established: bool) -> None:
     graph = build(SETTINGS, established=established)
     order = ("Claim", "FirewallPeer", "VmLegacy", "Firewall", "VmFirewall", "Member")
     for earlier, later in pairwise(order):
@@ -32,7 +32,7 @@ def test_adopted_machines_are_refused() -> None:
         build(replace(SETTINGS, nodes={**SETTINGS.nodes, NODE: adopted}), established=True)
 
 
-def test_the_program_does_not_import_it_unasked() -> None:
+def test_the_vm_firewall_provider_is_imported_lazily() -> None:
     module = "proxmox_swarm.providers.nodes.vm_firewall"
     code = f"import sys, proxmox_swarm.components.program; sys.exit({module!r} in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True, timeout=120)

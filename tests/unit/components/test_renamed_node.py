@@ -1,4 +1,4 @@
-"""A node that takes another's id or address is refused; with `renamedFrom` the state follows and nothing is replaced."""
+"""Reusing a node's id or address is refused. `renamedFrom` renames the node in the state and replaces nothing."""
 
 import copy
 import json
@@ -32,7 +32,7 @@ def deployment():
 
 
 @pytest.mark.parametrize("change", [{}, {"id": 4299}, {"ip": 99}])
-def test_a_new_name_is_refused_with_the_way_to_rename(change):
+def test_a_new_name_is_refused_with_a_renamed_from_hint(change):
     for prepared in (False, True):
         names(offline(renamed(**change), prepared=prepared), "db1", f"renamedFrom: {WITH_DISK}")
     with pytest.raises(CommandError, match="renamedFrom"):
@@ -45,16 +45,16 @@ def test_swapped_addresses_are_refused():
     assert len(lines) == 2 and all(one in line and other in line and "renamedFrom" not in line for line in lines)
 
 
-def test_plain_pulumi_is_sent_to_the_command():
+def test_a_rename_requires_proxmox_swarm_up():
     names(offline(renamed(renamedFrom=WITH_DISK)), "db1", WITH_DISK, UP)
 
 
-def test_a_rename_keeps_the_id():
+def test_a_rename_that_changes_the_vm_id_is_refused():
     names(offline(renamed(renamedFrom=WITH_DISK, id=4299, ip=99)), "db1", str(OLD.vm_id), "4299")
 
 
 @pytest.mark.parametrize("written", [WITH_DISK, "its-first-name"])
-def test_the_state_follows_and_then_passes(written):
+def test_a_rename_updates_the_state_and_then_passes_preflight(written):
     settings, state, before = renamed(renamedFrom=written), deployment(), deployment()
     assert renamed_nodes.record_renames(State(state), renamed_nodes.pending_renames(settings, State(state)))
     assert renamed_nodes.pending_renames(settings, State(state)) == {}
@@ -78,7 +78,7 @@ def test_a_services_own_values_are_not_renamed():
     assert next(r for r in state["resources"] if r["urn"] == service["urn"])["inputs"]["env"] == {"node": WITH_DISK}
 
 
-def test_no_rename_after_a_killed_run():
+def test_a_rename_is_refused_while_the_state_has_pending_operations():
     with pytest.raises(CommandError, match="refresh"):
         renamed_nodes.pending_renames(
             renamed(renamedFrom=WITH_DISK),

@@ -1,4 +1,4 @@
-"""A service declared in Python is the one that the Docker CLI makes of the same words in a Compose file."""
+"""A service declared in Python equals the one that the Docker CLI derives from an equivalent Compose file."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ SWARM = SwarmRef(managers=[NODE], cluster_id="c", nodes=[NODE])
 SHARED: dict[str, Any] = {"secrets": {"password": "a secret"}, "configs": {"site": "a config"}}
 
 #: Options of Service, and the same in a Compose file.
-SAME: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
+EQUIVALENT: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "nothing": ({}, {}),
     "replicas": (
         {"replicas": 3, "max_replicas_per_node": 1, "accept": 2, "constraints": ["node.role==worker"]},
@@ -195,7 +195,7 @@ SAME: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     ),
 }
 COMPOSE = {
-    "services": {str(i): {"image": "nginx:1.29.3", **compose} for i, (_, compose) in enumerate(SAME.values())},
+    "services": {str(i): {"image": "nginx:1.29.3", **compose} for i, (_, compose) in enumerate(EQUIVALENT.values())},
     "volumes": {
         "data": {"labels": {"color": "red"}, "driver_opts": {"type": "tmpfs", "device": "x"}},
         "plain": {},
@@ -212,64 +212,68 @@ def stack(**args: Any) -> Graph:
 
 
 def inputs(graph: Graph, kind: str) -> dict[str, dict[str, Any]]:
-    """What resources were registered with, without the provider itself."""
+    """Return the inputs of the resources of one kind, without the serialized provider."""
     return {r.name: {key: value for key, value in r.inputs.items() if key != "__provider"} for r in graph.of(kind)}
 
 
 @pytest.fixture(scope="module")
-def both(tmp_path_factory: pytest.TempPathFactory) -> tuple[Graph, Graph]:
+def graphs(tmp_path_factory: pytest.TempPathFactory) -> tuple[Graph, Graph]:
     folder = tmp_path_factory.mktemp("shop")
     (folder / "site").write_text("a config")
     (folder / "compose.yaml").write_text(yaml.safe_dump(COMPOSE))
-    services = {str(i): Service(image="nginx:1.29.3", **python) for i, (python, _) in enumerate(SAME.values())}
+    services = {str(i): Service(image="nginx:1.29.3", **python) for i, (python, _) in enumerate(EQUIVALENT.values())}
     return (
         stack(services=services, networks={"front": {"options": {"a": "b"}}}, **SHARED),
         stack(file=folder / "compose.yaml", secrets=SHARED["secrets"]),
     )
 
 
-@pytest.mark.parametrize("options", SAME)
-def test_the_same_words_make_the_same_service(both: tuple[Graph, Graph], options: str) -> None:
-    name = f"shop_{list(SAME).index(options)}"
-    python, compose = (inputs(graph, "Service")[name] for graph in both)
+@pytest.mark.parametrize("options", EQUIVALENT)
+def test_python_and_compose_declare_the_same_service(graphs: tuple[Graph, Graph], options: str) -> None:
+    name = f"shop_{list(EQUIVALENT).index(options)}"
+    python, compose = (inputs(graph, "Service")[name] for graph in graphs)
     assert python == compose
 
 
 @pytest.mark.parametrize("kind", ["Network", "Secret", "Config"])
-def test_the_same_networks_secrets_and_configs_come_with_it(both: tuple[Graph, Graph], kind: str) -> None:
-    python, compose = (inputs(graph, kind) for graph in both)
+def test_python_and_compose_declare_the_same_networks_secrets_and_configs(
+    graphs: tuple[Graph, Graph], kind: str
+) -> None:
+    python, compose = (inputs(graph, kind) for graph in graphs)
     assert python == compose != {}
 
 
-def test_a_service_comes_after_what_it_uses(both: tuple[Graph, Graph]) -> None:
-    python, compose = both
-    key = f"Service shop_{list(SAME).index('files')}"
+def test_a_service_depends_on_its_secrets_configs_and_networks(graphs: tuple[Graph, Graph]) -> None:
+    python, compose = graphs
+    key = f"Service shop_{list(EQUIVALENT).index('files')}"
     assert python.direct(key) == compose.direct(key) >= {"Secret password", "Config shop_site", "Network shop_default"}
 
 
-def test_a_files_secret_keeps_its_bytes_and_template() -> None:
+def test_a_secret_from_a_file_keeps_its_bytes_and_templating() -> None:
     contents = {"shop_key": Content(b"\xff\x00"), "shop_page": Content(b"{{ .Node.Hostname }}", templating="golang")}
-    made = inputs(run(lambda: Stack("shop", StackArgs(SWARM, file=StackSpec("shop", secrets=contents)))), "Secret")
-    assert secret_text.to_base64(made["shop_key"]["value"]["value"]) == "/wA="
-    assert "templating" not in made["shop_key"]
-    assert made["shop_page"]["templating"] == "golang"
+    registered = inputs(
+        run(lambda: Stack("shop", StackArgs(SWARM, file=StackSpec("shop", secrets=contents)))), "Secret"
+    )
+    assert secret_text.to_base64(registered["shop_key"]["value"]["value"]) == "/wA="
+    assert "templating" not in registered["shop_key"]
+    assert registered["shop_page"]["templating"] == "golang"
 
 
-def test_what_other_resources_give_goes_into_a_service() -> None:
+def test_a_service_accepts_outputs_of_other_resources() -> None:
     def program() -> None:
         image, address = pulumi.Output.from_input("ghcr.io/me/app:1"), pulumi.Output.secret("db:5432")
         logins = {"ghcr.io": Login("me", "pw"), "docker.io": Login("me", "other")}
         services = {"web": Service(image=image, env={"DB": address})}
         Stack("shop", StackArgs(swarm=SWARM, services=services, registries=logins))
 
-    made = inputs(run(program), "Service")["shop_web"]
-    assert made["image"] == "ghcr.io/me/app:1"
-    assert made["env"]["DB"] == {**SECRET, "value": "db:5432"}
-    told = json.loads(base64.urlsafe_b64decode(made["auth"]["value"]))
-    assert told == {"username": "me", "password": "pw", "serveraddress": "ghcr.io"}
+    registered = inputs(run(program), "Service")["shop_web"]
+    assert registered["image"] == "ghcr.io/me/app:1"
+    assert registered["env"]["DB"] == {**SECRET, "value": "db:5432"}
+    auth = json.loads(base64.urlsafe_b64decode(registered["auth"]["value"]))
+    assert auth == {"username": "me", "password": "pw", "serveraddress": "ghcr.io"}
 
 
-def test_what_fits_no_declared_node_is_refused_before_anything_is_done() -> None:
+def test_a_service_that_fits_no_declared_node_is_refused() -> None:
     node = DeclaredNode("a", "manager", "active", {}, cpu=4, memory=8, adopted=False)
     swarm = replace(SWARM, declared=[node], members={})
     service = Service(image="x:1", constraints=["node.hostname==b"], env={"A": "1"})
@@ -277,8 +281,8 @@ def test_what_fits_no_declared_node_is_refused_before_anything_is_done() -> None
         run(lambda: Stack("shop", StackArgs(swarm=swarm, services={"web": service})))
 
 
-def test_in_another_programs_swarm_only_what_is_new_is_looked_for() -> None:
-    """Its networks and configs were found by the engine before there was a look: an upgrade shows nothing new."""
+def test_in_a_referenced_swarm_only_an_external_secret_adds_a_lookup() -> None:
+    """Earlier releases left networks and configs to the engine, so an upgrade must not add a lookup for them."""
     options: dict[str, Any] = {"networks": ["web", "host"], "configs": {"/etc/motd": File()}}
     before = stack(services={"web": Service(image="x:1", **options)})
     assert not before.of("External")
@@ -289,12 +293,12 @@ def test_in_another_programs_swarm_only_what_is_new_is_looked_for() -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
+    ("options", "names"),
     [
         ({"mode": "global", "replicas": 2}, ["shop_web", "replicas", "replicated", "global"]),
         ({"max_concurrent": 2}, ["max_concurrent", "replicated-job"]),
     ],
 )
-def test_what_cannot_be_is_refused(options: dict[str, Any], words: list[str]) -> None:
-    with golden.raises(pulumi.RunError, *words):
+def test_options_that_conflict_with_the_service_mode_are_refused(options: dict[str, Any], names: list[str]) -> None:
+    with golden.raises(pulumi.RunError, *names):
         stack(services={"web": Service(image="x:1", **options)})

@@ -1,4 +1,4 @@
-"""Stacks beside each other: one file under several names, and what one makes as the external object of another."""
+"""Stacks that share a Compose file, or use each other's networks, secrets and configs as external objects."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ configs: {motd: {external: true}}
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    made = tmp_path_factory.mktemp("stacks")
+    path = tmp_path_factory.mktemp("stacks")
     texts = {"shop.yaml": SHOP, "admin.yaml": ADMIN, "key": "a", "other": "b"}
     for name, text in {**texts, "closed.yaml": SHOP.replace("attachable", "internal")}.items():
-        (made / name).write_text(text)
-    return made
+        (path / name).write_text(text)
+    return path
 
 
-def started(folder: Path, **stacks: dict[str, Any]) -> Graph:
+def graph_of(folder: Path, **stacks: dict[str, Any]) -> Graph:
     declared = {name: {**stack, "file": str(folder / stack["file"])} for name, stack in stacks.items()}
     config = stack_config() | {"swarm:stacks": json.dumps(declared), "swarm:overlays": "{}", "swarm:secrets": "{}"}
     with pytest.MonkeyPatch.context() as patch:
@@ -57,8 +57,8 @@ def started(folder: Path, **stacks: dict[str, Any]) -> Graph:
 
 @pytest.fixture(scope="module")
 def graph(folder: Path) -> Graph:
-    """The admin's stack comes first: the shop waits for it, and it for the shop's network."""
-    return started(
+    """Stack shop waits for stack admin, which in turn waits for the network of shop."""
+    return graph_of(
         folder,
         admin={"file": "admin.yaml"},
         shop={"file": "shop.yaml", "after": ["admin"]},
@@ -66,7 +66,7 @@ def graph(folder: Path) -> Graph:
     )
 
 
-def test_another_stacks_network_secret_and_config_are_used_and_come_first(graph: Graph) -> None:
+def test_a_service_uses_and_waits_for_the_network_secret_and_config_of_another_stack(graph: Graph) -> None:
     tool = graph["Service admin_tool"]
     assert tool.inputs["network_ids"] == ["network id of shop_default"]
     assert {"Network shop_default", "Secret key", "Config motd"} <= graph.direct("Service admin_tool")
@@ -76,13 +76,13 @@ def test_another_stacks_network_secret_and_config_are_used_and_come_first(graph:
     assert not graph.of("External"), "all of it is declared"
 
 
-def test_one_file_is_two_stacks_under_two_names(graph: Graph) -> None:
+def test_one_compose_file_can_be_deployed_as_two_stacks(graph: Graph) -> None:
     one, two = (graph[f"Service {name}_web"].inputs for name in ("shop", "preview"))
     assert (one["mounts"]["/data"]["source"], two["mounts"]["/data"]["source"]) == ("shop_data", "preview_data")
     assert set(one["networks"]) - set(two["networks"]) == {"shop_default"}
     assert [r.name for r in graph.of("Network")].count("front") == 1
     assert set(one["network_ids"]) & set(two["network_ids"]) == {"network id of front"}
-    # Each has its own content, under names that people's states have kept for the first one.
+    # Each stack has its own content. The first keeps the resource names that existing states have.
     assert {r.name for r in graph.of("Config")} == {"motd", "preview.motd"}
     assert {r.name for r in graph.of("Secret")} == {"key", "preview.key"}
     assert one["configs"]["/etc/motd"]["config_name"] != two["configs"]["/etc/motd"]["config_name"]
@@ -90,12 +90,12 @@ def test_one_file_is_two_stacks_under_two_names(graph: Graph) -> None:
 
 def test_a_network_that_two_stacks_declare_differently_is_refused(folder: Path) -> None:
     with golden.raises(pulumi.RunError, "two", "front", "one", "attachable"):
-        started(folder, one={"file": "shop.yaml"}, two={"file": "closed.yaml"})
+        graph_of(folder, one={"file": "shop.yaml"}, two={"file": "closed.yaml"})
 
 
-def test_a_stack_that_is_down_leaves_its_network_to_be_looked_for(
+def test_the_network_of_a_stack_that_is_down_is_looked_up_as_external(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PROXMOX_SWARM_STACKS", "admin")
-    graph = started(folder, admin={"file": "admin.yaml"}, shop={"file": "shop.yaml"})
+    graph = graph_of(folder, admin={"file": "admin.yaml"}, shop={"file": "shop.yaml"})
     assert graph["External admin"].inputs["used"]["networks"] == {"shop_default": ["admin_tool"]}

@@ -1,4 +1,4 @@
-"""What a change of ``access.keys`` means before any node is touched: the preview, the refusal, the first-boot file."""
+"""Effects of changed ``access.keys`` before any node is updated: preview, refusal and first-boot file."""
 
 from __future__ import annotations
 
@@ -26,24 +26,24 @@ PRIVATE = {name: asyncssh.generate_private_key("ssh-ed25519", comment=name) for 
 ANNA, BEN, CARL = (key.export_public_key().decode().strip() for key in PRIVATE.values())
 
 
-def authorized(found, ours):
-    return {"authorized": {"found": [fingerprint(key) for key in found], "ours": ours}}
+def authorized(found, managed):
+    return {"authorized": {"found": [fingerprint(key) for key in found], "ours": managed}}
 
 
 def check(declared, *, first=(ANNA,), excluded=(), overwritten=False):
-    above = "urn:pulumi:prod::swarm::swarm:index:SwarmCluster$"
+    prefix = "urn:pulumi:prod::swarm::swarm:index:SwarmCluster$"
     outputs = {
-        f"{above}{DYNAMIC}FirstBoot::{NODE}": {"keys": list(first)},
-        f"{above}swarm:index:VirtualMachine${DYNAMIC}HostState::{NODE}": {"node": NODE},
+        f"{prefix}{DYNAMIC}FirstBoot::{NODE}": {"keys": list(first)},
+        f"{prefix}swarm:index:VirtualMachine${DYNAMIC}HostState::{NODE}": {"node": NODE},
     }
     if overwritten:
-        outputs[f"{above}swarm:index:VirtualMachine$proxmoxve:index/fileLegacy:FileLegacy::{NODE}:keys"] = {}
+        outputs[f"{prefix}swarm:index:VirtualMachine$proxmoxve:index/fileLegacy:FileLegacy::{NODE}:keys"] = {}
     recorded = State.from_invoke({"outputs": {urn: {"type": "", "outputs": values} for urn, values in outputs.items()}})
     return ssh_keys.check(prod(access=lambda access: {**access, "keys": declared}), recorded, excluded)
 
 
 @pytest.fixture(params=["named file", "default file", "agent"])
-def holding(request, tmp_path, monkeypatch):
+def use_key(request, tmp_path, monkeypatch):
     """Gives this process one private key, in each of the ways that a login finds it."""
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
@@ -51,7 +51,7 @@ def holding(request, tmp_path, monkeypatch):
     (tmp_path / ".ssh").mkdir()
     file = tmp_path / ".ssh" / ("id_ed25519" if request.param == "default file" else "other")
 
-    def hold(name):
+    def install(name):
         file.touch(0o600)
         file.write_bytes(PRIVATE[name].export_private_key())
         if request.param == "named file":
@@ -60,25 +60,25 @@ def holding(request, tmp_path, monkeypatch):
             subprocess.run(["ssh-add", "-q", file], check=True, env=os.environ)
 
     if request.param != "agent":
-        yield hold
+        yield install
         return
     with tempfile.TemporaryDirectory() as folder:  # short: it holds a socket
         socket = str(Path(folder, "agent"))
         with subprocess.Popen(["ssh-agent", "-D", "-a", socket], stdout=subprocess.PIPE) as agent:
             agent.stdout.readline()
             monkeypatch.setenv("SSH_AUTH_SOCK", socket)
-            yield hold
+            yield install
             agent.terminate()
 
 
-def test_revoking_the_key_in_use_is_refused_until_the_run_has_one_that_stays(holding):
+def test_revoking_the_key_in_use_is_refused_until_the_run_has_a_remaining_key(use_key):
     assert check([BEN]) == {NODE}, "a plan for a pull request has no key at all"
-    holding("anna")
+    use_key("anna")
     with pytest.raises(pulumi.RunError) as refused:
         check([BEN])
     assert f"anna ({fingerprint(ANNA)})" in str(refused.value)
     assert check([ANNA], first=[ANNA, BEN]) == {NODE}
-    holding("ben")
+    use_key("ben")
     assert check([BEN]) == {NODE}
 
 
@@ -98,7 +98,7 @@ def test_an_excluded_node_is_reported(monkeypatch):
     assert len(warned) == 1 and NODE in warned[0] and fingerprint(BEN) in warned[0]
 
 
-def test_overwritten_user_data_differs_in_the_keys_alone():
+def test_overwritten_user_data_differs_only_in_the_keys():
     same = {"hostname": NODE, "generation": 2, "user": "ops", "host_key": first_boot.new_host_key()}
     rendered = first_boot.user_data(keys=[ANNA], files={"/etc/a": "{\n}\n"}, **same)
     changed = first_boot.with_keys(rendered, [f"{BEN}: # x"])
@@ -119,17 +119,17 @@ def test_overwritten_user_data_differs_in_the_keys_alone():
         ),
     ],
 )
-def test_the_preview_names_what_changes(olds, declared, expected, capsys):
+def test_the_preview_lists_changed_ssh_keys(olds, declared, expected, capsys):
     olds, news = {**host(), **olds}, {**host(), "keys": declared, "first_keys": [ANNA]}
     found = HostStateProvider().diff("app-2", olds, news)
     assert (bool(found.changes), list(found.replaces)) == (expected is not None, [])
     assert node_keys.pending(olds, news) == KeyChange(*(expected or ([], [], [])))
-    said = capsys.readouterr().err
+    stderr = capsys.readouterr().err
     for key in (ANNA, BEN, CARL):
-        assert (f"{key.split()[2]} ({fingerprint(key)})" in said) == any(key in keys for keys in expected or ())
+        assert (f"{key.split()[2]} ({fingerprint(key)})" in stderr) == any(key in keys for keys in expected or ())
 
 
-def test_an_imported_machine_loses_no_key_and_the_preview_names_those_it_may_get(capsys):
+def test_an_imported_vm_loses_no_key_and_the_preview_lists_new_keys(capsys):
     news = {**host(), "adopted": True, "keys": [BEN]}
     HostStateProvider().check({}, news)
     assert fingerprint(BEN) in capsys.readouterr().err

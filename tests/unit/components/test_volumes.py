@@ -1,4 +1,4 @@
-"""What the program logs and registers about volumes, for a change from one declaration to another."""
+"""The volume effects and resources that the program produces when a declaration changes."""
 
 import json
 
@@ -29,11 +29,11 @@ def stack(content=None, **keys):
 
 
 class Runs:
-    """Runs the program, each time on the state that the run before has left."""
+    """Runs the program, each time on the state of the previous run."""
 
     def __init__(self, folder, monkeypatch):
-        self.folder, self.state, self.logged, self.asked = folder, {}, [], 0
-        #: the volumes of the nodes that answer
+        self.folder, self.state, self.logged, self.surveys = folder, {}, [], 0
+        #: The volumes of each reachable node.
         self.disks = {name: [] for name in json.loads(stack_config()["swarm:nodes"])}
         monkeypatch.setattr("proxmox_swarm.proxmox.endpoint.first_answering", lambda endpoints: endpoints[0])
         monkeypatch.setattr(volumes, "_survey", self._survey)
@@ -43,7 +43,7 @@ class Runs:
             monkeypatch.setattr(pulumi.log, function, lambda text, *_, s=severity: self.logged.append((s, text)))
 
     def _survey(self, *_):
-        self.asked += 1
+        self.surveys += 1
         if not self.disks:
             return None
         world, known, services = World(list(self.disks)), [], {}
@@ -64,7 +64,7 @@ class Runs:
         config = stack_config() | {"swarm:stacks": json.dumps(stacks)}
         self.effects.write_text("")
         self.logged.clear()
-        self.asked = 0
+        self.surveys = 0
         self.graph = run_main(config, state=self.state)
         kinds = ("Service", "Volumes", "Member", "HostState")
         earlier = self.state
@@ -72,14 +72,14 @@ class Runs:
         for service in self.graph.of("Service"):
             proposed = {home["key"]: home["node"] for home in service.inputs.get("data") or ()}
             self.state[service.urn]["outputs"]["homes"] = (
-                proposed if self.asked else earlier[service.urn]["outputs"]["homes"]
+                proposed if self.surveys else earlier[service.urn]["outputs"]["homes"]
             )
         found = effects.recorded(self.effects.read_text())
         self.text = "\n".join(map(str, found))
         return {(e.name, e.impact.name.lower(), e.text.split()[0]) for e in found if e.kind in ("volume", "path")}
 
     def as_released(self):
-        """A release had no record of volumes, and the setting in each service."""
+        """Convert the state to the released format: no Volumes resource, and the setting in each service."""
         for urn in [urn for urn in self.state if ":Volumes::" in urn]:
             del self.state[urn]
         for urn, resource in self.state.items():
@@ -101,10 +101,10 @@ def up(tmp_path, monkeypatch):
 LEFT, DELETED = ("blog_data", "change", "left"), ("blog_data", "data", "deleted")
 
 
-def test_a_new_volume_is_named_once_and_no_node_is_asked_without_a_change(up):
+def test_a_new_volume_is_reported_once_and_no_node_is_queried_without_a_change(up):
     assert up.first == {("blog_data", "new", "starts")}
     assert "Volumes blog" in up.graph.direct("Service blog_db")
-    assert (up(blog=stack()), up.asked) == (set(), 0)
+    assert (up(blog=stack()), up.surveys) == (set(), 0)
 
 
 @pytest.mark.parametrize(
@@ -132,17 +132,17 @@ def test_a_new_volume_is_named_once_and_no_node_is_asked_without_a_change(up):
         "service removed",
     ],
 )
-def test_a_change_inside_a_stack(up, changed, expected):
+def test_a_service_change_reports_its_effects_on_volumes(up, changed, expected):
     assert up(blog=stack(changed, removeVolumes=True)) == expected
 
 
-def test_a_removed_stack_takes_the_volumes_that_it_once_had(up):
+def test_removing_a_stack_deletes_its_former_volumes_too(up):
     up(blog=stack(compose(volume="files"), removeVolumes=True))
     assert up() == {DELETED, ("blog_files", "data", "deleted")}
     assert {severity for severity, text in up.logged if "blog_data" in text} == {"warning"}
 
 
-def test_a_removed_stack_leaves_its_volumes_once_the_setting_is_off(up):
+def test_removing_a_stack_keeps_its_volumes_once_remove_volumes_is_off(up):
     up(blog=stack())
     assert up() == {LEFT}
 
@@ -151,7 +151,7 @@ def test_another_stack_takes_a_volume_over_by_its_name(up):
     assert up(site=stack(compose(declared={"name": "blog_data"}))) == set()
 
 
-def test_the_declaration_stands_in_for_nodes_that_do_not_answer(up):
+def test_the_declaration_is_used_when_nodes_are_unreachable(up):
     up.disks.clear()
     assert up(blog=stack(compose(node=TWO, replicas=2))) == {LEFT, ("blog_data", "data", "starts")}
 
@@ -176,7 +176,7 @@ def test_replicas_on_a_bind_mount_get_a_warning(up):
     assert any(level == "warning" and text.startswith("shop_db") and "/srv/pg" in text for level, text in up.logged)
 
 
-def test_a_stack_renamed_without_the_key_is_told_of_it(up):
+def test_renaming_a_stack_without_renamed_from_gives_a_hint(up):
     assert up(site=stack()) == {DELETED, ("site_data", "data", "starts")}
     assert "stacks.site.renamedFrom: blog" in up.text
 
@@ -195,12 +195,12 @@ def test_a_renamed_stack_keeps_its_volumes(up, released):
 
 
 @pytest.mark.parametrize("declared", [{"name": "site_data"}, {"name": "site_data", "external": True}])
-def test_a_fixed_name_stays_in_a_renamed_stack(up, declared):
+def test_an_explicit_volume_name_is_kept_in_a_renamed_stack(up, declared):
     up(site=stack(compose(declared=declared), renamedFrom="blog"))
     assert up.source("site_db") == "site_data"
 
 
-def test_two_stacks_cannot_have_the_same_first_name(up):
+def test_renamed_from_cannot_name_a_declared_stack(up):
     with pytest.raises(pulumi.RunError, match="renamedFrom"):
         up(blog=stack(), site=stack(renamedFrom="blog"))
 

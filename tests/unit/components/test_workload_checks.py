@@ -46,17 +46,17 @@ def stack(name="a", subnet=None, replicas=1, vip=False, order=None, env="1", por
 
 def recorded(stacks):
     found = dict(CLUSTER)
-    within = f"urn:pulumi:lab::swarm::swarm:index:Workloads$swarm:index:Stack${DYNAMIC}"
+    prefix = f"urn:pulumi:lab::swarm::swarm:index:Workloads$swarm:index:Stack${DYNAMIC}"
     for one in stacks:
         for name, network in one.network_fields.items():
-            found[f"{within}Network::{name}"] = {"outputs": network}
+            found[f"{prefix}Network::{name}"] = {"outputs": network}
         for name, body in one.services.items():
             fields = {**fields_of(body), "timeout": 600.0, "written": {"a": 1}, "managers": [], "cluster_id": "c"}
             for entry in fields.get("configs", {}).values():
                 entry["config_name"] = versioned_names.engine_name(
                     "c", versioned_names.config_version(one.configs["c"].data, "")
                 )
-            found[f"{within}Service::{name}"] = {"outputs": fields}
+            found[f"{prefix}Service::{name}"] = {"outputs": fields}
     return State.from_invoke({"outputs": found})
 
 
@@ -64,9 +64,9 @@ def recorded(stacks):
 def warnings(monkeypatch):
     for name in ("PROXMOX_VE_API_TOKEN", "PROXMOX_VE_USERNAME"):
         monkeypatch.delenv(name, raising=False)
-    said = []
-    monkeypatch.setattr(pulumi.log, "warn", said.append)
-    return said
+    messages = []
+    monkeypatch.setattr(pulumi.log, "warn", messages.append)
+    return messages
 
 
 def refused(*stacks, before=(), settings=SETTINGS):
@@ -106,12 +106,12 @@ def test_a_broken_daemon_json_does_not_prevent_its_repair(readable, is_new):
     assert "default-address-pools" in found.problem and found.blocks == is_new
 
 
-def test_an_overlay_of_the_settings_counts_too():
+def test_a_subnet_that_overlaps_a_declared_overlay_is_refused():
     settings = declared(overlays={"shared": {"subnet": "10.78.0.0/24"}})
     names(refused(stack(subnet="10.78.0.0/24"), settings=settings), "a_net", "shared")
 
 
-def test_a_subnet_inside_the_swarms_pool_is_refused_only_if_the_swarm_has_given_it_away(monkeypatch):
+def test_a_subnet_in_the_address_pool_is_refused_only_if_it_is_allocated(monkeypatch):
     assert refused(stack(subnet="10.201.9.0/24")) == []
     monkeypatch.setattr(workload_checks, "has_credentials", lambda _: True)
     live = {"by_hand": network_spec.network_fields({"subnet": "10.201.9.0/24"})}
@@ -131,15 +131,21 @@ def test_a_gateway_outside_of_its_subnet_is_refused():
 
 
 @pytest.mark.parametrize(
-    ("most", "how"),
+    ("max_replicas", "options"),
     [(2, {}), (4, {"Placement": PINNED}), (3, {"Placement": PINNED, "vip": True})],
 )
-def test_a_subnet_needs_an_address_for_each_task_node_and_virtual_ip(most, how):
-    assert refused(stack(subnet="10.77.0.0/29", replicas=most, **how)) == []
-    names(refused(stack(subnet="10.77.0.0/29", replicas=most + 1, **how)), "a_net", "a_web", "10.77.0.0/29", "/28")
+def test_a_subnet_needs_an_address_for_each_task_node_and_virtual_ip(max_replicas, options):
+    assert refused(stack(subnet="10.77.0.0/29", replicas=max_replicas, **options)) == []
+    names(
+        refused(stack(subnet="10.77.0.0/29", replicas=max_replicas + 1, **options)),
+        "a_net",
+        "a_web",
+        "10.77.0.0/29",
+        "/28",
+    )
 
 
-def test_a_subnet_of_the_pool_and_the_ingress_network_are_counted_too():
+def test_address_capacity_is_checked_for_pool_subnets_and_the_ingress_network():
     assert refused(stack(replicas=253 - NODES)) == []
     names(refused(stack(replicas=254 - NODES)), "a_net", "/24")
     routed = [{**PORT, "PublishMode": "ingress"}]
@@ -147,7 +153,7 @@ def test_a_subnet_of_the_pool_and_the_ingress_network_are_counted_too():
 
 
 @pytest.mark.parametrize("running", [stack(subnet="192.168.4.0/24"), stack(subnet="10.77.0.0/29", replicas=3)])
-def test_what_runs_already_is_only_reported(running, warnings):
+def test_a_problem_with_a_deployed_subnet_is_only_a_warning(running, warnings):
     assert refused(running, stack("other"), before=[running]) == []
     names(warnings, "a_net")
 
@@ -171,15 +177,15 @@ FULL = {
 }
 
 
-@pytest.mark.parametrize("how", FULL.values(), ids=FULL)
-def test_a_start_first_update_without_room_is_refused(how):
-    old = stack(order="start-first", **how)
-    names(refused(stack(order="start-first", env="2", **how), before=[old]), "a_web", "stop-first")
+@pytest.mark.parametrize("options", FULL.values(), ids=FULL)
+def test_a_start_first_update_without_spare_capacity_is_refused(options):
+    old = stack(order="start-first", **options)
+    names(refused(stack(order="start-first", env="2", **options), before=[old]), "a_web", "stop-first")
     assert refused(old) == refused(old, before=[old]) == []
-    assert refused(stack(order="stop-first", env="2", **how), before=[old]) == []
+    assert refused(stack(order="stop-first", env="2", **options), before=[old]) == []
 
 
-def test_room_that_another_service_takes_is_no_room():
+def test_host_ports_of_other_services_reduce_the_spare_capacity():
     def both(env, others):
         return stack(order="start-first", env=env, ports=[PORT]), stack("b", replicas=others, ports=[PORT])
 
@@ -187,7 +193,7 @@ def test_room_that_another_service_takes_is_no_room():
     assert refused(*both("2", NODES - 2), before=both("1", NODES - 2)) == []
 
 
-def test_a_preview_goes_by_the_service_as_it_runs_now(monkeypatch):
+def test_a_preview_compares_with_the_live_service(monkeypatch):
     old, new = (stack(order="start-first", env=env, **FULL["host port"]) for env in "12")
     monkeypatch.setattr(workload_checks, "has_credentials", lambda _: True)
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
@@ -214,7 +220,7 @@ def test_a_changed_config_is_an_update_too():
         ("host port", {"replicas": None}),
     ],
 )
-def test_an_update_that_makes_its_own_room_passes(full, change):
+def test_a_start_first_update_that_frees_capacity_is_accepted(full, change):
     old = stack(order="start-first", **FULL[full])
     assert refused(stack(order="start-first", env="2", **{**FULL[full], **change}), before=[old]) == []
 

@@ -1,4 +1,4 @@
-"""What the settings put into the swarm: which resources, in which order, and what is refused before anything is done."""
+"""Workload resources: their inputs, their order, and the checks that run before any change."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def edge_on(port: str) -> dict[str, Any]:
     return {"edge": {"env": {"HTTP_PORT": port}}}
 
 
-def started(*, preview: bool = False, **changed: Any) -> Graph:
+def graph_of(*, preview: bool = False, **changed: Any) -> Graph:
     config = stack_config() | {f"swarm:{key}": json.dumps(value) for key, value in changed.items()}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("proxmox_swarm.proxmox.endpoint.first_answering", lambda endpoints: endpoints[0])
@@ -45,22 +45,22 @@ def test_every_service_network_secret_and_config_is_a_resource_of_its_own(fresh:
     assert "core_site-index.php" in " ".join(r.name for r in fresh.of("Config"))
 
 
-def test_stacks_come_one_after_the_other_and_after_the_members_they_could_run_on(fresh: Graph) -> None:
+def test_stacks_are_deployed_in_order_and_after_their_eligible_nodes(fresh: Graph) -> None:
     assert set(NODES) <= fresh.direct("Service edge_gateway")
     assert "Member docker-app-1" not in fresh.direct("Service storage_db"), "its volume is on docker-infra-1"
     assert "Member docker-infra-1" in fresh.direct("Service storage_db")
-    assert "Service storage_db" in fresh.behind("Service core_php-fpm")
-    assert "Service core_php-fpm" in fresh.behind("Service edge_gateway")
+    assert "Service storage_db" in fresh.transitive("Service core_php-fpm")
+    assert "Service core_php-fpm" in fresh.transitive("Service edge_gateway")
     assert "Network lemp-overlay" in fresh.direct("Service storage_db")
     assert "Secret lemp_db_password" in fresh.direct("Service core_php-fpm")
 
 
-def test_a_service_that_fails_does_not_end_a_run_that_is_to_continue_on_error() -> None:
+def test_a_failed_service_does_not_stop_a_run_with_continue_on_error() -> None:
     with failing("Service edge_gateway"):
-        assert started().outputs["stacks"]["edge"] == ["edge_gateway"]
+        assert graph_of().outputs["stacks"]["edge"] == ["edge_gateway"]
 
 
-def test_secrets_are_secret_and_services_know_them_by_a_versioned_name(fresh: Graph) -> None:
+def test_secret_values_are_encrypted_and_services_use_versioned_names(fresh: Graph) -> None:
     for secret in fresh.of("Secret"):
         assert next(iter(SECRET)) in secret.inputs["value"]
         assert isinstance(secret.inputs["version"], str)
@@ -69,80 +69,82 @@ def test_secrets_are_secret_and_services_know_them_by_a_versioned_name(fresh: Gr
     assert used["secret_name"] == f"lemp_db_password-{version}"
 
 
-def test_former_versions_are_kept_where_that_is_declared(fresh: Graph) -> None:
-    kept = started(cluster={"keepOldVersions": 2})
+def test_keep_old_versions_applies_to_secrets_and_configs(fresh: Graph) -> None:
+    kept = graph_of(cluster={"keepOldVersions": 2})
     for graph, number in ((fresh, 0), (kept, 2)):
         assert {r.inputs["keep"] for kind in ("Secret", "Config") for r in graph.of(kind)} == {number}
 
 
-def test_a_destroyed_cluster_takes_its_workloads_with_it(fresh: Graph) -> None:
+def test_workloads_are_deleted_with_the_cluster(fresh: Graph) -> None:
     cluster = next(r.urn for r in fresh.of("Cluster"))
     kinds = ("Service", "Network", "Secret", "Config")
     assert {r.request.deletedWith for kind in kinds for r in fresh.of(kind)} == {cluster}
 
 
-def test_the_last_hook_comes_after_all_nodes_and_services(fresh: Graph) -> None:
+def test_the_after_up_hook_runs_after_all_nodes_and_services(fresh: Graph) -> None:
     assert not fresh.of("AfterUp")
     declared = json.loads(stack_config()["swarm:nodes"])
     declared["docker-infra-1"] = {**declared["docker-infra-1"], "hooks": {"afterUp": "echo up"}}
-    graph = started(nodes=declared)
+    graph = graph_of(nodes=declared)
     awaited = {str(resource) for kind in ("Member", "Service") for resource in graph.of(kind)}
     assert awaited <= graph.direct("AfterUp docker-infra-1")
     assert graph["AfterUp docker-infra-1"].inputs["run"] == "echo up"
 
 
-def test_without_stacks_there_is_nothing_of_them() -> None:
-    graph = started(stacks={}, overlays={}, secrets={})
+def test_without_stacks_no_workload_resource_is_registered() -> None:
+    graph = graph_of(stacks={}, overlays={}, secrets={})
     assert not [r for kind in ("Service", "Network", "Secret", "Config", "Generated") for r in graph.of(kind)]
 
 
-def test_only_stacks_that_there_are_to_be_are_there(monkeypatch: pytest.MonkeyPatch) -> None:
-    """All else stays: a database's password is the same when its stack comes back."""
+def test_only_selected_stacks_are_registered(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other resources are kept, so a database has the same password when its stack is deployed again."""
     monkeypatch.setenv("PROXMOX_SWARM_STACKS", "storage")
     graph = run_main(stack_config())
     assert set(graph.outputs["stacks"]) == {"storage"}
     assert {"Generated lemp_db_password", "Network lemp-overlay"} <= graph.resources.keys()
 
 
-def test_what_fits_no_node_is_refused_before_anything_is_done(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Pulumi finishes what a program has declared before it fails: without a preview the cluster would be changed."""
+def test_a_service_that_fits_no_node_is_refused_before_any_resource_is_registered(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Pulumi applies the resources declared before a failure, so a run without a preview would change the cluster."""
     declared: list[str] = []
     monkeypatch.setattr(Graph, "add", lambda _, resource: declared.append(str(resource)))
     with pytest.raises(pulumi.RunError, match=r"storage_db.*docker-infra-9"):
-        started(stacks={"storage": {"env": {"DB_NODE": "docker-infra-9"}}})
+        graph_of(stacks={"storage": {"env": {"DB_NODE": "docker-infra-9"}}})
     assert declared == []
 
 
 @pytest.mark.parametrize("preview", [True, False])
-def test_a_rule_refuses_in_a_preview_and_in_up_before_anything_is_done(
+def test_a_policy_violation_is_refused_before_any_resource_is_registered(
     preview: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     declared: list[str] = []
     monkeypatch.setattr(Graph, "add", lambda _, resource: declared.append(str(resource)))
     with pytest.raises(pulumi.RunError) as refused:
-        started(preview=preview, policy={"publishedPorts": "refuse", "imagesPinned": "refuse"}, stacks=edge_on("8080"))
+        graph_of(preview=preview, policy={"publishedPorts": "refuse", "imagesPinned": "refuse"}, stacks=edge_on("8080"))
     line = next(n for n, text in enumerate(EDGE.read_text().splitlines(), 1) if text.startswith("    ports:"))
     golden.check(refused.value, "edge_gateway", "8080", "edge", f"{EDGE}", f"line {line}", "policy.publishedPorts")
     assert declared == []
 
 
-@pytest.mark.parametrize(("level", "looks"), [("advise", False), ("refuse", True)])
-def test_what_a_rule_advises_against_is_a_warning_and_so_is_all_where_nothing_is_to_change(
-    level: str, looks: bool, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("level", "lenient"), [("advise", False), ("refuse", True)])
+def test_a_policy_violation_is_a_warning_at_level_advise_or_in_a_lenient_run(
+    level: str, lenient: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    said: list[str] = []
-    monkeypatch.setattr("pulumi.log.warn", lambda text, *_: said.append(text))
-    if looks:
+    warnings: list[str] = []
+    monkeypatch.setattr("pulumi.log.warn", lambda text, *_: warnings.append(text))
+    if lenient:
         monkeypatch.setenv(VARIABLE, with_lenient_rules({})[VARIABLE])
-    graph = started(policy={"publishedPorts": level}, stacks=edge_on("8080"))
-    golden.check([text.partition(" is")[0] for text in said], "edge_gateway", "8080")
-    assert graph["Service edge_gateway"].inputs == started(stacks=edge_on("8080"))["Service edge_gateway"].inputs
+    graph = graph_of(policy={"publishedPorts": level}, stacks=edge_on("8080"))
+    golden.check([text.partition(" is")[0] for text in warnings], "edge_gateway", "8080")
+    assert graph["Service edge_gateway"].inputs == graph_of(stacks=edge_on("8080"))["Service edge_gateway"].inputs
 
 
-def test_what_nobody_declares_is_looked_for_before_anything_of_the_stack_is_changed() -> None:
-    graph = started(overlays={}, secrets={"lemp_db_root_password": {"generate": 1}})
-    look = graph["External storage"]
-    assert look.inputs["used"] == {
+def test_external_objects_are_looked_up_before_the_stack_is_changed() -> None:
+    graph = graph_of(overlays={}, secrets={"lemp_db_root_password": {"generate": 1}})
+    lookup = graph["External storage"]
+    assert lookup.inputs["used"] == {
         "networks": {"lemp-overlay": ["storage_db", "storage_dump"]},
         "secrets": {"lemp_db_password": ["storage_db", "storage_dump"]},
     }
@@ -158,7 +160,7 @@ def test_what_nobody_declares_is_looked_for_before_anything_of_the_stack_is_chan
 
 def test_an_encrypted_overlay_is_refused_where_the_declared_engine_is_too_old() -> None:
     with golden.raises(pulumi.RunError, "lemp-overlay", "docker.version", "29.8.2"):
-        started(overlays={"lemp-overlay": {"encrypted": True}}, docker={"version": "29.8.1"})
+        graph_of(overlays={"lemp-overlay": {"encrypted": True}}, docker={"version": "29.8.1"})
 
 
 @pytest.mark.parametrize(
@@ -171,11 +173,11 @@ def test_an_encrypted_overlay_is_refused_where_the_declared_engine_is_too_old() 
         ("registry:5000/app", "registry:5000"),
     ],
 )
-def test_the_registry_that_an_image_comes_from(image: str, host: str) -> None:
+def test_the_registry_host_is_parsed_from_the_image_name(image: str, host: str) -> None:
     assert login.registry_of(image) == host
 
 
-def test_what_encrypted_variables_become_is_secret(tmp_path: Path) -> None:
+def test_inputs_that_contain_encrypted_variables_are_secret(tmp_path: Path) -> None:
     file = tmp_path / "compose.yaml"
     file.write_text("services: {web: {image: 'nginx:${TAG}', environment: [TOKEN]}}")
     stack = {"file": str(file), "env": {"TAG": "1", "TOKEN": "very-hidden"}}
@@ -184,14 +186,14 @@ def test_what_encrypted_variables_become_is_secret(tmp_path: Path) -> None:
         patch.setattr(
             "proxmox_swarm.components.internal.workloads.planned.encrypted_variables", lambda *_: {"shop": {"TOKEN"}}
         )
-        inputs = started(stacks={"shop": stack})["Service shop_web"].inputs
+        inputs = graph_of(stacks={"shop": stack})["Service shop_web"].inputs
     assert next(iter(SECRET)) in inputs["env"]
     assert inputs["image"] == "nginx:1"
 
 
-def test_a_service_comes_after_those_whose_health_it_waits_for(tmp_path: Path) -> None:
+def test_a_service_healthy_condition_becomes_a_resource_dependency(tmp_path: Path) -> None:
     file = tmp_path / "compose.yaml"
     file.write_text("services: {web: {image: a, depends_on: {db: {condition: service_healthy}}}, db: {image: a}}")
-    graph = started(stacks={"shop": {"file": str(file)}})
+    graph = graph_of(stacks={"shop": {"file": str(file)}})
     assert "Service shop_db" in graph.direct("Service shop_web")
-    assert "Service shop_web" not in graph.behind("Service shop_db")
+    assert "Service shop_web" not in graph.transitive("Service shop_db")

@@ -1,4 +1,4 @@
-"""`status`, `stacks` and the end of `up` compare the swarm with its declaration, whatever can be read of that."""
+"""`status`, `stacks` and the end of `up` compare the swarm with the readable parts of its declaration."""
 
 import json
 import threading
@@ -93,19 +93,19 @@ class Site:
         monkeypatch.setattr(status_operation, "look", partial(collect.look, access=world))
         monkeypatch.setattr(overview, "list_overviews", in_world(overview.list_overviews, world))
 
-    def read(self, what, content):
-        if what in self.broken:
-            raise CommandError(f"broken-{what}")
+    def read(self, source, content):
+        if source in self.broken:
+            raise CommandError(f"broken-{source}")
         return content
 
-    def ask(self, command="status"):
+    def run_json(self, command="status"):
         done = CliRunner().invoke(app, [command, "--stack", "prod", "--json"], catch_exceptions=False)
         found = json.loads(done.stdout)
         assert found["exit"] == done.exit_code
         return found
 
-    def codes(self):
-        return self.ask()["exit"], self.ask("stacks")["exit"]
+    def exit_codes(self):
+        return self.run_json()["exit"], self.run_json("stacks")["exit"]
 
     def tasks(self):
         return [task for node in self.swarm.nodes.values() for task in node.tasks]
@@ -124,166 +124,166 @@ def site(monkeypatch, tmp_path):
     return Site(monkeypatch, tmp_path)
 
 
-def test_a_removed_service_is_not_healthy_and_up_helps(site):
-    assert site.codes() == (0, 0)
+def test_a_removed_service_is_unhealthy_and_status_suggests_up(site):
+    assert site.exit_codes() == (0, 0)
     site.remove()
-    assert site.codes() == (1, 1)
-    found = site.ask()
+    assert site.exit_codes() == (1, 1)
+    found = site.run_json()
     assert [(p["kind"], p["subject"]) for p in found["problems"]] == [("service", "web_page")]
     assert found["next"].startswith("proxmox-swarm up --stack prod")
     assert [(s["id"], s["running"], s["wanted"]) for s in found["services"]] == [(None, 0, 2)]
 
 
-def test_one_missing_service_of_a_stack_fails_stacks(site):
+def test_one_missing_service_fails_the_stacks_command(site):
     site.files["web_new"] = {"Name": "web_new"}
-    assert site.codes() == (1, 1)
-    assert {s["name"]: s["whole"] for s in site.ask("stacks")["services"]} == {"web_new": False, "web_page": True}
+    assert site.exit_codes() == (1, 1)
+    assert {s["name"]: s["whole"] for s in site.run_json("stacks")["services"]} == {"web_new": False, "web_page": True}
 
 
-def test_a_service_taken_out_of_the_files_is_not_missed(site):
+def test_a_service_removed_from_the_files_is_not_reported_missing(site):
     site.files.clear()
     site.remove()
-    assert site.ask()["exit"] == 0
+    assert site.run_json()["exit"] == 0
 
 
 @pytest.mark.parametrize("later_up", [False, True])
-def test_a_stack_that_is_down_is_not_missed(site, later_up):
+def test_a_stack_that_is_down_is_not_reported_missing(site, later_up):
     site.remove()
     del site.resources[1:]
     if later_up:  # `stacks up` of another stack
         site.outputs |= {"stacks": {}, "stacksDown": ["web"]}
-    found = site.ask()
+    found = site.run_json()
     assert (found["exit"], found["stacksDown"]) == (0, ["web"])
 
 
-def test_a_stack_that_was_never_deployed_is_missed(site):
+def test_a_stack_that_was_never_deployed_is_reported_missing(site):
     site.remove()
     del site.resources[1:]
     site.outputs["stacks"] = {}
-    assert site.codes() == (1, 1)
+    assert site.exit_codes() == (1, 1)
 
 
 @pytest.mark.parametrize("broken", [set(), {"compose"}])
 @pytest.mark.parametrize(("replicas", "external", "code"), [(1, False, 1), (0, False, 1), (0, True, 0)])
-def test_scaling_down_by_hand(site, broken, replicas, external, code):
+def test_manual_scale_down_is_unhealthy_unless_replicas_are_external(site, broken, replicas, external, code):
     site.broken = broken
     if external:
         site.files["web_page"]["Labels"] = site.service["inputs"]["labels"] = {"proxmox-swarm.replicas": "external"}
     site.scale(replicas)
-    assert site.codes() == (code, code)
+    assert site.exit_codes() == (code, code)
 
 
 def test_more_replicas_than_declared_are_a_note(site):
     site.files["web_page"]["Mode"]["Replicated"]["Replicas"] = 1
-    found = site.ask()
+    found = site.run_json()
     assert found["exit"] == 0 and found["services"][0]["note"]
 
 
-def test_a_service_that_kept_running_after_its_deployment_must_not_end(site):
+def test_a_long_running_service_whose_tasks_complete_is_unhealthy(site):
     site.live["Spec"]["TaskTemplate"]["RestartPolicy"] = {"Condition": "on-failure"}
     for task in site.tasks():
         task["DesiredState"], task["Status"]["State"] = "shutdown", "complete"
-    assert site.codes() == (0, 0)
+    assert site.exit_codes() == (0, 0)
     site.service["outputs"] = {"written": {"deployed": {"running": True}}}
-    assert site.codes() == (1, 1)
-    assert site.ask()["next"].startswith("proxmox-swarm up --stack prod")
+    assert site.exit_codes() == (1, 1)
+    assert site.run_json()["next"].startswith("proxmox-swarm up --stack prod")
 
 
-def test_a_service_declared_in_python_is_missed_after_a_refresh_too(site):
+def test_a_service_declared_in_python_is_reported_missing_after_a_refresh(site):
     site.files.clear()
     site.resources[1] |= {"urn": "urn:pulumi:prod::p::swarm:index:Stack::web", "outputs": {"services": ["web_page"]}}
     site.remove()
     site.resources.pop()
-    assert site.ask()["exit"] == 1
+    assert site.run_json()["exit"] == 1
 
 
 @pytest.mark.parametrize("broken", [{"compose"}, {"settings"}, {"state"}, {"settings", "state"}])
-def test_what_cannot_be_read_is_named_and_the_last_up_is_used(site, broken):
+def test_unreadable_sources_are_reported_and_the_last_up_is_used(site, broken):
     site.service["inputs"]["env"] = {SIGNATURE: "1b47061264138c4ac30d75fd1eb44270", "ciphertext": "v1:abc"}
-    assert site.ask()["warnings"] == []
+    assert site.run_json()["warnings"] == []
     site.broken = broken
     for command in ("status", "stacks"):
-        found = site.ask(command)
+        found = site.run_json(command)
         assert found["exit"] == (0 if broken == {"compose"} else 3)
         assert [(s["name"], s["whole"]) for s in found["services"]] == [("web_page", True)]
         assert {warning.rpartition("broken-")[2] for warning in found["warnings"]} == broken
     site.remove()
-    assert site.codes() == (1, 1)
+    assert site.exit_codes() == (1, 1)
 
 
-def test_without_state_or_copy_nothing_is_known(site):
+def test_without_state_or_local_copy_the_status_is_unknown(site):
     site.broken = {"state"}
-    assert site.codes() == (3, 3)
+    assert site.exit_codes() == (3, 3)
 
 
-def test_the_copy_is_private_and_goes_with_the_cluster(site, tmp_path):
-    site.ask()
+def test_the_local_copy_is_private_and_deleted_with_the_cluster(site, tmp_path):
+    site.run_json()
     (copy,) = (tmp_path / "state").rglob("*.json")
     assert copy.stat().st_mode & 0o777 == 0o600
     site.resources.clear()
-    assert site.ask()["exit"] == 3 and not copy.exists()
+    assert site.run_json()["exit"] == 3 and not copy.exists()
 
 
-def test_a_backend_that_hangs_is_not_waited_for(site, monkeypatch):
-    site.ask()
+def test_reading_from_a_hanging_backend_times_out(site, monkeypatch):
+    site.run_json()
     release = threading.Event()
     monkeypatch.setattr(inventory, "STATE_TIMEOUT", 0.5)
     site.stack.state = lambda: release.wait(30) and State()
     try:
-        found = site.ask()
+        found = site.run_json()
     finally:
         release.set()
     assert found["exit"] == 3 and found["warnings"] and found["services"]
 
 
-def test_a_node_is_asked_at_its_recorded_address(site):
+def test_a_node_is_contacted_at_its_recorded_address(site):
     site.settings.nodes["a"].address = "10.0.0.35"
-    found = site.ask()
+    found = site.run_json()
     assert (found["exit"], found["quorum"]["reachable"]) == (1, 1)
     assert [(p["kind"], p["subject"]) for p in found["problems"]] == [("drifted", "a")]
     assert "10.0.0.35" in found["problems"][0]["text"]
     assert found["next"].startswith("proxmox-swarm plan --stack prod")
     site.remove()
-    assert site.ask()["next"].startswith("proxmox-swarm plan --stack prod"), "`up` would also change the address"
+    assert site.run_json()["next"].startswith("proxmox-swarm plan --stack prod"), "`up` would also change the address"
 
 
-def test_a_manager_renamed_in_the_settings_still_gives_the_quorum(site):
+def test_a_manager_renamed_in_the_settings_still_counts_for_the_quorum(site):
     site.settings.nodes["a"].name = "m"
-    found = site.ask()
+    found = site.run_json()
     assert (found["exit"], found["quorum"]["reachable"]) == (1, 1)
     assert found["next"].startswith("proxmox-swarm plan --stack prod")
 
 
-def test_a_changed_host_name_comes_before_the_service_that_it_stopped(site):
+def test_a_changed_host_name_takes_priority_over_the_service_that_it_stopped(site):
     site.world.set_hostname(site.world.target("b"), "db-old")
     site.tasks()[1]["Status"] = {"State": "pending", "Err": "no suitable node (scheduling constraints not satisfied)"}
-    found = site.ask()
+    found = site.run_json()
     assert [node["verdict"] for node in found["nodes"]] == ["ok", "drifted"]
     assert found["next"].startswith("proxmox-swarm up --stack prod")
 
 
-def test_the_only_managers_dockerd_is_quoted_and_up_is_offered(site):
+def test_status_quotes_the_dockerd_error_of_the_only_manager_and_suggests_up(site):
     manager = site.world["a"]
     manager.engine_up, manager.unit, manager.said = (
         False,
         "failed",
         "invalid character after top-level value: daemon.json",
     )
-    found = site.ask()
+    found = site.run_json()
     assert found["exit"] == 2
     assert manager.said in found["problems"][1]["text"]
     assert found["next"].startswith("proxmox-swarm up --stack prod")
 
 
-def test_nothing_is_claimed_of_tasks_when_no_node_answers(site):
+def test_the_summary_omits_running_tasks_when_no_node_is_reachable(site):
     site.world["a"].on = False
-    assert "running" in site.ask()["summary"]
+    assert "running" in site.run_json()["summary"]
     site.world["b"].on = False
-    assert "running" not in site.ask()["summary"]
+    assert "running" not in site.run_json()["summary"]
 
 
 @pytest.mark.parametrize(
-    ("state", "seconds", "word"),
+    ("state", "seconds", "verdict"),
     [
         ("preparing", 45, "HEALTHY"),
         ("pending", 10, "HEALTHY"),
@@ -291,30 +291,30 @@ def test_nothing_is_claimed_of_tasks_when_no_node_answers(site):
         ("failed", 900, "DEGRADED"),
     ],
 )
-def test_up_waits_for_tasks_that_are_starting(site, capsys, state, seconds, word):
-    status, begun = site.tasks()[1]["Status"], site.world.now
+def test_up_waits_for_tasks_that_are_starting(site, capsys, state, seconds, verdict):
+    status, start = site.tasks()[1]["Status"], site.world.now
     status["State"] = state
-    site.world.events.append((begun + seconds, lambda: status.update(State="running")))
+    site.world.events.append((start + seconds, lambda: status.update(State="running")))
     nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
     lines = capsys.readouterr().out.splitlines()
-    assert word in [line.split()[0] for line in lines]
-    assert site.world.now - begun < (30 if word == "DEGRADED" else 130)
-    assert any("web_page" in line for line in lines) or word == "HEALTHY"
+    assert verdict in [line.split()[0] for line in lines]
+    assert site.world.now - start < (30 if verdict == "DEGRADED" else 130)
+    assert any("web_page" in line for line in lines) or verdict == "HEALTHY"
 
 
 @pytest.mark.parametrize("seconds", [60, 900])
-def test_up_asks_a_busy_manager_again_before_it_fails(site, capsys, seconds):
-    begun = site.world.now
+def test_up_retries_a_busy_manager_before_it_fails(site, capsys, seconds):
+    start = site.world.now
     for machine in site.world.machines.values():
         machine.on = False
-        site.world.events.append((begun + seconds, lambda machine=machine: setattr(machine, "on", True)))
+        site.world.events.append((start + seconds, lambda machine=machine: setattr(machine, "on", True)))
     if seconds < status_operation.STARTING_TIMEOUT:
         nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
         assert "NODE" in capsys.readouterr().out
     else:
         with golden.raises(CommandError, "status"):
             nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
-    assert site.world.now - begun < 140
+    assert site.world.now - start < 140
 
 
 def test_up_names_the_docker_context_once_and_a_next_step_only_for_a_problem(site, capsys):
@@ -328,7 +328,7 @@ def test_up_names_the_docker_context_once_and_a_next_step_only_for_a_problem(sit
     assert ending() == (False, True)
 
 
-def test_an_empty_lab_does_not_send_the_owner_of_a_real_cluster_to_up(site, monkeypatch, tmp_path):
+def test_an_empty_lab_suggests_the_real_stack_instead_of_up(site, monkeypatch, tmp_path):
     monkeypatch.setattr(inventory, "_read_state", lambda *_: None)
     monkeypatch.setattr("proxmox_swarm.common.default_stack.real", lambda: ["prod"])
     with pytest.raises(CommandError) as refused:
@@ -342,4 +342,4 @@ def test_labels_of_rules_are_compared_with_the_last_up(site):
     node = site.world.node_of(site.world["b"])
     for value, verdict in (("4", "ok"), ("8", "drifted")):
         node.spec["Labels"] = {"CPU_COUNT": value}
-        assert [found["verdict"] for found in site.ask()["nodes"]] == ["ok", verdict]
+        assert [found["verdict"] for found in site.run_json()["nodes"]] == ["ok", verdict]

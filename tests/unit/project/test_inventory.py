@@ -51,7 +51,7 @@ def test_all_commands_use_the_deployed_address(project, monkeypatch, ip):
     file = project / "Pulumi.prod.yaml"
     assert "ip: 30" in file.read_text()
     file.write_text(file.read_text().replace("ip: 30", f"ip: {ip}"))
-    used, said = {}, []
+    used, messages = {}, []
     monkeypatch.setattr(drain.manual_drain, "drain", lambda _, target, *a, **k: used.update(drain=target))
     monkeypatch.setattr(drain.manual_drain, "undrain", lambda _, target, *a: used.update(undrain=target))
     monkeypatch.setattr(unlock.autolock, "unlock_managers", lambda swarm, _: used.update(unlock=swarm.managers[0]))
@@ -59,13 +59,13 @@ def test_all_commands_use_the_deployed_address(project, monkeypatch, ip):
 
     used["status"] = read_declaration("prod", project).inventory.expected[0].target
     connect.connect("prod", project, NODE, [])
-    drain.drain("prod", project, NODE, "new disk", said.append)
+    drain.drain("prod", project, NODE, "new disk", messages.append)
     drain.undrain("prod", project, NODE)
     unlock.unlock("prod", project, "key")
 
     addresses = {command: target.address for command, target in used.items()}
     assert addresses == dict.fromkeys(("status", "connect", "drain", "undrain", "unlock"), DEPLOYED)
-    assert any("settings" in line for line in said) == (ip != "130")
+    assert any("settings" in line for line in messages) == (ip != "130")
 
 
 def test_a_command_that_changes_the_swarm_does_not_use_the_local_copy(project):

@@ -1,4 +1,4 @@
-"""A project of one's own: what `new` writes can be brought up as it is, and nothing of somebody's is overwritten."""
+"""`new` writes a project that can be deployed unchanged, and overwrites no existing file."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from proxmox_swarm.settings import load, read_stack_file
 from tests import golden
 
 
-def test_its_settings_are_whole_and_small(tmp_path: Path) -> None:
+def test_a_new_project_has_complete_minimal_settings(tmp_path: Path) -> None:
     new_project.write(tmp_path)
     raw = {**read_stack_file(tmp_path / "Pulumi.lab.yaml", "swarm"), "include": ["lab.yaml"]}
     image = {"url": "https://example.org/image.raw", "sha512": "ab" * 64, "size": 3}
@@ -38,7 +38,7 @@ def test_before_the_lab_has_run_the_error_names_no_make_target(tmp_path, monkeyp
     assert "`proxmox-swarm up" in str(refused.value) and "`make" not in str(refused.value)
 
 
-def test_a_folder_that_holds_any_of_it_is_left_alone(tmp_path: Path) -> None:
+def test_a_folder_with_an_existing_project_file_is_refused_and_unchanged(tmp_path: Path) -> None:
     (tmp_path / "requirements.txt").write_text("mine\n")
     with golden.raises(CommandError, "requirements.txt"):
         new_project.write(tmp_path)
@@ -59,12 +59,12 @@ def test_a_folder_that_holds_any_of_it_is_left_alone(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_others_get_the_same_version(origin: object, line: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_requirement_pins_the_installed_version(origin: object, line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     found = SimpleNamespace(version="1.2.3", read_text=lambda _: json.dumps(origin) if origin else None)
     monkeypatch.setattr(new_project.metadata, "distribution", lambda _: found)
     assert new_project.requirement() == line
 
 
-def test_the_project_file_is_the_same_as_the_repositorys():
+def test_the_project_template_matches_the_pulumi_yaml_of_the_repository():
     """It is a copy and not a link, so that a checkout without symbolic links builds a complete wheel."""
     assert (new_project.FILES / "Pulumi.yaml").read_text() == (golden.ROOT / "Pulumi.yaml").read_text()

@@ -1,4 +1,4 @@
-"""Which of a project's files a backup has, and how they come back."""
+"""Backing up and restoring a project's files."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def collect(project: Path) -> saved_files.Collected:
     return saved_files.collect(project, read_settings(project, "prod"), {}, [project / "nas"])
 
 
-def test_all_that_an_up_needs_comes_back_in_an_empty_folder(tmp_path: Path) -> None:
+def test_all_files_that_up_needs_are_restored_into_an_empty_folder(tmp_path: Path) -> None:
     stacks = {"shop": {"file": "linked/compose.yaml"}, "far": {"file": "../far/compose.yaml", "envFile": "../far.env"}}
     project = declare(tmp_path / "project", None, include=["Pulumi.prod.local.yaml"], stacks=stacks)
     wanted = ["Pulumi.prod.local.yaml", "hook.sh", "apps/shop/compose.yaml", "apps/shop/.env"]
@@ -47,7 +47,7 @@ def test_all_that_an_up_needs_comes_back_in_an_empty_folder(tmp_path: Path) -> N
     assert saved_files.compare(new, found.files) == saved_files.Comparison()
 
 
-def test_what_is_left_out_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_files_omitted_from_the_backup_are_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(saved_files, "MAX_SIZE", 50_000)
     project = declare(tmp_path / "project", None, stacks={"gone": {}})
     (project / "disk.img").write_bytes(bytes(50_000))
@@ -58,6 +58,6 @@ def test_what_is_left_out_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize("name", ["project/../x", "project//etc/x", "outside/../../x"])
-def test_no_file_is_restored_beyond_the_project(tmp_path: Path, name: str) -> None:
+def test_no_file_is_restored_outside_the_project(tmp_path: Path, name: str) -> None:
     with pytest.raises(CommandError):
         saved_files.compare(tmp_path, {name: SavedFile(b"x")})
