@@ -86,10 +86,10 @@ def compare(folder, root, nodes=()):
 def differences(project, stack, folder, root):
     folders = {f"{STACK}_{one.volume}": os.path.normpath(folder / one.path) for one in stack.folders}
     for name in project["services"]:
-        ours = meaning.of_spec(stack, stack.services[f"{STACK}_{name}"], folders)
+        from_spec = meaning.of_spec(stack, stack.services[f"{STACK}_{name}"], folders)
         for key, expected in meaning.of_compose(project, name, root).items():
-            sides = [side or {} for side in (ours.get(key), expected)]
-            if key not in ours or not all(isinstance(side, dict) for side in sides):
+            sides = [side or {} for side in (from_spec.get(key), expected)]
+            if key not in from_spec or not all(isinstance(side, dict) for side in sides):
                 sides = [{"": side} for side in sides]
             for entry in sides[0] | sides[1]:
                 actual, wanted = (side.get(entry, "<absent>") for side in sides)

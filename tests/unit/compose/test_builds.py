@@ -1,4 +1,4 @@
-"""A built image is named by its inputs, and by nothing else."""
+"""The name of a built image depends only on its inputs."""
 
 import io
 import os
@@ -38,7 +38,7 @@ def image(project, keys="build: app", **env):
         ("*\n!**/*.md\n!src", ["a.log", "Build/x", "build/x"]),
     ],
 )
-def test_dockerignore(project, patterns, excluded):
+def test_dockerignore_patterns_exclude_files_from_the_context(project, patterns, excluded):
     for name in FILES:
         project.put(f"context/{name}", name)
     with tarfile.open(fileobj=io.BytesIO(context.Context(project.folder / "context", patterns).archive())) as archive:

@@ -1,4 +1,4 @@
-"""Stacks that can never run on the declared nodes are refused before there is a node, with the reason."""
+"""Stacks that can never run on the declared nodes are refused with a reason, before any node is created."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def service(
     *constraints: str,
     replicas: int | None = 1,
     mode: dict[str, Any] | None = None,
-    most: int = 0,
+    max_per_node: int = 0,
     cpu: float = 0,
     memory: float = 0,
     limit: float = 0,
@@ -46,16 +46,16 @@ def service(
     """A spec as the CLI sends it; ``ports`` such as host:80/udp or ingress:80."""
     published = []
     for port in ports:
-        how, _, rest = port.partition(":")
+        publish_mode, _, rest = port.partition(":")
         number, _, protocol = rest.partition("/")
-        published.append({"TargetPort": 80, "PublishedPort": int(number), "PublishMode": how})
+        published.append({"TargetPort": 80, "PublishedPort": int(number), "PublishMode": publish_mode})
         if protocol:
             published[-1]["Protocol"] = protocol
     body = {
         "Labels": {} if accept is None else {"proxmox-swarm.accept": accept},
         "Mode": mode or {"Replicated": {} if replicas is None else {"Replicas": replicas}},
         "TaskTemplate": {
-            "Placement": {"Constraints": list(constraints), "MaxReplicas": most},
+            "Placement": {"Constraints": list(constraints), "MaxReplicas": max_per_node},
             "Resources": {
                 "Reservations": {"NanoCPUs": int(cpu * 1e9), "MemoryBytes": int(memory * GIB)},
                 "Limits": {"MemoryBytes": int(limit * GIB)},
@@ -66,7 +66,7 @@ def service(
     return ServiceSpec(body)
 
 
-def everywhere(*constraints: str, **more: Any) -> ServiceSpec:
+def global_service(*constraints: str, **more: Any) -> ServiceSpec:
     return service(*constraints, mode={"Global": {}}, **more)
 
 
@@ -99,19 +99,19 @@ ON_1 = "node.hostname == docker-infra-1"
         ),
     ],
 )
-def test_the_nodes_that_could_take_a_task(constraints: list[str], expected: list[DeclaredNode]) -> None:
+def test_constraints_select_the_schedulable_nodes(constraints: list[str], expected: list[DeclaredNode]) -> None:
     assert schedulable_nodes(service(*constraints), CLUSTER) == expected
 
 
 @pytest.mark.parametrize("availability", ["pause", "drain"])
-def test_a_node_out_of_use_takes_no_task_but_is_no_objection_to_the_stacks(availability: Any) -> None:
+def test_a_paused_or_drained_node_is_not_schedulable_but_causes_no_refusal(availability: Any) -> None:
     nodes = [*APPS, *INFRAS, replace(MGMT, availability=availability)]
     pinned = service("node.labels.portainer.data == true")
     assert schedulable_nodes(pinned, nodes) == []
     assert objections({"portainer_server": pinned}, nodes) == []
 
 
-def test_labels_that_nobody_declared_may_be_on_adopted_nodes() -> None:
+def test_adopted_nodes_may_have_undeclared_labels() -> None:
     nodes = [*APPS, *INFRAS, replace(MGMT, adopted=True)]
     assert schedulable_nodes(service("node.labels.disk == nvme"), nodes) == [nodes[-1]]
     assert schedulable_nodes(service("node.labels.portainer.data == no"), nodes) == []
@@ -143,7 +143,7 @@ def test_labels_that_nobody_declared_may_be_on_adopted_nodes() -> None:
         (service("node.hostname == docker-infra-4"), ["node.hostname == docker-infra-4", "docker-infra-3"]),
         (service("node.role = manager"), ["node.role = manager", "node.role"]),
         (
-            service("node.labels.storage == ssd", replicas=4, most=1),
+            service("node.labels.storage == ssd", replicas=4, max_per_node=1),
             [
                 "4",
                 "docker-infra-1, docker-infra-2, docker-infra-3",
@@ -159,7 +159,7 @@ def test_labels_that_nobody_declared_may_be_on_adopted_nodes() -> None:
         ),
         (service(memory=10, cpu=1), ["1", EVERY_NODE, "10 GiB"]),
         (job(3, cpu=5), ["5"]),
-        (everywhere(memory=7), ["1", "swarmpit-mgmt", "7 GiB"]),
+        (global_service(memory=7), ["1", "swarmpit-mgmt", "7 GiB"]),
         (service(accept="two"), ["proxmox-swarm.accept", "two"]),
     ],
 )
@@ -174,13 +174,13 @@ def test_a_service_that_fits_nowhere_is_refused_with_the_reason(spec: ServiceSpe
     [
         service("node.hostname == elsewhere", replicas=0),
         job(0, "node.hostname == elsewhere"),
-        service(replicas=None, most=1),
-        service("node.labels.storage == ssd", replicas=4, most=1, accept="3"),
-        everywhere(memory=7, accept="6"),
-        job(100, most=1, memory=4),
-        service("engine.labels.disk == nvme", replicas=7, most=1),
-        # nobody knows yet on which nodes these run
-        everywhere("engine.labels.disk == nvme", memory=7),
+        service(replicas=None, max_per_node=1),
+        service("node.labels.storage == ssd", replicas=4, max_per_node=1, accept="3"),
+        global_service(memory=7, accept="6"),
+        job(100, max_per_node=1, memory=4),
+        service("engine.labels.disk == nvme", replicas=7, max_per_node=1),
+        # The matching nodes are not known yet.
+        global_service("engine.labels.disk == nvme", memory=7),
     ],
 )
 def test_a_service_that_may_run_is_not_refused(spec: ServiceSpec) -> None:
@@ -201,7 +201,7 @@ INGRESS, HOST = "ingress", "host"
         (service(ports=("host:80",)), service(ports=("host:80",)), []),
         (
             service(ports=("host:80",)),
-            everywhere(ports=("host:80",)),
+            global_service(ports=("host:80",)),
             ["a, b", ", ".join(sorted(n.name for n in CLUSTER)), HOST],
         ),
         (
@@ -209,9 +209,9 @@ INGRESS, HOST = "ingress", "host"
             service(ON_1, ports=("host:80",)),
             ["a, b", "docker-infra-1", HOST],
         ),
-        (service(ON_1, ports=("host:80",)), everywhere("node.role == manager", ports=("host:80",)), []),
-        (service(ports=("host:80",)), everywhere("node.role == manager", ports=("host:80",)), []),
-        (everywhere(ports=("host:80",)), job(1, ports=("host:80",)), []),
+        (service(ON_1, ports=("host:80",)), global_service("node.role == manager", ports=("host:80",)), []),
+        (service(ports=("host:80",)), global_service("node.role == manager", ports=("host:80",)), []),
+        (global_service(ports=("host:80",)), job(1, ports=("host:80",)), []),
         (
             service("node.labels.storage == ssd", ports=("host:80",), replicas=2),
             service("node.labels.storage == ssd", ports=("host:80",), replicas=2),
@@ -219,7 +219,7 @@ INGRESS, HOST = "ingress", "host"
         ),
     ],
 )
-def test_two_services_on_one_port(a: ServiceSpec, b: ServiceSpec, parts: list[str]) -> None:
+def test_conflicting_published_ports_are_refused(a: ServiceSpec, b: ServiceSpec, parts: list[str]) -> None:
     found = refusals_in(objections({"a": a, "b": b}, CLUSTER))
     assert len(found) == bool(parts)
     for text in found:
@@ -242,14 +242,14 @@ def test_two_services_on_one_port(a: ServiceSpec, b: ServiceSpec, parts: list[st
 def test_a_port_in_mode_host_is_refused_exactly_when_no_placement_works(
     case: tuple[int, list[tuple[set[int], int, bool]]],
 ) -> None:
-    size, wishes = case
+    size, requests = case
     nodes = [node(f"n{n}") for n in range(size)]
     services, choices = {}, []
-    for number, (places, replicas, is_global) in enumerate(wishes):
-        constraints = [f"node.hostname != n{n}" for n in range(size) if n not in places]
-        spec = everywhere(*constraints, ports=("host:80",))
+    for number, (eligible, replicas, is_global) in enumerate(requests):
+        constraints = [f"node.hostname != n{n}" for n in range(size) if n not in eligible]
+        spec = global_service(*constraints, ports=("host:80",))
         services[f"s{number}"] = spec if is_global else service(*constraints, replicas=replicas, ports=("host:80",))
-        choices.append([places] if is_global else list(itertools.combinations(sorted(places), replicas)))
+        choices.append([eligible] if is_global else list(itertools.combinations(sorted(eligible), replicas)))
     possible = any(
         len({n for taken in placement for n in taken}) == sum(map(len, placement))
         for placement in itertools.product(*choices)
@@ -257,7 +257,7 @@ def test_a_port_in_mode_host_is_refused_exactly_when_no_placement_works(
     assert (refusals_in(objections(services, nodes)) == []) is possible
 
 
-def test_more_is_reserved_than_there_is() -> None:
+def test_reservations_beyond_node_or_cluster_capacity_are_refused() -> None:
     services = {
         "db": service(ON_1, memory=6),
         "cache": service(ON_1, memory=3),
@@ -270,15 +270,15 @@ def test_more_is_reserved_than_there_is() -> None:
     golden.check(cluster_full, EVERY_NODE, "54.6 GiB", "52.8")
 
 
-def test_global_services_crowd_every_node_and_one_is_named() -> None:
-    first = refusals_in(objections({"a": everywhere(cpu=3), "b": everywhere(cpu=1.5)}, CLUSTER))[0]
+def test_global_services_that_overcommit_every_node_are_refused_with_an_example_node() -> None:
+    first = refusals_in(objections({"a": global_service(cpu=3), "b": global_service(cpu=1.5)}, CLUSTER))[0]
     golden.check(first, "docker-app-1", "4.5", "3", "a", "1.5", "b")
 
 
-def test_totals_count_every_task_that_runs_at_once_on_nodes_that_take_any() -> None:
+def test_totals_count_concurrent_tasks_on_active_nodes() -> None:
     services = {
         "web": service(replicas=3, cpu=0.5, memory=0.25, limit=1),
-        "agent": everywhere(memory=0.5),
+        "agent": global_service(memory=0.5),
         "dump": service(mode={"ReplicatedJob": {"MaxConcurrent": 2, "TotalCompletions": 10}}, cpu=1),
         "sweep": service("node.role == manager", mode={"GlobalJob": {}}, cpu=0.1),
     }
@@ -296,7 +296,7 @@ def stack(**services: ServiceSpec) -> StackSpec:
     return StackSpec("shop", services={name: spec.raw for name, spec in services.items()})
 
 
-def first(spec: ServiceSpec, field: str = "UpdateConfig") -> ServiceSpec:
+def start_first(spec: ServiceSpec, field: str = "UpdateConfig") -> ServiceSpec:
     """The same service, whose new tasks start before the old ones stop."""
     return ServiceSpec({**spec.raw, field: {"Order": "start-first"}})
 
@@ -305,17 +305,20 @@ def first(spec: ServiceSpec, field: str = "UpdateConfig") -> ServiceSpec:
     ("spec", "parts"),
     [
         (
-            first(everywhere(ports=("host:80",))),
+            start_first(global_service(ports=("host:80",))),
             ["deploy.update_config.order", "80/tcp"],
         ),
-        (first(everywhere(ports=("host:80",)), "RollbackConfig"), ["deploy.rollback_config.order", "start-first"]),
-        (first(service(ON_1, ports=("host:80",))), ["stop-first"]),
-        (first(service(replicas=7, most=1)), ["max_replicas_per_node", "1"]),
-        (first(service(ON_1, memory=5)), ["5 GiB"]),
-        (everywhere(most=1), ["max_replicas_per_node"]),
+        (
+            start_first(global_service(ports=("host:80",)), "RollbackConfig"),
+            ["deploy.rollback_config.order", "start-first"],
+        ),
+        (start_first(service(ON_1, ports=("host:80",))), ["stop-first"]),
+        (start_first(service(replicas=7, max_per_node=1)), ["max_replicas_per_node", "1"]),
+        (start_first(service(ON_1, memory=5)), ["5 GiB"]),
+        (global_service(max_per_node=1), ["max_replicas_per_node"]),
     ],
 )
-def test_what_runs_but_cannot_be_updated_is_a_warning(spec: ServiceSpec, parts: list[str]) -> None:
+def test_a_service_that_can_run_but_not_be_updated_gets_a_warning(spec: ServiceSpec, parts: list[str]) -> None:
     assert objections({"a": spec}, CLUSTER) == []
     (found,) = warnings_in(risks([stack(a=spec)], CLUSTER, None))
     assert found.startswith("a: ")
@@ -325,22 +328,22 @@ def test_what_runs_but_cannot_be_updated_is_a_warning(spec: ServiceSpec, parts: 
 @pytest.mark.parametrize(
     "spec",
     [
-        everywhere(ports=("host:80",)),
-        first(everywhere()),
-        first(service(replicas=6, ports=("host:80",))),
-        first(service(ON_1, replicas=0, ports=("host:80",))),
-        first(service(replicas=7, ports=("ingress:80",))),
-        first(service(ON_1, memory=3.5)),
-        service(most=1),
+        global_service(ports=("host:80",)),
+        start_first(global_service()),
+        start_first(service(replicas=6, ports=("host:80",))),
+        start_first(service(ON_1, replicas=0, ports=("host:80",))),
+        start_first(service(replicas=7, ports=("ingress:80",))),
+        start_first(service(ON_1, memory=3.5)),
+        service(max_per_node=1),
     ],
 )
-def test_an_update_with_room_is_no_risk(spec: ServiceSpec) -> None:
+def test_an_update_with_spare_capacity_gets_no_warning(spec: ServiceSpec) -> None:
     assert risks([stack(a=spec)], CLUSTER, None) == []
 
 
 LOCAL = {"Type": "volume", "Source": "shop_data", "VolumeOptions": {"Labels": {"com.docker.stack.namespace": "shop"}}}
 NFS = {**LOCAL, "VolumeOptions": {"DriverConfig": {"Name": "local", "Options": {"type": "nfs"}}}}
-MADE_BY_HAND = {"Type": "volume", "Source": "data", "Target": "/data"}
+EXTERNAL_VOLUME = {"Type": "volume", "Source": "data", "Target": "/data"}
 
 
 def with_volume(spec: ServiceSpec, mount: dict[str, Any] = LOCAL, label: str = "") -> ServiceSpec:
@@ -360,7 +363,7 @@ def test_replicas_on_a_local_volume_get_a_warning_with_the_constraint_to_add() -
         assert len(warnings_in(risks([stack(a=with_volume(service(*constraints, replicas=2)))], CLUSTER, None))) == 1, (
             constraints
         )
-    assert len(warnings_in(risks([stack(a=with_volume(service(replicas=2), MADE_BY_HAND))], CLUSTER, None))) == 1
+    assert len(warnings_in(risks([stack(a=with_volume(service(replicas=2), EXTERNAL_VOLUME))], CLUSTER, None))) == 1
 
 
 @pytest.mark.parametrize(
@@ -369,9 +372,9 @@ def test_replicas_on_a_local_volume_get_a_warning_with_the_constraint_to_add() -
         with_volume(service()),
         with_volume(service(ON_1, replicas=2)),
         with_volume(service("node.labels.portainer.data == true", replicas=2)),
-        with_volume(everywhere()),
+        with_volume(global_service()),
         with_volume(job(1)),
-        with_volume(service(replicas=3, most=1)),
+        with_volume(service(replicas=3, max_per_node=1)),
         with_volume(service(replicas=2), NFS),
         with_volume(service(replicas=2), label="anywhere"),
         # It is not known yet which node these select.
@@ -379,11 +382,11 @@ def test_replicas_on_a_local_volume_get_a_warning_with_the_constraint_to_add() -
         with_volume(service("engine.labels.disk == nvme", replicas=2)),
     ],
 )
-def test_a_service_that_stays_with_its_data_or_can_do_without_is_no_risk(spec: ServiceSpec) -> None:
+def test_a_service_that_stays_with_its_data_or_does_not_need_to_gets_no_warning(spec: ServiceSpec) -> None:
     assert risks([stack(a=spec)], CLUSTER, None) == []
 
 
-def test_a_label_that_an_adopted_node_may_have_may_be_a_pin() -> None:
+def test_a_label_constraint_on_adopted_nodes_counts_as_a_possible_pin() -> None:
     nodes = [replace(one, adopted=True) for one in CLUSTER]
     assert risks([stack(a=with_volume(service("node.labels.db == true", replicas=2)))], nodes, None) == []
     assert len(warnings_in(risks([stack(a=with_volume(service("node.role == worker", replicas=2)))], nodes, None))) == 1
@@ -393,8 +396,8 @@ def test_a_label_that_an_adopted_node_may_have_may_be_a_pin() -> None:
     ("engine", "warned"),
     [(None, True), ("29.0.4", False), ("29.1.0", True), ("29.4.3", True), ("29.5.0", False), ("29.10.0", False)],
 )
-def test_more_in_configs_than_some_engines_can_send(engine: str | None, warned: bool) -> None:
-    """All stacks together count, and only managers that join or were away are concerned."""
+def test_large_configs_and_secrets_get_a_warning_on_affected_engine_versions(engine: str | None, warned: bool) -> None:
+    """The total of all stacks counts. Only managers that join or were offline are affected."""
     content = {f"c{n}": Content(b"x" * 1_000_000) for n in range(3)}
     stacks = [StackSpec("a", configs=content), StackSpec("b", secrets=content)]
     found = warnings_in(risks(stacks, CLUSTER, engine))
@@ -413,5 +416,5 @@ def test_a_global_service_that_no_node_matches_yet_is_a_warning(mode: dict[str, 
 
 @pytest.mark.parametrize("constraint", ["node.label.gpu == yes", "node.role == master"])
 def test_a_global_service_that_no_node_can_ever_match_is_refused(constraint: str) -> None:
-    (objection,) = refusals_in(objections({"shop_gpu": everywhere(constraint)}, CLUSTER))
+    (objection,) = refusals_in(objections({"shop_gpu": global_service(constraint)}, CLUSTER))
     assert golden.mentions(objection, "shop_gpu", constraint)

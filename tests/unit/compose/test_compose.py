@@ -18,7 +18,7 @@ def container(spec: StackSpec, service: str = "shop_web") -> dict[str, object]:
     return found
 
 
-def test_templates_and_dollar_signs_arrive_unchanged(project: Project) -> None:
+def test_templates_and_escaped_dollar_signs_are_preserved(project: Project) -> None:
     spec = project.read(
         """
         services:
@@ -34,12 +34,12 @@ def test_templates_and_dollar_signs_arrive_unchanged(project: Project) -> None:
     assert container(spec)["Args"] == ["sh", "-c", "echo $HOME hello"]
 
 
-def test_the_cli_marks_what_belongs_to_the_stack(project: Project) -> None:
+def test_services_and_networks_get_the_stack_namespace_label(project: Project) -> None:
     spec = project.read("services: {web: {image: nginx}}")
     assert spec.services["shop_web"]["Labels"] == spec.networks["shop_default"]["Labels"] == {STACK: "shop"}
 
 
-def test_everything_comes_in_the_same_order_each_time(project: Project) -> None:
+def test_services_and_networks_are_sorted_by_name(project: Project) -> None:
     """The CLI changes the order, and outputs and previews would change with it."""
     names = [f"s{number}" for number in range(9)]
     spec = project.read(
@@ -57,7 +57,7 @@ def test_the_environment_of_the_process_is_not_used(project: Project, monkeypatc
         project.read("services: {web: {image: 'nginx:${TAG}'}}")
 
 
-def test_external_objects_are_told_apart_from_those_of_the_file(project: Project) -> None:
+def test_external_objects_are_distinguished_from_declared_ones(project: Project) -> None:
     project.put("stacks/shop/token", "hidden")
     spec = project.read(
         """
@@ -126,7 +126,7 @@ def test_two_services_share_the_config_of_a_file(project: Project) -> None:
 
 
 @pytest.mark.parametrize(
-    ("compose", "told"),
+    ("compose", "names"),
     [
         ("services: {web: {image: nginx, volumes: ['./gone:/a:ro']}}", ["gone", "shop_web"]),
         ("services: {web: {image: nginx, volumes: ['~/a:/a']}}", ["~"]),
@@ -135,10 +135,10 @@ def test_two_services_share_the_config_of_a_file(project: Project) -> None:
         ("services: [", ["shop"]),
     ],
 )
-def test_an_invalid_file_is_an_error_with_the_reason(project: Project, compose: str, told: list[str]) -> None:
+def test_an_invalid_file_is_an_error_with_the_reason(project: Project, compose: str, names: list[str]) -> None:
     with pytest.raises(StackUnreadable) as refused:
         project.read(compose)
-    golden.check(refused.value, *told)
+    golden.check(refused.value, *names)
     assert "/root/" not in str(refused.value).partition("\n")[0]
 
 

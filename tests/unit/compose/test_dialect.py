@@ -1,4 +1,4 @@
-"""Compose files written for ``docker compose``, and variables: what becomes of them, or the line that is wrong."""
+"""Translation of ``docker compose`` files and variables, and errors with line numbers."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ def test_no_variable_comes_from_the_environment_of_the_cli(project: Project) -> 
     assert variables(spec) == dict.fromkeys(names, "none")
 
 
-def test_declared_variables_may_be_named_as_those_that_steer_the_cli(project: Project) -> None:
+def test_declared_variables_may_have_the_names_of_docker_cli_variables(project: Project) -> None:
     spec = project.read(
         "services: {web: {image: nginx, environment: [DOCKER_HOST, HOME]}}", DOCKER_HOST="tcp://proxy", HOME="/h"
     )
     assert variables(spec) == {"DOCKER_HOST": "tcp://proxy", "HOME": "/h"}
 
 
-def test_a_variable_of_a_container_without_a_value_comes_from_the_stack_s(project: Project) -> None:
+def test_a_container_variable_without_a_value_comes_from_the_stack_env(project: Project) -> None:
     project.put("stacks/shop/web.env", "FROM_FILE\nSET=1\n# comment\n")
     compose = """
         services:
@@ -83,12 +83,12 @@ def test_a_key_that_a_swarm_ignores_gets_one_warning_with_its_line(project: Proj
     assert golden.mentions(warning, "line 4", key.partition(":")[0])
 
 
-def test_the_warning_about_a_device_leads_to_the_recipe(project: Project) -> None:
+def test_the_devices_warning_links_to_the_manual(project: Project) -> None:
     (warning,) = project.read("services:\n  web:\n    image: a\n    devices: [/dev/dri]").warnings
     assert manual.page("devices") in warning
 
 
-def test_a_variable_that_is_set_nowhere_is_named_with_its_line(project: Project) -> None:
+def test_an_unset_variable_is_reported_with_its_line(project: Project) -> None:
     text = refused(project, "services:\n  web:\n    image: nginx:${TAG}\n    user: $OWNER\n    tty: true", TGA="1")
     golden.check(text, "compose.yaml", "line 3", "TAG", "line 4", "OWNER", "TGA")
     text = refused(project, "services: {web: {image: 'nginx:${A:-${B}}'}}")
@@ -101,7 +101,7 @@ def test_the_message_of_a_required_variable_is_never_its_value(project: Project)
     assert golden.mentions(refused(project, compose), "A", "must-be-set")
 
 
-def test_what_docker_compose_alone_knows_is_said_in_the_swarm_s_words(project: Project) -> None:
+def test_compose_only_keys_are_translated_for_swarm(project: Project) -> None:
     spec = project.read(
         """
         name: my-shop
@@ -147,7 +147,7 @@ def test_what_docker_compose_alone_knows_is_said_in_the_swarm_s_words(project: P
         "PORTS": "22:22",
         "DAY": "2024-01-02",
         "SIZE": "12",
-        "MODE": "420",  # as `docker stack deploy` has it; said below
+        "MODE": "420",  # as in `docker stack deploy`; the warning is checked below
     }
     assert spec.configs["shop_hello"].data.decode() == "price: 5 $ in Österreich"
     assert spec.secrets["shop_key"].data.decode() == "$${not filled in}"
@@ -158,7 +158,7 @@ def test_what_docker_compose_alone_knows_is_said_in_the_swarm_s_words(project: P
 
 
 @pytest.mark.parametrize(
-    ("compose", "told"),
+    ("compose", "texts"),
     [
         ("services:\n  web:\n    image: nginx\n    volums: []", ["line 4", "services.web", "volums"]),
         ("services:\n  web:\n    image: nginx\n    ports: {a: 1}", ["line 4", "services.web.ports"]),
@@ -176,9 +176,9 @@ def test_what_docker_compose_alone_knows_is_said_in_the_swarm_s_words(project: P
         ("services:\n  web: {image: nginx}\nvolume: {}", ["line 3", "volume"]),
     ],
 )
-def test_what_cannot_be_deployed_is_refused_with_its_line(project: Project, compose: str, told: list[str]) -> None:
+def test_an_invalid_key_or_value_is_refused_with_its_line(project: Project, compose: str, texts: list[str]) -> None:
     text = refused(project, compose)
-    golden.check(text, *told)
+    golden.check(text, *texts)
     assert "stacks/shop/compose.yaml: line " in text
 
 
@@ -197,7 +197,7 @@ def test_an_old_file_gets_no_new_warnings(project: Project) -> None:
     assert spec.warnings == ()
 
 
-def test_services_with_a_profile_run_where_it_is_named(project: Project) -> None:
+def test_a_service_with_a_profile_is_deployed_only_if_the_profile_is_enabled(project: Project) -> None:
     file = project.put(
         "compose.yaml",
         """
@@ -208,12 +208,12 @@ def test_services_with_a_profile_run_where_it_is_named(project: Project) -> None
         """,
     )
     assert read_stack("shop", file, {}, project.docker).services.keys() == {"shop_web", "shop_b"}
-    with_it = read_stack("shop", file, {"NOT_SET_HERE": "1"}, project.docker, profiles=["all"])
-    assert with_it.services.keys() == {"shop_web", "shop_b", "shop_debug"}
+    with_profile = read_stack("shop", file, {"NOT_SET_HERE": "1"}, project.docker, profiles=["all"])
+    assert with_profile.services.keys() == {"shop_web", "shop_b", "shop_debug"}
 
 
 def test_several_files_are_merged(project: Project) -> None:
-    """Relative paths begin at the folder of the first; a comma in a path is none between paths."""
+    """Relative paths start at the first file's folder. A comma in a path is not a separator."""
     project.put("a, b/site/index.html", "hello")
     first = project.put(
         "a, b/compose.yaml", "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./site:/srv']}}"
@@ -231,7 +231,7 @@ def test_several_files_are_merged(project: Project) -> None:
         read_stack("shop", first, {}, project.docker, over=[second])
 
 
-def test_a_driver_of_a_secret_and_a_template_are_kept(project: Project) -> None:
+def test_secret_drivers_and_template_drivers_are_kept(project: Project) -> None:
     project.put("stacks/shop/t", "{{ .Service.Name }}")
     spec = project.read(
         """
@@ -245,15 +245,15 @@ def test_a_driver_of_a_secret_and_a_template_are_kept(project: Project) -> None:
     assert spec.external_configs == {"made-by-hand"}
 
 
-def test_the_cli_is_understood_whatever_the_locale(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cli_output_is_decoded_as_utf_8_in_any_locale(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
     run = subprocess.run
 
-    def in_latin(*arguments: Any, **options: Any) -> Any:
+    def checked_run(*arguments: Any, **options: Any) -> Any:
         assert options["encoding"] == "utf-8"
         assert options["env"] == {}
         return run(*arguments, **options)
 
-    monkeypatch.setattr(subprocess, "run", in_latin)
+    monkeypatch.setattr(subprocess, "run", checked_run)
     spec = project.read("services: {web: {image: nginx, environment: {A: 'ü${B}'}}}", B="é")
     assert variables(spec) == {"A": "üé"}
 
@@ -264,10 +264,10 @@ def test_a_missing_file_of_several_is_named(project: Project, tmp_path: Path) ->
         read_stack("shop", first, {}, project.docker, over=[tmp_path / "none.yaml"])
 
 
-def test_what_is_told_to_write_instead_is_taken(project: Project) -> None:
-    """Each of the texts that is YAML, as it stands there."""
-    told = [*unsupported_keys.REFUSED.values(), *unsupported_keys.NEEDS_COMPOSE.values()]
-    for text in {text for text in told if text.startswith(("deploy:", "user:", "volumes: ["))}:
+def test_suggested_replacements_for_unsupported_keys_are_accepted(project: Project) -> None:
+    """Each suggestion that is YAML is read verbatim."""
+    texts = [*unsupported_keys.REFUSED.values(), *unsupported_keys.NEEDS_COMPOSE.values()]
+    for text in {text for text in texts if text.startswith(("deploy:", "user:", "volumes: ["))}:
         project.read(f"services:\n  web:\n    image: a\n    {text}\n")
     spec = project.read(
         "services: {web: {image: a, networks: [host], network_mode: host}}\nnetworks: {host: {external: true}}"

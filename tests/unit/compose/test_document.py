@@ -1,4 +1,4 @@
-"""Compose files as people save them, before the Docker CLI reads them."""
+"""Parsing and normalizing Compose files before the Docker CLI reads them."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ def refused(tmp_path: Path, content: str | bytes) -> tuple[int, str]:
         CLEAN.rstrip().encode(),
     ],
 )
-def test_a_file_says_the_same_however_it_was_saved(tmp_path: Path, content: bytes) -> None:
+def test_encoding_line_endings_and_document_markers_do_not_change_the_content(tmp_path: Path, content: bytes) -> None:
     assert json.loads(text_of(tmp_path, content).replace("nginx", '"nginx"')) == yaml.safe_load(CLEAN)
 
 
-def test_tabs_between_words_are_blanks(tmp_path: Path) -> None:
+def test_tabs_between_tokens_are_whitespace(tmp_path: Path) -> None:
     text = "a:\tb\t# c\nd: {\te: f,\n\tg: h}\t\ni: j\t k\n"
     assert yaml.safe_load(text_of(tmp_path, text)) == {"a": "b", "d": {"e": "f", "g": "h"}, "i": "j\t k"}
 
@@ -66,20 +66,20 @@ def test_tabs_between_words_are_blanks(tmp_path: Path) -> None:
         ("services: {web: {<<: 5}}\n", 1, []),
     ],
 )
-def test_what_cannot_be_read_is_named_with_its_line(
+def test_invalid_yaml_is_reported_with_its_line(
     tmp_path: Path, content: str | bytes, line: int, names: list[str]
 ) -> None:
-    found, said = refused(tmp_path, content)
+    found, reason = refused(tmp_path, content)
     assert found == line
-    golden.check(said, *names)
+    golden.check(reason, *names)
 
 
-def test_aliases_cannot_fill_the_memory(tmp_path: Path) -> None:
+def test_an_alias_bomb_is_refused(tmp_path: Path) -> None:
     levels = "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 10)}]\n" for n in range(1, 9))
     golden.check(refused(tmp_path, f"a0: &a0 x\n{levels}")[1])
 
 
-def test_anchors_are_filled_in_and_the_service_s_own_word_wins(tmp_path: Path) -> None:
+def test_anchors_are_expanded_and_explicit_keys_override_merged_keys(tmp_path: Path) -> None:
     text = text_of(
         tmp_path,
         "x-a: &a {image: nginx, user: a}\nx-b: &b {user: b, init: true}\n"
@@ -91,8 +91,8 @@ def test_anchors_are_filled_in_and_the_service_s_own_word_wins(tmp_path: Path) -
     }
 
 
-def test_words_that_versions_of_yaml_read_differently_are_text(tmp_path: Path) -> None:
-    """All others stay as they are: the CLI decides what ``0644`` is."""
+def test_scalars_that_differ_between_yaml_versions_are_quoted(tmp_path: Path) -> None:
+    """Other scalars are unchanged: the CLI interprets ``0644``."""
     text = text_of(
         tmp_path, "{a: no, b: on, c: 22:22, d: 2024-01-02, e: 0644, f: 1.10, g: true, h: , i: '5', j: !!str 017, k: ~}"
     )
@@ -102,13 +102,13 @@ def test_words_that_versions_of_yaml_read_differently_are_text(tmp_path: Path) -
     )
 
 
-@pytest.mark.parametrize("odd", ["a\u2028b", "a\x85b", "\ufeffa", '"\\', "👩‍🔬", "a\n  b\n", " "])
-def test_any_text_arrives_as_it_is(tmp_path: Path, odd: str) -> None:
-    written = document.write(document.Scalar(odd, document.Place(tmp_path, 1)))
-    assert yaml.safe_load(written) == odd
+@pytest.mark.parametrize("text", ["a\u2028b", "a\x85b", "\ufeffa", '"\\', "👩‍🔬", "a\n  b\n", " "])
+def test_special_characters_are_written_losslessly(tmp_path: Path, text: str) -> None:
+    written = document.write(document.Scalar(text, document.Place(tmp_path, 1)))
+    assert yaml.safe_load(written) == text
 
 
-def test_a_place_in_the_cli_s_words_has_a_line(tmp_path: Path) -> None:
+def test_a_key_path_from_the_cli_is_mapped_to_its_line(tmp_path: Path) -> None:
     file = tmp_path / "compose.yaml"
     file.write_text("services:\n  my.web:\n    image: nginx\n    ports:\n      - 80:80\n      - target: 5\n")
     tree = document.read(file)

@@ -1,4 +1,4 @@
-"""Values of a stack's variables in files of their own."""
+"""Env files, which provide the values of a stack's variables."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_a_file_is_read_as_docker_compose_reads_it(
 
 
 @pytest.mark.parametrize(
-    ("content", "line", "why"),
+    ("content", "line", "names"),
     [
         (b"A=1\n\nB C=1\n", 3, ["NAME=value"]),
         (b"A=1\nB = 'x\n", 2, ["B"]),
@@ -48,9 +48,11 @@ def test_a_file_is_read_as_docker_compose_reads_it(
         (b"A=1\nB=\xe9\n", 2, ["UTF-8"]),
     ],
 )
-def test_a_line_that_says_nothing_is_refused(tmp_path: Path, content: bytes, line: int, why: list[str]) -> None:
+def test_an_invalid_line_is_refused_with_its_number(
+    tmp_path: Path, content: bytes, line: int, names: list[str]
+) -> None:
     (tmp_path / ".env").write_bytes(content)
-    with golden.raises(Refused, *why) as caught:
+    with golden.raises(Refused, *names) as caught:
         env_files.read([tmp_path / ".env"])
     assert caught.value.place.line == line
 
@@ -83,7 +85,7 @@ def test_a_line_that_says_nothing_is_refused(tmp_path: Path, content: bytes, lin
         ("INHERITED\nX=${INHERITED-unset}", "unset"),
     ],
 )
-def test_a_value_is_what_compose_makes_of_it(tmp_path: Path, line: str, value: str) -> None:
+def test_values_are_parsed_as_in_docker_compose(tmp_path: Path, line: str, value: str) -> None:
     (tmp_path / ".env").write_text(f"HOST=db\nEMPTY=\n{line}")
     assert env_files.read([tmp_path / ".env"]) == {"HOST": "db", "EMPTY": "", "X": value}
 
@@ -96,7 +98,7 @@ def test_an_error_shows_no_part_of_a_value(tmp_path: Path, line: str) -> None:
     assert "hunter2" not in caught.value.why + caught.value.hint
 
 
-def test_the_stack_s_env_takes_the_place_of_the_shell(project: Project) -> None:
+def test_the_stack_env_replaces_the_shell_environment(project: Project) -> None:
     """As in TestMultipleFiles of compose-go."""
     project.put("compose.yaml", "services: {web: {image: a, environment: [URL]}}")
     project.put(".env", "HOST=localhost\nURL=http://${HOST}")
@@ -124,10 +126,10 @@ def test_a_declared_stack_has_its_files_variables_and_profiles(project: Project)
     assert spec.hides(container["Env"])
     assert not spec.hides(container["Image"])
     assert spec.hides({"args": ["--token", "hidden"]})  # a command is split at its spaces
-    assert "hidden" not in repr(spec).replace("very hidden", "", 1)  # where the service has it
+    assert "hidden" not in repr(spec).replace("very hidden", "", 1)  # except in the service spec
 
 
-def test_a_missing_file_with_values_is_named(project: Project) -> None:
+def test_a_missing_env_file_is_reported(project: Project) -> None:
     declared = Stack.model_validate({"file": "compose.yaml", "envFile": ["gone.env"]})
     with pytest.raises(StackUnreadable, match=r"gone\.env: No such file or directory\. .*envFile"):
         read_declared({"shop": declared}, project.folder, project.docker)

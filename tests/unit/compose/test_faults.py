@@ -1,4 +1,4 @@
-"""All faults of a Compose file, and of all stacks, are reported at once, each with its line."""
+"""All faults of a Compose file, and of all stacks, are reported together, each with its line."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ secrets:
     assert [found[line] for line, name in names.items() if not golden.mentions(found[line], name)] == []
 
 
-def test_a_fault_is_blamed_on_the_file_that_has_it(project: Project) -> None:
+def test_a_fault_is_attributed_to_the_file_that_contains_it(project: Project) -> None:
     project.put("stacks/shop/base.yaml", "services: {web: {image: a, ports: ['80:80']}}")
     found = faults(project, "include: [base.yaml]\nservices:\n  web:\n    ports: {a: 1}")
     assert list(found) == [4]
@@ -123,7 +123,7 @@ def test_an_impossible_path_or_text_is_refused_with_its_line(project: Project, c
         "ipam: {config: [{subnet: 10.0.0.300/24}]}",
     ],
 )
-def test_a_network_that_no_engine_creates_is_refused_with_its_line(project: Project, network: str) -> None:
+def test_an_invalid_mtu_or_subnet_is_refused_with_its_line(project: Project, network: str) -> None:
     compose = f"services: {{web: {{image: a, networks: [back]}}}}\nnetworks:\n  back:\n    {network}"
     assert list(faults(project, compose, MTU="auto")) == [4]
 
@@ -138,8 +138,8 @@ def test_an_unread_env_file_beside_the_compose_file_is_named(project: Project) -
     assert project.read(with_default, TAG="3").warnings == ()
 
 
-def test_what_could_be_read_is_kept_for_further_checks(project: Project) -> None:
-    """Without a service whose placement is not known: the checks of capacity would misjudge it."""
+def test_readable_services_are_kept_for_further_checks(project: Project) -> None:
+    """A service with unknown placement is omitted, because the capacity checks would be wrong for it."""
     with pytest.raises(Faults) as caught:
         project.read("services: {web: {image: a, volums: []}, db: {image: b, deploy: {mode: globl}}}")
     assert list(caught.value.readable["shop"].services) == ["shop_web"]

@@ -1,4 +1,4 @@
-"""Constraints and volume names go by a node's host name, which for an existing host is not its key."""
+"""Constraints and volume names use a node's host name, which can differ from an existing host's settings key."""
 
 import re
 from dataclasses import replace
@@ -60,7 +60,7 @@ def test_the_plan_finds_the_services_that_are_pinned_to_a_host():
 
 
 def volume_notices(before, after, deleted=()):
-    """What happens to the volume of a service that needs a label, which ``before`` and ``after`` give to one host."""
+    """Return the volume effects when a service's required label moves from host ``before`` to host ``after``."""
     spec = {
         "Name": "shop_db",
         "TaskTemplate": {

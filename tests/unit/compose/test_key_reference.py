@@ -1,4 +1,4 @@
-"""docs/compose-keys.md is current, and each of its rows is what the reader and the Docker CLI really do.
+"""docs/compose-keys.md is current, and each row matches the behavior of the reader and the Docker CLI.
 
 Every key gets a service or top-level object of its own, on one line of a shared file, so that few runs of the CLI are needed.
 A key has an effect if its specs differ between a file with the samples and a file without them.
@@ -39,7 +39,7 @@ CLAIMS = [
     for key in row.keys
 ]
 KINDS = ("services", "networks", "volumes", "secrets", "configs")
-#: The reader passes these on. The secret's provider then refuses the secret.
+#: The reader accepts these keys. The secret's provider then refuses the secret.
 SECRET_DRIVER = ("secrets.*.driver", "secrets.*.driver_opts")
 HOST_IP = "services.*.ports[].host_ip"
 #: The rows of these keys apply from this version of the CLI on, as their notes say.
@@ -151,7 +151,7 @@ SAMPLES = {
     "ulimits": {"nofile": 1024},
     "volumes[].image": Parent({"type": "image", "source": "nginx", "target": "/data", "image": {"subpath": "x"}}),
 }
-#: What has to be around a key, with or without its sample, by the longest matching start of its path.
+#: The context that a key needs, with or without its sample, by the longest matching prefix of its path.
 CONTEXTS = {
     "services.*.configs[]": {"configs": [{"source": "one"}]},
     "services.*.secrets[]": {"secrets": [{"source": "one"}]},
@@ -318,7 +318,7 @@ def test_a_secret_with_a_driver_is_refused_as_empty(read) -> None:
     assert SecretProvider.objections("shop_a", len(stack.secrets["shop_a"].data))
 
 
-def test_top_level_keys(read) -> None:
+def test_top_level_keys_behave_as_documented(read) -> None:
     """The five kinds of objects are in every file of the other tests."""
     samples = {
         "name": "name: other",

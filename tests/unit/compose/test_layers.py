@@ -1,4 +1,4 @@
-"""``include`` and ``extends``: other files under a Compose file."""
+"""``include`` and ``extends`` in Compose files."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_included_files_keep_their_own_relative_paths(project: Project) -> None:
     assert {mount["Source"] for mount in log["Mounts"]} == {"/proc", "shop_data"}
 
 
-def test_a_service_extends_others_as_files_are_merged(project: Project) -> None:
+def test_extends_follows_the_merge_rules_of_files(project: Project) -> None:
     project.put("common/base.yaml", "services: {root: {image: base, env_file: a.env, environment: {A: 1, B: 1, C: 1}}}")
     project.put("common/a.env", "FILE=1")
     spec = project.read(
@@ -58,7 +58,7 @@ def test_a_service_extends_others_as_files_are_merged(project: Project) -> None:
 
 
 @pytest.mark.parametrize(
-    ("compose", "told"),
+    ("compose", "names"),
     [
         ("include: [gone.yaml]", ["stacks/shop/gone.yaml: No such file"]),
         ("include: [compose.yaml]\nservices: {}", ["line 1"]),
@@ -69,10 +69,12 @@ def test_a_service_extends_others_as_files_are_merged(project: Project) -> None:
         ("services: {a: {extends: [b]}}", []),
     ],
 )
-def test_what_is_not_there_is_refused(project: Project, compose: str, told: list[str]) -> None:
+def test_a_missing_cyclic_or_invalid_include_or_extends_is_refused(
+    project: Project, compose: str, names: list[str]
+) -> None:
     with pytest.raises(StackUnreadable) as caught:
         project.read(compose)
-    golden.check(caught.value, *told)
+    golden.check(caught.value, *names)
 
 
 def test_a_default_path_in_an_included_file_starts_at_its_folder(project: Project) -> None:

@@ -43,7 +43,7 @@ def extending(count: int) -> str:
     return services(count, lambda _: "extends: {file: base.yaml, service: s0}")
 
 
-BEYOND: dict[str, tuple[Callable[[], dict[str, str]], str]] = {
+OVER_LIMIT: dict[str, tuple[Callable[[], dict[str, str]], str]] = {
     "size": (lambda: {"compose.yaml": "#" * 50_000_000}, "2 MiB"),
     "nesting": (lambda: {"compose.yaml": "a: " + "[" * 5000 + "]" * 5000}, "64"),
     "aliased text": (lambda: {"compose.yaml": f"x-a: &a {'x' * 100_000}\nx-b: [{'*a,' * 50_000}]"}, "8 MiB"),
@@ -96,9 +96,9 @@ BEYOND: dict[str, tuple[Callable[[], dict[str, str]], str]] = {
 }
 
 
-@pytest.mark.parametrize("case", BEYOND)
+@pytest.mark.parametrize("case", OVER_LIMIT)
 def test_beyond_a_limit_a_stack_is_refused_within_two_seconds(project: Project, case: str) -> None:
-    files, limit = BEYOND[case]
+    files, limit = OVER_LIMIT[case]
     for name, text in {"vars.env": "", **files()}.items():
         project.put(name, text)
     done = subprocess.run([sys.executable, "-c", READ], cwd=project.folder, capture_output=True, text=True, check=True)

@@ -53,7 +53,7 @@ def test_a_link_out_of_the_project_is_refused(project: Project, site: Path, targ
 
 
 @pytest.mark.parametrize("target", [".", "..", "again", "gone"])
-def test_a_loop_or_a_broken_link_is_left_out_with_a_warning(project: Project, site: Path, target: str) -> None:
+def test_a_loop_or_a_broken_link_is_skipped_with_a_warning(project: Project, site: Path, target: str) -> None:
     (site / "v2/again").symlink_to(target)
     spec = read(project)
     assert files(spec) == {"/srv/v2/index.html": b"hello"}

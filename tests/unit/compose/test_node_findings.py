@@ -36,12 +36,12 @@ def test_warnings_use_the_values_that_were_read():
     assert schedulable_nodes(service("node.labels.HAS_DB_DATA == true")["db"], nodes) == [nodes[0], nodes[2]]
 
 
-def test_an_unknown_size_refuses_nothing_and_adds_nothing():
+def test_a_node_of_unknown_size_causes_no_refusal_and_is_omitted_from_totals():
     assert objections(service(memory=8192 * GIB), [HOST]) == []
     assert [part["total"] for part in totals({}, [HOST]).values()] == [0, 0]
 
 
-def test_a_reported_size_is_exact_for_reservations_and_steady_in_the_totals():
+def test_a_reported_size_is_exact_for_reservations_and_rounded_in_totals():
     def host(memory):
         return [HOST.with_findings({}, {"hostname": "pi", "cpu": 4.0, "memory": float(memory)})]
 

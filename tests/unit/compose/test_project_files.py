@@ -1,4 +1,4 @@
-"""Files and folders that a Compose file mounts by a relative path: the configs they become, and what is said of them."""
+"""Files and folders that a Compose file mounts by a relative path: their configs and warnings."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ class Project:
         )
         return container
 
-    def places(self, *volumes: str, **more: Any) -> dict[str, str]:
-        """Where the container has which configs."""
+    def targets(self, *volumes: str, **more: Any) -> dict[str, str]:
+        """Return the container's config names by target path."""
         return {config["File"]["Name"]: config["ConfigName"] for config in self.mount(*volumes, **more)["Configs"]}
 
 
@@ -60,7 +60,7 @@ def project(tmp_path: Path) -> Project:
     return Project(tmp_path)
 
 
-def test_a_writable_folder_is_told_with_both_ways_to_write_it(project: Project) -> None:
+def test_a_writable_folder_gets_a_warning_that_suggests_read_only_or_a_volume(project: Project) -> None:
     project.put("uploads/first.txt")
     writable = project.mount("./uploads:/srv/uploads")
     (warning,) = project.warnings
@@ -78,9 +78,9 @@ def test_a_writable_file_is_a_config_with_a_warning(project: Project) -> None:
     assert project.warnings == []
 
 
-@pytest.mark.parametrize("there", [True, False])
-def test_a_folder_without_files_is_refused_with_the_volume_to_declare(project: Project, there: bool) -> None:
-    if there:
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_folder_without_files_is_refused_with_the_volume_to_declare(project: Project, exists: bool) -> None:
+    if exists:
         project.put("uploads/.gitkeep", "")
     with golden.raises(StackUnreadable, "uploads:/srv/uploads"):
         project.mount("./uploads:/srv/uploads")
@@ -89,35 +89,35 @@ def test_a_folder_without_files_is_refused_with_the_volume_to_declare(project: P
     assert "volume" not in str(refused.value)
 
 
-def test_empty_files_arrive_empty_and_those_for_git_stay_behind(project: Project) -> None:
+def test_empty_files_are_mounted_and_git_placeholders_are_skipped(project: Project) -> None:
     project.put("auth/htpasswd", "")
     project.put("auth/users", "ann")
     project.put("auth/.gitkeep", "")
     project.put("auth/old/.keep", "")
     project.put("auth/new/.keep", "\n")
-    places = project.places("./auth:/auth:ro")
-    assert places.keys() == {"/auth/htpasswd", "/auth/users", "/auth/new/.keep"}
-    empty = project.configs[places["/auth/htpasswd"]]
+    targets = project.targets("./auth:/auth:ro")
+    assert targets.keys() == {"/auth/htpasswd", "/auth/users", "/auth/new/.keep"}
+    empty = project.configs[targets["/auth/htpasswd"]]
     assert (empty.data, empty.templating) == (b'{{""}}', "golang")
-    assert project.configs[places["/auth/users"]].templating is None
+    assert project.configs[targets["/auth/users"]].templating is None
 
 
-def test_a_file_by_itself_goes_before_the_one_in_a_folder(project: Project) -> None:
+def test_a_file_mount_overrides_the_same_path_in_a_folder_mount(project: Project) -> None:
     project.put("conf.d/site.conf")
     project.put("conf.d/tls.conf")
     project.put("conf.d/log.conf")
     project.put("prod.conf")
     mounted = ("./conf.d:/conf.d:ro", "./prod.conf:/conf.d/site.conf:ro")
     for volumes in (mounted, mounted[::-1]):
-        places = project.mount(*volumes, configs=("/conf.d/tls.conf",))["Configs"]
-        assert sorted((config["File"]["Name"], config["ConfigName"][:9]) for config in places) == [
+        targets = project.mount(*volumes, configs=("/conf.d/tls.conf",))["Configs"]
+        assert sorted((config["File"]["Name"], config["ConfigName"][:9]) for config in targets) == [
             ("/conf.d/log.conf", "shop_conf"),
             ("/conf.d/site.conf", "shop_prod"),
             ("/conf.d/tls.conf", "own/conf."),
         ]
 
 
-def test_a_folder_of_configuration_is_told_to_keep_the_images_files(project: Project) -> None:
+def test_a_configuration_folder_gets_a_warning_that_image_files_remain(project: Project) -> None:
     project.put("conf.d/site.conf")
     merged = project.mount(f"./conf.d:{CONF_D}:ro")
     assert merged["Mounts"] == []
@@ -130,7 +130,7 @@ def test_a_folder_of_configuration_is_told_to_keep_the_images_files(project: Pro
     assert project.warnings == []
 
 
-def test_an_exact_folder_has_the_projects_files_alone(project: Project) -> None:
+def test_an_exact_folder_contains_only_the_project_files(project: Project) -> None:
     project.put("conf.d/site.conf")
     project.put("conf.d/hidden/a.conf")
     project.put("conf.d/own.conf")
@@ -149,8 +149,8 @@ def test_an_exact_folder_has_the_projects_files_alone(project: Project) -> None:
     ]
 
 
-def test_the_cover_of_a_folder_is_no_drift(project: Project) -> None:
-    """The engine answers with more than it was sent."""
+def test_the_tmpfs_of_an_exact_folder_is_not_drift(project: Project) -> None:
+    """The engine returns more fields than it was sent."""
     project.put("conf.d/site.conf")
     container = project.mount(f"./conf.d:{CONF_D}", folders="exact")
     declared = fields_of({"TaskTemplate": {"ContainerSpec": container}})
@@ -160,13 +160,13 @@ def test_the_cover_of_a_folder_is_no_drift(project: Project) -> None:
     assert is_same(declared, fields_of(live))
 
 
-def test_another_word_in_the_label_is_refused(project: Project) -> None:
+def test_an_unknown_value_of_the_folders_label_is_refused(project: Project) -> None:
     project.put("conf.d/site.conf")
     with golden.raises(StackUnreadable, "shop_web", "proxmox-swarm.folders", "yes"):
         project.mount(f"./conf.d:{CONF_D}", folders="yes")
 
 
-def test_the_largest_file_is_the_one_that_the_engine_takes(project: Project) -> None:
+def test_the_file_size_limit_matches_the_engine_limit(project: Project) -> None:
     project.put("data", "x" * (1000 * 1024 - 1))
     project.mount("./data:/data:ro")
     project.put("data", "x" * (1000 * 1024))

@@ -73,17 +73,33 @@ networks: {back: {driver_opts: {com.docker.network.driver.mtu: 1400}, ipam: {con
 volumes: {data: {external: {name: other}}}
 configs: {text: {content: a, labels: [a=b]}, file: {file: site/index.html}}
 """
-WORDS = ["", ".", "..", "./", "/", "~", "a\0b", "a\nb", "$", "${", "${A}", "${A:?}", "web", "base.yaml", "compose.yaml"]
-WORDS += ["global", "no", "x" * 300, "./" + "x" * 300 + ":/a", "./site:", "./site:/", ":", "²", "9" * 5000, "{{", "é"]
-scalars = st.sampled_from([None, True, 0, -1, 1.5, 2**70, *WORDS]) | st.text(max_size=5)
+STRINGS = [
+    "",
+    ".",
+    "..",
+    "./",
+    "/",
+    "~",
+    "a\0b",
+    "a\nb",
+    "$",
+    "${",
+    "${A}",
+    "${A:?}",
+    "web",
+    "base.yaml",
+    "compose.yaml",
+]
+STRINGS += ["global", "no", "x" * 300, "./" + "x" * 300 + ":/a", "./site:", "./site:/", ":", "²", "9" * 5000, "{{", "é"]
+scalars = st.sampled_from([None, True, 0, -1, 1.5, 2**70, *STRINGS]) | st.text(max_size=5)
 values = (
     scalars | st.lists(scalars, max_size=2) | st.dictionaries(st.sampled_from(["path", "file", "", "a.b"]), scalars)
 )
 
 
 def paths_in(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
-    below = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
-    return [found for key, item in below for found in [(*path, key), *paths_in(item, (*path, key))]]
+    children = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
+    return [found for key, item in children for found in [(*path, key), *paths_in(item, (*path, key))]]
 
 
 GOOD = json.dumps(yaml.safe_load(COMPOSE))
@@ -104,7 +120,7 @@ def write_changed(folder: Path, changed: list[tuple[tuple[Any, ...], Any]]) -> P
     return folder / "compose.yaml"
 
 
-def test_the_file_that_is_changed_is_good(tmp_path: Path, docker: Path) -> None:
+def test_the_unmodified_base_file_is_valid(tmp_path: Path, docker: Path) -> None:
     assert list(read_stack("shop", write_changed(tmp_path, []), {}, docker).services) == ["shop_base", "shop_web"]
 
 
@@ -140,7 +156,7 @@ def test_a_changed_file_is_refused_with_a_line_or_can_be_planned(docker: Path, c
 
 texts = st.text(st.characters(codec="utf-8"), max_size=8)
 trees = st.recursive(
-    texts, lambda below: st.lists(below, max_size=3) | st.dictionaries(texts, below, max_size=3), max_leaves=8
+    texts, lambda children: st.lists(children, max_size=3) | st.dictionaries(texts, children, max_size=3), max_leaves=8
 )
 
 
@@ -196,15 +212,15 @@ KEYS = [
     "node.ıd",
 ]
 VALUES = ["manager", "WORKER", "app-1", "ssd", "ßd", "10.0.0.0/8", "10.0.0.1/99", "a == b", "a\nb", "", "é"]
-blanks = st.sampled_from(["", " ", "\t", "\n", "\xa0", "\x0b"])
+whitespace = st.sampled_from(["", " ", "\t", "\n", "\xa0", "\x0b"])
 expressions = st.tuples(
-    blanks,
+    whitespace,
     st.sampled_from(KEYS),
-    blanks,
+    whitespace,
     st.sampled_from(["==", "!=", "=", "==="]),
-    blanks,
+    whitespace,
     st.sampled_from(VALUES),
-    blanks,
+    whitespace,
 ).map("".join)
 
 
@@ -220,8 +236,8 @@ def test_a_service_is_refused_or_warned_of_exactly_when_no_node_can_run_it(liste
     if not all(one.is_valid for one in spec.constraints):
         assert objections
         return
-    told = objections or capacity.risks([StackSpec("shop", {"web": spec.raw})], NODES, None)
-    assert bool(told) != bool(capacity.schedulable_nodes(spec, NODES))
+    findings = objections or capacity.risks([StackSpec("shop", {"web": spec.raw})], NODES, None)
+    assert bool(findings) != bool(capacity.schedulable_nodes(spec, NODES))
     for node in NODES:
         if all(constraints.is_known(one, node) for one in spec.constraints):
             assert (node in capacity.schedulable_nodes(spec, NODES)) == placement.may_run(spec, node.as_listed())

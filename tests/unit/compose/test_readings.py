@@ -40,7 +40,7 @@ DIFFERENT = {
     "entrypoint": ("entrypoint: [], command: a", "", "entrypoint", None, [""]),
 }
 RETURNING = (("one", 1, ""), ("two", 2, "extends: one"), ("web", 1, "extends: two"))
-#: The same, for what every stack gets. Ports are listed by the container's port.
+#: The same, for corrections that apply to every stack. Ports are listed by the container's port.
 CORRECTED = {
     "protocols": ("ports: ['53:53/tcp', '53:53/udp']", "user: a", "ports", ["53/tcp", "53/udp"]),
     "random": ("ports: ['53', '54']", "ports: ['80']", "ports", ["53/tcp", "54/tcp", "80/tcp"]),
@@ -68,7 +68,7 @@ def fields(stack, name):
 
 
 @pytest.mark.parametrize("read_as", [None, "stack", "compose"])
-def test_a_stack_keeps_its_values_until_it_chooses_compose(project, read_as):
+def test_a_stack_keeps_its_values_until_read_as_is_compose(project, read_as):
     write(project, DIFFERENT)
     stack = compare.read(project.folder, readAs=read_as)
     found = {name: fields(stack, name).get(case[2]) for name, case in DIFFERENT.items()}
@@ -78,7 +78,7 @@ def test_a_stack_keeps_its_values_until_it_chooses_compose(project, read_as):
     assert "s3cret" not in str(stack.warnings)
 
 
-def test_the_expected_values_are_those_of_dockers_tools(project):
+def test_the_expected_values_match_docker_compose_and_docker_stack_config(project):
     write(project, DIFFERENT | CORRECTED)
     assert compare.compare(project.folder, project.folder).outcome == "same"
     write(project, DIFFERENT)
@@ -89,7 +89,7 @@ def test_the_expected_values_are_those_of_dockers_tools(project):
 
 
 @pytest.mark.parametrize("read_as", [None, "compose"])
-def test_plain_losses_are_corrected_for_every_stack(project, read_as):
+def test_values_that_docker_stack_deploy_loses_are_corrected_for_every_stack(project, read_as):
     write(project, CORRECTED)
     stack = compare.read(project.folder, readAs=read_as)
     for name, (_, _, field, expected) in CORRECTED.items():
@@ -125,7 +125,7 @@ def test_a_password_with_a_dollar_sign_is_kept_and_not_printed(project):
     golden.check(stack.warnings, "a.env", "line 1", "PW", without=["hunter2"])
 
 
-def test_profiles_from_a_variable_and_the_env_file_of_an_include(project):
+def test_compose_profiles_and_included_env_files_apply_only_with_read_as_compose(project):
     project.put(".env", "COMPOSE_PROFILES=x")
     project.put("part/.env", "TAG=2")
     project.put("part/compose.yaml", "services: {web: {image: 'a:${TAG:-1}'}}")
@@ -179,7 +179,7 @@ def test_a_path_from_a_variable_and_empty_nested_values_keep_their_meaning(proje
 
 
 @pytest.mark.parametrize(("override", "name"), [("# nothing", "one"), ("name: two", "two")])
-def test_the_project_name_an_empty_override_and_the_secret_of_a_disabled_service(project, override, name):
+def test_the_project_name_resolves_despite_an_empty_override_or_an_unused_missing_secret(project, override, name):
     services = "{web: {image: a, user: $COMPOSE_PROJECT_NAME}, b: {image: a, profiles: [p], secrets: [q]}}"
     project.put("compose.yaml", f"name: one\nservices: {services}\nsecrets: {{q: {{file: missing}}}}")
     project.put("compose.override.yaml", override)
@@ -191,14 +191,14 @@ def test_a_stray_line_of_an_env_file_is_not_printed(project):
     golden.check(project.read("services: {web: {image: a, env_file: a.env}}").warnings, "line 2", without=["hunter2"])
 
 
-def test_a_value_that_returns_through_extends_is_reported(project):
+def test_a_value_restored_through_extends_is_reported(project):
     services = [f"{name}: {{image: a, environment: [A={value}], {base}}}" for name, value, base in RETURNING]
     project.put("compose.yaml", f"services: {{{', '.join(services)}}}")
     result = compare.compare(project.folder, project.folder)
     assert (result.outcome, fields(result.stack, "web")["env"]) == ("reported", {"A": "1"})
 
 
-def test_a_value_that_returns_in_an_override_file_is_not_reported(project):
+def test_a_value_restored_by_an_override_file_is_not_reported(project):
     for name, value, _ in RETURNING:
         project.put(f"{name}.yaml", f"services: {{web: {{image: a, environment: [A={value}]}}}}")
     project.put("compose.yaml", "services: {}")

@@ -6,8 +6,8 @@ import threading
 from proxmox_swarm.compose import recorder
 
 
-def test_a_client_that_has_gone_leaves_no_traceback(tmp_path_factory, capsys):
-    """The CLI gives up on its ping after 2 s, which a busy machine exceeds."""
+def test_a_disconnected_client_causes_no_traceback(tmp_path_factory, capsys):
+    """The CLI's ping times out after 2 s, which a busy machine exceeds."""
     path = tmp_path_factory.mktemp("r") / "s"
     with recorder.recording(path), socket.socket(socket.AF_UNIX) as client:
         client.connect(str(path))

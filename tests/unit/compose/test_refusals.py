@@ -1,4 +1,4 @@
-"""What the engine refuses although the Docker CLI takes it, told in preview with the field and what to write instead."""
+"""Specs that the Docker CLI accepts but the engine rejects are refused in the preview, with the field and a fix."""
 
 from __future__ import annotations
 
@@ -67,10 +67,10 @@ MISTAKES = {
         ["HELLO", "{{ name }}", "{{`{{ name }}`}}"],
     ),
 }
-#: The reader refuses an invalid word itself. A service in Python can have one, so these are replaced in the specs.
+#: The reader refuses an invalid value itself. A service in Python can have one, so these are replaced in the specs.
 ENV = {"MODE": "dnsrr", "CONDITION": "on-failure", "ACTION": "continue", "ROLLBACK": "continue"}
-#: Services that look like one of these and are taken.
-RIGHT = {
+#: Valid services that resemble the mistakes.
+VALID = {
     "address": "{ports: ['8081:80']}",
     "on-node": "{ports: [{target: 80, published: 8082, mode: host}], deploy: {endpoint_mode: dnsrr}}",
     "protocols": "{ports: ['53:53/tcp', '53:53/udp', '80', '81']}",
@@ -83,8 +83,8 @@ RIGHT = {
 
 @pytest.fixture(scope="module")
 def services(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Json]:
-    """All of them, as the Docker CLI sends them."""
-    bodies = {**{name: body for name, (body, _) in MISTAKES.items()}, **RIGHT}
+    """The invalid and valid services, as the Docker CLI sends them."""
+    bodies = {**{name: body for name, (body, _) in MISTAKES.items()}, **VALID}
     lines = [f"  {name}: {{image: nginx{', ' if body != '{}' else ''}{body[1:]}" for name, body in bodies.items()]
     file: Path = tmp_path_factory.mktemp("shop") / "compose.yaml"
     file.write_text(
@@ -106,15 +106,15 @@ def services(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Json]:
 
 
 @pytest.mark.parametrize("name", MISTAKES)
-def test_it_is_refused_with_what_to_write(services: dict[str, Json], name: str) -> None:
+def test_an_invalid_service_is_refused_with_a_suggested_fix(services: dict[str, Json], name: str) -> None:
     full = f"shop_{name}"
     (found,) = refusals_in(objections({full: ServiceSpec(services[full])}, NODES))
     assert found.startswith(f"{full}: ")
     golden.check(found, *MISTAKES[name][1])
 
 
-@pytest.mark.parametrize("name", RIGHT)
-def test_what_the_engine_takes_is_not_refused(services: dict[str, Json], name: str) -> None:
+@pytest.mark.parametrize("name", VALID)
+def test_a_service_that_the_engine_accepts_is_not_refused(services: dict[str, Json], name: str) -> None:
     assert objections({name: ServiceSpec(services[f"shop_{name}"])}, NODES) == []
 
 
@@ -142,5 +142,5 @@ def test_two_files_at_one_path_are_refused() -> None:
         (escaped("{{"), ""),
     ],
 )
-def test_placeholders(text: str, expected: str) -> None:
+def test_unknown_template_placeholders_are_detected(text: str, expected: str) -> None:
     assert unknown(text, {"tier": "web"}) == expected

@@ -36,7 +36,7 @@ def test_restart_becomes_the_policy(project: Project, base: str, keys: str, poli
     assert not [warning for warning in spec.warnings if "'no'" not in base]
 
 
-def test_no_means_never_and_a_warning_says_so(project: Project) -> None:
+def test_restart_no_becomes_condition_none_with_a_warning(project: Project) -> None:
     spec = project.read("services:\n  web:\n    image: a\n    restart: 'no'")
     assert spec.services["shop_web"]["TaskTemplate"]["RestartPolicy"] == {"Condition": "none"}
     (warning,) = spec.warnings

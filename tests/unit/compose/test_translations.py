@@ -57,7 +57,7 @@ def test_ordinary_keys_are_translated_without_a_warning(project):
     golden.check(stack.translations, "network_mode", "shop-db", "tmpfs", "shm_size", "back")
 
 
-def test_translations_do_not_restart_a_stack_that_has_not_chosen(project):
+def test_translations_do_not_restart_a_stack_without_read_as(project):
     keys = ("network_mode", "container_name", "expose", "tmpfs", "shm_size", "security_opt")
     plain = project.read("\n".join(line for line in ORDINARY.splitlines() if not line.strip().startswith(keys)))
     stack = project.read(ORDINARY)
@@ -173,7 +173,7 @@ def test_a_copied_folder_that_overlaps_a_data_folder_causes_a_warning(project, d
     golden.check(project.read(text, data_folders=[data, "./typo"]).warnings, "line 5", data, "./typo")
 
 
-def test_a_folder_with_only_a_gitignore_stays_copied_until_the_stack_chooses(project):
+def test_a_folder_with_only_a_gitignore_is_copied_until_read_as_is_compose(project):
     project.put("stacks/shop/logs/.gitignore", "*")
     text = web("volumes: ['./logs:/logs', './example.com:/www/example.com']")
     assert [len(sources(project.read(text, read_as))) for read_as in (None, "compose")] == [1, 2]

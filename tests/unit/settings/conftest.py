@@ -1,4 +1,4 @@
-"""The good settings that tests start from: production's, read from its file."""
+"""The valid settings that tests start from, read from the production stack file."""
 
 from __future__ import annotations
 

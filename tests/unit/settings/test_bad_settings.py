@@ -1,4 +1,4 @@
-"""Bad settings: a small change to good ones, the key that is named for it, and what is said."""
+"""Invalid settings. Each case changes valid settings slightly, and checks the reported key and message."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from proxmox_swarm.settings import SettingsError, load, read_stack_file, resolve
 from proxmox_swarm.settings.errors import render
 from tests import golden
 
-GONE = object()
+REMOVED = object()
 APP1, APP2, INFRA1, INFRA2 = (f"nodes/docker-{name}" for name in ("app-1", "app-2", "infra-1", "infra-2"))
 SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAKYnp5dx6trJn0rTM0UWOuFSqsr5+X12QS2CeTCtPs6 me"
 
@@ -49,11 +49,11 @@ LDAP = {"uris": ["ldaps://ldap.example.org"], "base": "dc=example,dc=org", "logi
 
 
 def ldap(**keys: Any) -> dict[str, Any]:
-    """Settings with a directory, some keys of it changed."""
+    """Return LDAP settings with some keys overridden."""
     return {"access/ldap": {**LDAP, **keys}}
 
 
-PEOPLE = [
+LDAP_ROWS = [
     row("a directory in plain text", ldap(uris=["ldap://ldap"]), "access.ldap.uris[0]", "ldaps://"),
     row("StartTLS where all is TLS", ldap(startTls=True), "access.ldap.uris[0]", "StartTLS", "ldap://"),
     row("a directory on the web", ldap(uris=["https://ldap"]), "access.ldap.uris[0]"),
@@ -89,7 +89,7 @@ PEOPLE = [
 
 
 def hooks(**secrets: str) -> dict[str, Any]:
-    """Production with commands of one's own, in its default pool."""
+    """Return hooks with these secrets for the default pool."""
     return {"pools/default/hooks": {"afterJoin": "tailscale up", "secrets": secrets}}
 
 
@@ -114,18 +114,26 @@ HOOKS = [
 ]
 
 
-def mounts(*written: dict[str, str]) -> dict[str, Any]:
-    """Network mounts, whole but for what is said."""
-    return {"os/mounts": [{"source": "nas:/a", "path": f"/mnt/{index}", **keys} for index, keys in enumerate(written)]}
+def mounts(*overrides: dict[str, str]) -> dict[str, Any]:
+    """Return valid network mounts with some keys overridden."""
+    return {
+        "os/mounts": [{"source": "nas:/a", "path": f"/mnt/{index}", **keys} for index, keys in enumerate(overrides)]
+    }
 
 
 CEPH_KEY = base64.b64encode(bytes(28)).decode()
 
 
 def cephfs(**change: Any) -> dict[str, Any]:
-    """A mount of CephFS with its key, some of it changed."""
-    whole = {"source": "10.0.0.1,[fd00::2]:3300:/", "path": "/mnt/a", "type": "ceph", "user": "swarm", "secret": "key"}
-    keys = {name: value for name, value in {**whole, **change}.items() if value is not GONE}
+    """Return a CephFS mount and its secret, with some keys overridden."""
+    defaults = {
+        "source": "10.0.0.1,[fd00::2]:3300:/",
+        "path": "/mnt/a",
+        "type": "ceph",
+        "user": "swarm",
+        "secret": "key",
+    }
+    keys = {name: value for name, value in {**defaults, **change}.items() if value is not REMOVED}
     return {"os/mounts": [keys], "secrets": {"key": CEPH_KEY}}
 
 
@@ -151,8 +159,8 @@ MOUNTS = [
     row("two servers", mounts({"source": "a,b:/a"}), "os.mounts[0].source", "CephFS"),
     row("a server's port", mounts({"source": "[fd00::1]:2049:/a"}), "os.mounts[0].source", "CephFS"),
     row("a source with a user for CephFS", cephfs(source="me@.fs=/"), "os.mounts[0].source", "10.0.0.1,10.0.0.2:/"),
-    row("CephFS without a user", cephfs(user=GONE), "os.mounts[0].user", "user", "secret"),
-    row("CephFS without a key", cephfs(secret=GONE), "os.mounts[0].secret", "user", "secret"),
+    row("CephFS without a user", cephfs(user=REMOVED), "os.mounts[0].user", "user", "secret"),
+    row("CephFS without a key", cephfs(secret=REMOVED), "os.mounts[0].secret", "user", "secret"),
     row("a key for NFS", mounts({"secret": "key"}), "os.mounts[0].secret", "nfs"),
     row(
         "a key in plain text",
@@ -177,44 +185,49 @@ MOUNTS = [
 INFRA = ["docker-infra-1", "docker-infra-2", "docker-infra-3"]
 
 
-def shared(*nodes: str, **keys: Any) -> dict[str, Any]:
-    """A volume of GlusterFS, whole but for what is said."""
+def gluster_volume(*nodes: str, **keys: Any) -> dict[str, Any]:
+    """Return a valid GlusterFS volume with some keys overridden."""
     return {"glusterfs": {"shared": {"nodes": [*(nodes or INFRA)], "path": "/mnt/shared", **keys}}}
 
 
-COPIES = [
-    row("two copies", shared(*INFRA[:2]), "glusterfs.shared.nodes", "nodes"),
-    row("a copy on a node that is none", shared(*INFRA[:2], "infra-9"), "glusterfs.shared.nodes[2]"),
+GLUSTERFS = [
+    row("two copies", gluster_volume(*INFRA[:2]), "glusterfs.shared.nodes", "nodes"),
+    row("a copy on a node that is none", gluster_volume(*INFRA[:2], "infra-9"), "glusterfs.shared.nodes[2]"),
     row(
         "a node with copies taken away",
-        {**shared(), "nodes/docker-infra-3": GONE},
+        {**gluster_volume(), "nodes/docker-infra-3": REMOVED},
         "glusterfs.shared.nodes[2]",
     ),
-    row("a node twice", shared(*INFRA[:2], INFRA[0]), "glusterfs.shared.nodes[2]"),
+    row("a node twice", gluster_volume(*INFRA[:2], INFRA[0]), "glusterfs.shared.nodes[2]"),
     row(
         "copies without a data disk",
-        shared(*INFRA[:2], "docker-app-3"),
+        gluster_volume(*INFRA[:2], "docker-app-3"),
         "nodes.docker-app-3.data",
         "docker-app-3",
         "GiB",
     ),
     row(
         "copies on one host",
-        {**shared(), "nodes/docker-infra-2/host": "pve01"},
+        {**gluster_volume(), "nodes/docker-infra-2/host": "pve01"},
         "glusterfs.shared.nodes[1]",
     ),
     row(
         "volumes on other nodes",
-        {"glusterfs": {**shared()["glusterfs"], "web": {"nodes": [*INFRA[:2], "docker-app-3"], "path": "/mnt/web"}}},
+        {
+            "glusterfs": {
+                **gluster_volume()["glusterfs"],
+                "web": {"nodes": [*INFRA[:2], "docker-app-3"], "path": "/mnt/web"},
+            }
+        },
         "glusterfs.web.nodes",
     ),
-    row("a volume that means all", {"glusterfs": {"all": shared()["glusterfs"]["shared"]}}, "glusterfs.all"),
-    row("files in the data disk", shared(path="/var/lib/data/x"), "glusterfs.shared.path"),
+    row("a volume that means all", {"glusterfs": {"all": gluster_volume()["glusterfs"]["shared"]}}, "glusterfs.all"),
+    row("files in the data disk", gluster_volume(path="/var/lib/data/x"), "glusterfs.shared.path"),
 ]
 MANAGERS = [
     row(
         "two managers",
-        {"nodes/docker-app-3": GONE},
+        {"nodes/docker-app-3": REMOVED},
         "nodes",
         "2",
         "docker-app-1, docker-app-2",
@@ -307,7 +320,7 @@ DATA_PATH = [
     ),
 ]
 
-ONCE_ONLY = [
+DUPLICATES = [
     row(
         "address twice",
         {f"{APP2}/ip": 30},
@@ -365,8 +378,8 @@ ONCE_ONLY = [
     row(
         "two untagged networks give one MAC",
         {
-            "networks/main/vlan": GONE,
-            "networks/storage/vlan": GONE,
+            "networks/main/vlan": REMOVED,
+            "networks/storage/vlan": REMOVED,
             "networks/storage/bridge": "vmbr1",
             "nodes": {"a": {"pool": "app", "host": "pve01", "id": 100, "ip": 9}},
         },
@@ -553,7 +566,7 @@ UNDECLARED = [
     ),
     row(
         "networks left open",
-        {"pools/default/networks": GONE, "nodes": {"a": {"pool": "app", "host": "pve01", "id": 100, "ip": 9}}},
+        {"pools/default/networks": REMOVED, "nodes": {"a": {"pool": "app", "host": "pve01", "id": 100, "ip": 9}}},
         "nodes.a.networks",
         "main, storage",
     ),
@@ -832,17 +845,17 @@ KEYS_AND_SHAPES = [
     row("rotation in words", {"cluster/rotate": "now"}, "cluster.rotate", '"now"'),
     row("autolock in words", {"cluster/autolock": "on"}, "cluster.autolock", '"on"'),
     row("no nodes", {"nodes": {}}, "nodes"),
-    row("nodes left out", {"nodes": GONE}, "nodes", "app-1", "pve01"),
+    row("nodes left out", {"nodes": REMOVED}, "nodes", "app-1", "pve01"),
     row("nodes a list", {"nodes": [1]}, "nodes", "[1]"),
     row(
         "host left out",
-        {f"{APP1}/host": GONE},
+        {f"{APP1}/host": REMOVED},
         "nodes.docker-app-1.host",
         "proxmox.hosts",
         "pve01",
     ),
-    row("image left out", {"proxmox/image": GONE}, "proxmox.image", "url", "sha512", "size"),
-    row("access left out", {"access": GONE}, "access"),
+    row("image left out", {"proxmox/image": REMOVED}, "proxmox.image", "url", "sha512", "size"),
+    row("access left out", {"access": REMOVED}, "access"),
     row("no endpoints", {"proxmox/endpoints": []}, "proxmox.endpoints"),
     row(
         "four DNS servers",
@@ -1060,7 +1073,7 @@ CLUSTER = [
     ),
     row(
         "default pool over the nodes' network",
-        {"cluster/addressPool": GONE, "networks/storage/subnet": "10.12.0.0/24"},
+        {"cluster/addressPool": REMOVED, "networks/storage/subnet": "10.12.0.0/24"},
         "cluster.addressPool",
         "10.0.0.0/8",
         "10.201.0.0/16",
@@ -1132,13 +1145,13 @@ ADOPTED = [
 TABLE = {
     "managers": MANAGERS,
     "policy": POLICY,
-    "people": PEOPLE,
+    "people": LDAP_ROWS,
     "hooks": HOOKS,
     "mounts": MOUNTS,
-    "copies": COPIES,
+    "copies": GLUSTERFS,
     "lanes": LANES,
     "data path": DATA_PATH,
-    "once": ONCE_ONLY,
+    "once": DUPLICATES,
     "addresses": ADDRESSES,
     "undeclared": UNDECLARED,
     "sizes": SIZES,
@@ -1155,18 +1168,18 @@ ROWS = [pytest.param(item, id=f"{group}-{item.name}") for group, rows in TABLE.i
 
 def change(config: dict[str, Any], changes: dict[str, Any]) -> dict[str, Any]:
     for path, value in changes.items():
-        *above, last = path.split("/")
-        place = config
-        for name in above:
-            place = place.setdefault(name, {})
-        if value is GONE:
-            del place[last]
+        *parents, last = path.split("/")
+        section = config
+        for name in parents:
+            section = section.setdefault(name, {})
+        if value is REMOVED:
+            del section[last]
         else:
-            place[last] = value
+            section[last] = value
     return config
 
 
-def test_a_key_that_only_pulumi_can_read_is_taken_as_it_is(good: dict[str, Any], tmp_path: Path) -> None:
+def test_an_encrypted_ceph_key_is_accepted_without_validation(good: dict[str, Any], tmp_path: Path) -> None:
     file = tmp_path / "Pulumi.prod.yaml"
     file.write_text(yaml.safe_dump({"config": {"swarm:secrets": {"key": {"secure": "v1:abc"}}}}))
     changes = {**cephfs(), **read_stack_file(file, "swarm")}
@@ -1174,7 +1187,7 @@ def test_a_key_that_only_pulumi_can_read_is_taken_as_it_is(good: dict[str, Any],
 
 
 @pytest.mark.parametrize("bad", ROWS)
-def test_refused_with_key_value_and_what_is_accepted(good: dict[str, Any], bad: Row) -> None:
+def test_an_invalid_setting_is_refused_with_its_key_value_and_accepted_values(good: dict[str, Any], bad: Row) -> None:
     with pytest.raises(SettingsError) as caught:
         resolve(change(good, bad.changes), project="swarm", stack="prod")
 
@@ -1201,10 +1214,10 @@ def test_refused_with_key_value_and_what_is_accepted(good: dict[str, Any], bad: 
         ({"include": ["no\nfile"]}, "include[0]"),
     ],
 )
-def test_a_name_that_is_none_breaks_no_line_of_the_error(
+def test_a_line_break_in_a_name_does_not_split_the_error(
     good: dict[str, Any], changes: dict[str, Any], path: str
 ) -> None:
-    """An unusable name is a problem of its own, and is listed among the accepted ones all the same."""
+    """An invalid name is reported separately, but still appears in the list of accepted names."""
     with pytest.raises(SettingsError) as caught:
         load(change(good, changes), project="swarm", stack="prod", base=Path("/nonexistent"), env={})
     assert path in [render(problem.path) for problem in caught.value.problems]
@@ -1212,13 +1225,13 @@ def test_a_name_that_is_none_breaks_no_line_of_the_error(
         assert len(problem.line("swarm").splitlines()) == 1
 
 
-def test_the_table_is_long_enough() -> None:
+def test_the_table_has_at_least_60_cases_with_unique_ids() -> None:
     names = [param.id for param in ROWS]
     assert len(names) == len(set(names))
     assert len(names) >= 60
 
 
-def test_all_problems_are_told_at_once_the_first_on_the_first_line(good: dict[str, Any]) -> None:
+def test_all_problems_are_reported_together_starting_on_the_first_line(good: dict[str, Any]) -> None:
     bad = change(
         good,
         {
@@ -1251,7 +1264,7 @@ def test_the_error_survives_pickling(good: dict[str, Any]) -> None:
 
     with pytest.raises(SettingsError) as caught:
         resolve(change(good, {f"{APP1}/cpu": 0}), project="swarm", stack="prod")
-    again = pickle.loads(pickle.dumps(caught.value))
-    assert isinstance(again, SettingsError)
-    assert str(again) == str(caught.value)
-    assert again.problems == caught.value.problems
+    restored = pickle.loads(pickle.dumps(caught.value))
+    assert isinstance(restored, SettingsError)
+    assert str(restored) == str(caught.value)
+    assert restored.problems == caught.value.problems

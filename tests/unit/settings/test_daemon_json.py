@@ -17,8 +17,8 @@ def problems(declared: dict[str, Any]) -> list[str]:
     return [f"{render(p.path)}: {p.why}; {p.accepted} {p.hint}" for p in daemon.check(declared)]
 
 
-def test_the_table_of_keys_has_whole_names() -> None:
-    """A name that a line break has cut in two is refused as misspelt, and each half passes for a key."""
+def test_the_key_table_has_no_split_names() -> None:
+    """A name split by a line break would be refused as misspelled, and each half would be accepted as a key."""
     names = {*keys.TYPES, *keys.FORBIDDEN_KEYS}
     assert not [name for name in names if not re.fullmatch(r"[a-z0-9]+(-[a-z0-9]+)*", name)]
     assert not {"proxy", "mode", "ips", "namespace", "default-advertise-addr"} & names
@@ -42,12 +42,12 @@ def test_the_table_of_keys_has_whole_names() -> None:
     ],
     ids=str,
 )
-def test_what_dockerd_takes_passes(declared: dict[str, Any]) -> None:
+def test_a_valid_daemon_json_is_accepted(declared: dict[str, Any]) -> None:
     assert problems(declared) == []
 
 
 @pytest.mark.parametrize(
-    ("declared", "key", "words"),
+    ("declared", "key", "names"),
     [
         ({"userland-proxy": "false"}, "userland-proxy", []),
         ({"default-shm-size": 67108864}, "default-shm-size", []),
@@ -83,15 +83,15 @@ def test_what_dockerd_takes_passes(declared: dict[str, Any]) -> None:
     ],
     ids=str,
 )
-def test_what_dockerd_would_not_start_with_is_refused_with_what_to_write(
-    declared: dict[str, Any], key: str, words: list[str]
+def test_a_daemon_json_that_dockerd_rejects_is_refused_with_a_suggested_fix(
+    declared: dict[str, Any], key: str, names: list[str]
 ) -> None:
     (problem,) = problems(declared)
     assert problem.startswith(f"docker.daemon.{key}: ")
-    golden.check(problem, *words)
+    golden.check(problem, *names)
 
 
-def test_the_default_storage_driver_gives_way_to_the_image_store_of_containerd() -> None:
+def test_the_containerd_image_store_omits_the_default_storage_driver() -> None:
     assert daemon.merged({})["storage-driver"] == "overlay2"
     assert daemon.merged({"features": {"containerd-snapshotter": False}})["storage-driver"] == "overlay2"
     wanted = {"features": {"containerd-snapshotter": True}}

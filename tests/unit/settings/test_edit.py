@@ -53,7 +53,7 @@ def test_only_the_value_is_written(before, after, newline):
         "x-a: &a {swarm:stacks: {b: {}}}\nconfig:\n  <<: *a\n",
     ],
 )
-def test_a_change_that_would_reach_other_values_is_refused(text):
+def test_a_change_that_would_affect_aliased_values_is_refused(text):
     with pytest.raises(edit.NotEditable) as raised:
         edit.with_setting(text, "swarm", ("stacks", "new"), {"a": "private"})
     assert raised.value.path == ("swarm:stacks", "new")
@@ -61,7 +61,7 @@ def test_a_change_that_would_reach_other_values_is_refused(text):
 
 
 @given(st.text(st.characters(codec="utf-8", min_codepoint=1)) | st.sampled_from(["no", "1e3", "010", "a:", "a\n"]))
-def test_text_stays_text(tmp_path_factory, value):
+def test_any_written_string_is_read_back_unchanged(tmp_path_factory, value):
     file = tmp_path_factory.mktemp("edit") / "Pulumi.a.yaml"
     file.write_text(edit.with_setting("", "swarm", ("stacks", "a"), {"env": {"A": value}}))
     assert read_stack_file(file, "swarm") == {"stacks": {"a": {"env": {"A": value}}}}

@@ -29,7 +29,7 @@ def test_existing_hosts_need_no_other_section():
     assert (list(settings.hosts), settings.vms, settings.proxmox.endpoints) == (["anton"], {}, [])
 
 
-def test_a_host_takes_its_own_keys_from_its_pool_and_ignores_those_of_vms():
+def test_a_host_inherits_settings_from_its_pool_and_ignores_vm_settings():
     pools = {"default": {"cpu": 8, "labels": {"a": "1"}}, "robots": {"user": "pi", "mayBeOffline": True}}
     nodes = {"ida": host("Ida.lan", pool="robots", port=2222, labels={"b": "2"})}
     settings = only_hosts(pools=pools, nodes=nodes, access={"user": "admin"})
@@ -49,7 +49,7 @@ def test_a_host_takes_its_own_keys_from_its_pool_and_ignores_those_of_vms():
         ({"cpu": 2}, "cpu"),
     ],
 )
-def test_a_wrong_key_is_named(keys, wrong):
+def test_an_invalid_host_setting_is_reported_with_its_key(keys, wrong):
     nodes = {"ida": {**host("ida.lan"), **keys}}
     assert refused(nodes=nodes, guards={"evenManagers": True}) == [("nodes", "ida", wrong)]
 
@@ -59,7 +59,7 @@ def test_two_hosts_with_one_host_key_are_refused():
     assert refused(nodes={"ida": first, "otto": {**first, "address": "otto.lan"}}) == [("nodes", "otto", "hostKey")]
 
 
-def test_one_vm_needs_the_sections_of_vms():
+def test_a_vm_requires_the_proxmox_networks_and_access_sections():
     missing = refused(nodes={"vm": {"host": "pve01", "id": 100, "ip": 30}})
     assert missing == [("proxmox",), ("networks",), ("access",)]
 

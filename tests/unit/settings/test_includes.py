@@ -1,4 +1,4 @@
-"""Files under the stack's settings, and settings as Pulumi hands them over."""
+"""Included settings files, and settings as Pulumi passes them to the program."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ def refused(config: dict[str, Any], base: Path, **env: str) -> str:
     return str(caught.value)
 
 
-def test_the_stack_wins_then_the_later_file(tmp_path: Path) -> None:
+def test_the_stack_file_overrides_includes_and_later_includes_override_earlier_ones(tmp_path: Path) -> None:
     (tmp_path / "one.yaml").write_text("a: {x: 1, y: 1, z: 1}\nlist: [1, 2]\n")
     (tmp_path / "two.yaml").write_text("a: {y: 2, z: 2}\nb: 2\n")
     config = {"include": ["one.yaml", "two.yaml"], "a": {"z": 3}, "list": [3]}
     assert included(config, tmp_path) == {"a": {"x": 1, "y": 2, "z": 3}, "b": 2, "list": [3]}
 
 
-def test_merge_leaves_both_sides_as_they_were() -> None:
-    under, over = {"a": {"b": {"c": 1}}}, {"a": {"b": {"d": 2}}}
-    assert merge(under, over) == {"a": {"b": {"c": 1, "d": 2}}}
-    assert (under, over) == ({"a": {"b": {"c": 1}}}, {"a": {"b": {"d": 2}}})
+def test_merge_does_not_modify_its_arguments() -> None:
+    base, override = {"a": {"b": {"c": 1}}}, {"a": {"b": {"d": 2}}}
+    assert merge(base, override) == {"a": {"b": {"c": 1, "d": 2}}}
+    assert (base, override) == ({"a": {"b": {"c": 1}}}, {"a": {"b": {"d": 2}}})
 
 
-def test_variables_as_in_a_shell() -> None:
+def test_variables_are_expanded_as_in_a_shell() -> None:
     assert expand("${A:-.lab}/${B}", {"B": "b"}) == ".lab/b"
     assert expand("${A:-.lab}", {"A": ""}) == ".lab"
     assert expand("${A}", {"A": "/x"}) == "/x"
@@ -53,7 +53,7 @@ def test_variables_as_in_a_shell() -> None:
         expand("${A}", {})
 
 
-def test_a_missing_file_says_how_it_comes_to_be(tmp_path: Path) -> None:
+def test_the_error_for_a_missing_lab_file_explains_how_to_create_it(tmp_path: Path) -> None:
     text = refused({"include": ["${PROXMOX_SWARM_LAB:-.lab}/settings.yaml"]}, tmp_path)
     assert text.startswith("swarm:include[0] = ")
     golden.check(text, f"{tmp_path}/.lab/settings.yaml")
@@ -62,7 +62,7 @@ def test_a_missing_file_says_how_it_comes_to_be(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "names"),
     [
         ("a: 1\na: 2\n", ["line 2", "a"]),
         ("a: [1\n", []),
@@ -75,12 +75,12 @@ def test_a_missing_file_says_how_it_comes_to_be(tmp_path: Path) -> None:
         ("a: !!python/object/apply:os.system [x]\n", []),
     ],
 )
-def test_a_bad_file_is_named(tmp_path: Path, content: str, words: list[str]) -> None:
+def test_an_invalid_included_file_is_reported_by_name(tmp_path: Path, content: str, names: list[str]) -> None:
     file = tmp_path / "settings.yaml"
     file.write_text(content)
     text = refused({"include": ["settings.yaml"]}, tmp_path)
     assert file.name in text
-    golden.check(text, *words)
+    golden.check(text, *names)
 
 
 def test_a_recursive_value_is_refused_as_a_setting(tmp_path: Path) -> None:
@@ -90,7 +90,7 @@ def test_a_recursive_value_is_refused_as_a_setting(tmp_path: Path) -> None:
         load({"include": ["settings.yaml"]}, project="swarm", stack="lab", base=tmp_path, env={})
 
 
-def test_unreadable_things_are_refused(tmp_path: Path) -> None:
+def test_unreadable_includes_are_refused(tmp_path: Path) -> None:
     (tmp_path / "latin1.yaml").write_bytes(b"a: \xe9\n")
     golden.check(refused({"include": ["latin1.yaml"]}, tmp_path), "UTF-8")
     golden.check(refused({"include": ["."]}, tmp_path), "swarm:include[0]", ".")
@@ -101,7 +101,7 @@ def test_unreadable_things_are_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_files_are_read_as_windows_saves_them(tmp_path: Path, encoding: str) -> None:
+def test_windows_encodings_and_line_endings_are_accepted(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "a.yaml").write_bytes("---\r\na: {b: café}\r\n---\r\n".encode(encoding))
     assert included({"include": ["a.yaml"]}, tmp_path) == {"a": {"b": "café"}}
 
@@ -126,11 +126,11 @@ def test_files_are_read_as_pulumi_reads_stack_files(tmp_path: Path) -> None:
     }
 
 
-def test_settings_as_pulumi_hands_them_over(repository: Path) -> None:
+def test_settings_from_pulumi_config_equal_those_from_the_stack_file(repository: Path) -> None:
     written = read_stack_file(repository / "Pulumi.prod.yaml", "swarm")
-    handed = {f"swarm:{key}": json.dumps(value, sort_keys=True) for key, value in written.items()}
-    handed |= {"pulumi:tags": "{}", "other:nodes": "{}"}
-    config = from_pulumi_config(handed, "swarm")
+    from_pulumi = {f"swarm:{key}": json.dumps(value, sort_keys=True) for key, value in written.items()}
+    from_pulumi |= {"pulumi:tags": "{}", "other:nodes": "{}"}
+    config = from_pulumi_config(from_pulumi, "swarm")
     assert config == written
 
     def settings(raw: dict[str, Any]) -> object:
@@ -143,7 +143,7 @@ def test_scalars_and_damaged_json_stay_text() -> None:
     assert from_pulumi_config({"swarm:nodes": "5", "swarm:os": "{oops"}, "swarm") == {"nodes": "5", "os": "{oops"}
 
 
-def test_a_file_without_config_is_no_stack_file(tmp_path: Path) -> None:
+def test_config_must_be_a_mapping_but_may_be_absent(tmp_path: Path) -> None:
     (tmp_path / "Pulumi.x.yaml").write_text("config: 5\n")
     with golden.raises(ValueError):
         read_stack_file(tmp_path / "Pulumi.x.yaml", "swarm")
@@ -151,7 +151,7 @@ def test_a_file_without_config_is_no_stack_file(tmp_path: Path) -> None:
     assert read_stack_file(tmp_path / "Pulumi.y.yaml", "swarm") == {}
 
 
-def test_an_encrypted_secret_is_a_text_for_whom_pulumi_does_not_decrypt(tmp_path: Path) -> None:
+def test_an_encrypted_secret_is_read_as_a_placeholder(tmp_path: Path) -> None:
     (tmp_path / "Pulumi.x.yaml").write_text(
         "config: {'swarm:secrets': {token: {secure: 'v1:abc'}, made: {generate: 1}}}"
     )
@@ -159,7 +159,7 @@ def test_an_encrypted_secret_is_a_text_for_whom_pulumi_does_not_decrypt(tmp_path
     assert found["secrets"] == {"token": "(encrypted)", "made": {"generate": 1}}
 
 
-def test_encrypted_variables_of_stacks_are_known_by_name(tmp_path: Path) -> None:
+def test_encrypted_stack_variables_are_listed_by_name(tmp_path: Path) -> None:
     file = tmp_path / "Pulumi.x.yaml"
     file.write_text("config: {'swarm:stacks': {shop: {env: {TOKEN: {secure: 'v1:abc'}, PORT: '80'}}, db: {}}}")
     assert encrypted_variables(file, "swarm") == {"shop": {"TOKEN"}}

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.settings.test_existing_hosts import host, only_hosts, refused
 
 
-def test_rules_add_up_like_labels_and_a_written_label_wins():
+def test_rules_are_merged_like_labels_and_an_explicit_label_overrides_a_rule():
     rules = {"A": {"fact": "cpus"}, "B": {"fact": "cpus"}, "C": {"fact": "cpus"}}
     ida = host("ida.lan", labels={"C": "8"}, labelRules={"B": {"fact": "memory", "atLeast": "512M"}})
     settings = only_hosts(pools={"default": {"labelRules": rules}}, nodes={"ida": ida})
@@ -31,13 +31,13 @@ def test_rules_add_up_like_labels_and_a_written_label_wins():
         ({"fact": "cpus", "vendor": "amd"}, "vendor"),
     ],
 )
-def test_a_wrong_rule_is_refused_once_where_it_is_written(rule, wrong):
+def test_an_invalid_rule_is_reported_once_at_its_declaration(rule, wrong):
     nodes = {"ida": host("ida.lan", labelRules={"OWN": {"fact": "cpus"}})}
     pools = {"default": {"labelRules": {"X": rule}}}
     assert refused(pools=pools, nodes=nodes) == [("pools", "default", "labelRules", "X", wrong)]
 
 
-def test_a_manager_needs_the_permission_of_its_label():
+def test_a_manager_with_can_become_manager_false_is_refused():
     pools = {"default": {"labels": {"CAN_BECOME_MANAGER": "false"}}}
     anton = host("anton.lan", role="manager", labels={"zone": "a"})
     assert refused(pools=pools, nodes={"anton": anton}) == [("pools", "default", "labels", "CAN_BECOME_MANAGER")]

@@ -1,4 +1,4 @@
-"""Nodes that a pool makes by number, and sizes with a unit."""
+"""Numbered nodes generated from a pool's count, and sizes with a unit."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from tests import golden
 from tests.unit.settings.test_resolve import SMALLEST
 
 HOSTS = {name: {"datastore": "tank"} for name in ("pve01", "pve02", "pve03")}
-TURNS = list(HOSTS)
-MANAGERS = {"role": "manager", "count": 3, "id": 4100, "ip": 30, "hosts": TURNS}
-WORKERS = {"count": 4, "memory": "8G", "id": 4200, "ip": 40, "hosts": TURNS}
+HOST_NAMES = list(HOSTS)
+MANAGERS = {"role": "manager", "count": 3, "id": 4100, "ip": 30, "hosts": HOST_NAMES}
+WORKERS = {"count": 4, "memory": "8G", "id": 4200, "ip": 40, "hosts": HOST_NAMES}
 
 
-def settled(pools: dict[str, Any], nodes: dict[str, Any] | None = None) -> Settings:
+def resolved(pools: dict[str, Any], nodes: dict[str, Any] | None = None) -> Settings:
     config = {**SMALLEST, "proxmox": {**SMALLEST["proxmox"], "hosts": HOSTS}, "pools": pools, "nodes": nodes}
     return resolve({key: value for key, value in config.items() if value is not None}, project="swarm", stack="home")
 
 
-def placed(settings: Settings) -> dict[str, tuple[str, int, str]]:
+def placements(settings: Settings) -> dict[str, tuple[str, int, str]]:
     return {node.name: (node.host, node.vm_id, node.address) for node in settings.nodes.values()}
 
 
-def test_seven_nodes_of_two_pools() -> None:
-    settings = settled({"manager": MANAGERS, "worker": WORKERS})
-    assert placed(settings) == {
+def test_pools_generate_numbered_nodes_across_hosts() -> None:
+    settings = resolved({"manager": MANAGERS, "worker": WORKERS})
+    assert placements(settings) == {
         "manager-1": ("pve01", 4100, "192.168.1.30"),
         "manager-2": ("pve02", 4101, "192.168.1.31"),
         "manager-3": ("pve03", 4102, "192.168.1.32"),
@@ -40,32 +40,32 @@ def test_seven_nodes_of_two_pools() -> None:
     assert settings.nodes["worker-4"].memory == 8
 
 
-def test_one_taken_out_moves_no_other() -> None:
-    before = placed(settled({"manager": MANAGERS, "worker": WORKERS}))
-    assert placed(settled({"manager": MANAGERS, "worker": {**WORKERS, "without": [2]}})) == {
+def test_removing_a_numbered_node_does_not_move_the_others() -> None:
+    before = placements(resolved({"manager": MANAGERS, "worker": WORKERS}))
+    assert placements(resolved({"manager": MANAGERS, "worker": {**WORKERS, "without": [2]}})) == {
         name: place for name, place in before.items() if name != "worker-2"
     }
-    assert placed(settled({"manager": MANAGERS, "worker": {**WORKERS, "count": 3}})) == {
+    assert placements(resolved({"manager": MANAGERS, "worker": {**WORKERS, "count": 3}})) == {
         name: place for name, place in before.items() if name != "worker-4"
     }
 
 
-def test_what_is_said_of_one_node_wins() -> None:
-    own = {"worker-2": {"memory": 16, "host": "pve03"}, "old": {"host": "pve01", "id": 900, "ip": 9}}
-    settings = settled({"manager": MANAGERS, "worker": WORKERS}, own)
+def test_node_settings_override_generated_values() -> None:
+    overrides = {"worker-2": {"memory": 16, "host": "pve03"}, "old": {"host": "pve01", "id": 900, "ip": 9}}
+    settings = resolved({"manager": MANAGERS, "worker": WORKERS}, overrides)
     assert (settings.nodes["worker-2"].memory, settings.nodes["worker-2"].host) == (16, "pve03")
     assert (settings.nodes["worker-2"].vm_id, settings.nodes["worker-2"].pool) == (4201, "worker")
     assert settings.nodes["old"].vm_id == 900
 
 
-def test_the_only_host_needs_no_name() -> None:
-    alone = {"role": "manager", "count": 1, "id": 100, "ip": 10}
-    settings = resolve({**SMALLEST, "pools": {"app": alone}, "nodes": {}}, project="swarm", stack="home")
-    assert placed(settings) == {"app-1": ("pve", 100, "192.168.1.10")}
+def test_a_pool_may_omit_hosts_if_there_is_only_one() -> None:
+    pool = {"role": "manager", "count": 1, "id": 100, "ip": 10}
+    settings = resolve({**SMALLEST, "pools": {"app": pool}, "nodes": {}}, project="swarm", stack="home")
+    assert placements(settings) == {"app-1": ("pve", 100, "192.168.1.10")}
 
 
 @pytest.mark.parametrize(
-    ("pools", "said"),
+    ("pools", "names"),
     [
         ({"worker": {"count": 2}}, ["pools.worker.id", "pools.worker.ip", "pools.worker.hosts", "pve01, pve02"]),
         ({"default": {"count": 2}}, ["pools.default.count"]),
@@ -75,16 +75,16 @@ def test_the_only_host_needs_no_name() -> None:
         ({"worker": {**WORKERS, "memory": "8T"}}, ["pools.worker.memory", "512M, 8G"]),
     ],
 )
-def test_what_cannot_be_is_named(pools: dict[str, Any], said: list[str]) -> None:
+def test_an_invalid_pool_is_refused_with_its_key(pools: dict[str, Any], names: list[str]) -> None:
     with pytest.raises(SettingsError) as caught:
-        settled({"manager": MANAGERS, **pools})
-    golden.check(caught.value, *said)
+        resolved({"manager": MANAGERS, **pools})
+    golden.check(caught.value, *names)
 
 
 @pytest.mark.parametrize(
     ("written", "gib"), [("512M", 0.5), ("8G", 8), ("8GiB", 8), ("1.5 GB", 1.5), ("2048MB", 2), (4, 4)]
 )
-def test_memory_with_a_unit(written: Any, gib: float) -> None:
+def test_sizes_with_a_unit_are_converted_to_gib(written: Any, gib: float) -> None:
     node = {**SMALLEST["nodes"]["one"], "memory": written, "boot": "50G"}
     settings = resolve({**SMALLEST, "nodes": {"one": node}}, project="swarm", stack="home")
     assert (settings.nodes["one"].memory, settings.nodes["one"].boot) == (gib, 50)

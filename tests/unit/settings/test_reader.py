@@ -1,4 +1,4 @@
-"""The program and the commands read a stack's file alike, and refuse what Pulumi would ignore or misread."""
+"""The program and the commands read a stack file identically, and refuse values that Pulumi would ignore or misread."""
 
 import json
 import re
@@ -9,7 +9,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components import stack_config
-from proxmox_swarm.operations import context as reach
+from proxmox_swarm.operations import context
 from proxmox_swarm.runner import stack_settings
 from tests import golden
 
@@ -31,8 +31,8 @@ config:
       id: 4100
       ip: 30
 """
-#: The line of what a test appends.
-NEXT = GOOD.count("\n") + 1
+#: The number of the first line that a test appends.
+NEXT_LINE = GOOD.count("\n") + 1
 
 
 @pytest.fixture
@@ -43,13 +43,13 @@ def project(tmp_path, monkeypatch):
     return tmp_path
 
 
-def command(project, text):
+def read_as_command(project, text):
     (project / "Pulumi.prod.yaml").write_text(text, encoding="utf-8")
     return stack_settings.read_settings(project, "prod")
 
 
-def program(**sections):
-    """The program's settings, when Pulumi hands over those of GOOD and these. Call `command` first, for the file."""
+def read_as_program(**sections):
+    """Return the program's settings for GOOD plus these sections. Call `read_as_command` first, to write the file."""
     image = {"url": "https://images.example.org/debian.qcow2", "sha512": "ab" * 64, "size": 3}
     good = {
         "proxmox": {"endpoints": ["https://pve01:8006"], "hosts": {"pve01": {"datastore": "tank"}}, "image": image},
@@ -66,12 +66,12 @@ def program(**sections):
 
 def refused(project, text):
     with pytest.raises(CommandError) as caught:
-        command(project, text)
+        read_as_command(project, text)
     return caught.value.detail
 
 
-#: Pulumi ignores or converts each of these, so only the file shows the slip. With what the message names.
-UNSEEN = [
+#: Pulumi ignores or converts these lines, so only the file shows the mistake. Each has a name expected in the message.
+HIDDEN_BY_PULUMI = [
     ("swarm:stacks: {web: {}}", "swarm:stacks"),
     ("stacks: {web: {}}", "stacks"),
     ("app-2: {host: pve01, id: 4101, ip: 31}", "app-2"),
@@ -96,13 +96,13 @@ UNSEEN = [
 ]
 
 
-@pytest.mark.parametrize(("line", "name"), UNSEEN)
-def test_what_pulumi_would_ignore_or_convert_is_refused_by_both(project, line, name):
-    said = refused(project, GOOD + line)
-    golden.check(said, "Pulumi.prod.yaml", f"line {NEXT}", name)
+@pytest.mark.parametrize(("line", "name"), HIDDEN_BY_PULUMI)
+def test_program_and_commands_refuse_values_that_pulumi_would_ignore_or_convert(project, line, name):
+    message = refused(project, GOOD + line)
+    golden.check(message, "Pulumi.prod.yaml", f"line {NEXT_LINE}", name)
     with pytest.raises(pulumi.RunError) as caught:
-        program()
-    assert str(caught.value) == said
+        read_as_program()
+    assert str(caught.value) == message
 
 
 @pytest.mark.parametrize(
@@ -132,20 +132,20 @@ def test_what_pulumi_would_ignore_or_convert_is_refused_by_both(project, line, n
         ('  swarm:os: {dns: {servers: ["fe80::1%a\\noptions x"]}}', "servers[0]"),
     ],
 )
-def test_a_slip_is_refused_with_file_line_and_a_suggestion(project, line, name):
-    golden.check(refused(project, GOOD + line), "Pulumi.prod.yaml", f"line {NEXT}", name)
+def test_a_mistake_is_refused_with_file_line_and_a_suggestion(project, line, name):
+    golden.check(refused(project, GOOD + line), "Pulumi.prod.yaml", f"line {NEXT_LINE}", name)
 
 
 @pytest.mark.parametrize(
     ("size", "gib"), [("384", 384), ("512G", 512), ("4096M", 4), ("8Gi", 8), ("512Mi", 0.5), ("1T", 1024), ("8.0", 8)]
 )
-def test_sizes(project, size, gib):
-    assert command(project, f"{GOOD}      memory: {size}").nodes["app-1"].memory == gib
+def test_memory_sizes_are_converted_to_gib(project, size, gib):
+    assert read_as_command(project, f"{GOOD}      memory: {size}").nodes["app-1"].memory == gib
 
 
-# The values are what Pulumi 3.259.0 hands to a program for the text.
+# Pulumi 3.259.0 passes these values to a program for each text.
 @pytest.mark.parametrize(
-    ("text", "handed"),
+    ("text", "from_pulumi"),
     [
         ("  stacks: {web: {}}", {"stacks": {"web": {}}}),
         ("  swarm:config:stacks: {web: {}}", {"stacks": {"web": {}}}),
@@ -157,18 +157,18 @@ def test_sizes(project, size, gib):
         ),
     ],
 )
-def test_both_read_the_same(project, text, handed):
-    assert command(project, GOOD + text) == program(**handed) != program()
+def test_program_and_commands_read_the_same_settings(project, text, from_pulumi):
+    assert read_as_command(project, GOOD + text) == read_as_program(**from_pulumi) != read_as_program()
 
 
 @pytest.mark.parametrize(
     "typed", ["db:{generate: 1}", "db={generate: 1}", "db {generate: 1}", "db:\u00a0{generate: 1}"]
 )
-def test_a_slip_does_not_turn_a_generated_secret_into_a_typed_one(project, typed):
-    golden.check(refused(project, f"{GOOD}  swarm:secrets:\n    {typed}\n"), f"line {NEXT + 1}")
+def test_a_typo_does_not_turn_a_generated_secret_into_a_literal_one(project, typed):
+    golden.check(refused(project, f"{GOOD}  swarm:secrets:\n    {typed}\n"), f"line {NEXT_LINE + 1}")
 
 
-def test_keys_of_others_are_left_alone(project):
+def test_keys_of_other_namespaces_are_ignored(project):
     others = """\
   aws:region: eu-west-1
   kubernetes:cluster: prod
@@ -181,17 +181,19 @@ encryptionsalt: v1:abc
 environment: [shared]
 x-notes: {a: b}
 """
-    assert command(project, GOOD + others) == program() == command(project, GOOD)
+    assert read_as_command(project, GOOD + others) == read_as_program() == read_as_command(project, GOOD)
 
 
-def test_an_anchor_may_stand_outside_of_config(project):
-    assert command(project, f"common: &big {{cpu: 8}}\n{GOOD}      <<: *big").nodes["app-1"].cpu == 8
+def test_an_anchor_may_be_defined_outside_config(project):
+    assert read_as_command(project, f"common: &big {{cpu: 8}}\n{GOOD}      <<: *big").nodes["app-1"].cpu == 8
 
 
-def test_the_project_file_gives_defaults_and_declares_keys_of_ones_own(project):
+def test_the_project_file_provides_defaults_and_declares_custom_keys(project):
     (project / "Pulumi.yaml").write_text("config: {domain: {type: string}, overlays: {default: {web: {}}}}")
-    assert command(project, GOOD + "  domain: example.org") == program(domain="example.org", overlays={"web": {}})
-    assert command(project, GOOD + "  overlays: {db: {}}").overlays.keys() == {"db"}
+    assert read_as_command(project, GOOD + "  domain: example.org") == read_as_program(
+        domain="example.org", overlays={"web": {}}
+    )
+    assert read_as_command(project, GOOD + "  overlays: {db: {}}").overlays.keys() == {"db"}
 
 
 def test_a_problem_in_an_included_file_has_that_files_line(project):
@@ -202,22 +204,22 @@ def test_a_problem_in_an_included_file_has_that_files_line(project):
 
 
 def test_the_program_gets_decrypted_values(project):
-    command(project, GOOD + "  swarm:secrets: {db: {secure: 'v1:abc'}}")
-    assert program(secrets={"db": "012345"}).secrets["db"].get_secret_value() == "012345"
+    read_as_command(project, GOOD + "  swarm:secrets: {db: {secure: 'v1:abc'}}")
+    assert read_as_program(secrets={"db": "012345"}).secrets["db"].get_secret_value() == "012345"
 
 
 def test_a_value_that_commands_need_may_not_be_encrypted(project):
-    said = refused(project, GOOD + "  swarm:os: {dns: {servers: [{secure: 'v1:abc'}]}}")
+    message = refused(project, GOOD + "  swarm:os: {dns: {servers: [{secure: 'v1:abc'}]}}")
     with pytest.raises(pulumi.RunError) as caught:
-        program(os={"dns": {"servers": ["10.0.0.1"]}})
-    golden.check(said, "servers[0]", "--secret")
-    assert str(caught.value) == said
+        read_as_program(os={"dns": {"servers": ["10.0.0.1"]}})
+    golden.check(message, "servers[0]", "--secret")
+    assert str(caught.value) == message
 
 
 def test_a_decrypted_value_is_never_shown(project):
-    command(project, GOOD + "  swarm:overlays: {a: {labels: {b: {secure: 'v1:abc'}}}}")
+    read_as_command(project, GOOD + "  swarm:overlays: {a: {labels: {b: {secure: 'v1:abc'}}}}")
     with pytest.raises(pulumi.RunError) as caught:
-        program(overlays={"a": {"labels": {"b": 7351}}})
+        read_as_program(overlays={"a": {"labels": {"b": 7351}}})
     assert "7351" not in str(caught.value)
 
 
@@ -254,7 +256,7 @@ def nodes(count, indent="    "):
 
 BOMB = "x-0: &a0 [x]\n" + "".join(f"x-{n}: &a{n} [{f'*a{n - 1}, ' * 9}]\n" for n in range(1, 12))
 POOLS = "".join(f"    p{n}: {{count: 200, id: 100, ip: 1}}\n" for n in range(900))
-OVER = {
+OVER_LIMIT = {
     "aliases": (BOMB, ""),
     "depth": ("x-a: " + "[" * 5000, ""),
     "nodes": (nodes(1000), ""),
@@ -267,28 +269,28 @@ OVER = {
 }
 
 
-@pytest.mark.parametrize("case", OVER)
+@pytest.mark.parametrize("case", OVER_LIMIT)
 def test_beyond_a_limit_every_command_refuses_before_it_starts_pulumi(project, case):
-    text, included = OVER[case]
+    text, included = OVER_LIMIT[case]
     (project / "more.yaml").write_text(included)
     start = time.process_time()
-    said = refused(project, GOOD + text)
+    message = refused(project, GOOD + text)
     assert time.process_time() - start < 2
-    assert re.match(r"\S+\.yaml, line \d+: ", said)
+    assert re.match(r"\S+\.yaml, line \d+: ", message)
     with pytest.raises(CommandError) as caught:
-        reach.enter_stack("prod")
-    assert caught.value.detail == said
+        context.enter_stack("prod")
+    assert caught.value.detail == message
 
 
-def test_a_broken_file_does_not_stop_commands_that_can_do_without_it(project):
+def test_a_broken_file_does_not_stop_commands_that_do_not_need_it(project):
     assert refused(project, GOOD + "  : [")
     stack_settings.require_within_limits(project, "prod")
 
 
-def test_the_most_nodes_are_read(project):
-    assert len(command(project, GOOD + nodes(999)).nodes) == 1000
+def test_the_maximum_number_of_nodes_is_accepted(project):
+    assert len(read_as_command(project, GOOD + nodes(999)).nodes) == 1000
 
 
 def test_the_longest_chain_of_stacks_is_read(project):
     chain = "".join(f"    s{n}: {{after: [s{n + 1}]}}\n" for n in range(999))
-    assert len(command(project, f"{GOOD}  swarm:stacks:\n{chain}    s999: {{}}").stacks) == 1000
+    assert len(read_as_command(project, f"{GOOD}  swarm:stacks:\n{chain}    s999: {{}}").stacks) == 1000

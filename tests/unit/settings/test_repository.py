@@ -1,4 +1,4 @@
-"""docker.repository: what is accepted as a mirror's address and key."""
+"""Validation of a mirror's address and key in docker.repository."""
 
 import pytest
 from pydantic import ValidationError

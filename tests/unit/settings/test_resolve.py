@@ -1,4 +1,4 @@
-"""What follows from settings: defaults, pools under nodes, addresses, daemon.json."""
+"""Resolving settings: defaults, pool inheritance, addresses and daemon.json."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_seed_separates_the_macs_of_stacks_with_equal_ids() -> None:
     assert len({settled(config).nodes["one"].nics[0].mac for config in configs}) == 3
 
 
-def test_the_smallest_settings() -> None:
+def test_minimal_settings_get_the_defaults() -> None:
     settings = settled(SMALLEST)
     node = settings.nodes["one"]
     assert settings.proxmox.endpoints == ["https://pve:8006"]
@@ -65,43 +65,43 @@ def test_the_smallest_settings() -> None:
         ({"url": "https://a/b.img", "format": "raw"}, "raw"),
     ],
 )
-def test_the_format_of_an_image(image: dict[str, str], kind: str) -> None:
+def test_the_image_format_comes_from_the_url_or_the_format_key(image: dict[str, str], kind: str) -> None:
     proxmox = {**SMALLEST["proxmox"], "image": {**SMALLEST["proxmox"]["image"], **image}}
     assert settled({**SMALLEST, "proxmox": proxmox}).proxmox.image.kind == kind
 
 
-def test_a_long_name_is_a_matter_of_data_disks_only() -> None:
+def test_a_node_name_may_have_63_characters_or_58_with_a_data_disk() -> None:
     node = SMALLEST["nodes"]["one"]
     settled({**SMALLEST, "nodes": {"a" * 63: node}})
     settled({**SMALLEST, "nodes": {"a" * 58: {**node, "data": 1}}})
 
 
-def test_the_engine_to_install() -> None:
+def test_the_docker_version_is_optional() -> None:
     assert settled(SMALLEST).docker.version is None
     assert settled({**SMALLEST, "docker": {"version": "29.8.2"}}).docker.version == "29.8.2"
 
 
-def test_one_manager_needs_no_word() -> None:
+def test_a_single_manager_needs_no_guard_setting() -> None:
     assert [n.name for n in settled(SMALLEST).managers] == ["one"]
 
 
 @pytest.mark.parametrize(("count", "guards"), [(3, {"managersOnOneHost": True}), (2, {"evenManagers": True})])
-def test_words_that_allow_a_risk(count: int, guards: dict[str, bool]) -> None:
+def test_guard_settings_allow_risky_manager_layouts(count: int, guards: dict[str, bool]) -> None:
     nodes = {f"m{i}": {"host": "pve", "id": 100 + i, "ip": 10 + i, "role": "manager"} for i in range(count)}
     settings = settled({**SMALLEST, "nodes": nodes, "guards": guards})
     assert len(settings.managers) == count
 
 
-def test_one_worker_at_a_time_and_no_majority_of_managers_unless_said_otherwise() -> None:
+def test_max_unavailable_and_fewer_managers_have_safe_defaults_and_can_be_set() -> None:
     settings = settled(SMALLEST)
     assert (settings.rolling.max_unavailable, settings.guards.fewer_managers) == (1, False)
     workers = {f"w{i}": {"host": "pve", "id": 200 + i, "ip": 20 + i} for i in range(2)}
-    said = {
+    overrides = {
         "nodes": {**SMALLEST["nodes"], **workers},
         "rolling": {"maxUnavailable": 2},
         "guards": {"fewerManagers": True},
     }
-    settings = settled({**SMALLEST, **said})
+    settings = settled({**SMALLEST, **overrides})
     assert (settings.rolling.max_unavailable, settings.guards.fewer_managers) == (2, True)
 
 
@@ -130,14 +130,14 @@ def test_a_node_overrides_its_pool_and_the_pool_default(good: dict[str, Any]) ->
     assert dict(nodes["docker-app-1"].labels) == {"site": "bn", "tier": "low"}
 
 
-def test_addresses_by_octet_and_in_full(good: dict[str, Any]) -> None:
+def test_an_address_may_be_a_last_octet_or_a_full_address(good: dict[str, Any]) -> None:
     good["networks"]["storage"]["subnet"] = "192.168.12.0/22"
     good["nodes"]["docker-app-1"]["ip"] = {"main": 33, "storage": "192.168.14.7"}
     nics = settled(good).nodes["docker-app-1"].nics
     assert [(nic.address, nic.prefix) for nic in nics] == [("192.168.4.33", 24), ("192.168.14.7", 22)]
 
 
-def test_declared_disk_owner_datastores_and_mac(good: dict[str, Any]) -> None:
+def test_declared_holder_id_datastores_and_mac_are_used(good: dict[str, Any]) -> None:
     good["proxmox"]["hosts"]["pve01"]["datastores"] = ["local-lvm", "ceph"]
     good["nodes"]["docker-infra-1"] |= {
         "dataId": 9000,
@@ -164,7 +164,7 @@ def test_declared_disk_owner_datastores_and_mac(good: dict[str, Any]) -> None:
         ({"dataPath": "storage"}, "storage", {"192.168.12.30", "192.168.12.31"}),
     ],
 )
-def test_overlay_traffic_goes_over_the_first_network_unless_said_otherwise(
+def test_overlay_traffic_uses_the_first_network_by_default(
     good: dict[str, Any], cluster: dict[str, str], network: str, addresses: set[str]
 ) -> None:
     good["cluster"] |= cluster
@@ -174,20 +174,20 @@ def test_overlay_traffic_goes_over_the_first_network_unless_said_otherwise(
     assert found == addresses
 
 
-def test_nodes_of_different_first_networks_have_their_own_each(good: dict[str, Any]) -> None:
+def test_nodes_with_different_first_networks_have_no_common_data_path(good: dict[str, Any]) -> None:
     good["nodes"]["docker-infra-1"]["networks"] = ["storage", "main"]
     settings = settled(good)
     assert settings.cluster.data_path == ""
     assert {node.data_path_address("") for node in settings.nodes.values()} == {""}
 
 
-def test_labels_of_the_swarm_that_are_not_declared_are_not_ours(good: dict[str, Any]) -> None:
+def test_undeclared_swarm_labels_are_unmanaged(good: dict[str, Any]) -> None:
     assert settled(good).cluster.labels is None
     good["cluster"]["labels"] = {}
     assert settled(good).cluster.labels == {}
 
 
-def test_every_cluster_setting_arrives(good: dict[str, Any]) -> None:
+def test_every_cluster_setting_is_resolved(good: dict[str, Any]) -> None:
     good["cluster"] = {
         "addressPool": ["10.201.0.0/16", "10.202.0.0/16"],
         "subnetSize": 25,
@@ -229,19 +229,21 @@ def test_every_cluster_setting_arrives(good: dict[str, Any]) -> None:
         ("[fd00::11]:2222", ("fd00::11", 2222)),
     ],
 )
-def test_ssh_addresses(written: str, found: tuple[str, int], good: dict[str, Any]) -> None:
+def test_an_ssh_address_is_parsed_into_host_and_port(
+    written: str, found: tuple[str, int], good: dict[str, Any]
+) -> None:
     good["proxmox"]["hosts"]["pve01"]["ssh"] = written
     assert settled(good).proxmox.hosts["pve01"].ssh == found
 
 
 @pytest.mark.parametrize("written", ["fd00::11", "[fd00::11]x", "[fd00::11]:0", "[::]]", "[pve01]"])
-def test_what_is_no_ssh_address(written: str, good: dict[str, Any]) -> None:
+def test_an_invalid_ssh_address_is_refused(written: str, good: dict[str, Any]) -> None:
     good["proxmox"]["hosts"]["pve01"]["ssh"] = written
     with pytest.raises(SettingsError, match=r"proxmox\.hosts\.pve01\.ssh"):
         settled(good)
 
 
-def test_nodes_come_in_natural_order(good: dict[str, Any]) -> None:
+def test_nodes_are_sorted_in_natural_order(good: dict[str, Any]) -> None:
     good["nodes"] = {
         f"n-{i}": {"pool": "app" if i == 10 else "infra", "host": "pve01", "id": 4000 + i, "ip": 100 + i}
         for i in (10, 9, 2, 1)
@@ -249,7 +251,7 @@ def test_nodes_come_in_natural_order(good: dict[str, Any]) -> None:
     assert list(settled(good).nodes) == ["n-1", "n-2", "n-9", "n-10"]
 
 
-def test_secrets_are_where_they_are_used_and_never_shown(good: dict[str, Any]) -> None:
+def test_secrets_are_readable_but_hidden_in_repr(good: dict[str, Any]) -> None:
     good["secrets"] = {"token": "a hidden value", "password": {"generate": 3}}
     found = settled(good)
     assert found.secrets["token"].get_secret_value() == "a hidden value"
@@ -258,7 +260,7 @@ def test_secrets_are_where_they_are_used_and_never_shown(good: dict[str, Any]) -
     assert "hidden" not in repr(found.secrets)
 
 
-def test_stacks_and_overlays_with_their_defaults(good: dict[str, Any]) -> None:
+def test_stacks_and_overlays_get_their_defaults(good: dict[str, Any]) -> None:
     good["overlays"] = {"web": {}, "data": {"subnet": "10.201.9.0/24", "mtu": 1450}}
     good["stacks"] = {
         "db": {},
@@ -275,7 +277,7 @@ def test_stacks_and_overlays_with_their_defaults(good: dict[str, Any]) -> None:
     assert found.stacks["shop"].after == ["db"]
 
 
-def test_daemon_log_options_belong_to_their_driver() -> None:
+def test_default_log_options_depend_on_the_log_driver() -> None:
     assert merged({})["log-opts"] == {"max-size": "100m", "max-file": "3"}
     assert merged({"log-driver": "local"})["log-opts"] == {"max-size": "100m", "max-file": "3"}
     assert merged({"log-opts": {"max-size": "5m"}})["log-opts"] == {"max-size": "5m", "max-file": "3"}
@@ -302,7 +304,7 @@ def test_daemon_defaults_are_not_shared(good: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("90s", 90), ("5m", 300), ("1h30m", 5400), ("90d", 7_776_000)])
-def test_durations(text: str, seconds: int) -> None:
+def test_durations_are_converted_to_seconds(text: str, seconds: int) -> None:
     assert duration("1s", "100d", text) == seconds
 
 
@@ -320,7 +322,7 @@ def test_secrets_are_never_shown(value: object) -> None:
     assert "secretpart" not in show(value)
 
 
-def test_long_values_are_cut() -> None:
+def test_long_values_are_truncated() -> None:
     assert len(show("x" * 1000)) < 80
 
 
@@ -332,16 +334,16 @@ def test_a_node_with_a_host_key_is_adopted_until_its_generation_is_raised() -> N
     rebuilt = {**node, "generation": 2, "data": 5, "discard": ["scsi1", "unused0"]}
     found = settled({**SMALLEST, "nodes": {"one": rebuilt}}).nodes["one"]
     assert (found.host_key, found.adopted, found.discard) == (KEY, False, ["scsi1", "unused0"])
-    usual = settled(SMALLEST).nodes["one"]
-    assert (usual.host_key, usual.adopted, usual.nics[0].declared_mac) == (None, False, False)
+    not_adopted = settled(SMALLEST).nodes["one"]
+    assert (not_adopted.host_key, not_adopted.adopted, not_adopted.nics[0].declared_mac) == (None, False, False)
 
 
-def test_what_is_written_of_daemon_json_is_known_apart_from_its_defaults() -> None:
+def test_declared_daemon_keys_are_kept_separate_from_the_defaults() -> None:
     assert settled(SMALLEST).docker.daemon == {}
     assert settled({**SMALLEST, "docker": {"daemon": {"mtu": 1400}}}).docker.daemon == {"mtu": 1400}
 
 
-def test_a_swarm_that_was_made_with_an_overlapping_address_pool_can_be_declared() -> None:
+def test_a_guard_setting_allows_an_overlapping_address_pool() -> None:
     networks = {"lan": {"subnet": "10.1.0.0/24", "gateway": "10.1.0.1"}}
     guards = {"overlappingAddressPool": True}
     assert settled({**SMALLEST, "networks": networks, "guards": guards}).cluster.address_pool == [

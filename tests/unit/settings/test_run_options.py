@@ -3,13 +3,13 @@ import pytest
 from proxmox_swarm.settings.run_options import RunOptions
 
 
-def test_what_one_process_says_is_what_the_other_reads():
-    told = RunOptions(first=("app-2", "app-1"), stacks=(), established=False, import_machines=False)
-    assert RunOptions.of(told.added_to({"PATH": "/bin"})) == told
+def test_run_options_survive_a_round_trip_through_the_environment():
+    options = RunOptions(first=("app-2", "app-1"), stacks=(), established=False, import_machines=False)
+    assert RunOptions.of(options.added_to({"PATH": "/bin"})) == options
     assert RunOptions.of({}) == RunOptions()
 
 
-def test_a_shell_sets_each_by_a_variable_of_its_own():
+def test_each_run_option_has_its_own_environment_variable():
     shell = {
         "PROXMOX_SWARM_FIRST": "app-2 app-1",
         "PROXMOX_SWARM_STACKS": "",
@@ -22,7 +22,7 @@ def test_a_shell_sets_each_by_a_variable_of_its_own():
 
 
 @pytest.mark.parametrize(
-    ("word", "expected"), [("1", True), ("true", True), ("0", False), ("false", False), ("", False)]
+    ("value", "expected"), [("1", True), ("true", True), ("0", False), ("false", False), ("", False)]
 )
-def test_words_for_yes_and_no(word, expected):
-    assert RunOptions.of({"PROXMOX_SWARM_ESTABLISHED": word}).established is expected
+def test_boolean_variables_are_parsed(value, expected):
+    assert RunOptions.of({"PROXMOX_SWARM_ESTABLISHED": value}).established is expected

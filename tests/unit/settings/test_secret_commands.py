@@ -14,20 +14,20 @@ from proxmox_swarm.settings.secret_commands import FromCommand
 from proxmox_swarm.settings.stackfile import ENCRYPTED
 
 
-def run(folder: Path, *words: str, timeout: float = 30, **variables: str) -> bytes:
-    return secret_commands.run("token", FromCommand(words, timeout), folder, {"PATH": os.defpath, **variables})
+def run(folder: Path, *argv: str, timeout: float = 30, **variables: str) -> bytes:
+    return secret_commands.run("token", FromCommand(argv, timeout), folder, {"PATH": os.defpath, **variables})
 
 
-def test_it_runs_in_the_project_without_a_shell(tmp_path):
+def test_a_secret_command_runs_in_the_project_folder_without_a_shell(tmp_path):
     (tmp_path / "get").write_text('#!/bin/sh\necho "$1 $(cat file)"\n')
     (tmp_path / "get").chmod(0o755)
     (tmp_path / "file").write_text("pw")
     assert run(tmp_path, "./get", "$PATH; *") == b"$PATH; * pw"
 
 
-def test_it_gets_the_users_variables_but_not_our_credentials(tmp_path):
-    ours = ("PULUMI_CONFIG", "PULUMI_CONFIG_PASSPHRASE", "PROXMOX_VE_API_TOKEN", secret_commands.VALUES_VARIABLE)
-    printed = run(tmp_path, "env", VAULT_ADDR="here", **dict.fromkeys(ours, "hunter2"))
+def test_a_secret_command_gets_user_variables_but_no_stack_credentials(tmp_path):
+    credentials = ("PULUMI_CONFIG", "PULUMI_CONFIG_PASSPHRASE", "PROXMOX_VE_API_TOKEN", secret_commands.VALUES_VARIABLE)
+    printed = run(tmp_path, "env", VAULT_ADDR="here", **dict.fromkeys(credentials, "hunter2"))
     assert b"VAULT_ADDR=here" in printed and b"hunter2" not in printed
 
 
@@ -49,7 +49,7 @@ def test_a_missing_program_is_named(tmp_path):
         run(tmp_path, "no-such-program")
 
 
-def test_at_the_timeout_its_children_are_ended_too(tmp_path):
+def test_a_timeout_kills_child_processes_too(tmp_path):
     with pytest.raises(CommandError, match=r"secrets\.token\.timeout"):
         run(tmp_path, "sh", "-c", "sleep 60 & echo $! > pid; wait", timeout=0.5)
     child = int((tmp_path / "pid").read_text())
@@ -62,7 +62,7 @@ def test_an_agent_that_keeps_the_pipe_open_is_not_waited_for(tmp_path):
     os.kill(agent, signal.SIGKILL)
 
 
-def test_a_value_that_does_not_fit_into_a_variable_is_left_to_the_program():
+def test_a_value_too_large_for_an_environment_variable_is_not_encoded():
     variables = secret_commands.encode_values({"large": b"x" * 200_000, "small": b"\0\xff"})
     assert secret_commands.decode_values(variables) == {"small": b"\0\xff"}
 
@@ -72,14 +72,14 @@ def problems(source: object) -> list[tuple]:
 
 
 def test_reading_the_settings_runs_nothing(tmp_path):
-    words = ["touch", str(tmp_path / "ran")]
-    draft = parse({"secrets": {"token": {"command": words, "timeout": "5m"}}})
-    assert draft.secrets == {"token": FromCommand(tuple(words), 300)}
+    argv = ["touch", str(tmp_path / "ran")]
+    draft = parse({"secrets": {"token": {"command": argv, "timeout": "5m"}}})
+    assert draft.secrets == {"token": FromCommand(tuple(argv), 300)}
     assert not (tmp_path / "ran").exists()
 
 
 @pytest.mark.parametrize(
-    ("source", "below"),
+    ("source", "subpath"),
     [
         ({}, ()),
         ({"command": ["a"], "generate": 1}, ()),
@@ -90,5 +90,5 @@ def test_reading_the_settings_runs_nothing(tmp_path):
         ({"command": ["a", ENCRYPTED]}, ("command", 1)),
     ],
 )
-def test_what_is_no_command_is_refused(source, below):
-    assert problems(source) == [("secrets", "token", *below)]
+def test_an_invalid_secret_command_is_refused(source, subpath):
+    assert problems(source) == [("secrets", "token", *subpath)]

@@ -1,4 +1,4 @@
-"""Properties that hold for all settings, not for chosen ones only."""
+"""Property-based tests of the settings."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from proxmox_swarm.settings.errors import render
 from proxmox_swarm.settings.parse import SECTIONS
 
 # No deadline for one example: the machine may be busy.
-PATIENT = hypothesis_settings(deadline=None)
-FEW = hypothesis_settings(PATIENT, max_examples=25)
-MANY = hypothesis_settings(PATIENT, max_examples=200, suppress_health_check=[HealthCheck.too_slow])
+NO_DEADLINE = hypothesis_settings(deadline=None)
+FEW = hypothesis_settings(NO_DEADLINE, max_examples=25)
+MANY = hypothesis_settings(NO_DEADLINE, max_examples=200, suppress_health_check=[HealthCheck.too_slow])
 
 GOOD = read_stack_file(Path(__file__).parents[3] / "Pulumi.prod.yaml", "swarm")
 IDS = st.integers(min_value=100, max_value=999_999_999)
@@ -51,22 +51,22 @@ VALUES = st.recursive(
 )
 
 
-def places(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
-    """Every place in nested settings."""
+def key_paths(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
+    """Return every key path in nested settings."""
     found = [path] if path else []
     if isinstance(value, dict):
-        found += [place for key, item in value.items() for place in places(item, (*path, key))]
+        found += [key_path for key, item in value.items() for key_path in key_paths(item, (*path, key))]
     if isinstance(value, list):
-        found += [place for index, item in enumerate(value) for place in places(item, (*path, index))]
+        found += [key_path for index, item in enumerate(value) for key_path in key_paths(item, (*path, index))]
     return found
 
 
-PLACES = places(GOOD)
+KEY_PATHS = key_paths(GOOD)
 
 
-@PATIENT
+@NO_DEADLINE
 @given(IDS, VLANS)
-def test_mac_addresses_are_unicast_local_and_tell_id_and_vlan(vm_id: int, vlan: int | None) -> None:
+def test_mac_addresses_are_unicast_local_and_encode_id_and_vlan(vm_id: int, vlan: int | None) -> None:
     octets = bytes.fromhex(mac_address(vm_id, vlan).replace(":", ""))
     assert len(octets) == 6
     assert octets[0] & 0b11 == 0b10
@@ -75,9 +75,9 @@ def test_mac_addresses_are_unicast_local_and_tell_id_and_vlan(vm_id: int, vlan: 
     assert (number >> 12, number & 0xFFF) == (vm_id, vlan or 0)
 
 
-@PATIENT
+@NO_DEADLINE
 @given(IDS)
-def test_serials_fit_into_what_qemu_keeps(holder_id: int) -> None:
+def test_disk_serials_fit_the_qemu_length_limit(holder_id: int) -> None:
     serial = disk_serial(holder_id)
     assert len(serial) <= 20
     assert serial.replace("-", "").isalnum()
@@ -85,7 +85,7 @@ def test_serials_fit_into_what_qemu_keeps(holder_id: int) -> None:
 
 @FEW
 @given(st.permutations(sorted(GOOD["nodes"])), st.permutations(sorted(GOOD["networks"])), st.permutations(sorted(GOOD)))
-def test_the_order_of_the_file_changes_nothing(nodes: list[str], networks: list[str], keys: list[str]) -> None:
+def test_key_order_does_not_affect_the_settings(nodes: list[str], networks: list[str], keys: list[str]) -> None:
     shuffled = {key: GOOD[key] for key in keys}
     shuffled["nodes"] = {name: GOOD["nodes"][name] for name in nodes}
     shuffled["networks"] = {name: GOOD["networks"][name] for name in networks}
@@ -94,16 +94,16 @@ def test_the_order_of_the_file_changes_nothing(nodes: list[str], networks: list[
     assert list(first.nodes) == list(second.nodes)
 
 
-@PATIENT
+@NO_DEADLINE
 @given(st.lists(st.from_regex(r"[a-z]{1,3}-?[0-9]{0,3}", fullmatch=True), unique=True))
 def test_natural_order_is_total(names: list[str]) -> None:
     backwards = list(reversed(names))
     assert sorted(names, key=natural) == sorted(backwards, key=natural)
 
 
-@PATIENT
+@NO_DEADLINE
 @given(st.dictionaries(st.one_of(st.sampled_from(sorted(SECTIONS)), st.text(max_size=8)), VALUES, max_size=8))
-def test_nothing_but_a_settings_error_is_ever_raised(config: dict[str, Any]) -> None:
+def test_arbitrary_input_raises_only_settings_error(config: dict[str, Any]) -> None:
     config.pop("include", None)
     with pytest.raises(SettingsError) as caught:
         resolve(config, project="swarm", stack="prod")
@@ -112,13 +112,13 @@ def test_nothing_but_a_settings_error_is_ever_raised(config: dict[str, Any]) -> 
 
 
 @MANY
-@given(st.sampled_from(PLACES), VALUES)
-def test_any_value_anywhere_is_accepted_or_refused_by_its_key(place: tuple[Any, ...], value: object) -> None:
+@given(st.sampled_from(KEY_PATHS), VALUES)
+def test_any_value_anywhere_is_accepted_or_refused_by_its_key(key_path: tuple[Any, ...], value: object) -> None:
     config = copy.deepcopy(GOOD)
     inner: Any = config
-    for step in place[:-1]:
+    for step in key_path[:-1]:
         inner = inner[step]
-    inner[place[-1]] = value
+    inner[key_path[-1]] = value
     try:
         settings = resolve(config, project="swarm", stack="prod")
     except SettingsError as error:
@@ -137,21 +137,21 @@ def test_any_value_anywhere_is_accepted_or_refused_by_its_key(place: tuple[Any, 
         assert settings.docker.daemon.get("live-restore") in (None, False)
 
 
-@PATIENT
+@NO_DEADLINE
 @given(VALUES)
-def test_any_include_is_read_or_refused(value: object) -> None:
+def test_an_arbitrary_include_raises_only_settings_error(value: object) -> None:
     with pytest.raises(SettingsError):
         load({"include": value}, project="swarm", stack="prod", base=Path("/nonexistent"), env={})
 
 
-@PATIENT
+@NO_DEADLINE
 @given(st.dictionaries(st.text(max_size=20), VALUES, max_size=6))
 def test_any_daemon_json_is_checked_without_an_exception(declared: dict[str, Any]) -> None:
     for problem in check_daemon(declared):
         assert render(problem.path).startswith("docker.daemon")
 
 
-@PATIENT
+@NO_DEADLINE
 @given(st.dictionaries(st.text(max_size=10).map(lambda name: f"swarm:{name}"), st.text(max_size=30), max_size=5))
-def test_whatever_pulumi_hands_over_can_be_read(entries: dict[str, str]) -> None:
+def test_any_pulumi_config_can_be_read(entries: dict[str, str]) -> None:
     assert len(from_pulumi_config(entries, "swarm")) == len(entries)

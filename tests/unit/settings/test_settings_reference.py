@@ -1,4 +1,4 @@
-"""docs/settings.md says what the models say, and their examples and defaults are accepted by them."""
+"""docs/settings.md matches the models, and the models accept their own examples and defaults."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ PAGE = markdown()
 KEY_BODY = "AAAAC3NzaC1lZDI1NTE5AAAAIAKYnp5dx6trJn0rTM0UWOuFSqsr5+X12QS2CeTCtPs6"
 
 KEYS = [
-    pytest.param(model, name, says, id=f"{path}.{name}")
+    pytest.param(model, name, key_schema, id=f"{path}.{name}")
     for path, model in models().items()
-    for name, says in own_keys(model, models())[0].items()
+    for name, key_schema in own_keys(model, models())[0].items()
 ]
 
 
-def test_the_page_is_what_the_models_give(repository: Path) -> None:
+def test_the_page_matches_the_models(repository: Path) -> None:
     page = (repository / "docs" / "settings.md").read_text()
     assert page == markdown(), "run: python -m proxmox_swarm.settings.reference > docs/settings.md"
 
@@ -36,7 +36,7 @@ def test_every_top_level_key_is_on_the_page(repository: Path) -> None:
         assert f"\n### `{key}" in page or f"`swarm:{key}`" in page, key
 
 
-def test_every_mapping_inside_another_has_its_own_table() -> None:
+def test_every_nested_mapping_has_its_own_table() -> None:
     tables = {model.__name__ for model in models().values()}
     for model in models().values():
         assert model.model_json_schema().get("$defs", {}).keys() <= tables
@@ -95,35 +95,35 @@ def test_each_key_is_listed_with_its_example(path: str) -> None:
     assert re.findall(r"^- \*\*`(\w+)`", section(path), re.MULTILINE) == list(keys)
 
 
-def accept(model: type[BaseModel], name: str, value: object) -> Any:
-    """What a model makes of the value of one key, with its others left out."""
+def validate(model: type[BaseModel], name: str, value: object) -> Any:
+    """Validate the value of one key in isolation, and return the result."""
     field, info = next((n, i) for n, i in model.model_fields.items() if (i.alias or n) == name)
-    alone: Any = create_model("Alone", __config__=model.model_config, **{field: (info.annotation, info)})  # type: ignore[call-overload]
-    return getattr(alone.model_validate({name: value}), field)
+    single_field: Any = create_model("Alone", __config__=model.model_config, **{field: (info.annotation, info)})  # type: ignore[call-overload]
+    return getattr(single_field.model_validate({name: value}), field)
 
 
-@pytest.mark.parametrize(("model", "name", "says"), KEYS)
-def test_the_example_is_accepted(model: type[BaseModel], name: str, says: dict[str, Any]) -> None:
-    assert says["description"]
-    if "…" in says["example"]:
+@pytest.mark.parametrize(("model", "name", "key_schema"), KEYS)
+def test_the_example_is_accepted(model: type[BaseModel], name: str, key_schema: dict[str, Any]) -> None:
+    assert key_schema["description"]
+    if "…" in key_schema["example"]:
         assert name in ("sha512", "keys", "key", "image", "hostKey")  # too long for an error
         return
-    accept(model, name, yaml.safe_load(says["example"]))
+    validate(model, name, yaml.safe_load(key_schema["example"]))
 
 
-@pytest.mark.parametrize(("model", "name", "says"), KEYS)
-def test_the_default_is_accepted_or_explained(model: type[BaseModel], name: str, says: dict[str, Any]) -> None:
-    default = says.get("default")
+@pytest.mark.parametrize(("model", "name", "key_schema"), KEYS)
+def test_the_default_is_accepted_or_explained(model: type[BaseModel], name: str, key_schema: dict[str, Any]) -> None:
+    default = key_schema.get("default")
     if default is None:
-        assert "default" not in says or says["otherwise"]
-    elif kind(says) == "duration":  # held in seconds, written with a unit
-        assert accept(model, name, says["otherwise"]) == default
-    elif "required" not in says["otherwise"]:
-        accept(model, name, default)
+        assert "default" not in key_schema or key_schema["otherwise"]
+    elif kind(key_schema) == "duration":  # held in seconds, written with a unit
+        assert validate(model, name, key_schema["otherwise"]) == default
+    elif "required" not in key_schema["otherwise"]:
+        validate(model, name, default)
 
 
-@pytest.mark.parametrize(("model", "name", "says"), KEYS)
-def test_null_is_never_a_way_to_write_a_default(model: type[BaseModel], name: str, says: dict[str, Any]) -> None:
-    del says
+@pytest.mark.parametrize(("model", "name", "key_schema"), KEYS)
+def test_null_is_refused_for_every_key(model: type[BaseModel], name: str, key_schema: dict[str, Any]) -> None:
+    del key_schema
     with pytest.raises(ValueError, match="validation error"):
-        accept(model, name, None)
+        validate(model, name, None)

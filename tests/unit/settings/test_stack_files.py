@@ -1,4 +1,4 @@
-"""The stack files in the repository: the same cluster in both, and the one that the sources describe."""
+"""The lab and production stack files declare the same cluster, which matches the source documents."""
 
 from __future__ import annotations
 
@@ -69,14 +69,16 @@ def lab(repository: Path, tmp_path: Path) -> Settings:
     return load(config, project="swarm", stack="lab", base=repository, env=env)
 
 
-def flat(value: Any, path: str = "") -> dict[str, Any]:
+def flatten(value: Any, path: str = "") -> dict[str, Any]:
     value = value.plain() if isinstance(value, Keys) else value
     if isinstance(value, Mapping) and value:
-        return {k: v for name, item in value.items() for k, v in flat(item, f"{path}.{name}" if path else name).items()}
+        return {
+            k: v for name, item in value.items() for k, v in flatten(item, f"{path}.{name}" if path else name).items()
+        }
     return {path: value}
 
 
-def general(path: str) -> str:
+def with_wildcards(path: str) -> str:
     parts = path.split(".")
     if parts[0] == "nodes":
         parts[1] = "*"
@@ -86,12 +88,12 @@ def general(path: str) -> str:
 
 
 def test_lab_and_prod_are_the_same_cluster(lab: Settings, prod: Settings) -> None:
-    left, right = (flat(asdict(settings)) for settings in (lab, prod))
-    different = {general(k) for k in left.keys() | right.keys() if left.get(k) != right.get(k)}
+    left, right = (flatten(asdict(settings)) for settings in (lab, prod))
+    different = {with_wildcards(k) for k in left.keys() | right.keys() if left.get(k) != right.get(k)}
     assert different - MAY_DIFFER == {"stack"}
 
 
-def test_lab_differs_where_it_must(lab: Settings, prod: Settings) -> None:
+def test_the_lab_has_its_own_endpoints_image_memory_and_protection(lab: Settings, prod: Settings) -> None:
     assert not lab.proxmox.protect
     assert prod.proxmox.protect
     assert lab.proxmox.endpoints == [f"https://192.168.2.{n}:8006" for n in (11, 12, 13)]
@@ -134,7 +136,7 @@ def test_a4_a5_daemon_json(prod: Settings) -> None:
     assert prod.access.keys
 
 
-def test_a8_two_machines_of_a_host_at_once(prod: Settings) -> None:
+def test_a8_two_vms_per_host_are_created_in_parallel(prod: Settings) -> None:
     assert prod.proxmox.parallel == 2
 
 
@@ -150,7 +152,7 @@ def test_b10_b11_totals_and_services_of_the_site(prod: Settings) -> None:
     nodes = prod.nodes.values()
     assert sum(node.cpu for node in nodes) == 28
     assert sum(node.memory for node in nodes) == 54
-    assert sum(node.boot for node in nodes) == 270  # the source says 240: a slip, its own rows add up to 270
+    assert sum(node.boot for node in nodes) == 270  # the source says 240, but its rows add up to 270
     assert sum(node.data.size for node in nodes if node.data) == 350
     assert prod.os.dns.servers == ["192.168.2.4", "192.168.4.5", "192.168.4.6"]
     assert prod.os.apt_cache.url == "http://apt-cacher.lan:3142"
@@ -177,7 +179,7 @@ def test_image_of_prod_is_dated(prod: Settings) -> None:
 
 
 @pytest.mark.parametrize("stack", ["lab", "prod"])
-def test_one_line_a_node_with_the_prefix_on_every_key(repository: Path, stack: str) -> None:
+def test_stack_files_have_one_line_per_node_and_prefixed_keys(repository: Path, stack: str) -> None:
     text = (repository / f"Pulumi.{stack}.yaml").read_text()
     assert all(key.startswith("swarm:") for key in yaml.safe_load(text)["config"])
     for name in NODES:

@@ -21,5 +21,5 @@ from proxmox_swarm.settings.checks.window import window
         ("02:00-03:00 Europe/Berlin", "12-01T00:30", False),
     ],
 )
-def test_days_midnight_and_summer_time(written, moment, is_open):
+def test_a_window_respects_weekdays_midnight_and_daylight_saving_time(written, moment, is_open):
     assert window(written).is_open(datetime.fromisoformat(f"2026-{moment}Z")) == is_open

@@ -19,7 +19,7 @@ def chain(first, link, length):
     return f"a0: &a0 {first}\n" + "".join(f"a{n}: &a{n} {link.replace('*', f'*a{n - 1}')}\n" for n in range(1, length))
 
 
-OVER = {
+OVER_LIMIT = {
     "size": lambda: "a: " + "x" * yaml_file.MAX_BYTES,
     "alias bomb": lambda: chain("[x]", "[*, *, *, *, *, *, *, *, *]", 12),
     "merge bomb": lambda: chain("{k: v}", "{<<: [*, *, *, *]}", 25),
@@ -32,9 +32,9 @@ OVER = {
 }
 
 
-@pytest.mark.parametrize("case", OVER)
+@pytest.mark.parametrize("case", OVER_LIMIT)
 def test_a_file_beyond_a_limit_is_refused_quickly(tmp_path, case):
-    (file := tmp_path / "a.yaml").write_text(OVER[case]())
+    (file := tmp_path / "a.yaml").write_text(OVER_LIMIT[case]())
     start = time.process_time()
     with pytest.raises(OverLimit):
         read_document(file)

@@ -1,4 +1,4 @@
-"""Services by `docker service create`: in a stack's file they keep their name, and nothing starts them anew."""
+"""Services from `docker service create` keep their names in an exported stack and are not restarted."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ Create = Callable[[str], dict[str, Any]]
 
 @pytest.fixture
 def create(tmp_path: Path, docker: Path) -> Create:
-    """`docker service create` with such words; what it asks of an engine."""
+    """Run `docker service create` with the given arguments, and return the fields that it sends to the engine."""
 
-    def run(words: str) -> dict[str, Any]:
+    def run(arguments: str) -> dict[str, Any]:
         socket = tmp_path / "engine"
         with recorder.recording(socket) as recorded:
             command = [str(docker), "--host", f"unix://{socket}", "--config", str(tmp_path), "service", "create"]
             subprocess.run(
-                [*command, "--detach", "--no-resolve-image", *words.split()], check=True, capture_output=True
+                [*command, "--detach", "--no-resolve-image", *arguments.split()], check=True, capture_output=True
             )
         socket.unlink()
         return live_fields(ServiceSpec(next(iter(recorded.made["services"].values()))))
@@ -40,17 +40,17 @@ def create(tmp_path: Path, docker: Path) -> Create:
     return run
 
 
-def test_services_made_by_hand_stay_as_they_are_but_for_what_compose_cannot_say(
+def test_manually_created_services_are_unchanged_except_for_fields_that_compose_lacks(
     create: Create, tmp_path: Path, docker: Path
 ) -> None:
-    made = [
+    created = [
         create(
             "--name web --publish 8080:80 --mount source=data,target=/data --env PRICE=5$ --limit-memory 64m nginx:1.29"
         ),
         create("--name shop_api --network app --host db:10.0.0.3 --secret key --health-cmd true --group video nginx"),
         create("--name shop_tool --network shop_default --mode global nginx"),
     ]
-    running = Running({fields["name"]: fields for fields in made}, {})
+    running = Running({fields["name"]: fields for fields in created}, {})
     file = tmp_path / "compose.yaml"
     file.write_text(compose_file.text("shop", list(running.services), running))
     spec = read_stack("shop", file, {}, docker)
@@ -61,11 +61,11 @@ def test_services_made_by_hand_stay_as_they_are_but_for_what_compose_cannot_say(
         for one in differences.of_services("shop", [*running.services], spec, running)
     }
     assert found.pop(("shop_api", "groups")) == ["video"]
-    # On the stack's own network alone: an ordinary service of the stack, or it would lose that.
+    # A service on only the stack's default network becomes an ordinary stack service, or it would lose that network.
     assert found.keys() == {("shop_tool", field) for field in ("container_labels", "networks", "privileges")}
 
 
-def test_names_say_which_stack_is_meant() -> None:
+def test_stack_and_service_names_select_the_stacks_to_export() -> None:
     services: dict[str, dict[str, Any]] = {
         name: {"name": name, "image": "nginx"} for name in ("web", "shop_api", "blog_app")
     }

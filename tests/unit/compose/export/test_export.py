@@ -1,4 +1,4 @@
-"""From what runs to a Compose file and back through the Docker CLI: the same, field by field."""
+"""Running services are exported to a Compose file and read by the Docker CLI with every field unchanged."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ FILES = {
 
 
 def deployed(spec: StackSpec) -> Running:
-    """What a swarm has of a stack."""
+    """Return a stack's services and networks as a swarm reports them."""
     return Running(
         {name: fields_of(body) for name, body in spec.services.items()},
         spec.network_fields,
@@ -34,7 +34,9 @@ def deployed(spec: StackSpec) -> Running:
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_every_file_of_ours_comes_back(name: str, tmp_path: Path, docker: Path) -> None:
+def test_every_compose_file_in_the_repository_survives_an_export_round_trip(
+    name: str, tmp_path: Path, docker: Path
+) -> None:
     text = FILES[name].read_text()
     env = dict.fromkeys(["API_TOKEN", *re.findall(r"(?<!\$)\$\{(\w+)(?::\?[^}]*)?\}", text)], "given")
     first = read_stack(name, FILES[name], env, docker)
@@ -49,8 +51,8 @@ def test_every_file_of_ours_comes_back(name: str, tmp_path: Path, docker: Path) 
     assert not second.warnings
 
 
-#: What YAML, the Docker CLI or people take for something else.
-ODD = [
+#: Strings that YAML, the Docker CLI or a reader could misinterpret.
+SPECIAL_STRINGS = [
     *(
         "",
         " ",
@@ -117,8 +119,8 @@ ODD = [
 ]
 
 
-def test_odd_texts_and_exact_numbers_come_back(tmp_path: Path, docker: Path) -> None:
-    texts = {f"V{number}": text for number, text in enumerate(ODD)}
+def test_special_strings_and_exact_numbers_survive_an_export_round_trip(tmp_path: Path, docker: Path) -> None:
+    texts = {f"V{number}": text for number, text in enumerate(SPECIAL_STRINGS)}
     fields = {
         "name": "shop_web",
         "mode": "replicated",
@@ -126,7 +128,7 @@ def test_odd_texts_and_exact_numbers_come_back(tmp_path: Path, docker: Path) -> 
         "env": texts,
         "labels": {STACK: "shop", **texts},
         "container_labels": {STACK: "shop", **texts, "a$b": "c"},
-        "command": ODD,
+        "command": SPECIAL_STRINGS,
         "constraints": ["node.labels.a$b == c"],
         "stop_grace_period": 0.000000001,
         "healthcheck": {"test": ["CMD-SHELL", "a\nb $X"], "interval": 5400.25, "timeout": 0.0015},
@@ -149,13 +151,13 @@ def test_odd_texts_and_exact_numbers_come_back(tmp_path: Path, docker: Path) -> 
     found = {
         one.field: (one.live, one.declared) for one in differences.of_services("shop", ["shop_web"], spec, running)
     }
-    assert found.pop("privileges")[0] == {}  # the Docker CLI says that there are none
+    assert found.pop("privileges")[0] == {}  # the Docker CLI sends explicitly empty privileges
     assert found == {}
 
 
-@settings(deadline=None)  # on a busy machine any time is too long
+@settings(deadline=None)  # a busy machine can exceed any deadline
 @given(st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0")))
-def test_any_text_is_the_same_text_in_the_file(text: str) -> None:
+def test_any_string_is_exported_unchanged_except_for_escaped_dollar_signs(text: str) -> None:
     fields = {"name": "shop_web", "image": "nginx", "env": {"X": text}, "container_labels": {STACK: "shop"}}
     with tempfile.NamedTemporaryFile("w", encoding="utf-8", newline="") as file:
         file.write(compose_file.text("shop", ["shop_web"], Running({"shop_web": fields}, {})))
@@ -177,11 +179,11 @@ def test_any_text_is_the_same_text_in_the_file(text: str) -> None:
         ("registry:5000/web", "", "registry:5000/web"),
     ],
 )
-def test_an_image_is_written_as_it_was_typed(live: str, typed: str, written: str) -> None:
+def test_an_image_is_exported_with_its_original_reference(live: str, typed: str, written: str) -> None:
     assert service.image({"image": live, "labels": {IMAGE_LABEL: typed}}) == written
 
 
-def test_variables_that_look_like_passwords_are_named() -> None:
+def test_variables_that_look_like_passwords_are_detected() -> None:
     env = {
         **dict.fromkeys(
             ("DB_PASSWORD", "MYSQL_ROOT_PASSWORD", "API_KEY", "GITHUB_TOKEN", "SMTP_PASS", "PGPASSWORD"), "x"

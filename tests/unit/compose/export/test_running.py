@@ -1,4 +1,4 @@
-"""What is read from an engine: services with their networks by name, and networks without what the engine chose."""
+"""Reading from an engine: services refer to networks by name, and engine-assigned network values are omitted."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from proxmox_swarm.swarm.services.labels import STACK
 from tests.unit.swarm.fake.world import World
 
 
-def test_networks_go_by_name_and_subnets_of_the_pool_are_the_engines_choice(world: World) -> None:
+def test_network_ids_become_names_and_subnets_from_the_address_pool_are_omitted(world: World) -> None:
     swarm = world.build(["a"], [])
     for number, (name, subnet) in enumerate({"shop_default": "10.0.7.0/24", "fixed": "192.168.9.0/24"}.items()):
         swarm.objects.setdefault("networks", {})[f"n{number}"] = {
