@@ -1,9 +1,9 @@
-"""``make test-upgrade``: a lab brought up by the released code, taken over by today's in the same folder.
+"""``make test-upgrade``: deploy a lab with the released code, then upgrade to the current code in the same folder.
 
-As for somebody who pulls and types `make up`: the same environment, settings, state and running lab. Nothing of it is left
+Like `git pull` and `make up`, this keeps the environment, settings, state and running lab. Everything is removed
 afterwards. ``--from`` chooses one release (default: each in turn). ``--keep`` leaves the folder with everything running.
 
-The released labs name disks as Proxmox VE 8.4 does and today's as version 9 does, so the restart of the lab at the end is a
+Released labs name disks as Proxmox VE 8.4 does and the current lab as version 9 does, so the final lab restart is a
 cold start after an upgrade of the hosts.
 """
 
@@ -28,17 +28,17 @@ from tests.upgrade import database
 from tests.upgrade.compare import ADDED, unintended
 from tests.upgrade.released import EARLY, RELEASES, ROOT, Unavailable, environment, unpack
 
-LIMIT = 3600.0  # of one command: on a machine that has never had them, tools and images are built first
-SETTLED = 120.0
-#: Left alone in one run, by the flag that the released code has for it.
-ALONE = "swarmpit-mgmt"
-MANAGER = """
+COMMAND_TIMEOUT = 3600.0  # a new machine has to build tools and images first
+SETTLE_TIMEOUT = 120.0
+#: Excluded from one run, with the released flag.
+EXCLUDED_NODE = "swarmpit-mgmt"
+MANAGER_SCRIPT = """
 services=$(docker service ls -q)
 docker node inspect $(docker node ls -q) --format 'node {{.Description.Hostname}} {{.ID}}'
 docker service inspect $services --format 'service {{.Spec.Name}} {{.Version.Index}}'
 docker service ps --no-trunc --filter desired-state=running --format 'task {{.Name}}@{{.Node}} {{.ID}}' $services
 """
-NODE = """
+NODE_SCRIPT = """
 docker ps -q | xargs -r docker inspect --format 'container {{.Name}} {{.Id}} {{.State.StartedAt}}'
 echo engine $(hostname) $(systemctl show docker --property ActiveEnterTimestampMonotonic --value)
 """
@@ -50,11 +50,11 @@ BY_ID = "scsi-0QEMU_QEMU_HARDDISK_"
 
 
 class Failed(Exception):
-    """The takeover is not what it should be."""
+    """An upgrade check failed."""
 
 
 class Site:
-    """The project of somebody who has the lab running."""
+    """A user's project with a running lab."""
 
     def __init__(self, folder: Path, revision: str) -> None:
         self.revision = revision
@@ -63,12 +63,12 @@ class Site:
         self._log = folder / "log"
         self._started = time.monotonic()
 
-    def say(self, text: str) -> None:
-        """What was done, and when."""
+    def report(self, text: str) -> None:
+        """Print a progress message with the elapsed time."""
         print(f"{time.monotonic() - self._started:5.0f} s  {text}", flush=True)
 
     def run(self, *argv: str, check: bool = True) -> str:
-        """A command as it is typed in the project's folder; what it prints on standard output."""
+        """Run a command in the project folder and return its standard output."""
         started = time.monotonic()
         done = subprocess.run(
             argv,
@@ -77,7 +77,7 @@ class Site:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=LIMIT,
+            timeout=COMMAND_TIMEOUT,
             check=False,
         )
         with self._log.open("a") as log:
@@ -88,15 +88,15 @@ class Site:
         return done.stdout
 
     def step(self, *argv: str) -> str:
-        """A command that is worth a line."""
+        """Run a command and report its duration."""
         started = time.monotonic()
         printed = self.run(*argv)
-        self.say(f"{shlex.join(argv)} ({time.monotonic() - started:.0f} s)")
+        self.report(f"{shlex.join(argv)} ({time.monotonic() - started:.0f} s)")
         return printed
 
     def eventually(self, attempt: Callable[[], str]) -> str:
         """Repeat a command until it succeeds: after a cold start, machines and then containers start one by one."""
-        end = time.monotonic() + SETTLED
+        end = time.monotonic() + SETTLE_TIMEOUT
         while True:
             try:
                 return attempt()
@@ -126,7 +126,7 @@ class Site:
     def specs(self) -> dict[str, dict[str, Any]]:
         """Return the specs of all nodes and services, by kind and name."""
         nodes, services = (
-            json.loads(self.ask(self.manager(), f"docker {kind} inspect $(docker {kind} ls -q)"))
+            json.loads(self.ssh(self.manager(), f"docker {kind} inspect $(docker {kind} ls -q)"))
             for kind in ("node", "service")
         )
         return {
@@ -135,42 +135,42 @@ class Site:
         }
 
     def running(self) -> dict[str, str]:
-        """What the engines themselves say runs: each thing with what changes when it is started again."""
-        said = [self.ask(self.manager(), MANAGER)]
-        said += [self.ask(node["address"], NODE) for node in self.nodes.values()]
+        """Return the running objects that the engines report, each with a value that changes on restart."""
+        outputs = [self.ssh(self.manager(), MANAGER_SCRIPT)]
+        outputs += [self.ssh(node["address"], NODE_SCRIPT) for node in self.nodes.values()]
         found = {}
-        for line in filter(None, "\n".join(said).splitlines()):
+        for line in filter(None, "\n".join(outputs).splitlines()):
             kind, name, mark = line.split(maxsplit=2)
             found[f"{kind} {name}"] = mark
         return found
 
-    def ask(self, address: str, script: str) -> str:
+    def ssh(self, address: str, script: str) -> str:
         """Run a script on a node as root."""
         return self.run("lab", "exec", "--", "ssh", f"ansible@{address}", "sudo", "-n", "sh", "-c", shlex.quote(script))
 
     def pull(self) -> None:
-        """Today's files over the released ones, as `git pull` does it: what is not tracked stays."""
+        """Replace the released files with the current ones, as `git pull` does. Untracked files are kept."""
 
         def tracked(*words: str) -> set[str]:
             listed = subprocess.run(["git", *words, "-z"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
             return {name for name in listed.split("\0") if name}
 
-        today = {name for name in tracked("ls-files") if os.path.lexists(ROOT / name)}
-        for name in sorted(tracked("ls-tree", "-r", "--name-only", self.revision) - today):
+        current = {name for name in tracked("ls-files") if os.path.lexists(ROOT / name)}
+        for name in sorted(tracked("ls-tree", "-r", "--name-only", self.revision) - current):
             (self.project / name).unlink()
             for parent in (self.project / name).parents:
                 if parent == self.project or any(parent.iterdir()):
                     break
                 parent.rmdir()
-        for name in today:
+        for name in current:
             source, target = ROOT / name, self.project / name
             if not os.path.lexists(target) or target.is_symlink() or target.read_bytes() != source.read_bytes():
                 target.parent.mkdir(parents=True, exist_ok=True)
                 target.unlink(missing_ok=True)
                 shutil.copy(source, target, follow_symlinks=False)
 
-    def end(self) -> None:
-        """Nothing is left running: where today's code cannot end it, the released code does."""
+    def tear_down(self) -> None:
+        """Remove the lab. Fall back to the released code if the current code fails."""
         if not self.lab.exists():
             return
         try:
@@ -181,12 +181,12 @@ class Site:
 
 
 def _without_secret(value: dict[str, Any]) -> Any:
-    """A secret is encrypted anew each time the state is written."""
+    """Mask a secret, because its ciphertext changes each time the state is written."""
     return "a secret" if "ciphertext" in value else value
 
 
 def changed(before: Mapping[str, dict[str, Any]], after: Mapping[str, dict[str, Any]]) -> dict[str, list[str]]:
-    """What became of resources between two states, by what was done to them."""
+    """Return the resources that differ between two states, grouped by operation."""
 
     def named(urns: set[str]) -> list[str]:
         return sorted(" ".join(urn.split("::")[-2:]).rpartition("$")[2] for urn in urns)
@@ -203,12 +203,12 @@ def changed(before: Mapping[str, dict[str, Any]], after: Mapping[str, dict[str, 
 
 
 def restarted(before: Mapping[str, str], after: Mapping[str, str]) -> list[str]:
-    """What runs anew, or no more, or besides."""
+    """Return the objects that were restarted, stopped or added."""
     return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
 
 
 def bring_up(site: Site) -> None:
-    """A lab as the released code makes it."""
+    """Deploy a lab with the released code."""
     unpack(site.project, site.revision)
     site.step("make", "--silent", "venv")
     database.declare(site.project)
@@ -216,19 +216,19 @@ def bring_up(site: Site) -> None:
 
 
 def check_volume(site: Site, disk: str) -> None:
-    """The data disk has this name, and the engine finds the file on it. Raises Failed."""
+    """Check that the data disk has this name and holds the volume's file. Raises Failed."""
     script = f"ls /dev/disk/by-id && cat {FILE} && findmnt -no FSROOT --target {FILE}"
-    found = site.eventually(lambda: site.ask(WITH_DISK, script)).split()
+    found = site.eventually(lambda: site.ssh(WITH_DISK, script)).split()
     if found != (expected := [BY_ID + disk, "kept", "/docker-volumes"]):
         raise Failed(f"data disk and volume of {WITH_DISK}: expected {expected}, found {found}")
-    site.say(f"the file in a volume is there, on {BY_ID}{disk}")
+    site.report(f"the file in a volume is there, on {BY_ID}{disk}")
 
 
 def plan_errors(site: Site, homes: Mapping[str, str]) -> Iterator[str]:
     """Yield each new home that the plan omits, and the losses or restarts that it announces."""
     changes = json.loads(site.step("proxmox-swarm", "plan", "--stack", "lab", "--format", "json"))["changes"]
     for change in changes:
-        site.say(f"  {change['impact']}: {change['kind']} {', '.join(change['names'])}: {change['words']}")
+        site.report(f"  {change['impact']}: {change['kind']} {', '.join(change['names'])}: {change['words']}")
     for service, node in homes.items():
         entries = [change["words"] for change in changes if service in change["names"]]
         if not any(node in words and database.VOLUMES[service] in words for words in entries):
@@ -240,64 +240,68 @@ def plan_errors(site: Site, homes: Mapping[str, str]) -> Iterator[str]:
 
 def check_row(site: Site, home: str) -> None:
     """Check that the database runs on its home, with the row from before the upgrade. Raises Failed."""
-    found = site.eventually(lambda: site.ask(site.nodes[home]["address"], database.query("SELECT * FROM orders")))
+    found = site.eventually(lambda: site.ssh(site.nodes[home]["address"], database.query("SELECT * FROM orders")))
     if found.split() != ["kept"]:
         raise Failed(f"{database.SERVICE} on {home} has lost its row: {found!r}")
-    site.say(f"{database.SERVICE} has its row, on {home}")
+    site.report(f"{database.SERVICE} has its row, on {home}")
 
 
 def check_outage(site: Site, home: str) -> None:
     """Check that the database waits while its node is down. Raises Failed."""
     tasks = f"docker service ps --no-trunc --filter desired-state=running {database.SERVICE}"
-    site.ask(site.nodes[home]["address"], "systemctl stop docker.socket docker")
-    site.eventually(lambda: site.ask(site.manager(home), f"{tasks}; {tasks} | grep -q 'Pending.*no suitable node'"))
-    site.say(f"{database.SERVICE} waits for {home}")
-    site.ask(site.nodes[home]["address"], "systemctl start docker")
+    site.ssh(site.nodes[home]["address"], "systemctl stop docker.socket docker")
+    site.eventually(lambda: site.ssh(site.manager(home), f"{tasks}; {tasks} | grep -q 'Pending.*no suitable node'"))
+    site.report(f"{database.SERVICE} waits for {home}")
+    site.ssh(site.nodes[home]["address"], "systemctl start docker")
     check_row(site, home)
 
 
 def take_over(site: Site) -> str:
-    """Pull, and go on with what is there; returns the summary. Raises Failed."""
-    site.ask(WITH_DISK, f"docker volume create upgrade && echo kept > {FILE} && sync")
+    """Upgrade the running lab to the current code and return a summary. Raises Failed."""
+    site.ssh(WITH_DISK, f"docker volume create upgrade && echo kept > {FILE} && sync")
     check_volume(site, "data-4700")
     resources, running = site.state(), site.running()
-    site.say(f"{site.revision} runs: {len(resources)} resources, {_counted(running)}")
+    site.report(f"{site.revision} runs: {len(resources)} resources, {_format_counts(running)}")
 
     specs = site.specs()
     tasks = dict(name.removeprefix("task ").split("@") for name in running if name.startswith("task "))
     homes = {service: tasks[f"{service}.1"] for service in database.VOLUMES}
     home = homes[database.SERVICE]
-    site.ask(site.nodes[home]["address"], database.query("CREATE TABLE orders AS SELECT 'kept' AS item"))
+    site.ssh(site.nodes[home]["address"], database.query("CREATE TABLE orders AS SELECT 'kept' AS item"))
 
     site.pull()
     database.declare(site.project)
-    site.say("pulled")
+    site.report("pulled")
     site.step("make", "--silent", "venv")
     wrong_plan = list(plan_errors(site, homes))
     site.step("make", "--silent", "up")
     found = changed(resources, now := site.state())
-    anew = restarted(running, upgraded := site.running())
+    restarts = restarted(running, upgraded := site.running())
     # These services get a new version for their constraint. Their specs, tasks and containers are still compared.
-    anew = [name for name in anew if name.removeprefix("service ") not in homes]
+    restarts = [name for name in restarts if name.removeprefix("service ") not in homes]
     wrong_specs = database.wrong_specs(specs, site.specs(), homes)
-    site.say("; ".join(f"{len(names)} {what}" for what, names in found.items()) + f"; {len(anew)} restarted")
-    for what, names in {**found, "restarted": anew, "spec": wrong_specs}.items():
+    site.report(
+        "; ".join(f"{len(names)} {category}" for category, names in found.items()) + f"; {len(restarts)} restarted"
+    )
+    for category, names in {**found, "restarted": restarts, "spec": wrong_specs}.items():
         for name in names:
-            site.say(f"  {what}: {name}")
+            site.report(f"  {category}: {name}")
 
-    if "What=/dev/disk/by-uuid/" not in (unit := site.ask(WITH_DISK, "systemctl cat var-lib-data.mount")):
+    if "What=/dev/disk/by-uuid/" not in (unit := site.ssh(WITH_DISK, "systemctl cat var-lib-data.mount")):
         raise Failed(f"one `up` did not convert the mount unit of {WITH_DISK}:\n{unit}")
 
-    # Inputs differ all the same: a refresh records a machine as its provider reads it.
+    # Inputs still differ, because a refresh records a VM as its provider reads it.
     second = site.step("make", "--silent", "up")
     site.step("proxmox-swarm", "preview", "--stack", "lab", "--expect-no-changes")
-    site.step("make", "--silent", "up", f"LEAVE={ALONE}")
-    site.step("proxmox-swarm", "around", "--stack", "lab", "--leave", ALONE, "--", "preview", "--non-interactive")
-    still = restarted(upgraded, site.running())
+    site.step("make", "--silent", "up", f"LEAVE={EXCLUDED_NODE}")
+    site.step(
+        "proxmox-swarm", "around", "--stack", "lab", "--leave", EXCLUDED_NODE, "--", "preview", "--non-interactive"
+    )
+    later_restarts = restarted(upgraded, site.running())
     site.step("proxmox-swarm", "status")
     check_outage(site, home)
 
-    # The daemon is still the released one: a new one has to find its way in the old one's folder.
+    # The released daemon is still running. The new daemon must work with the old one's folder.
     site.step("lab", "down")
     site.step("lab", "up", "--pve", "9")
     check_volume(site, "drive-scsi1")  # before `up` could repair anything
@@ -307,18 +311,18 @@ def take_over(site: Site) -> str:
     started = changed(now, site.state())
     site.step("make", "--silent", "down")
 
-    made = [name for name in found["made"] if name.split()[0].rpartition(":")[2] not in ADDED]
+    created = [name for name in found["made"] if name.split()[0].rpartition(":")[2] not in ADDED]
     unexpected = unintended if site.revision in EARLY else list
     wrong = {
         "the plan": wrong_plan,
         "changed besides names and homes": unexpected(wrong_specs),
-        "replaced, made or removed": unexpected(found["replaced"]) + made + found["removed"],
-        "restarted": unexpected(anew) or still,
+        "replaced, made or removed": unexpected(found["replaced"]) + created + found["removed"],
+        "restarted": unexpected(restarts) or later_restarts,
         "changed by the second run": [] if "no change" in second else [second],
         "replaced after a restart of the lab": started["replaced"] + started["made"] + started["removed"],
     }
     if any(wrong.values()):
-        raise Failed("\n".join(f"{what}: {', '.join(names)}" for what, names in wrong.items() if names))
+        raise Failed("\n".join(f"{category}: {', '.join(names)}" for category, names in wrong.items() if names))
     exception = " except storage_dump and its script" if site.revision in EARLY else ""
     return (
         f"{site.revision} taken over: nothing replaced or restarted{exception}, "
@@ -326,25 +330,25 @@ def take_over(site: Site) -> str:
     )
 
 
-def _counted(running: Mapping[str, str]) -> str:
+def _format_counts(running: Mapping[str, str]) -> str:
     kinds = [name.split()[0] for name in running]
     return ", ".join(f"{kinds.count(kind)} {kind}s" for kind in dict.fromkeys(kinds))
 
 
 def main() -> int:
-    """Run it and clean up; the exit status."""
+    """Run the upgrade tests and return the exit status."""
     parser = argparse.ArgumentParser(prog="make test-upgrade", description=__doc__)
     parser.add_argument("--keep", action="store_true", help="leave everything as it is at the end")
     parser.add_argument("--from", dest="release", choices=RELEASES, help="the release to start from (default: each)")
-    chosen = parser.parse_args()
+    options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("error: the lab makes machines and networks: this needs root")
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # or nothing would be torn down
-    return max(upgrade(release, keep=chosen.keep) for release in ([chosen.release] if chosen.release else RELEASES))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the cleanup runs
+    return max(upgrade(release, keep=options.keep) for release in ([options.release] if options.release else RELEASES))
 
 
 def upgrade(release: str, *, keep: bool) -> int:
-    """Test the upgrade from one release; the exit status."""
+    """Test the upgrade from one release and return the exit status."""
     folder = Path(tempfile.mkdtemp(prefix="proxmox-swarm-upgrade-", dir="/var/tmp"))
     site = Site(folder, release)
     try:
@@ -354,13 +358,13 @@ def upgrade(release: str, *, keep: bool) -> int:
         print(f"error: {error}", file=sys.stderr)
         return 1
     except Failed as error:
-        site.say(f"error: {error}")
+        site.report(f"error: {error}")
         return 1
     finally:
         if keep:
             print(f"left as it is: {folder}; PROXMOX_SWARM_LAB={site.lab}")
         else:
-            site.end()
+            site.tear_down()
             shutil.rmtree(folder)
     return 0
 

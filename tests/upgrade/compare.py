@@ -1,4 +1,4 @@
-"""What differs between what was recorded and what today's code does, field by field."""
+"""Compare the recorded release with the current code, field by field."""
 
 from __future__ import annotations
 
@@ -65,59 +65,61 @@ def unintended(changes: Iterable[str]) -> list[str]:
 
 
 def recorded(name: str) -> Any:
-    """One file of the record."""
+    """Load one recorded file."""
     file = RECORD / name
     return json.loads(gzip.decompress(file.read_bytes()) if file.suffix == ".gz" else file.read_text())
 
 
-def differences(old: Any, new: Any, where: str = "") -> Iterator[str]:
-    """Each value that is another one, with its place. What either side cannot know yet is no difference."""
+def differences(old: Any, new: Any, path: str = "") -> Iterator[str]:
+    """Yield each changed value with its path. A value that is unknown on either side is skipped."""
     if UNKNOWN in (old, new) or old == new:
         return
     if isinstance(old, Mapping) and isinstance(new, Mapping):
         for key in sorted({*old, *new}):
-            yield from differences(old.get(key), new.get(key), f"{where}.{key}" if where else key)
+            yield from differences(old.get(key), new.get(key), f"{path}.{key}" if path else key)
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for number, pair in enumerate(zip(old, new, strict=True)):
-            yield from differences(*pair, f"{where}[{number}]")
-    elif (opened := _json(old)) is None or opened != _json(new):
-        yield f"{where}: {_short(old)} → {_short(new)}"
+            yield from differences(*pair, f"{path}[{number}]")
+    elif (decoded := _json(old)) is None or decoded != _json(new):
+        yield f"{path}: {_short(old)} → {_short(new)}"
 
 
 def changed_inputs(old: Any, registered: Mapping[str, Any]) -> Iterator[str]:
     """The differences that an existing resource would see, apart from the intended ones."""
     ignored = set(FOR_NEW_RESOURCES) & set(registered["ignoreChanges"]) | {*KEYS, PARTS, RECORDED, PREVIEW}
-    for place in differences(old, registered["inputs"]):
-        if place not in (*MIGRATED, *PURGED, *MOVED) and place.partition(": null → ")[0] not in ignored:
-            yield place
+    for diff in differences(old, registered["inputs"]):
+        if diff not in (*MIGRATED, *PURGED, *MOVED) and diff.partition(": null → ")[0] not in ignored:
+            yield diff
 
 
 def changes(old: Mapping[str, Any], new: Run) -> list[str]:
-    """What a program registers and exports otherwise than the recorded run of it: none in a good upgrade."""
-    now = under_old_names(new.resources, old["resources"])
-    made = [name_of(urn) for urn in sorted(now.keys() - old["resources"].keys())]
-    found = [f"{name} is new" for name in made if name.split()[0] not in ADDED]
-    for urn, was in old["resources"].items():
-        if urn not in now:
+    """Return the unintended differences in resources and outputs from the recorded run."""
+    current = under_old_names(new.resources, old["resources"])
+    created = [name_of(urn) for urn in sorted(current.keys() - old["resources"].keys())]
+    found = [f"{name} is new" for name in created if name.split()[0] not in ADDED]
+    for urn, old_entry in old["resources"].items():
+        if urn not in current:
             found.append(f"{name_of(urn)} is gone")
             continue
-        found += [f"{name_of(urn)} inputs.{place}" for place in changed_inputs(was["inputs"], now[urn])]
+        found += [f"{name_of(urn)} inputs.{diff}" for diff in changed_inputs(old_entry["inputs"], current[urn])]
         for key in ("custom", "protect", "deletedWith", "importId"):
-            found += [f"{name_of(urn)} {place}" for place in differences(was[key], now[urn][key], key)]
-        # One more that is ignored changes nothing; one less may.
-        forgotten = sorted(set(was["ignoreChanges"]) - set(now[urn]["ignoreChanges"]))
-        found += [f"{name_of(urn)} ignores {place} no more" for place in forgotten]
+            found += [f"{name_of(urn)} {diff}" for diff in differences(old_entry[key], current[urn][key], key)]
+        # Adding an ignoreChanges entry changes nothing, but removing one may.
+        no_longer_ignored = sorted(set(old_entry["ignoreChanges"]) - set(current[urn]["ignoreChanges"]))
+        found += [f"{name_of(urn)} ignores {diff} no more" for diff in no_longer_ignored]
     found = [change for change in unintended(found) if not re.fullmatch(PROTECTED, change)]
-    # Whoever reads outputs misses none where there is one more.
-    return found + [f"output {place}" for place in differences(old["outputs"], _known(old["outputs"], new.outputs))]
+    # A new output does not break existing consumers.
+    return found + [
+        f"output {diff}" for diff in differences(old["outputs"], _without_new_fields(old["outputs"], new.outputs))
+    ]
 
 
-def _known(old: Any, new: Any) -> Any:
-    """What is there now, without fields that there were not."""
+def _without_new_fields(old: Any, new: Any) -> Any:
+    """Return the new value without the fields that the old one lacks."""
     if isinstance(old, Mapping) and isinstance(new, Mapping):
-        return {key: _known(old[key], value) for key, value in new.items() if key in old}
+        return {key: _without_new_fields(old[key], value) for key, value in new.items() if key in old}
     if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
-        return [_known(*pair) for pair in zip(old, new, strict=True)]
+        return [_without_new_fields(*pair) for pair in zip(old, new, strict=True)]
     return new
 
 
@@ -127,7 +129,7 @@ def _short(value: Any) -> str:
 
 
 def _json(value: Any) -> Any:
-    """What a text holds, where it is JSON: the engine writes it without spaces."""
+    """Decode a JSON string, or return None. The engine writes JSON without spaces."""
     try:
         return json.loads(value) if isinstance(value, str) else None
     except ValueError:
@@ -135,13 +137,13 @@ def _json(value: Any) -> Any:
 
 
 def name_of(urn: str) -> str:
-    """A resource as people call it: ``Member docker-app-1``."""
+    """Return a resource's display name, such as ``Member docker-app-1``."""
     _, _, kind, name = urn.split("::", 3)
     return f"{kind.rpartition(':')[2]} {name}"
 
 
 def under_old_names(new: Mapping[str, Mapping[str, Any]], old: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
-    """What is registered today, by the URN that it has in an old state: its own, or one of its aliases."""
+    """Key the current resources by their URNs in an old state, resolving aliases."""
     return {next((alias for alias in _aliases(urn, entry) if alias in old), urn): entry for urn, entry in new.items()}
 
 
@@ -156,10 +158,10 @@ def _aliases(urn: str, entry: Mapping[str, Any]) -> Iterator[str]:
             yield alias["urn"]
             continue
         spec = alias.get("spec", {})
-        above, _, own = kind.rpartition("$")
+        parent_type, _, own_type = kind.rpartition("$")
         if spec.get("noParent"):
-            above = ""
+            parent_type = ""
         elif "parentUrn" in spec:
-            above = spec["parentUrn"].split("::", 3)[2].replace("pulumi:pulumi:Stack", "")
-        types = "$".join(filter(None, [above, spec.get("type") or own]))
+            parent_type = spec["parentUrn"].split("::", 3)[2].replace("pulumi:pulumi:Stack", "")
+        types = "$".join(filter(None, [parent_type, spec.get("type") or own_type]))
         yield f"{prefix}::{project}::{types}::{spec.get('name') or name}"

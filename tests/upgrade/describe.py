@@ -1,6 +1,6 @@
-"""What people have to do with, told by the code itself: commands with their flags, and classes with their arguments.
+"""Describe the public interface by introspection: commands with their flags, and classes with their arguments.
 
-The same lines run with the released code, to record it, and with today's, to compare.
+This module runs with the released code to record it, and with the current code to compare.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ PROGRAMS = ("proxmox-swarm", "lab")
 
 
 def command_of(program: str) -> Any:
-    """The parser behind an installed program, wherever it is defined: what its ``main`` would have run."""
+    """Return the parser that an installed program's ``main`` would run, wherever it is defined."""
     (entry,) = entry_points(group="console_scripts", name=program)
     found: list[typer.Typer] = []
     with (
@@ -62,16 +62,16 @@ def _parameter(parameter: Any) -> dict[str, Any]:
     }
 
 
-def arguments(thing: Any) -> list[dict[str, Any]]:
-    """What is passed when this is called, in order: how each may be given, and what it is where it is left out."""
-    found = [p for p in inspect.signature(thing).parameters.values() if p.name != "self"]
+def arguments(target: Any) -> list[dict[str, Any]]:
+    """Return a callable's parameters in order, each with its kind and default."""
+    found = [p for p in inspect.signature(target).parameters.values() if p.name != "self"]
     return [
-        {"name": p.name, "kind": p.kind.name, "default": None if p.default is p.empty else _shown(p.default)}
+        {"name": p.name, "kind": p.kind.name, "default": None if p.default is p.empty else _format_default(p.default)}
         for p in found
     ]
 
 
-def _shown(default: Any) -> str:
+def _format_default(default: Any) -> str:
     return "(made)" if "factory" in repr(default) else getattr(default, "__name__", repr(default))
 
 
@@ -95,18 +95,18 @@ def methods(cls: type) -> dict[str, Any]:
 
 
 def main() -> None:
-    """Print all of it."""
+    """Print the interface as JSON."""
     from proxmox_swarm.lab import Lab
     from proxmox_swarm.lab.lab import Faults
 
     lab = {"Lab": arguments(Lab), **{f"Lab.{name}": value for name, value in methods(Lab).items()}}
     lab |= {f"Lab.faults.{name}": value for name, value in methods(Faults).items()}
-    everything = {
+    interface = {
         "commands": {words: found for program in PROGRAMS for words, found in commands(program).items()},
         "classes": classes("proxmox_swarm.components"),
         "lab": lab,
     }
-    json.dump(everything, sys.stdout, indent=1, sort_keys=True)
+    json.dump(interface, sys.stdout, indent=1, sort_keys=True)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""Run a project's ``__main__.py`` without an engine: what it registers, given what an earlier state holds.
+"""Run a project's ``__main__.py`` on an earlier state without an engine, and record the registered resources.
 
-Imports nothing of the project, so that the same lines judge the released code and today's.
+This module imports nothing from the project, so it works with both the released and the current code.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from pulumi.runtime import settings as runtime
 from pulumi.runtime.stack import run_in_stack
 
 PROJECT = "swarm"
-#: How secrets and unknown values travel (sdk/go/common/resource/sig, pulumi.runtime.rpc.UNKNOWN).
+#: The markers of secrets and unknown values (sdk/go/common/resource/sig, pulumi.runtime.rpc.UNKNOWN).
 SIGNATURE = "4dabf18193072939515e22adb298388d"
 SECRET = "1b47061264138c4ac30d75fd1eb44270"
 UNKNOWN = "04da6b54-80e4-46f7-96ec-b56ff0331ba9"
-#: What another project's stack says about its swarm.
+#: The outputs of a referenced cluster stack.
 NODE = {"node": "docker-app-1", "address": "192.168.4.30", "user": "ansible", "host_key": "ssh-ed25519 AAAA"}
 CLUSTER = {"clusterId": "7q3x", "access": {"managers": [NODE], "nodes": [NODE]}, "ingressAddresses": ["192.168.4.30"]}
 STACK_TYPE = "pulumi:pulumi:Stack"
@@ -37,7 +37,7 @@ STACK_TYPE = "pulumi:pulumi:Stack"
 
 @dataclass
 class Run:
-    """What a program registered, by URN, and what it exported. ``error`` is why it refused to go on."""
+    """A program's resources by URN, and its outputs. ``error`` is the message if the program failed."""
 
     resources: dict[str, dict[str, Any]] = field(default_factory=dict)
     outputs: dict[str, Any] = field(default_factory=dict)
@@ -45,13 +45,13 @@ class Run:
 
 
 def config_of(file: Path) -> dict[str, str]:
-    """A stack's file as Pulumi hands it to the program."""
+    """Return a stack file's configuration as Pulumi passes it to the program."""
     content = yaml.safe_load(file.read_text())["config"]
     return {key: value if isinstance(value, str) else json.dumps(value) for key, value in content.items()}
 
 
 def plain(value: Any) -> Any:
-    """Inputs as they are meant: no wrapping of secrets, whole numbers whole, nothing that is nothing."""
+    """Normalize inputs: unwrap secrets, convert integral floats to integers, and drop null entries."""
     if isinstance(value, Mapping):
         if value.get(SIGNATURE) == SECRET:
             return plain(json.loads(value["plaintext"]) if "plaintext" in value else value.get("value"))
@@ -61,16 +61,16 @@ def plain(value: Any) -> Any:
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
-def wired(value: Any) -> Any:
-    """A value of a state as a provider's answer has it."""
+def to_wire_format(value: Any) -> Any:
+    """Convert a value from the state to the format of a provider's response."""
     if isinstance(value, Mapping):
         if value.get(SIGNATURE) == SECRET:
-            return {SIGNATURE: SECRET, "value": wired(json.loads(value["plaintext"]))}
-        return {key: wired(entry) for key, entry in value.items()}
-    return [wired(entry) for entry in value] if isinstance(value, list) else value
+            return {SIGNATURE: SECRET, "value": to_wire_format(json.loads(value["plaintext"]))}
+        return {key: to_wire_format(entry) for key, entry in value.items()}
+    return [to_wire_format(entry) for entry in value] if isinstance(value, list) else value
 
 
-class _Answers(mocks.Mocks):
+class _Mocks(mocks.Mocks):
     def __init__(self, last_outputs: Mapping[str, Any]) -> None:
         self._last_outputs = last_outputs
 
@@ -80,7 +80,7 @@ class _Answers(mocks.Mocks):
         return {"name": args.args.get("name"), "outputs": dict(self._last_outputs)}
 
     def new_resource(self, args: mocks.MockResourceArgs) -> tuple[str | None, dict[Any, Any]]:
-        """Nothing is there yet: as in a preview, what is no input is not known."""
+        """Mock a new resource. As in a preview, only its inputs are known."""
         outputs = dict(args.inputs)
         if args.typ == "pulumi:pulumi:StackReference":
             return args.name, {**outputs, "outputs": CLUSTER, "secretOutputNames": []}
@@ -91,28 +91,28 @@ class _Answers(mocks.Mocks):
 
 
 class _Monitor(mocks.MockMonitor):
-    def __init__(self, answers: _Answers, stack: str, state: Mapping[str, Any], run: Run) -> None:
-        super().__init__(answers)
+    def __init__(self, provider_mocks: _Mocks, stack: str, state: Mapping[str, Any], run: Run) -> None:
+        super().__init__(provider_mocks)
         self._stack = stack
         self._state = state
         self._run = run
 
     def make_urn(self, parent: str, type_: str, name: str) -> str:
-        """As the engine does it; the mocks' own leaves grandparents out."""
-        above = parent.split("::")[2] if parent else ""
-        kind = f"{above}${type_}" if above not in ("", STACK_TYPE) else type_
+        """Build a URN as the engine does. The inherited method omits grandparent types."""
+        parent_type = parent.split("::")[2] if parent else ""
+        kind = f"{parent_type}${type_}" if parent_type not in ("", STACK_TYPE) else type_
         return f"urn:pulumi:{self._stack}::{PROJECT}::{kind}::{name}"
 
-    def RegisterResource(self, request: Any) -> Any:  # noqa: N802 - the name of the call
-        answer = super().RegisterResource(request)
+    def RegisterResource(self, request: Any) -> Any:  # noqa: N802 - the gRPC method name
+        response = super().RegisterResource(request)
         if request.type == STACK_TYPE:
-            return answer
+            return response
         urn = self.make_urn(request.parent, request.type, request.name)
         known = self._state.get(urn)
         if known and request.custom:
-            answer.id = known["id"]
-            answer.object.Clear()
-            answer.object.update(wired(known.get("outputs", {})))
+            response.id = known["id"]
+            response.object.Clear()
+            response.object.update(to_wire_format(known.get("outputs", {})))
         assert urn not in self._run.resources, f"{urn} is registered twice"
         self._run.resources[urn] = {
             "inputs": plain(MessageToDict(request.object)),
@@ -124,7 +124,7 @@ class _Monitor(mocks.MockMonitor):
             "aliases": [MessageToDict(alias) for alias in request.aliases] + list(request.aliasURNs),
             "importId": request.importId,
         }
-        return answer
+        return response
 
     def RegisterResourceOutputs(self, request: Any) -> Any:  # noqa: N802
         if f"::{STACK_TYPE}::" in request.urn:
@@ -133,19 +133,19 @@ class _Monitor(mocks.MockMonitor):
 
 
 @contextmanager
-def _nobody_answers() -> Iterator[None]:
-    """Programs look for an endpoint that answers, and those of settings are none of ours to knock at."""
+def _no_network() -> Iterator[None]:
+    """Block network access: programs probe the endpoints in the settings, which tests must not contact."""
 
     def refuse(*_: object, **__: object) -> None:
         raise OSError("no network in here")
 
-    kept = {name: getattr(socket, name) for name in ("getaddrinfo", "create_connection")}
+    originals = {name: getattr(socket, name) for name in ("getaddrinfo", "create_connection")}
     try:
-        for name in kept:
+        for name in originals:
             setattr(socket, name, refuse)
         yield
     finally:
-        for name, value in kept.items():
+        for name, value in originals.items():
             setattr(socket, name, value)
 
 
@@ -158,13 +158,13 @@ def run(
 ) -> Run:
     """Run the program with these settings. ``state`` holds the resources of an earlier one, by URN."""
     found = Run()
-    answers = _Answers(last_outputs or {})
+    provider_mocks = _Mocks(last_outputs or {})
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
-    monitor = _Monitor(answers, stack, state or {}, found)
-    runtime.set_root_resource(object())  # type: ignore[arg-type]  # else set_mocks makes a stack besides run_in_stack's
+    monitor = _Monitor(provider_mocks, stack, state or {}, found)
+    runtime.set_root_resource(object())  # type: ignore[arg-type]  # prevents a second root stack from set_mocks
     mocks.set_mocks(
-        answers, project=PROJECT, stack=stack, preview=not state, organization="organization", monitor=monitor
+        provider_mocks, project=PROJECT, stack=stack, preview=not state, organization="organization", monitor=monitor
     )
     runtime.set_root_resource(None)  # type: ignore[arg-type]
     pulumi.runtime.set_all_config(dict(config))
@@ -175,7 +175,7 @@ def run(
 
     try:
         os.chdir(project)
-        with _nobody_answers():
+        with _no_network():
             loop.run_until_complete(run_in_stack(program))
             loop.run_until_complete(loop.shutdown_default_executor())
     except pulumi.RunError as error:
@@ -189,7 +189,7 @@ def run(
 
 
 def main() -> None:
-    """``engine.py PROJECT FILE…``: print what its program registers with each of these stack files, by stack."""
+    """``engine.py PROJECT FILE…``: print the registered resources for each stack file, by stack."""
     project, *files = map(Path, sys.argv[1:])
     stacks = {file.stem.removeprefix("Pulumi."): config_of(file) for file in files}
     runs = {stack: vars(run(project, config, stack)) for stack, config in stacks.items()}

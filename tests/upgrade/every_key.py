@@ -1,6 +1,6 @@
 """Settings that use every key the released code knows, each with the example of its own declaration.
 
-Runs with the released code, whose models it reads; ``record.py`` keeps what it prints.
+Runs with the released code, whose models it reads. ``record.py`` saves the output.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from proxmox_swarm.settings.reference import SECTIONS
 from proxmox_swarm.settings.stackfile import read_stack_file
 from proxmox_swarm.settings.translate import alias, nested_model
 
-#: Examples that are cut short, and those that do not go together in one cluster.
-INSTEAD: dict[tuple[str, str], Any] = {
+#: Replacements for examples that are abbreviated or conflict with each other in one cluster.
+OVERRIDES: dict[tuple[str, str], Any] = {
     ("proxmox.hosts.<host>", "datastores"): ["local-lvm", "tank2"],
     ("networks.<network>", "bridge"): "vmbr1",
     ("cluster", "subnetSize"): 25,
@@ -32,50 +32,50 @@ INSTEAD: dict[tuple[str, str], Any] = {
 }
 
 
-def example_of(path: str, model: Any, good: dict[str, Any]) -> dict[str, Any]:
+def example_of(path: str, model: Any, production: dict[str, Any]) -> dict[str, Any]:
     """A mapping with every key of a model."""
     found = {}
     for name, info in model.model_fields.items():
         key = alias(model, name)
         nested = nested_model(info)
         inner = [other for other, kind in SECTIONS if kind is nested and other == f"{path}.{key}"]
-        if (path, key) in INSTEAD:
-            found[key] = INSTEAD[path, key]
+        if (path, key) in OVERRIDES:
+            found[key] = OVERRIDES[path, key]
         elif inner:
-            found[key] = example_of(inner[0], nested, good)
+            found[key] = example_of(inner[0], nested, production)
         else:
             text = info.json_schema_extra["example"]
-            found[key] = _from(good, path, key) if "…" in text else yaml.safe_load(text)
+            found[key] = _production_value(production, path, key) if "…" in text else yaml.safe_load(text)
     return found
 
 
-def _from(good: dict[str, Any], path: str, key: str) -> Any:
-    """What an example leaves out for its length, as production's file has it."""
+def _production_value(production: dict[str, Any], path: str, key: str) -> Any:
+    """Return the production stack's value for a key whose example is abbreviated."""
     if key == "hostKey":
-        return " ".join(good["access"]["keys"][0].split()[:2])
-    value: Any = good
-    for word in [*path.split("."), key]:
-        value = value[word]
+        return " ".join(production["access"]["keys"][0].split()[:2])
+    value: Any = production
+    for part in [*path.split("."), key]:
+        value = value[part]
     return value
 
 
-def every_key(good: dict[str, Any]) -> dict[str, Any]:
-    """One cluster of four: a node with every key, an adopted one, and two that are made short."""
-    of = {path: example_of(path, model, good) for path, model in SECTIONS}
-    node = of["nodes.<node>"]
-    pool = of["pools.<pool>"] | {"availability": "active"}  # its example drains, and nothing would find a place
+def every_key(production: dict[str, Any]) -> dict[str, Any]:
+    """Return a cluster with one node that sets every key, one adopted node, and three nodes with few keys."""
+    examples = {path: example_of(path, model, production) for path, model in SECTIONS}
+    node = examples["nodes.<node>"]
+    pool = examples["pools.<pool>"] | {"availability": "active"}  # the example, drain, would block all tasks
     short = {"pool": "short", "host": "pve01"}
     return {
-        "proxmox": of["proxmox"]
+        "proxmox": examples["proxmox"]
         | {
             "hosts": {
-                "pve01": of["proxmox.hosts.<host>"],
+                "pve01": examples["proxmox.hosts.<host>"],
                 "pve02": {"datastore": "tank"},
                 "pve03": {"datastore": "tank", "ssh": "192.168.2.13:2222"},
             }
         },
         "networks": {
-            "main": of["networks.<network>"],
+            "main": examples["networks.<network>"],
             "storage": {"vlan": 12, "subnet": "192.168.12.0/24"},
         },
         "pools": {"default": pool, "app": {**pool, "labels": {"storage": "hdd"}}, "short": {"availability": "active"}},
@@ -87,21 +87,21 @@ def every_key(good: dict[str, Any]) -> dict[str, Any]:
             "docker-infra-1": {**short, "id": 4113, "ip": 44, "role": "worker"},
             "worker-2": {**short, "id": 4114, "ip": 45, "role": "worker", "networks": ["main", "storage"]},
         },
-        "access": of["access"],
-        "os": of["os"],
-        "docker": of["docker"],
-        "cluster": of["cluster"],
-        "deadlines": of["deadlines"],
-        "rolling": of["rolling"],
-        "guards": of["guards"],
-        "overlays": {"lemp-overlay": of["overlays.<overlay>"], "bare": {}},
+        "access": examples["access"],
+        "os": examples["os"],
+        "docker": examples["docker"],
+        "cluster": examples["cluster"],
+        "deadlines": examples["deadlines"],
+        "rolling": examples["rolling"],
+        "guards": examples["guards"],
+        "overlays": {"lemp-overlay": examples["overlays.<overlay>"], "bare": {}},
         "secrets": {
             "registry_password": "text of one's own",
-            "lemp_db_password": of["secrets.<secret>"],
+            "lemp_db_password": examples["secrets.<secret>"],
             "lemp_db_root_password": {"generate": 1},
         },
-        "registries": {"registry.example.org": of["registries.<host>"]},
-        "stacks": {"core": of["stacks.<stack>"], "storage": {}},
+        "registries": {"registry.example.org": examples["registries.<host>"]},
+        "stacks": {"core": examples["stacks.<stack>"], "storage": {}},
     }
 
 
@@ -110,7 +110,7 @@ def main() -> None:
     settings = every_key(read_stack_file(Path(sys.argv[1]), "swarm"))
     missing = set(schema.__all__) - {model.__name__ for _, model in SECTIONS}
     assert not missing, f"no key of these is used: {missing}"
-    resolve(settings, project="swarm", stack="every-key")  # it is one that the released code takes
+    resolve(settings, project="swarm", stack="every-key")  # check that the released code accepts them
     content = json.loads(json.dumps({"config": {f"swarm:{key}": value for key, value in settings.items()}}))
     yaml.safe_dump(content, sys.stdout, sort_keys=False, width=120, default_flow_style=None, allow_unicode=True)
 

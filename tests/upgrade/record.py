@@ -1,7 +1,7 @@
-"""Record what people have of the released revision: ``python -m tests.upgrade.record``.
+"""Record the interface, settings and state of the released revision: ``python -m tests.upgrade.record``.
 
-Writes ``record/`` anew, from the released code itself. ``--state`` also brings up its lab (root, minutes) and keeps the
-stack's state, with stand-ins for whatever is secret or of one machine. ``--project FOLDER`` uses a copy that is there.
+Regenerates ``record/`` from the released code. ``--state`` also deploys its lab (needs root, takes minutes) and saves the
+state, with placeholders for secrets and machine-specific values. ``--project FOLDER`` uses an existing copy.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.upgrade.engine import SECRET, SIGNATURE
-from tests.upgrade.released import RECORD, REVISION, printed, unpack
+from tests.upgrade.released import RECORD, REVISION, output_of, unpack
 
 HERE = Path(__file__).parent
-#: A host name of one person's network, and the one that documentation uses.
+#: A host name from a private network, and its replacement in the documentation.
 NAMES = {"apt-cacher.hornung-bn.de": "apt-cacher.example.org"}
 MINIMAL = """\
 config:
@@ -41,14 +41,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--state", action="store_true", help="bring up the released lab and record its state too")
     parser.add_argument("--project", type=Path, help=f"a folder with {REVISION} and its environment")
-    chosen = parser.parse_args()
+    options = parser.parse_args()
     folder = Path(tempfile.mkdtemp(prefix="proxmox-swarm-released-", dir="/var/tmp"))
     try:
-        project = chosen.project or unpack(folder / "project")
-        printed(project, "make", "--silent", "venv")
+        project = options.project or unpack(folder / "project")
+        output_of(project, "make", "--silent", "venv")
         RECORD.mkdir(exist_ok=True)
         _interface(project)
-        if chosen.state:
+        if options.state:
             _state(project, folder / "lab")
         _settings(project)
         _program(project)
@@ -57,8 +57,8 @@ def main() -> None:
 
 
 def _interface(project: Path) -> None:
-    """Commands, classes, make targets, variables: what scripts and programs are made of."""
-    found = json.loads(printed(project, "python", str(HERE / "describe.py")))
+    """Record the commands, classes, make targets and variables that scripts and programs use."""
+    found = json.loads(output_of(project, "python", str(HERE / "describe.py")))
     makefile = (project / "Makefile").read_text()
     own = set(re.findall(r"^([A-Z]+) :=", makefile, re.MULTILINE))
     found["make"] = {
@@ -74,11 +74,11 @@ def _interface(project: Path) -> None:
 
 
 def _settings(project: Path) -> None:
-    """The released stack files, one with every key and one with the fewest, and what the program makes of each."""
+    """Record the released stack files, one with every key and a minimal one, and the resources of each."""
     folder = RECORD / "settings"
     folder.mkdir(exist_ok=True)
     files = {name: (project / f"Pulumi.{name}.yaml").read_text() for name in ("lab", "prod")}
-    files["every-key"] = printed(project, "python", str(HERE / "every_key.py"), "Pulumi.prod.yaml")
+    files["every-key"] = output_of(project, "python", str(HERE / "every_key.py"), "Pulumi.prod.yaml")
     key = re.search(r"ssh-ed25519 \S+", files["prod"])
     assert key
     files["minimal"] = MINIMAL.replace("SHA512", "5f" * 64).replace("KEY", key[0])
@@ -87,37 +87,37 @@ def _settings(project: Path) -> None:
             text = text.replace(old, new)
         (folder / f"Pulumi.{name}.yaml").write_text(text)
     stacks = [str(folder / f"Pulumi.{name}.yaml") for name in files]
-    made = printed(project, "python", str(HERE / "engine.py"), str(project), *stacks, lab=folder)
-    _pack("registered.json.gz", json.loads(made))
+    output = output_of(project, "python", str(HERE / "engine.py"), str(project), *stacks, lab=folder)
+    _write_compressed("registered.json.gz", json.loads(output))
 
 
 def _program(project: Path) -> None:
-    """What people may have made a program of their own from: ``__main__.py`` and the example, with what that registers."""
+    """Record the programs that users may have copied: ``__main__.py``, and the example with its resources."""
     shutil.copy(project / "__main__.py", RECORD / "main.txt")
     folder = RECORD / "app"
-    leave = shutil.ignore_patterns("README.md", "requirements.txt", "__pycache__")
-    shutil.copytree(project / "examples" / "app", folder, dirs_exist_ok=True, ignore=leave)
+    ignored = shutil.ignore_patterns("README.md", "requirements.txt", "__pycache__")
+    shutil.copytree(project / "examples" / "app", folder, dirs_exist_ok=True, ignore=ignored)
     (folder / "Pulumi.app.yaml").write_text("config: {swarm:cluster: organization/swarm/prod, swarm:greeting: hello}\n")
-    made = printed(project, "python", str(HERE / "engine.py"), str(folder), str(folder / "Pulumi.app.yaml"))
-    _pack("program.json.gz", json.loads(made))
+    output = output_of(project, "python", str(HERE / "engine.py"), str(folder), str(folder / "Pulumi.app.yaml"))
+    _write_compressed("program.json.gz", json.loads(output))
 
 
 def _state(project: Path, lab: Path) -> None:
-    """The state of the released lab with its stacks running."""
+    """Record the state of the released lab with its stacks running."""
     try:
-        printed(project, "make", "--silent", "up", lab=lab)
+        output_of(project, "make", "--silent", "up", lab=lab)
         export(project, lab)
     finally:
-        printed(project, "lab", "down", "--purge", lab=lab)
+        output_of(project, "lab", "down", "--purge", lab=lab)
 
 
 def export(project: Path, lab: Path) -> None:
-    """Keep the state of a lab that runs, and the settings that it was made with."""
+    """Save the state and settings of a running lab."""
     words = ("lab", "exec", "--", "pulumi", "stack", "export", "--show-secrets", "--stack", "lab")
-    text = printed(project, *words, lab=lab)
+    text = output_of(project, *words, lab=lab)
     included = (lab / "settings.yaml").read_text()
     own = {str(lab): "/home/me/proxmox-swarm/.lab", str(project): "/home/me/proxmox-swarm", **NAMES}
-    own |= _of_one_machine(text, lab)
+    own |= _secret_placeholders(text, lab)
     for old, new in sorted(own.items(), key=lambda item: -len(item[0])):
         text, included = text.replace(old, new), included.replace(old, new)
     exported = json.loads(text)
@@ -127,11 +127,11 @@ def export(project: Path, lab: Path) -> None:
             resource.pop(key, None)
     (RECORD / "settings").mkdir(exist_ok=True)
     (RECORD / "settings" / "settings.yaml").write_text(included)
-    _pack("state.json.gz", exported)
+    _write_compressed("state.json.gz", exported)
 
 
-def _of_one_machine(text: str, lab: Path) -> dict[str, str]:
-    """Everything secret in a state, and a stand-in of the same form for each, wherever else it occurs."""
+def _secret_placeholders(text: str, lab: Path) -> dict[str, str]:
+    """Map each secret in a state to a placeholder of the same form, to replace all its occurrences."""
     resources = json.loads(text)["deployment"]["resources"]
     secret = {
         word
@@ -147,31 +147,31 @@ def _of_one_machine(text: str, lab: Path) -> dict[str, str]:
     for resource in resources:
         for value in _secrets_in(resource):
             secret |= {line for line in re.findall(r"[\w+/=]{40,}", value) if "PRIVATE KEY" in value}
-    secret = secret - public | {key[26:] for key in public}  # these stay keys that can be read
-    found = {old: _stand_in(old, number) for number, old in enumerate(sorted(secret))}
+    secret = secret - public | {key[26:] for key in public}  # public keys must remain parsable
+    found = {old: _placeholder(old, number) for number, old in enumerate(sorted(secret))}
     return found | _versions(resources, found)
 
 
-def _versions(resources: list[dict[str, Any]], stand_ins: dict[str, str]) -> dict[str, str]:
-    """A secret's version is made from its value (swarm/versioned.py): those of the stand-ins, by the recorded ones."""
+def _versions(resources: list[dict[str, Any]], placeholders: dict[str, str]) -> dict[str, str]:
+    """Map recorded secret versions to those of the placeholders. A version derives from the value (swarm/versioned.py)."""
     import hashlib
     import hmac
 
-    def opened(value: Any) -> Any:
+    def unwrap(value: Any) -> Any:
         return json.loads(value["plaintext"]) if isinstance(value, dict) and value.get(SIGNATURE) == SECRET else value
 
-    keys = [opened(r["outputs"]["value"]) for r in resources if r["urn"].endswith("-versions")]
+    keys = [unwrap(r["outputs"]["value"]) for r in resources if r["urn"].endswith("-versions")]
     found = {}
     for resource in resources:
         if not resource["type"].endswith("swarm:Secret"):
             continue
-        value, version = opened(resource["inputs"]["value"]), resource["inputs"]["version"]
+        value, version = unwrap(resource["inputs"]["value"]), resource["inputs"]["version"]
 
-        def keyed(key: str, value: str) -> str:
+        def version_of(key: str, value: str) -> str:
             return hmac.new(key.encode(), value.encode(), hashlib.sha256).hexdigest()[:12]
 
-        (key,) = [key for key in keys if keyed(key, value) == version]
-        found[version] = keyed(stand_ins[key], stand_ins[value])
+        (key,) = [key for key in keys if version_of(key, value) == version]
+        found[version] = version_of(placeholders[key], placeholders[value])
     return found
 
 
@@ -183,8 +183,8 @@ def _secrets_in(value: Any) -> list[str]:
     return [found for entry in value for found in _secrets_in(entry)] if isinstance(value, list) else []
 
 
-def _stand_in(text: str, number: int) -> str:
-    """A text of the same length and alphabet that says what it is."""
+def _placeholder(text: str, number: int) -> str:
+    """Return a recognizable placeholder with the same length and alphabet."""
     words = f"standin{number}x"
     return (words * (len(text) // len(words) + 1))[: len(text)]
 
@@ -193,8 +193,8 @@ def _write(name: str, content: Any) -> None:
     (RECORD / name).write_text(json.dumps(content, indent=1, sort_keys=True) + "\n")
 
 
-def _pack(name: str, content: Any) -> None:
-    """Compressed, and the same bytes for the same content."""
+def _write_compressed(name: str, content: Any) -> None:
+    """Write compressed JSON reproducibly."""
     data = json.dumps(content, sort_keys=True, separators=(",", ":")).encode()
     (RECORD / name).write_bytes(gzip.compress(data, compresslevel=9, mtime=0))
 

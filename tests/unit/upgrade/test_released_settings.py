@@ -1,4 +1,4 @@
-"""Settings and programs written for the released code: all is accepted, and means the same machines and services."""
+"""Settings and programs written for the released code still declare the same machines and services."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ REGISTERED = recorded("registered.json.gz")
 
 
 @pytest.fixture(autouse=True)
-def _shell(monkeypatch: pytest.MonkeyPatch) -> None:
+def _environment(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [
         name for name in os.environ if name.startswith("PROXMOX_SWARM_") and name != "PROXMOX_SWARM_DOCKER_CLI"
     ]:
@@ -23,14 +23,14 @@ def _shell(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("stack", sorted(REGISTERED))
-def test_settings_mean_what_they_meant(stack: str) -> None:
-    """``every-key`` has each key that there was; ``minimal`` none that has a default."""
+def test_released_settings_register_the_same_resources(stack: str) -> None:
+    """``every-key`` sets every released key. ``minimal`` sets only the keys without a default."""
     new = run(ROOT, config_of(RECORD / "settings" / f"Pulumi.{stack}.yaml"), stack)
     assert new.error is None
     assert changes(REGISTERED[stack], new) == []
 
 
-def test_a_program_of_somebodys_own_goes_on_working() -> None:
+def test_a_custom_program_for_the_release_registers_the_same_resources() -> None:
     new = run(RECORD / "app", config_of(RECORD / "app" / "Pulumi.app.yaml"), "app")
     assert new.error is None
     assert changes(recorded("program.json.gz")["app"], new) == []

@@ -1,4 +1,4 @@
-"""The state of the seven-node lab that the released code made: today's program takes it over without a change."""
+"""The current program takes over the released code's state of the seven-node lab without changes."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ STATE: dict[str, dict[str, Any]] = {
     resource["urn"]: resource for resource in recorded("state.json.gz")["deployment"]["resources"]
 }
 (STACK,) = [resource for resource in STATE.values() if resource["type"] == STACK_TYPE]
-#: What the program registers; the engine adds the stack itself, and a provider for each plugin that needs no settings.
-OURS = {urn: r for urn, r in STATE.items() if r is not STACK and "::pulumi:providers:pulumi" not in urn}
+#: The program's resources. The engine adds the stack itself, and a default provider for each plugin without settings.
+PROGRAM_RESOURCES = {urn: r for urn, r in STATE.items() if r is not STACK and "::pulumi:providers:pulumi" not in urn}
 
 
 @pytest.fixture(scope="module")
-def now() -> Run:
-    """The program's next run after the one that the state is from."""
+def next_run() -> Run:
+    """A run of the current program on the recorded state."""
     with pytest.MonkeyPatch.context() as patch:
         for name in [name for name in os.environ if name.startswith("PROXMOX_SWARM_")]:
             patch.delenv(name)
@@ -37,30 +37,37 @@ def now() -> Run:
     return found
 
 
-def test_every_provider_in_the_state_is_still_found() -> None:
-    """Refresh and destroy begin with it: one that is gone could not even be removed."""
-    pickled = {r["inputs"]["__provider"] for r in OURS.values() if "__provider" in r.get("inputs", {})}
+def test_every_provider_in_the_state_can_still_be_unpickled() -> None:
+    """Refresh and destroy load the pickled provider. Without it, a resource could not even be deleted."""
+    pickled = {r["inputs"]["__provider"] for r in PROGRAM_RESOURCES.values() if "__provider" in r.get("inputs", {})}
     assert len(pickled) > 10
     for text in pickled:
         assert isinstance(dill.loads(base64.b64decode(text)), ResourceProvider)
 
 
-def test_only_the_records_of_volumes_are_new_and_nothing_is_gone(now: Run) -> None:
-    registered = under_old_names(now.resources, OURS)
-    stacks = {name_of(urn).replace("Stack", "Volumes") for urn, r in OURS.items() if r["type"] == "swarm:index:Stack"}
-    assert {name_of(urn) for urn in registered.keys() ^ OURS.keys()} == stacks
+def test_only_volumes_resources_are_added_and_no_resource_is_removed(next_run: Run) -> None:
+    registered = under_old_names(next_run.resources, PROGRAM_RESOURCES)
+    stacks = {
+        name_of(urn).replace("Stack", "Volumes")
+        for urn, r in PROGRAM_RESOURCES.items()
+        if r["type"] == "swarm:index:Stack"
+    }
+    assert {name_of(urn) for urn in registered.keys() ^ PROGRAM_RESOURCES.keys()} == stacks
 
 
-def test_no_input_is_another_one(now: Run) -> None:
+def test_no_input_changes_unintentionally(next_run: Run) -> None:
     found = []
-    for urn, entry in under_old_names(now.resources, OURS).items():
-        if urn in OURS:
-            found += [f"{name_of(urn)} {place}" for place in changed_inputs(_compared(OURS[urn]), entry)]
+    for urn, entry in under_old_names(next_run.resources, PROGRAM_RESOURCES).items():
+        if urn in PROGRAM_RESOURCES:
+            found += [
+                f"{name_of(urn)} {difference}"
+                for difference in changed_inputs(_registered_inputs(PROGRAM_RESOURCES[urn]), entry)
+            ]
     assert unintended(found) == []
 
 
-def _compared(resource: dict[str, Any]) -> Any:
-    """Inputs as they were registered: without what the engine adds to a provider's, or a plugin to a resource's."""
+def _registered_inputs(resource: dict[str, Any]) -> Any:
+    """Return the inputs as registered, without the values that the engine or a plugin adds."""
     inputs = plain(resource.get("inputs", {}))
     if resource["type"].startswith("pulumi:providers:"):
         inputs = {key: value for key, value in inputs.items() if key not in ("__internal", "version")}
