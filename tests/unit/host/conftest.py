@@ -20,7 +20,7 @@ def own_undo_record(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytes
 
 @pytest.fixture
 def client_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A key of this test alone; nothing of the person running it is used."""
+    """A temporary client key, so that the test uses none of the user's keys or SSH settings."""
     path = tmp_path / "id"
     asyncssh.generate_private_key("ssh-ed25519").write_private_key(path)
     monkeypatch.setenv("HOME", str(tmp_path / "home"))

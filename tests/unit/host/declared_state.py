@@ -1,4 +1,4 @@
-"""What ``host.state.observe`` returns for a host without drift."""
+"""The result of ``host.state.observe`` for a host without drift."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""An SSH server in this process that runs commands on this machine, without root: sudo and docker are stand-ins."""
+"""An in-process SSH server that runs commands on this machine without root. sudo and docker are fakes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ while data := s.recv(65536): os.write(1, data)
 
 
 class Server:
-    """Listens on 127.0.0.1; counts what clients do."""
+    """Listens on 127.0.0.1 and counts logins and sessions."""
 
     def __init__(self, folder: Path, client_key: Path) -> None:
         self.folder = folder
@@ -56,7 +56,7 @@ class Server:
         self.port = self._acceptor.get_port()
 
     def program(self, name: str, text: str) -> None:
-        """A stand-in for a program of the host."""
+        """Install a fake program on the host."""
         path = self.bin / name
         path.write_text(text)
         path.chmod(0o755)
@@ -68,7 +68,7 @@ class Server:
         )
 
     def stop(self) -> None:
-        """No more connections; those that are there break."""
+        """Stop listening and abort the open connections."""
         self._do(self._stop())
 
     def start(self) -> None:
@@ -142,9 +142,9 @@ async def _pump(source: Any, sink: Any) -> None:
 
 
 class FakeDocker:
-    """dockerd's HTTP on a unix socket. ``answers`` maps "METHOD /path" to (status, text).
+    """dockerd's HTTP API on a Unix socket. ``answers`` maps "METHOD /path" to (status, text).
 
-    It speaks the API from version ``speaks[0]`` to ``speaks[1]``, which paths begin with; ``asked`` has what they began with.
+    ``api_range`` is the lowest and highest supported API version. ``request_versions`` records each path's version.
     """
 
     def __init__(self, path: Path) -> None:
@@ -152,12 +152,12 @@ class FakeDocker:
         self.answers: dict[str, tuple[int, str]] = {}
         self.requests: list[tuple[str, str]] = []
         self.connections = 0
-        #: How many bytes of each answer are promised and never sent, as when dockerd dies at that moment.
+        #: Bytes that Content-Length includes but that are never sent, as when dockerd dies during a response.
         self.missing = 0
-        self.speaks = ("1.40", "1.57")
-        #: Requests in a version that is too new are answered when so many are there.
-        self.together: threading.Barrier | None = None
-        self.asked: list[str] = []
+        self.api_range = ("1.40", "1.57")
+        #: Requests with an API version that is too new wait at this barrier.
+        self.barrier: threading.Barrier | None = None
+        self.request_versions: list[str] = []
         self.start()
 
     def start(self) -> None:
@@ -171,18 +171,18 @@ class FakeDocker:
                 fake.open.append(self.request)
                 super().setup()
 
-            def answer(self) -> None:
+            def respond(self) -> None:
                 length = int(self.headers.get("Content-Length") or 0)
                 body = self.rfile.read(length).decode()
                 version, _, path = self.path.removeprefix("/v").partition("/")
-                fake.asked.append(version)
-                lowest, highest = fake.speaks
+                fake.request_versions.append(version)
+                lowest, highest = fake.api_range
                 if lowest <= version <= highest:
                     fake.requests.append((f"{self.command} /{path}", body))
                     status, text = fake.answers.get(f"{self.command} /{path}", (404, '{"message": "page not found"}'))
                 elif version > highest:
-                    if fake.together:
-                        fake.together.wait()
+                    if fake.barrier:
+                        fake.barrier.wait()
                     refusal = f"client version {version} is too new. Maximum supported API version is {highest}"
                     status, text = 400, f'{{"message": "{refusal}"}}'
                 else:
@@ -195,7 +195,7 @@ class FakeDocker:
                 self.end_headers()
                 self.wfile.write(text.encode())
 
-            do_GET = do_POST = do_DELETE = answer  # noqa: N815
+            do_GET = do_POST = do_DELETE = respond  # noqa: N815
 
             def log_message(self, *args: object) -> None:
                 pass
@@ -212,14 +212,14 @@ class FakeDocker:
         threading.Thread(target=self.server.serve_forever, args=(0.02,), daemon=True).start()
 
     def stop(self) -> None:
-        """As a restart of dockerd begins: every connection closes."""
+        """Close every connection, as dockerd does when it restarts."""
         self.server.shutdown()
         self.server.server_close()
         for connection in self.open:
-            _shut(connection)
+            _close(connection)
 
 
-def _shut(connection: Any) -> None:
+def _close(connection: Any) -> None:
     with contextlib.suppress(OSError):
         connection.shutdown(2)
     connection.close()

@@ -25,7 +25,7 @@ def new_key(comment):
     return asyncssh.generate_private_key("ssh-ed25519", comment=comment).export_public_key().decode().strip()
 
 
-ANNA, BEN, HAND = map(new_key, ("anna@desk", "ben@desk", "by hand"))
+ANNA, BEN, MANUAL = map(new_key, ("anna@desk", "ben@desk", "by hand"))
 
 
 @pytest.fixture
@@ -46,16 +46,16 @@ def apply(*keys, ours=(), cloud_init=False):
     return authorized_keys.apply(SSH, keys, ours=ours, cloud_init=cloud_init)[1]
 
 
-def test_only_our_keys_are_revoked_and_other_lines_keep_their_bytes(file):
-    others = f'# {ANNA}\n\ncommand="echo {ANNA}",no-pty {HAND}\r\n'.encode() + b"# caf\xe9\n"
+def test_only_managed_keys_are_revoked_and_other_lines_are_unchanged(file):
+    others = f'# {ANNA}\n\ncommand="echo {ANNA}",no-pty {MANUAL}\r\n'.encode() + b"# caf\xe9\n"
     file.write_bytes(others + f'from="10.0.0.1, x" {ANNA} renamed\n{ANNA}'.encode())
-    assert apply(BEN, ours=[ANNA]).found == [HAND, BEN]
+    assert apply(BEN, ours=[ANNA]).found == [MANUAL, BEN]
     assert file.read_bytes() == others + f"{BEN}\n".encode()
     assert file.stat().st_mode & 0o777 == 0o600
     assert list(file.parent.iterdir()) == [file]
 
 
-def test_the_node_remembers_what_we_added_and_revokes_it_again(file):
+def test_the_node_records_added_keys_and_revokes_them_if_they_reappear(file):
     apply(ANNA, BEN)
     apply(ANNA)
     assert file.read_text() == f"{ANNA}\n"
@@ -63,13 +63,13 @@ def test_the_node_remembers_what_we_added_and_revokes_it_again(file):
     assert apply(ANNA).found == [ANNA]
 
 
-def test_a_key_that_the_machine_had_does_not_become_ours_by_being_declared(file):
+def test_declaring_a_preexisting_key_does_not_make_it_managed(file):
     apply(ANNA, BEN)
     assert apply(BEN).found == [ANNA, BEN]
 
 
 @pytest.mark.parametrize(("cloud_init", "left"), [(True, [BEN]), (False, [ANNA, BEN])])
-def test_keys_from_user_data_are_ours_unless_the_machine_was_imported(file, cloud_init, left):
+def test_keys_from_user_data_are_managed_unless_the_machine_was_imported(file, cloud_init, left):
     (remote.INSTANCES / "one").mkdir(parents=True)
     (remote.INSTANCES / "one" / "user-data.txt").write_text(f"ssh_authorized_keys:\n- {ANNA}\n")
     assert apply(BEN, cloud_init=cloud_init).found == left
@@ -89,7 +89,7 @@ def test_a_missing_folder_is_created(file):
 
 
 @pytest.mark.parametrize("linked", ["file", "folder"])
-def test_a_link_is_not_written_through(file, tmp_path, linked):
+def test_a_symlink_is_refused(file, tmp_path, linked):
     link = file if linked == "file" else file.parent
     link.symlink_to(link.rename(tmp_path / "elsewhere"))
     with pytest.raises(CommandFailed) as refused:
@@ -98,14 +98,14 @@ def test_a_link_is_not_written_through(file, tmp_path, linked):
     assert link.is_symlink() and file.read_text() == f"{ANNA}\n"
 
 
-def test_a_pipe_is_refused_instead_of_waited_for(file):
+def test_a_named_pipe_is_refused_without_blocking(file):
     file.unlink()
     os.mkfifo(file)
     with pytest.raises(CommandFailed):
         apply(BEN)
 
 
-def test_keys_are_put_back_when_a_new_login_fails(file, monkeypatch):
+def test_revoked_keys_are_restored_when_a_new_login_fails(file, monkeypatch):
     def refuse(*_):
         raise AuthenticationFailed("logging in", cause="denied")
 
@@ -116,7 +116,7 @@ def test_keys_are_put_back_when_a_new_login_fails(file, monkeypatch):
     assert file.read_text() == f"{BEN}\nno-pty {ANNA}\n"
 
 
-def test_the_fingerprint_is_that_of_ssh_keygen(file):
+def test_the_fingerprint_matches_ssh_keygen(file):
     listed = subprocess.run(["ssh-keygen", "-lf", file], capture_output=True, text=True, check=True).stdout
     assert public_keys.fingerprint(ANNA) == listed.split()[1]
 
@@ -138,7 +138,7 @@ def test_the_last_declared_key_of_an_existing_host_is_revoked(file):
 
 
 @pytest.mark.parametrize("deleted", [False, True])
-def test_keys_follow_an_existing_host_to_its_new_user(file, tmp_path, monkeypatch, deleted):
+def test_keys_move_to_the_new_user_of_an_existing_host(file, tmp_path, monkeypatch, deleted):
     node_keys.apply(SSH, {**SHARED, "keys": [BEN]})
     (home := tmp_path / "admin").mkdir()
     accounts = {"admin": SimpleNamespace(**{**vars(pwd.getpwnam("ops")), "pw_dir": str(home)})}

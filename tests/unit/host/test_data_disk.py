@@ -1,4 +1,4 @@
-"""The program that mounts data disks, run here with a machine of this test's own around it."""
+"""The program that mounts data disks, run against a fake machine."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from tests import golden
 
 SERIAL = "data-1"
 UUID = "0b6f3c1e-5d0a-4c57-9a55-0e2f6a7d8c91"
-KEPT = {"formatted": False, "uuid": UUID}
-OLD = "f" * 64
+NOT_FORMATTED = {"formatted": False, "uuid": UUID}
+ANONYMOUS = "f" * 64
 
 
 class Machine:
-    """One disk, systemd's mounts (a link stands for what is mounted) and dockerd; what was done is in ``log``."""
+    """A fake disk, systemd and dockerd. A symlink represents a mount, and ``log`` records the commands."""
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.log: list[str] = []
@@ -41,8 +41,8 @@ class Machine:
         monkeypatch.setattr(data_disk, "BY_UUID", self.link.parent, raising=False)
         monkeypatch.setattr(data_disk, "UDEV_TIMEOUT", 0, raising=False)
 
-    def plug(self) -> Path:
-        """The disk is there, with a file system, as a Debian guest of Proxmox VE 9 shows it."""
+    def attach_disk(self) -> Path:
+        """Attach a formatted disk, as it appears in a Debian guest on Proxmox VE 9."""
         device = self.root / "sdb"
         device.touch()
         self.serials[device] = SERIAL
@@ -52,7 +52,7 @@ class Machine:
         return device
 
     def run(self, *argv: str, timeout: float | None = 300) -> subprocess.CompletedProcess[str]:
-        """Stands for every program but those that read and copy files."""
+        """Simulate every command except ``cp`` and ``du``."""
         if argv[0] in ("cp", "du") and argv[0] != self.fails:
             assert timeout is None and self.dockerd == "inactive", "it takes its time, and nobody writes meanwhile"
             return subprocess.run(argv, check=False, capture_output=True, text=True)
@@ -86,28 +86,28 @@ class Machine:
             self.dockerd = {"start": "active", "stop": "inactive"}[verb]
         elif verb != "daemon-reload" and "--root=/" not in words:
             unit = dict(line.split("=", 1) for line in (self.units / words[-1]).read_text().splitlines() if "=" in line)
-            where = Path(unit["Where"])
-            if verb in ("enable", "start") and not where.is_symlink():
-                assert where.is_dir() and not any(where.iterdir()), "nothing is hidden by a mount"
-                where.rmdir()
-                where.symlink_to(self.disk if "Type" not in unit else unit["What"])
-            elif verb in ("disable", "stop") and where.is_symlink():
-                where.unlink()
-                where.mkdir()
+            mount_point = Path(unit["Where"])
+            if verb in ("enable", "start") and not mount_point.is_symlink():
+                assert mount_point.is_dir() and not any(mount_point.iterdir()), "nothing is hidden by a mount"
+                mount_point.rmdir()
+                mount_point.symlink_to(self.disk if "Type" not in unit else unit["What"])
+            elif verb in ("disable", "stop") and mount_point.is_symlink():
+                mount_point.unlink()
+                mount_point.mkdir()
         return ""
 
     def main(self, mount: str = "/mnt", former: str = "", *, may_stop: bool = False) -> dict[str, Any]:
-        """The program, with mounts below this test's own folder."""
-        wanted = {"serial": SERIAL, "mount": f"{self.root}{mount}", "size": 10}
-        return data_disk.work(wanted, (former and f"{self.root}{former}").rstrip("/"), 0, may_stop=may_stop)
+        """Run the program with mount points under the temporary folder."""
+        spec = {"serial": SERIAL, "mount": f"{self.root}{mount}", "size": 10}
+        return data_disk.work(spec, (former and f"{self.root}{former}").rstrip("/"), 0, may_stop=may_stop)
 
-    def joins(self) -> None:
-        """It is a node of a swarm."""
+    def join_swarm(self) -> None:
+        """Make the machine a swarm node."""
         (self.docker / "swarm").mkdir()
         (self.docker / "swarm" / "docker-state.json").touch()
 
-    def stops(self) -> int:
-        """How often dockerd was stopped; it always runs again."""
+    def stop_count(self) -> int:
+        """Assert that dockerd is running, and return how often it was stopped."""
         assert self.dockerd == "active"
         return self.log.count("stop docker.socket docker.service")
 
@@ -117,12 +117,12 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     return Machine(tmp_path, monkeypatch)
 
 
-def volume(folder: Path, name: str, text: str) -> None:
+def create_volume(folder: Path, name: str, text: str) -> None:
     (folder / name / "_data").mkdir(parents=True)
     (folder / name / "_data" / "file").write_text(text)
 
 
-def texts(folder: Path) -> dict[str, str]:
+def volume_contents(folder: Path) -> dict[str, str]:
     return {entry.name: (entry / "_data" / "file").read_text() for entry in folder.iterdir() if entry.is_dir()}
 
 
@@ -133,26 +133,26 @@ def test_a_disk_is_found_by_its_serial_and_not_by_a_longer_one(machine: Machine,
     assert data_disk.find(SERIAL, 1).name == name
 
 
-def test_a_missing_disk_is_named_with_what_is_there(machine: Machine) -> None:
+def test_the_error_for_a_missing_disk_lists_the_attached_disks(machine: Machine) -> None:
     machine.serials[machine.root / "sdb"] = "data-2"
     with golden.raises(SystemExit, "data-1", "data-2"):
         data_disk.find(SERIAL, 0)
 
 
-def test_a_disk_is_found_where_no_name_has_its_serial(machine: Machine) -> None:
+def test_a_disk_without_a_by_id_link_is_found_if_its_serial_is_unique(machine: Machine) -> None:
     machine.serials[machine.root / "sdc"] = "data-11"
-    assert machine.plug() == data_disk.find(SERIAL, 0)
+    assert machine.attach_disk() == data_disk.find(SERIAL, 0)
     machine.serials[machine.root / "sdc"] = SERIAL
     with pytest.raises(SystemExit, match=r"sdc.*sdb"):
         data_disk.find(SERIAL, 0)
 
 
-def released(machine: Machine) -> Path:
-    """A node of a swarm whose mount unit has the device's name under Proxmox VE 8; returns the unit."""
-    machine.mounted = str(machine.plug())
+def set_up_legacy_node(machine: Machine) -> Path:
+    """Set up a swarm node whose mount unit uses the device name from Proxmox VE 8, and return the unit."""
+    machine.mounted = str(machine.attach_disk())
     machine.main()
-    machine.joins()
-    volume(machine.docker / "volumes", "db", "rows")
+    machine.join_swarm()
+    create_volume(machine.docker / "volumes", "db", "rows")
     data_disk.write_units(f"{machine.root}/mnt", machine.by_id / f"scsi-0QEMU_QEMU_HARDDISK_{SERIAL}", volumes=True)
     unit = machine.units / data_disk.unit_of(f"{machine.root}/mnt")
     machine.log.clear()
@@ -160,15 +160,15 @@ def released(machine: Machine) -> Path:
 
 
 def test_a_running_node_is_converted_without_stopping_anything(machine: Machine) -> None:
-    unit = released(machine)
-    assert machine.main() == KEPT
+    unit = set_up_legacy_node(machine)
+    assert machine.main() == NOT_FORMATTED
     assert f"What={machine.link}\n" in unit.read_text() and "daemon-reload" in machine.log
     assert not [line for line in machine.log if line.startswith(("stop", "restart", "disable", "mkfs"))]
 
 
 @pytest.mark.parametrize("copy", [False, True], ids=["no link", "link to a copy"])
-def test_a_unit_is_not_pointed_at_a_link_that_is_not_the_disks(machine: Machine, copy: bool) -> None:
-    unit = released(machine)
+def test_the_unit_is_unchanged_if_the_uuid_link_does_not_point_to_the_disk(machine: Machine, copy: bool) -> None:
+    unit = set_up_legacy_node(machine)
     before = unit.read_text()
     machine.link.unlink()
     if copy:
@@ -179,26 +179,26 @@ def test_a_unit_is_not_pointed_at_a_link_that_is_not_the_disks(machine: Machine,
     assert unit.read_text() == before and "daemon-reload" not in machine.log
 
 
-def boots_without_its_disk(machine: Machine) -> None:
-    for where in (machine.docker / "volumes", machine.root / "mnt"):
-        where.unlink()
-        where.mkdir()
+def boot_without_disk(machine: Machine) -> None:
+    for mount_point in (machine.docker / "volumes", machine.root / "mnt"):
+        mount_point.unlink()
+        mount_point.mkdir()
     machine.mounted, machine.dockerd = "", "inactive"
     # Each connection to docker.socket tries the mount again, until systemd refuses to start it.
     machine.at_start_limit = {data_disk.unit_of(str(machine.root / "mnt")), "docker.service"}
 
 
 def test_a_rescue_does_not_start_an_engine_that_is_down_for_another_reason(machine: Machine) -> None:
-    released(machine)
+    set_up_legacy_node(machine)
     assert not data_disk.rescue(), "it runs"
-    boots_without_its_disk(machine)
+    boot_without_disk(machine)
     (machine.by_id / f"scsi-0QEMU_QEMU_HARDDISK_{SERIAL}").touch()
     assert not data_disk.rescue() and machine.dockerd == "inactive"
 
 
 def test_a_rescue_formats_nothing(machine: Machine) -> None:
-    released(machine)
-    boots_without_its_disk(machine)
+    set_up_legacy_node(machine)
+    boot_without_disk(machine)
     machine.blkid = (2, "")
     machine.link.unlink()
     with pytest.raises(SystemExit):
@@ -208,10 +208,10 @@ def test_a_rescue_formats_nothing(machine: Machine) -> None:
 
 @pytest.mark.parametrize("repair", [Machine.main, lambda _: data_disk.rescue()], ids=["update", "rescue"])
 def test_a_node_that_lost_its_mount_at_a_cold_start_is_repaired_without_a_drain(machine: Machine, repair: Any) -> None:
-    unit = released(machine)
-    boots_without_its_disk(machine)
+    unit = set_up_legacy_node(machine)
+    boot_without_disk(machine)
     assert repair(machine)
-    assert texts(machine.docker / "volumes") == {"db": "rows"} and machine.dockerd == "active"
+    assert volume_contents(machine.docker / "volumes") == {"db": "rows"} and machine.dockerd == "active"
     assert f"What={machine.link}\n" in unit.read_text()
 
 
@@ -231,123 +231,126 @@ def test_only_a_blank_disk_is_formatted(machine: Machine) -> None:
         assert machine.log == ["blkid"]
 
 
-def test_a_disk_that_cannot_be_read_is_not_taken_for_a_blank_one(machine: Machine) -> None:
+def test_an_unreadable_disk_is_not_formatted(machine: Machine) -> None:
     with golden.raises(SystemExit):
         data_disk.format_if_blank(machine.by_id / "gone")
     assert "mkfs.ext4" not in machine.log
 
 
-def test_a_mount_point_that_something_else_uses_is_left_alone_and_dockerd_runs_on(machine: Machine) -> None:
-    machine.plug()
+def test_an_occupied_mount_point_is_refused_and_dockerd_keeps_running(machine: Machine) -> None:
+    machine.attach_disk()
     machine.mounted = "/dev/sdz1"
     with golden.raises(SystemExit, "mnt", "/dev/sdz1"):
         machine.main(may_stop=True)
     assert "mkfs.ext4" not in machine.log and machine.dockerd == "active"
 
 
-def test_an_absent_disk_is_an_answer_that_can_be_acted_on(machine: Machine) -> None:
+def test_a_missing_or_undersized_disk_is_reported_as_absent(machine: Machine) -> None:
     assert machine.main().keys() == {"absent"}
-    machine.plug()
+    machine.attach_disk()
     machine.size = 9 << 30
     assert machine.main() == {"absent": "sdb has 9.0 GiB, but the declared size is 10 GiB"}
     assert set(machine.log) == {"lsblk", "blockdev"}
 
 
 @pytest.mark.parametrize("blank", [False, True])
-def test_a_file_system_that_was_there_takes_all_of_its_disk(machine: Machine, blank: bool) -> None:
-    machine.plug()
+def test_an_existing_file_system_is_grown_to_the_disk_size(machine: Machine, blank: bool) -> None:
+    machine.attach_disk()
     machine.blkid = (2, "") if blank else machine.blkid
-    assert machine.main() == {**KEPT, "formatted": blank}
+    assert machine.main() == {**NOT_FORMATTED, "formatted": blank}
     assert ("resize2fs" in machine.log) is not blank
 
 
-def test_a_new_machine_finds_the_volumes_of_its_predecessor(machine: Machine) -> None:
-    """Without those that had no name: their containers are gone."""
-    machine.plug()
-    volume(machine.disk / data_disk.FOLDER, "db", "kept")
-    volume(machine.disk / data_disk.FOLDER, OLD, "nobody's")
-    assert machine.main() == KEPT
-    assert texts(machine.docker / "volumes") == {"db": "kept"} and machine.stops() == 1
-    assert machine.main() == KEPT and machine.stops() == 1, "once is enough"
+def test_a_rebuilt_machine_keeps_the_named_volumes(machine: Machine) -> None:
+    """Anonymous volumes are dropped, because their containers no longer exist."""
+    machine.attach_disk()
+    create_volume(machine.disk / data_disk.FOLDER, "db", "kept")
+    create_volume(machine.disk / data_disk.FOLDER, ANONYMOUS, "nobody's")
+    assert machine.main() == NOT_FORMATTED
+    assert volume_contents(machine.docker / "volumes") == {"db": "kept"} and machine.stop_count() == 1
+    assert machine.main() == NOT_FORMATTED and machine.stop_count() == 1, "once is enough"
     guard = (machine.units / data_disk.GUARD).read_text()
     assert f"RequiresMountsFor={machine.root}/mnt {machine.docker}/volumes\n" in guard
 
 
-def test_a_node_at_work_is_asked_for_first_and_its_volumes_are_copied(machine: Machine) -> None:
-    machine.plug()
-    machine.joins()
-    volume(machine.docker / "volumes", "db", "rows")
-    volume(machine.docker / "volumes", OLD, "in use")
+def test_the_volumes_of_a_swarm_node_are_copied_only_with_may_stop(machine: Machine) -> None:
+    machine.attach_disk()
+    machine.join_swarm()
+    create_volume(machine.docker / "volumes", "db", "rows")
+    create_volume(machine.docker / "volumes", ANONYMOUS, "in use")
     (machine.docker / "volumes" / "metadata.db").write_text("labels")
     assert machine.main() == {"in_use": True}
-    assert machine.stops() == 0 and not any(machine.units.iterdir())
-    assert machine.main(may_stop=True) == KEPT
-    now = machine.docker / "volumes"
-    assert texts(now) == {"db": "rows", OLD: "in use"} and (now / "metadata.db").read_text() == "labels"
+    assert machine.stop_count() == 0 and not any(machine.units.iterdir())
+    assert machine.main(may_stop=True) == NOT_FORMATTED
+    current = machine.docker / "volumes"
+    assert (
+        volume_contents(current) == {"db": "rows", ANONYMOUS: "in use"}
+        and (current / "metadata.db").read_text() == "labels"
+    )
     (before,) = machine.docker.glob(f"volumes-{data_disk.BEFORE}-*")
-    assert texts(before) == texts(now), "what was there stays until somebody removes it"
-    assert machine.main() == KEPT and machine.stops() == 1
+    assert volume_contents(before) == volume_contents(current), "what was there stays until somebody removes it"
+    assert machine.main() == NOT_FORMATTED and machine.stop_count() == 1
 
 
 @pytest.mark.parametrize("broken", ["cp", "du", "daemon-reload"])
-def test_until_all_is_copied_dockerd_has_its_volumes_where_they_were(machine: Machine, broken: str) -> None:
-    machine.plug()
-    volume(machine.docker / "volumes", "db", "rows")
+def test_a_failed_copy_leaves_the_volumes_in_place_and_can_be_retried(machine: Machine, broken: str) -> None:
+    machine.attach_disk()
+    create_volume(machine.docker / "volumes", "db", "rows")
     data_disk.write_units(f"{machine.root}/mnt", machine.link, volumes=False)
     machine.fails = broken
     with pytest.raises(SystemExit):
         machine.main()
     guard = (machine.units / data_disk.GUARD).read_text()
-    assert texts(machine.docker / "volumes") == {"db": "rows"} and machine.dockerd == "active"
+    assert volume_contents(machine.docker / "volumes") == {"db": "rows"} and machine.dockerd == "active"
     assert broken == "daemon-reload" or "volumes" not in guard, "a reboot mounts no half of them"
 
     machine.fails = ""
-    volume(machine.docker / "volumes", "new", "written since")
+    create_volume(machine.docker / "volumes", "new", "written since")
     (machine.docker / "volumes" / "db" / "_data" / "file").write_text("more rows")
     machine.main()
-    assert texts(machine.docker / "volumes") == {"db": "more rows", "new": "written since"}
+    assert volume_contents(machine.docker / "volumes") == {"db": "more rows", "new": "written since"}
 
 
-def test_what_does_not_fit_is_left_where_it_is(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
-    machine.plug()
-    volume(machine.docker / "volumes", "db", "rows")
+def test_volumes_that_do_not_fit_on_the_disk_are_not_moved(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    machine.attach_disk()
+    create_volume(machine.docker / "volumes", "db", "rows")
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=10))
     with golden.raises(SystemExit):
         machine.main()
-    assert texts(machine.docker / "volumes") == {"db": "rows"} and machine.dockerd == "active"
+    assert volume_contents(machine.docker / "volumes") == {"db": "rows"} and machine.dockerd == "active"
 
 
-def test_what_was_on_the_disk_stays_beside_what_the_machine_has(machine: Machine) -> None:
-    machine.plug()
-    volume(machine.disk / data_disk.FOLDER, "db", "on the disk")
-    volume(machine.docker / "volumes", "db", "on the machine")
+def test_volumes_on_the_disk_are_moved_aside_if_the_machine_has_volumes(machine: Machine) -> None:
+    machine.attach_disk()
+    create_volume(machine.disk / data_disk.FOLDER, "db", "on the disk")
+    create_volume(machine.docker / "volumes", "db", "on the machine")
     machine.main()
-    assert texts(machine.docker / "volumes") == {"db": "on the machine"}
+    assert volume_contents(machine.docker / "volumes") == {"db": "on the machine"}
     (before,) = machine.disk.glob(f"{data_disk.FOLDER}-{data_disk.BEFORE}-*")
-    assert texts(before) == {"db": "on the disk"}
+    assert volume_contents(before) == {"db": "on the disk"}
 
 
-def test_another_mount_point_keeps_the_volumes(machine: Machine) -> None:
-    machine.plug()
+def test_changing_the_mount_point_keeps_the_volumes(machine: Machine) -> None:
+    machine.attach_disk()
     machine.main()
-    volume(machine.docker / "volumes", "db", "rows")
-    assert machine.main("/data", "/mnt") == KEPT
-    assert texts(machine.docker / "volumes") == {"db": "rows"} and machine.stops() == 2
+    create_volume(machine.docker / "volumes", "db", "rows")
+    assert machine.main("/data", "/mnt") == NOT_FORMATTED
+    assert volume_contents(machine.docker / "volumes") == {"db": "rows"} and machine.stop_count() == 2
     assert (machine.docker / "volumes").samefile(machine.root / "data" / data_disk.FOLDER)
     assert not (machine.units / f"{str(machine.root).strip('/').replace('/', '-')}-mnt.mount").exists()
 
 
-def test_a_new_disk_is_enabled_for_later_boots_without_a_reload_for_that(machine: Machine) -> None:
-    machine.plug()
+def test_new_mount_units_are_enabled_without_an_extra_daemon_reload(machine: Machine) -> None:
+    machine.attach_disk()
     machine.main()
     enabled = [line.split()[1:] for line in machine.log if line.startswith("enable")]
     assert sorted(enabled) == sorted(["--root=/", unit.name] for unit in machine.units.glob("*.mount"))
     assert len(enabled) == machine.log.count("daemon-reload") == 2
 
 
-def test_dockerd_starts_with_the_volumes_or_not_at_all(machine: Machine) -> None:
-    """A database would begin anew on an empty folder."""
-    machine.plug()
+def test_dockerd_still_requires_the_volume_mounts_after_a_failure(machine: Machine) -> None:
+    """Otherwise a database would initialise itself again in an empty folder."""
+    machine.attach_disk()
     machine.main()
     machine.fails = "enable"
     with pytest.raises(SystemExit):
@@ -358,9 +361,9 @@ def test_dockerd_starts_with_the_volumes_or_not_at_all(machine: Machine) -> None
     )
 
 
-def test_a_mount_of_somebody_elses_stays(machine: Machine) -> None:
+def test_an_unmanaged_mount_unit_is_kept(machine: Machine) -> None:
     unit = machine.units / f"{str(machine.root).strip('/').replace('/', '-')}-mnt.mount"
     unit.write_text("[Unit]\n")
-    machine.plug()
+    machine.attach_disk()
     machine.main("/data", "/mnt")
     assert unit.exists()

@@ -1,4 +1,4 @@
-"""Docker on a host that has none: the program that runs there, with stand-ins for apt and systemd, and who calls it."""
+"""Docker installation: the remote program, with fakes of apt and systemd, and its caller."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from proxmox_swarm.host.target import Target
 from tests import golden
 from tests.unit.host import declared_state
 
-#: As `apt-cache madison` prints them: newest first, of Docker's own repository and of the distribution.
+#: Output of `apt-cache madison`, which lists the newest version first, from Docker's and the distribution's repositories.
 TRIXIE = """\
  docker-ce | 5:29.8.20-1~debian.13~trixie | https://download.docker.com/linux/debian trixie/stable amd64 Packages
  docker-ce | 5:29.8.2-2~debian.13~trixie | https://download.docker.com/linux/debian trixie/stable amd64 Packages
@@ -35,7 +35,7 @@ PACKAGES = ["docker-ce", "docker-ce-cli", "containerd.io"]
 
 
 class Host:
-    """A machine's packages and services. ``fails`` maps the start of a command to what it says."""
+    """A machine's packages and services. ``fails`` maps a command prefix to its error output."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -54,9 +54,9 @@ class Host:
         words = list(argv)
         self.commands.append(words)
         line = " ".join(words)
-        for start, said in self.fails.items():
+        for start, stderr in self.fails.items():
             if line.startswith(start):
-                return subprocess.CompletedProcess(words, 100, "", said)
+                return subprocess.CompletedProcess(words, 100, "", stderr)
         out, code = "", 0
         if words[0] == "apt-get" and "install" in words:
             assert self.mark.exists(), "a kill during the installation must be seen"
@@ -86,23 +86,23 @@ class Host:
     def install(self, version: str | None = None) -> dict[str, Any]:
         return docker_install.main({"version": version, "timeout": 5})
 
-    def asked_for(self) -> list[str]:
+    def install_args(self) -> list[str]:
         (words,) = [words for words in self.commands if words[0] == "apt-get" and "install" in words]
         return words[words.index("install") + 1 :]
 
 
 @pytest.fixture
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
-    made = Host(tmp_path)
-    monkeypatch.setattr(docker_install, "UNFINISHED", made.mark)
+    fake = Host(tmp_path)
+    monkeypatch.setattr(docker_install, "UNFINISHED", fake.mark)
     monkeypatch.setattr(docker_install, "CLOUD_INIT", tmp_path / "none")
     monkeypatch.setattr(apt, "ETC", tmp_path / "apt")
-    monkeypatch.setattr(packages, "release", lambda: made.release)
-    monkeypatch.setattr(docker_install, "add_repository", lambda *_: made.commands.append(["repository"]))
-    monkeypatch.setattr(docker_install, "dockerd", lambda: "/usr/bin/dockerd" if made.installed else None)
-    monkeypatch.setattr(docker_install, "is_responding", lambda: made.state == "active")
-    monkeypatch.setattr(subprocess, "run", made.run)
-    return made
+    monkeypatch.setattr(packages, "release", lambda: fake.release)
+    monkeypatch.setattr(docker_install, "add_repository", lambda *_: fake.commands.append(["repository"]))
+    monkeypatch.setattr(docker_install, "dockerd", lambda: "/usr/bin/dockerd" if fake.installed else None)
+    monkeypatch.setattr(docker_install, "is_responding", lambda: fake.state == "active")
+    monkeypatch.setattr(subprocess, "run", fake.run)
+    return fake
 
 
 @pytest.mark.parametrize(
@@ -115,58 +115,58 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         (UBUNTU, NOBLE, "29.8.2", "5:29.8.2-1~ubuntu.24.04~noble"),
     ],
 )
-def test_a_version_is_the_engines_and_finds_its_package(
+def test_an_engine_version_selects_the_matching_package_version(
     host: Host, release: dict[str, str], madison: str, version: str, package: str
 ) -> None:
     host.release, host.madison = release, madison
     host.install(version)
-    wanted = [word for word in host.asked_for() if not word.startswith("-")]
-    assert wanted == [f"docker-ce={package}", f"docker-ce-cli={package}", "containerd.io"]
+    requested = [word for word in host.install_args() if not word.startswith("-")]
+    assert requested == [f"docker-ce={package}", f"docker-ce-cli={package}", "containerd.io"]
     assert host.lines("apt-cache") == ["apt-cache madison docker-ce"]
 
 
-def test_the_newest_is_what_the_repository_offers(host: Host) -> None:
+def test_the_latest_version_is_installed_by_default(host: Host) -> None:
     assert host.install() == {"version": "29.8.2"}
-    assert [word for word in host.asked_for() if not word.startswith("-")] == PACKAGES
+    assert [word for word in host.install_args() if not word.startswith("-")] == PACKAGES
     assert not host.lines("apt-cache")
 
 
-def test_the_repository_is_there_before_its_packages_are_looked_for(host: Host) -> None:
+def test_the_repository_is_added_before_the_package_lookup(host: Host) -> None:
     host.install("29.8.2")
     order = [words[0] if words[0] != "apt-get" else words[-1] for words in host.commands]
     assert order.index("repository") < order.index("update") < order.index("apt-cache")
 
 
 @pytest.mark.parametrize("version", ["29.8", "29.8.3", "9.8.2"])
-def test_a_version_that_is_not_offered_is_named_with_those_that_are(host: Host, version: str) -> None:
+def test_the_error_for_an_unavailable_version_lists_the_available_versions(host: Host, version: str) -> None:
     with golden.raises(SystemExit, f"docker-ce {version}", "trixie", "29.8.20, 29.8.2, 28.5.2"):
         host.install(version)
     assert not host.installed
 
 
-def test_nothing_is_upgraded_behind_the_clusters_back(host: Host) -> None:
+def test_the_docker_packages_are_held(host: Host) -> None:
     host.install("29.8.2")
     assert host.lines("apt-mark") == [f"apt-mark hold {' '.join(PACKAGES)}"]
 
 
-def test_another_system_is_refused_before_anything_is_changed(host: Host) -> None:
+def test_an_unsupported_distribution_is_refused_before_any_change(host: Host) -> None:
     host.release = {"ID": "alpine"}
     with golden.raises(SystemExit, "9", "10", "alpine"):
         host.install()
     assert not host.commands and not host.mark.exists()
 
 
-def test_an_engine_that_does_not_start_says_why(host: Host) -> None:
+def test_a_failed_engine_start_reports_the_reason(host: Host) -> None:
     host.starts = False
-    with pytest.raises(SystemExit) as ended:
+    with pytest.raises(SystemExit) as raised:
         host.install()
-    last = str(ended.value).splitlines()[-1]
+    last = str(raised.value).splitlines()[-1]
     assert "swarm:docker.daemon" in last
     golden.check(last, "failed to start daemon: unknown log driver")
     assert host.mark.exists(), "the next run has to see that it is not done"
 
 
-def test_a_run_that_was_killed_is_gone_through_again(host: Host) -> None:
+def test_an_interrupted_installation_is_repeated(host: Host) -> None:
     def kill() -> None:
         host.installed = True
         raise KeyboardInterrupt
@@ -181,7 +181,7 @@ def test_a_run_that_was_killed_is_gone_through_again(host: Host) -> None:
     assert "systemctl restart docker.service" in host.lines("systemctl"), "it may run with an earlier daemon.json"
 
 
-def test_an_engine_that_packages_start_by_themselves_is_not_started_twice(host: Host) -> None:
+def test_an_engine_started_by_its_package_is_not_restarted(host: Host) -> None:
     host.install()
     assert not [line for line in host.lines("systemctl") if "restart" in line]
     assert not host.mark.exists()
@@ -198,35 +198,35 @@ def test_packages_left_half_installed_are_finished_first(host: Host) -> None:
     assert not host.lines("dpkg"), "and else the package manager is not asked for it"
 
 
-def test_what_apt_says_is_told(host: Host) -> None:
+def test_an_apt_error_is_reported(host: Host) -> None:
     host.fails = {"apt-get": "E: Unable to locate package"}
     with pytest.raises(SystemExit, match="E: Unable to locate package"):
         host.install()
 
 
-def test_a_repository_that_is_not_reached_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_error_for_an_unreachable_repository_names_its_url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     args = {"key_url": (tmp_path / "none").as_uri(), "repository": "x", "fingerprints": caller.FINGERPRINTS}
     monkeypatch.setattr(packages, "release", lambda: DEBIAN)
     with golden.raises(SystemExit, "file://", "none"):
         docker_install.add_repository(packages.find(), args)
 
 
-# -- another version than is there ---------------------------------------------------------------------------------------
+# -- upgrades ----------------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture
 def running(host: Host) -> Host:
-    """With engine 29.8.2 of Docker's own packages at work."""
+    """A host that runs engine 29.8.2 from Docker's packages."""
     host.installed, host.state = True, "active"
     host.owner = "docker-ce"
     return host
 
 
-def step(host: Host, name: str, version: str, **more: Any) -> Any:
-    return docker_install.main({"step": name, "version": version, "timeout": 5, **more})
+def step(host: Host, name: str, version: str, **kwargs: Any) -> Any:
+    return docker_install.main({"step": name, "version": version, "timeout": 5, **kwargs})
 
 
-def test_a_look_tells_what_is_there_and_what_could_be(running: Host) -> None:
+def test_the_look_step_returns_the_installed_and_available_versions(running: Host) -> None:
     assert step(running, "look", "29.8.20") == {
         "version": "29.8.2",
         "package": ["docker-ce", "5:29.8.2-1"],
@@ -237,19 +237,19 @@ def test_a_look_tells_what_is_there_and_what_could_be(running: Host) -> None:
 
 
 @pytest.mark.parametrize(("owner", "version"), [("docker-ce", "29.8.2"), ("docker.io", "29.9.0"), ("", "29.9.0")])
-def test_the_mirror_is_asked_only_for_what_could_be_upgraded(running: Host, owner: str, version: str) -> None:
+def test_the_mirror_is_not_queried_if_no_upgrade_applies(running: Host, owner: str, version: str) -> None:
     running.owner = owner
     found = step(running, "look", version)
     assert found["offered"] == [] and not running.lines("apt-get")
     assert found["package"] == ([owner, "5:29.8.2-1"] if owner else [])
 
 
-def test_a_host_without_an_engine_says_so(host: Host) -> None:
+def test_the_look_step_returns_no_version_without_an_engine(host: Host) -> None:
     host.mark.touch()
     assert step(host, "look", "29.8.2") == {"version": None, "package": [], "whole": False, "offered": []}
 
 
-def test_an_image_that_came_without_a_repository_gets_one(running: Host) -> None:
+def test_the_repository_is_added_only_if_the_image_has_none(running: Host) -> None:
     running.madison = ""
     step(running, "look", "29.9.0")
     assert [words[0] for words in running.commands].count("repository") == 1
@@ -265,15 +265,15 @@ def test_only_dockers_own_packages_get_a_new_repository(running: Host, owner: st
     assert running.commands.count(["repository"]) == written and not running.lines("apt-get", "systemctl")
 
 
-def test_packages_are_fetched_with_the_engine_at_work(running: Host) -> None:
-    running.mark.touch()  # the stand-in's: an installation has to be seen
+def test_packages_are_fetched_while_the_engine_runs(running: Host) -> None:
+    running.mark.touch()  # the fake requires the marker for every `apt-get install`
     step(running, "fetch", "29.8.20")
     (line,) = [line for line in running.lines("apt-get") if " install " in line]
     assert "--download-only" in line and "docker-ce=5:29.8.20-1" in line
     assert not running.lines("systemctl")
 
 
-def test_lists_that_the_system_itself_reads_are_waited_for(running: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_locked_package_list_is_retried_until_the_timeout(running: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     running.fails = {"apt-get": "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt-get)"}
     pauses: list[float] = []
 
@@ -288,14 +288,14 @@ def test_lists_that_the_system_itself_reads_are_waited_for(running: Host, monkey
         docker_install.main({"step": "look", "version": "29.8.20", "timeout": -1})
 
 
-def test_an_engine_from_elsewhere_is_not_replaced_by_dockers(running: Host) -> None:
+def test_an_engine_from_another_package_is_not_replaced(running: Host) -> None:
     running.owner = "docker.io"
     with golden.raises(SystemExit, "docker.io 5:29.8.2-1"):
         step(running, "fetch", "29.8.20")
     assert not running.lines("apt-get")
 
 
-def test_what_was_fetched_is_put_in_place_without_a_network(running: Host) -> None:
+def test_fetched_packages_are_installed_without_network_access(running: Host) -> None:
     step(running, "install", "29.8.20", fetched=True)
     assert ["repository"] not in running.commands
     (line,) = running.lines("apt-get")
@@ -304,7 +304,7 @@ def test_what_was_fetched_is_put_in_place_without_a_network(running: Host) -> No
     assert running.lines("apt-mark") and not running.mark.exists()
 
 
-def test_a_failed_upgrade_says_where_what_and_what_now(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_upgrade_reports_the_node_the_cause_and_the_fix(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(conn: Connection, *_: Any, what: str, **__: Any) -> Any:
         raise CommandFailed(what, target=str(conn.target), cause="Docker does not start: no space left\nlog")
 
@@ -322,7 +322,7 @@ def test_a_failed_upgrade_says_where_what_and_what_now(monkeypatch: pytest.Monke
     )
 
 
-# -- daemon.json where there is no engine yet -------------------------------------------------------------------------
+# -- daemon.json before the engine is installed ------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -336,10 +336,10 @@ def daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return path
 
 
-def test_daemon_json_is_there_before_dockerd(daemon: Path) -> None:
+def test_daemon_json_is_written_before_dockerd_is_installed(daemon: Path) -> None:
     text = files.daemon_text({"log-driver": "local"})
     args = {"daemon": text, "reloadable": [], "may_restart": False, "first": True, "timeout": 5}
-    for _ in range(2):  # the second time after a kill: it is there, the engine is not
+    for _ in range(2):  # the second call is a retry after a kill: the file exists, the engine does not
         assert host_state.set_daemon(args) == {"absent": True}
         assert daemon.read_text() == text
 
@@ -351,10 +351,10 @@ def test_an_engine_that_is_half_installed_counts_as_absent(daemon: Path, monkeyp
     assert host_state.set_daemon(args) == {"absent": True}
 
 
-def test_an_engine_that_is_to_be_replaced_starts_with_what_only_the_new_one_knows(
+def test_an_upgrade_writes_daemon_json_without_validation_by_the_old_engine(
     daemon: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Keys of an adopted machine that nobody declares stay; nobody asks the old engine what it thinks of the new ones."""
+    """An adopted machine keeps its undeclared keys, and the old engine does not validate the new keys."""
     monkeypatch.setattr(host_state, "dockerd", lambda: "/usr/bin/dockerd")
     daemon.parent.mkdir()
     daemon.write_text('{"by-hand": 1}')
@@ -365,11 +365,11 @@ def test_an_engine_that_is_to_be_replaced_starts_with_what_only_the_new_one_know
     assert not host_state.PENDING.exists(), "the new one starts with it"
 
 
-def test_both_programs_mean_the_same_mark() -> None:
+def test_both_programs_use_the_same_unfinished_marker() -> None:
     assert docker_install.UNFINISHED == host_state.UNFINISHED
 
 
-# -- the order, and how often the host is asked -----------------------------------------------------------------------
+# -- order of steps and number of round trips --------------------------------------------------------------------------
 
 TARGET = Target("n1", "10.0.4.1", "ops", "ssh-ed25519 AAAA")
 SPEC = HostSpec(
@@ -378,7 +378,7 @@ SPEC = HostSpec(
 
 
 class Programs:
-    """Remote programs as they are started: one round trip each."""
+    """Records the remote programs that are run. Each is one round trip."""
 
     def __init__(self, **outcome: Any) -> None:
         self.names: list[str] = []
@@ -397,16 +397,16 @@ class Programs:
         return {"files": texts, "parameters": {}, "modules": [], "resolved": True, "pending": False, **outcome}
 
 
-def applied(programs: Programs, monkeypatch: pytest.MonkeyPatch, **options: Any) -> dict[str, Any]:
+def apply_state(programs: Programs, monkeypatch: pytest.MonkeyPatch, **options: Any) -> dict[str, Any]:
     monkeypatch.setattr(state, "run_script", programs.run)
     monkeypatch.setattr(caller, "run_script", programs.run)
     connection = Connection(TARGET)
     return state.apply(connection, SPEC, install=lambda: caller.install(connection, "29.8.2", timeout=300), **options)
 
 
-def test_names_cache_and_daemon_json_come_first_then_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dns_apt_cache_and_daemon_json_are_applied_before_the_installation(monkeypatch: pytest.MonkeyPatch) -> None:
     programs = Programs(absent=True)
-    actual = applied(programs, monkeypatch, around_restart=lambda _: pytest.fail("nothing runs that could restart"))
+    actual = apply_state(programs, monkeypatch, around_restart=lambda _: pytest.fail("nothing runs that could restart"))
     assert programs.names == ["host_state", "docker_install"]
     first, second = programs.args
     assert first["resolved"] and first["daemon"] and first["files"][files.APT][0]
@@ -414,7 +414,7 @@ def test_names_cache_and_daemon_json_come_first_then_the_engine(monkeypatch: pyt
     assert actual == declared_state.wanted(SPEC)
 
 
-def test_a_host_that_has_docker_is_asked_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_host_with_docker_needs_one_round_trip(monkeypatch: pytest.MonkeyPatch) -> None:
     programs = Programs()
-    assert applied(programs, monkeypatch) == declared_state.wanted(SPEC)
+    assert apply_state(programs, monkeypatch) == declared_state.wanted(SPEC)
     assert programs.names == ["host_state"]

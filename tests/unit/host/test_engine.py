@@ -1,4 +1,4 @@
-"""The engine over SSH: one kept stream, errors told apart, restarts of dockerd survived."""
+"""The engine client over SSH: stream reuse, error types and dockerd restarts."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ def test_responses_are_returned_as_views(engine: Engine, docker: FakeDocker) -> 
     stored, network, volume = {"ID": "x", "Spec": {"Name": "web"}}, {"Id": "x", "Scope": "swarm"}, {"Name": "x"}
     objects = dict.fromkeys(("nodes", "services", "secrets", "configs"), stored) | {"networks": network}
     answers = {
-        **{kind: [one] for kind, one in objects.items()},
-        **{f"{kind}/x": one for kind, one in objects.items()},
+        **{kind: [item] for kind, item in objects.items()},
+        **{f"{kind}/x": item for kind, item in objects.items()},
         "volumes": {"Volumes": [volume]},
         "volumes/x": volume,
         "tasks?filters=%7B%7D": [{"NodeID": "x"}],
@@ -66,7 +66,7 @@ def test_responses_are_returned_as_views(engine: Engine, docker: FakeDocker) -> 
     assert engine.volumes() == []
 
 
-def test_bodies_and_queries_arrive_as_the_api_wants_them(engine: Engine, docker: FakeDocker) -> None:
+def test_request_bodies_and_queries_match_the_engine_api(engine: Engine, docker: FakeDocker) -> None:
     docker.answers |= {
         "POST /nodes/n/update?version=7": (200, ""),
         "DELETE /nodes/n?force=true": (200, ""),
@@ -85,7 +85,7 @@ def test_bodies_and_queries_arrive_as_the_api_wants_them(engine: Engine, docker:
 
 
 @pytest.mark.parametrize(
-    ("speaks", "spoken"),
+    ("api_range", "expected"),
     [
         (("1.40", "1.57"), ["1.57", "1.57"]),
         (("1.40", "1.70"), ["1.57", "1.57"]),
@@ -94,26 +94,26 @@ def test_bodies_and_queries_arrive_as_the_api_wants_them(engine: Engine, docker:
     ],
     ids=["as known", "newer", "older", "too new"],
 )
-def test_answers_are_in_the_api_that_is_known_where_the_engine_has_it(
-    engine: Engine, docker: FakeDocker, speaks: tuple[str, str], spoken: list[str]
+def test_the_api_version_is_negotiated_only_if_the_default_is_unsupported(
+    engine: Engine, docker: FakeDocker, api_range: tuple[str, str], expected: list[str]
 ) -> None:
-    docker.speaks = speaks
+    docker.api_range = api_range
     docker.answers["POST /swarm/join"] = (200, "")
     engine.swarm_join({"JoinToken": "x"})
     assert engine.info() == local_swarm(INFO)
-    assert docker.asked == spoken
+    assert docker.request_versions == expected
     assert [request for request, _ in docker.requests] == ["POST /swarm/join", "GET /info"]
 
 
-def test_an_older_engine_is_understood_by_threads_that_ask_at_once(engine: Engine, docker: FakeDocker) -> None:
-    docker.speaks = ("1.24", "1.45")
-    docker.together = threading.Barrier(3, timeout=20)
+def test_concurrent_threads_negotiate_the_api_version_of_an_older_engine(engine: Engine, docker: FakeDocker) -> None:
+    docker.api_range = ("1.24", "1.45")
+    docker.barrier = threading.Barrier(3, timeout=20)
     with ThreadPoolExecutor(3) as threads:
         assert list(threads.map(lambda _: engine.info(), range(3))) == [local_swarm(INFO)] * 3
 
 
 def test_a_service_is_never_written_without_a_placement(engine: Engine, docker: FakeDocker) -> None:
-    """The engine's leader would crash where the tasks had one, and each leader after it."""
+    """If the tasks had a placement, the leader would crash, and so would each later leader."""
     docker.answers |= {"POST /services/create": (201, '{"ID": "x"}')}
     docker.answers |= {"POST /services/x/update?version=1&registryAuthFrom=spec": (200, "{}")}
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}}
@@ -123,27 +123,29 @@ def test_a_service_is_never_written_without_a_placement(engine: Engine, docker: 
     assert "Placement" not in spec["TaskTemplate"]
 
 
-def test_many_threads_at_once_do_not_block_each_other(engine: Engine, docker: FakeDocker, server: Server) -> None:
+def test_concurrent_threads_do_not_block_each_other(engine: Engine, docker: FakeDocker, server: Server) -> None:
     with ThreadPoolExecutor(12) as threads:
         assert list(threads.map(lambda _: engine.info(), range(36))) == [local_swarm(INFO)] * 36
     assert server.most_sessions <= 9 and server.logins == 1
 
 
-def test_an_http_error_keeps_status_and_text_and_loses_tokens(engine: Engine, docker: FakeDocker) -> None:
+def test_an_http_error_keeps_status_and_message_and_redacts_tokens(engine: Engine, docker: FakeDocker) -> None:
     docker.answers["POST /swarm/join"] = (400, '{"message": "invalid join token SWMTKN-1-aaaa-bbbb"}')
     with golden.raises(EngineError, "POST /swarm/join", "n1", "127.0.0.1", "invalid join token") as caught:
         engine.swarm_join({"JoinToken": "SWMTKN-1-aaaa-bbbb"})
     assert caught.value.status == 400 and "bbbb" not in str(caught.value)
 
 
-def test_a_restart_of_dockerd_between_requests_is_not_noticed(engine: Engine, docker: FakeDocker) -> None:
+def test_the_client_reconnects_after_a_dockerd_restart(engine: Engine, docker: FakeDocker) -> None:
     assert engine.info() == local_swarm(INFO)
     docker.stop()
     docker.start()
     assert engine.info() == local_swarm(INFO)
 
 
-def test_an_engine_that_is_down_says_what_the_host_said(engine: Engine, docker: FakeDocker, server: Server) -> None:
+def test_the_error_for_a_stopped_engine_includes_stderr_from_the_host(
+    engine: Engine, docker: FakeDocker, server: Server
+) -> None:
     server.program("docker", "#!/bin/sh\necho 'Cannot connect to the Docker daemon' >&2; exit 1\n")
     with golden.raises(Unreachable, "GET /info", "n1", "Cannot connect to the Docker daemon", "systemctl status"):
         engine.info()
@@ -152,7 +154,7 @@ def test_an_engine_that_is_down_says_what_the_host_said(engine: Engine, docker: 
         engine.info()
 
 
-def test_an_answer_that_breaks_off_is_an_engine_that_does_not_answer(engine: Engine, docker: FakeDocker) -> None:
+def test_a_truncated_response_raises_unreachable(engine: Engine, docker: FakeDocker) -> None:
     docker.missing = 10
     with golden.raises(Unreachable, "GET /info", "n1"):
         engine.info()
@@ -160,7 +162,7 @@ def test_an_answer_that_breaks_off_is_an_engine_that_does_not_answer(engine: Eng
     assert engine.info() == local_swarm(INFO)
 
 
-def test_a_host_that_is_down_is_told_as_such_and_at_once(engine: Engine, server: Server) -> None:
+def test_an_offline_host_raises_unreachable_until_it_is_online_again(engine: Engine, server: Server) -> None:
     engine.info()
     server.stop()
     with golden.raises(Unreachable, "n1", "Connection refused", volatile=r"\b\d{5}\b"):
@@ -169,7 +171,7 @@ def test_a_host_that_is_down_is_told_as_such_and_at_once(engine: Engine, server:
     assert engine.info() == local_swarm(INFO)
 
 
-def test_the_local_socket_is_ours_alone(engine: Engine) -> None:
+def test_only_the_owner_can_access_the_local_socket(engine: Engine) -> None:
     engine.info()
     path = Path(engine.socket.removeprefix("unix://"))
     assert stat.S_ISSOCK(path.stat().st_mode) and path.parent.stat().st_mode & 0o777 == 0o700

@@ -1,4 +1,4 @@
-"""A first boot is over, for SSH, only when cloud-init has restarted sshd."""
+"""After a first boot, SSH is ready only when cloud-init has restarted sshd."""
 
 import os
 import subprocess
@@ -14,39 +14,39 @@ TARGET = Target("app-1", "127.0.0.1", "ops", "ssh-ed25519 AAAA")
 
 @pytest.fixture
 def guest(tmp_path, monkeypatch):
-    """Runs commands here, with a systemctl that lists the config stage twice; `breaks` commands lose their connection."""
-    asked = tmp_path / "asked"
+    """A local guest whose systemctl lists the config stage twice. The first `disconnects` commands fail."""
+    calls = tmp_path / "asked"
     systemctl = tmp_path / "systemctl"
     systemctl.write_text(
-        f"#!/bin/sh\necho >> {asked}\necho '7 cloud-final.service start waiting'\n"
-        f"[ $(wc -l < {asked}) -gt 2 ] || echo '6 cloud-config.service start running'\n"
+        f"#!/bin/sh\necho >> {calls}\necho '7 cloud-final.service start waiting'\n"
+        f"[ $(wc -l < {calls}) -gt 2 ] || echo '6 cloud-config.service start running'\n"
     )
     systemctl.chmod(0o755)
 
     class Guest:
-        breaks = 0
+        disconnects = 0
 
         def run(self, argv, timeout):
-            if self.breaks:
-                self.breaks -= 1
+            if self.disconnects:
+                self.disconnects -= 1
                 raise Unreachable("connecting by SSH", target="app-1", cause="Connection refused")
             subprocess.run(argv, env={"PATH": f"{tmp_path}:{os.environ['PATH']}"}, timeout=timeout, check=True)
 
         def polls(self):
-            return len(asked.read_text())
+            return len(calls.read_text())
 
-    made = Guest()
-    monkeypatch.setattr(first_boot, "wait_for_ssh", lambda *_: made)
-    return made
+    fake = Guest()
+    monkeypatch.setattr(first_boot, "wait_for_ssh", lambda *_: fake)
+    return fake
 
 
-def test_it_outlasts_a_restart_of_sshd_and_waits_for_the_config_stage_only(guest):
-    guest.breaks = 2
+def test_the_wait_survives_an_sshd_restart_and_ends_after_the_config_stage(guest):
+    guest.disconnects = 2
     first_boot.wait(TARGET, 30)
     assert guest.polls() == 3
 
 
 def test_a_connection_that_keeps_breaking_ends_the_wait_at_the_deadline(guest):
-    guest.breaks = 1000
+    guest.disconnects = 1000
     with pytest.raises(Unreachable):
         first_boot.wait(TARGET, 0.3)

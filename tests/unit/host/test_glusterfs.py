@@ -1,4 +1,4 @@
-"""GlusterFS on a node: the same server whatever becomes of its disks, and volumes that lose nothing."""
+"""GlusterFS on a node: a server keeps its identity when it loses a disk, and volumes keep their data."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ TARGET = Target("infra-1", "10.0.4.40", "ops", "ssh-ed25519 AAAA")
 
 
 class Node:
-    """A node's systemd and glusterd. ``made`` says whether the other servers have the volume."""
+    """A fake systemd and glusterd. ``volume_exists`` is whether the other servers have the volume."""
 
     def __init__(self, root: Path) -> None:
         self.root, self.log = root, list[str]()
-        self.active, self.made = False, False
+        self.active, self.volume_exists = False, False
         self.refusals = 0
         self.bricks: set[Path] = set()
         server = glusterfs.Server("infra-1", str(root / "data"), SERVERS, {"shared": str(root / "data/shared/brick")})
@@ -53,32 +53,32 @@ class Node:
                 self.bricks.add(self.brick)
         return subprocess.CompletedProcess(argv, code, out, "Host not connected" if code else "")
 
-    def put(self) -> list[str]:
+    def apply(self) -> list[str]:
         return list(gluster_server.main({**self.args, "action": "apply", "timeout": 1}))
 
-    def in_force(self) -> bool:
+    def is_applied(self) -> bool:
         return not gluster_server.main({**self.args, "action": "check"})
 
 
 @pytest.fixture
 def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    there = Node(tmp_path)
+    fake = Node(tmp_path)
     for name, value in {
-        "run": there.run,
+        "run": fake.run,
         "OTHERS": tmp_path / "var",
-        "exists_on_peer": lambda *_: there.made,
-        "is_brick": there.bricks.__contains__,
+        "exists_on_peer": lambda *_: fake.volume_exists,
+        "is_brick": fake.bricks.__contains__,
         "PEER_TIMEOUT": 0,
     }.items():
         monkeypatch.setattr(gluster_server, name, value)
-    monkeypatch.setattr(commands, "run", there.run)
+    monkeypatch.setattr(commands, "run", fake.run)
     monkeypatch.setattr(packages, "need", lambda *_: None)
     monkeypatch.setattr(polling.time, "sleep", lambda _: None)
-    return there
+    return fake
 
 
-def test_servers_know_each_other_before_they_start(node: Node) -> None:
-    assert node.put() == [] and node.log == ["stop", "start"]
+def test_peers_are_configured_before_glusterd_starts(node: Node) -> None:
+    assert node.apply() == [] and node.log == ["stop", "start"]
     state = node.root / "data/glusterd"
     assert (state / "glusterd.info").read_text() == f"UUID={glusterfs.identity('infra-1')}\noperating-version=110000\n"
     peers = {file.name: file.read_text() for file in (state / "peers").iterdir()}
@@ -91,48 +91,48 @@ def test_servers_know_each_other_before_they_start(node: Node) -> None:
     assert f"working-directory {state}\n" in (node.root / glusterfs.SETUP[1:]).read_text()
 
 
-def test_what_is_in_force_is_not_restarted_and_a_hand_edit_is_seen(node: Node) -> None:
-    node.put()
+def test_an_unchanged_server_is_not_restarted_and_a_manual_edit_is_detected(node: Node) -> None:
+    node.apply()
     node.bricks.add(node.brick)
     node.log.clear()
-    node.put()
-    assert node.log == ["start"] and node.in_force()
+    node.apply()
+    assert node.log == ["start"] and node.is_applied()
     info = node.root / "data/glusterd/glusterd.info"
     info.write_text(info.read_text().replace("UUID=", "UUID=0"))
-    assert not node.in_force()
+    assert not node.is_applied()
 
 
-def test_a_lost_copy_is_made_anew_and_one_that_is_there_never(node: Node) -> None:
-    node.made = True
-    assert node.put() == ["shared"] and node.log.count("renew") == 1
-    assert node.put() == [] and node.log.count("renew") == 1
+def test_only_a_lost_brick_is_reset(node: Node) -> None:
+    node.volume_exists = True
+    assert node.apply() == ["shared"] and node.log.count("renew") == 1
+    assert node.apply() == [] and node.log.count("renew") == 1
 
 
-def test_a_copy_is_not_taken_for_whole_before_the_others_know_what_it_lacks(node: Node) -> None:
-    node.made, node.refusals = True, 2
+def test_a_brick_is_not_healthy_until_its_reset_succeeds(node: Node) -> None:
+    node.volume_exists, node.refusals = True, 2
     with golden.raises(SystemExit, "Host not connected"):
-        node.put()
-    node.bricks.add(node.brick)  # by the attempt that failed
-    assert not node.in_force()
+        node.apply()
+    node.bricks.add(node.brick)  # created by the failed attempt
+    assert not node.is_applied()
     (node.brick / "half").touch()
     node.refusals = 0
-    assert node.put() == ["shared"] and node.in_force()
+    assert node.apply() == ["shared"] and node.is_applied()
 
 
-def test_somebody_s_files_and_servers_are_left_alone(node: Node) -> None:
-    node.made = True
+def test_unmanaged_files_and_volumes_are_refused(node: Node) -> None:
+    node.volume_exists = True
     node.brick.mkdir(parents=True)
     (node.brick / "letter").touch()
     with golden.raises(SystemExit, "shared"):
-        node.put()
+        node.apply()
     (node.root / "var/vols/media").mkdir(parents=True)
     other = {**node.args, "files": {f"{node.root}/elsewhere": ""}, "action": "apply", "timeout": 1}
     with golden.raises(SystemExit, "media"):
         gluster_server.main(other)
 
 
-def test_copies_stay_when_it_is_stopped(node: Node) -> None:
-    node.put()
+def test_remove_stops_the_server_and_keeps_the_bricks(node: Node) -> None:
+    node.apply()
     (node.brick / "page").touch()
     gluster_server.main({**node.args, "action": "remove"})
     assert not node.active and not any(Path(path).exists() for path in node.args["files"])
@@ -140,38 +140,38 @@ def test_copies_stay_when_it_is_stopped(node: Node) -> None:
 
 
 class Pool:
-    """The servers' word: a volume, how often it is mounted, what each copy lacks."""
+    """A fake server pool: one volume, its number of mounts and the unhealed entries of each brick."""
 
     def __init__(self) -> None:
         self.log: list[str] = []
-        self.refusals, self.mounts, self.runs = 0, 0, True
-        #: servers that have heard of the last start, and those that are away
-        self.heard, self.away = 0, 0
+        self.refusals, self.mounts, self.running = 0, 0, True
+        #: The numbers of servers that have started the volume and that are offline.
+        self.started, self.offline = 0, 0
         self.state: str | None = None
         self.options: dict[str, str] = {}
         self.copies = dict.fromkeys(BRICKS, "0")
 
     def gluster(self, *words: str) -> str:
-        said = " ".join(words)
+        command = " ".join(words)
         if words[0] == "pool":
-            if not self.runs:
+            if not self.running:
                 raise SystemExit("Connection failed")
-            others = "".join(f"u{n}\t10.0.12.4{n}\tConnected \n" for n in range(2, 4 - self.away))
+            others = "".join(f"u{n}\t10.0.12.4{n}\tConnected \n" for n in range(2, 4 - self.offline))
             return f"UUID Hostname State\nu1\tlocalhost \tConnected \n{others}"
-        if said == "--xml volume info":
+        if command == "--xml volume info":
             return f"<cliOutput><volInfo><volumes>{self.volume()}</volumes></volInfo></cliOutput>"
-        if said == "--xml volume status shared":
-            if self.heard < 3 - self.away:
+        if command == "--xml volume status shared":
+            if self.started < 3 - self.offline:
                 raise SystemExit("Staging failed on 10.0.12.41. Error: Volume shared is not started")
-            nodes = "".join(f"<node><path>/b</path><status>{int(n < self.heard)}</status></node>" for n in range(3))
+            nodes = "".join(f"<node><path>/b</path><status>{int(n < self.started)}</status></node>" for n in range(3))
             return f"<cliOutput>{nodes}<node><path>localhost</path><status>1</status></node></cliOutput>"
-        if said.endswith("client-list"):
+        if command.endswith("client-list"):
             return f"Name   count\nfuse   {self.mounts}\nglustershd   3\n" if self.mounts else "Name count\n"
-        if said.endswith("info summary"):
+        if command.endswith("info summary"):
             rows = "".join(
-                f"<brick><name>{name}</name><status>{'Connected' if lacks.isdigit() else lacks}</status>"
-                f"<totalNumberOfEntries>{lacks}</totalNumberOfEntries></brick>"
-                for name, lacks in self.copies.items()
+                f"<brick><name>{name}</name><status>{'Connected' if unhealed.isdigit() else unhealed}</status>"
+                f"<totalNumberOfEntries>{unhealed}</totalNumberOfEntries></brick>"
+                for name, unhealed in self.copies.items()
             )
             return f"<cliOutput><healInfo><bricks>{rows}</bricks></healInfo></cliOutput>"
         self.log.append(words[1])
@@ -181,9 +181,9 @@ class Pool:
         if words[1] == "set":
             self.options |= dict(zip(words[3::2], words[4::2], strict=True))
         if words[1] == "start":
-            self.heard = min(self.heard + 2, 3 - self.away)  # one has connected meanwhile, and has to be told
+            self.started = min(self.started + 2, 3 - self.offline)  # a server that connects late needs another start
         elif words[1] == "stop":
-            self.heard = 0
+            self.started = 0
         self.state = {"create": "Created", "start": "Started", "stop": "Stopped"}.get(words[1], self.state)
         return ""
 
@@ -195,66 +195,66 @@ class Pool:
         status = f"<name>shared</name><statusStr>{self.state}</statusStr>"
         return f"<volume>{status}<bricks>{bricks}</bricks><options>{options}</options></volume>"
 
-    def do(self, action: str, **more: Any) -> dict[str, Any]:
+    def run_action(self, action: str, **kwargs: Any) -> dict[str, Any]:
         args = {
             "action": action,
             "name": "shared",
             "bricks": sorted(BRICKS),
             "options": VOLUME.options,
             "folders": [],
-            **more,
+            **kwargs,
         }
         return gluster_volume.main(args)
 
 
 @pytest.fixture
 def pool(monkeypatch: pytest.MonkeyPatch) -> Pool:
-    there = Pool()
-    monkeypatch.setattr(gluster_volume, "gluster", there.gluster)
+    fake = Pool()
+    monkeypatch.setattr(gluster_volume, "gluster", fake.gluster)
     monkeypatch.setattr(gluster_volume.time, "sleep", lambda _: None)
-    return there
+    return fake
 
 
-def test_a_volume_is_made_once_its_servers_know_each_other(pool: Pool) -> None:
+def test_a_volume_is_created_once_the_peers_are_connected(pool: Pool) -> None:
     pool.refusals = 2
-    pool.do("apply")
+    pool.run_action("apply")
     assert pool.log == ["create", "create", "create", "set", "start", "start"]
-    assert pool.do("check") == []
+    assert pool.run_action("check") == []
     assert pool.options["auth.allow"] == "10.0.12.30,10.0.12.40,10.0.12.41,10.0.12.42", "the nodes, and nobody else"
     assert (pool.options["cluster.quorum-type"], pool.options["cluster.server-quorum-type"]) == ("auto", "server")
     pool.log.clear()
-    pool.do("apply")
+    pool.run_action("apply")
     assert pool.log == []
     pool.options["auth.allow"] = "*"
-    assert pool.do("check") == ["shared"]
+    assert pool.run_action("check") == ["shared"]
     with golden.raises(SystemExit, "10.0.12.99:/b"):
-        pool.do("apply", bricks=["10.0.12.99:/b"])
+        pool.run_action("apply", bricks=["10.0.12.99:/b"])
 
 
 def test_a_volume_that_only_some_servers_run_is_started_on_all(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
-    pool.do("apply")
-    pool.heard = 2
-    assert pool.do("check") == ["shared"]
-    assert pool.do("apply") == 3
+    pool.run_action("apply")
+    pool.started = 2
+    assert pool.run_action("check") == ["shared"]
+    assert pool.run_action("apply") == 3
     monkeypatch.setattr(gluster_volume, "CONNECT_TIMEOUT", 0.1)
-    pool.away, pool.heard = 1, 2
-    assert pool.do("apply") == 2, "one that is down hears of it when it is back"
+    pool.offline, pool.started = 1, 2
+    assert pool.run_action("apply") == 2, "one that is down hears of it when it is back"
 
 
-def test_a_volume_in_use_is_not_stopped_and_a_stopped_one_starts_with_its_files(
+def test_a_mounted_volume_is_not_stopped_and_a_stopped_volume_is_not_recreated(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(gluster_volume, "UNMOUNT_TIMEOUT", 0)
-    pool.do("apply")
+    pool.run_action("apply")
     pool.mounts = 2
     with golden.raises(SystemExit, "2"):
-        pool.do("remove")
+        pool.run_action("remove")
     assert pool.state == "Started"
     pool.mounts = 0
-    pool.do("remove")
-    pool.do("remove")
+    pool.run_action("remove")
+    pool.run_action("remove")
     assert pool.log[-1] == "stop" and pool.log.count("stop") == 1
-    pool.do("apply")
+    pool.run_action("apply")
     assert pool.state == "Started" and pool.log.count("create") == 1
 
 
@@ -264,44 +264,46 @@ def test_a_volume_in_use_is_not_stopped_and_a_stopped_one_starts_with_its_files(
         (("0", "0", "0"), ([], 0)),
         (("3", "2", "0"), ([], 5)),
         (("0", "0", "Transport endpoint is not connected"), ([BRICKS[2]], 0)),
-        (("gone", "7", "7"), ([], 0)),  # its own: the others have all there is
+        (("gone", "7", "7"), ([], 0)),  # its own brick is down, so the others have all the data
     ],
 )
-def test_a_server_is_needed_while_others_lack_files(pool: Pool, copies: tuple[str, ...], found: Any) -> None:
-    pool.do("apply")
+def test_the_healing_status_reports_offline_bricks_and_unhealed_entries(
+    pool: Pool, copies: tuple[str, ...], found: Any
+) -> None:
+    pool.run_action("apply")
     pool.copies = dict(zip(BRICKS, copies, strict=True))
-    assert pool.do("copying") == tuple(found)
-    pool.runs = False
-    assert pool.do("copying") == ([], 0)
+    assert pool.run_action("copying") == tuple(found)
+    pool.running = False
+    assert pool.run_action("copying") == ([], 0)
 
 
 @pytest.fixture
-def waiting(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
-    """Wait for what is told, one after the other and the last for ever; what was said meanwhile."""
+def wait_for_healing(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
+    """Run ``wait_for_healing`` on a series of statuses, repeating the last one, and return its messages."""
 
-    def wait(*told: tuple[list[str], int]) -> list[str]:
-        now, left, said = [0.0], list(told), list[str]()
+    def wait(*statuses: tuple[list[str], int]) -> list[str]:
+        now, remaining, messages = [0.0], list(statuses), list[str]()
         clock = Clock(lambda: now[0], lambda seconds: now.__setitem__(0, now[0] + seconds))
         monkeypatch.setattr(glusterfs, "Deadline", type("D", (), {"after": lambda s: Deadline.after(s, clock)}))
         monkeypatch.setattr(glusterfs.time, "sleep", clock.sleep)
         monkeypatch.setattr(glusterfs, "connect", lambda *_: nullcontext())
-        monkeypatch.setattr(glusterfs, "_copying", lambda _: left.pop(0) if len(left) > 1 else left[0])
-        glusterfs.wait_for_healing(TARGET, 10, said.append)
-        return said
+        monkeypatch.setattr(glusterfs, "_copying", lambda _: remaining.pop(0) if len(remaining) > 1 else remaining[0])
+        glusterfs.wait_for_healing(TARGET, 10, messages.append)
+        return messages
 
     return wait
 
 
-def test_a_long_copy_is_waited_for_as_long_as_it_moves(waiting: Callable[..., list[str]]) -> None:
-    hours = [([], count) for count in range(50, 0, -1)]
-    golden.check(waiting(*hours, ([], 0))[0], "GlusterFS", "50")
+def test_the_wait_for_healing_times_out_only_without_progress(wait_for_healing: Callable[..., list[str]]) -> None:
+    slow_progress = [([], count) for count in range(50, 0, -1)]
+    golden.check(wait_for_healing(*slow_progress, ([], 0))[0], "GlusterFS", "50")
     with golden.raises(HostError, "10 s"):
-        waiting(*[([], 2), ([], 3)] * 20, ([], 2))
+        wait_for_healing(*[([], 2), ([], 3)] * 20, ([], 2))
     with golden.raises(HostError, "10.0.12.41:/b"):
-        waiting((["10.0.12.41:/b"], 0))
+        wait_for_healing((["10.0.12.41:/b"], 0))
 
 
-def test_a_server_that_is_down_already_has_no_part_in_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_wait_for_healing_skips_an_offline_server(monkeypatch: pytest.MonkeyPatch) -> None:
     def connect(*_: object) -> None:
         raise Unreachable("connecting by SSH", target="infra-1")
 

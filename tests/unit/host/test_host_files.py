@@ -1,4 +1,4 @@
-"""What we write is what we read back, and a hand edit shows."""
+"""Managed host files are read back as written, and manual edits show as drift."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SPEC = HostSpec(
 )
 
 
-def found(spec: HostSpec, *, resolved: bool = True, **changes: str | None) -> dict:
+def observed(spec: HostSpec, *, resolved: bool = True, **changes: str | None) -> dict:
     texts: dict[str, str | None] = {
         files.DAEMON: files.daemon_text(spec.daemon),
         files.RESOLVED: files.resolved_text(spec.dns_servers, spec.dns_search) if resolved else None,
@@ -61,8 +61,8 @@ def test_name_servers_are_read_back_as_written(servers: list[str], search: list[
 
 @pytest.mark.parametrize("resolved", [True, False])
 @pytest.mark.parametrize("spec", [SPEC, HostSpec({}, (), (), None), HostSpec({"debug": True}, ("::1",), (), None)])
-def test_a_host_in_order_is_observed_exactly_as_wanted(spec: HostSpec, resolved: bool) -> None:
-    assert state._actual_values(found(spec, resolved=resolved), spec) == declared_state.wanted(spec)
+def test_a_host_without_drift_is_observed_as_declared(spec: HostSpec, resolved: bool) -> None:
+    assert state._actual_values(observed(spec, resolved=resolved), spec) == declared_state.wanted(spec)
 
 
 @pytest.mark.parametrize(
@@ -83,8 +83,8 @@ def test_a_host_in_order_is_observed_exactly_as_wanted(spec: HostSpec, resolved:
         ({"WRAPPER": "#!/bin/sh\n"}, "extra", {files.WRAPPER: "#!/bin/sh\n"}),
     ],
 )
-def test_a_hand_edit_shows_in_its_field(change: dict, field: str, actual: object) -> None:
-    values = state._actual_values(found(SPEC, **change), SPEC)
+def test_a_manual_edit_shows_as_drift_in_its_field(change: dict, field: str, actual: object) -> None:
+    values = state._actual_values(observed(SPEC, **change), SPEC)
     assert values[field] == actual
     assert {key for key, value in values.items() if declared_state.wanted(SPEC).get(key) != value} <= {
         field,
@@ -93,26 +93,26 @@ def test_a_hand_edit_shows_in_its_field(change: dict, field: str, actual: object
     }
 
 
-def test_a_line_added_to_a_file_of_ours_shows_with_its_text() -> None:
+def test_a_line_added_to_a_managed_file_shows_as_drift_with_its_text() -> None:
     text = files.resolved_text(SPEC.dns_servers, SPEC.dns_search) + "DNSSEC=yes\n"
-    values = state._actual_values(found(SPEC, RESOLVED=text), SPEC)
+    values = state._actual_values(observed(SPEC, RESOLVED=text), SPEC)
     assert values["extra"] == {files.RESOLVED: text}
     assert values["dns_servers"] == ["192.168.2.4"]
 
 
-def test_a_resolv_conf_that_nobody_asked_us_to_set_is_not_ours() -> None:
+def test_resolv_conf_is_ignored_without_dns_settings() -> None:
     spec = HostSpec({}, (), (), None)
     assert state._actual_values(
-        found(spec, resolved=False, RESOLV="nameserver 10.0.0.1\n"), spec
+        observed(spec, resolved=False, RESOLV="nameserver 10.0.0.1\n"), spec
     ) == declared_state.wanted(spec)
 
 
 def test_live_restore_is_refused_with_the_reason_before_anything_is_touched() -> None:
-    class Nobody:
+    class UnusedConnection:
         target = "n1 (10.0.0.1)"
 
     with golden.raises(EngineConfigRefused, "live-restore"):
-        state.apply(Nobody(), HostSpec({"live-restore": True}, (), (), None))
+        state.apply(UnusedConnection(), HostSpec({"live-restore": True}, (), (), None))
     assert "live-restore" not in RELOADABLE
 
 
@@ -124,18 +124,18 @@ def test_the_docker_wrapper_goes_through_sudo_unless_root(tmp_path: Path, uid: s
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
     wrapper = files.WRAPPER_TEXT.replace("exec /usr/bin/docker", "echo /usr/bin/docker")
-    done = subprocess.run(
+    result = subprocess.run(
         ["sh", "-c", wrapper, "docker", "a", "b"],
         capture_output=True,
         text=True,
         env={"PATH": f"{tmp_path}:/usr/bin:/bin"},
     )
-    assert done.stdout.splitlines(keepends=True)[0] == expected
+    assert result.stdout.splitlines(keepends=True)[0] == expected
 
 
-def test_of_a_machine_that_was_there_before_only_declared_keys_are_looked_at() -> None:
+def test_only_declared_keys_are_compared_on_an_adopted_machine() -> None:
     spec = HostSpec({"log-driver": "json-file", "mtu": 1400}, (), (), None, keep=True)
-    other = found(spec, DAEMON='{"log-driver": "journald", "debug": true}', WRAPPER="#!/bin/sh\n")
+    other = observed(spec, DAEMON='{"log-driver": "journald", "debug": true}', WRAPPER="#!/bin/sh\n")
     assert state._actual_values(other, spec) == {**declared_state.wanted(spec), "daemon": {"log-driver": "journald"}}
-    missing = found(spec, DAEMON='{"log-driver": "json-file", "mtu": 1400, "debug": true}', WRAPPER=None)
+    missing = observed(spec, DAEMON='{"log-driver": "json-file", "mtu": 1400, "debug": true}', WRAPPER=None)
     assert state._actual_values(missing, spec) == {**declared_state.wanted(spec), "extra": {files.WRAPPER: "(absent)"}}

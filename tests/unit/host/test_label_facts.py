@@ -1,4 +1,4 @@
-"""Facts of a host, and the labels that rules make of them."""
+"""Host facts, and the labels that rules derive from them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def value(rule, facts=PC, last=None):
         ({"fact": "data", "path": "/b"}, "false"),
     ],
 )
-def test_the_value_of_a_rule(rule, expected):
+def test_a_rule_derives_the_label_value_from_a_fact(rule, expected):
     assert value(rule) == expected
 
 
@@ -86,7 +86,7 @@ def pci(sysfs, address, kind, ids):
         pytest.param("030000", "1002:515e", [], id="ES1000"),
     ],
 )
-def test_which_pci_devices_are_gpus(sysfs, kind, ids, expected):
+def test_pci_gpus_are_detected_by_class_and_id(sysfs, kind, ids, expected):
     pci(sysfs, "01:00.0", kind, ids)
     assert remote.gpus() == expected
 
@@ -108,7 +108,7 @@ def test_a_jetson_has_its_gpu_in_the_device_tree(sysfs, gpu):
 
 
 def run(paths, timeout=30, change=""):
-    """The program as a host runs it. Returns when its streams are closed, as SSH does."""
+    """Run the program as a host does. Like SSH, return only when its streams are closed."""
     sent = json.loads(script.payload("label_facts", {"paths": list(map(str, paths)), "timeout": timeout}))
     sent["program"] = sent["program"].replace("\nimport json as _json", f"\n{change}\nimport json as _json")
     argv = [sys.executable, *script.ARGV[1:]]
@@ -116,7 +116,7 @@ def run(paths, timeout=30, change=""):
     return Facts(**json.loads(done.stdout))
 
 
-def test_what_counts_as_data(tmp_path):
+def test_a_path_has_data_if_it_is_a_file_or_a_non_empty_folder(tmp_path):
     odd = tmp_path / "ä $(touch x); 'b' *"
     for folder in (odd / "tile", tmp_path / "empty", tmp_path / "disk/lost+found"):
         folder.mkdir(parents=True)
@@ -131,7 +131,7 @@ def test_what_counts_as_data(tmp_path):
     assert data == {str(path): path in with_data for path in [*with_data, *without]}
 
 
-def test_a_path_that_blocks_does_not_hold_up_the_others():
+def test_a_hung_path_does_not_block_other_paths():
     blocking = "has_data = lambda path: path == '/fine' or time.sleep(600)"
     data = run(["/blocks", "/fine"], timeout=0.5, change=blocking).data
     assert data["/fine"] is True and isinstance(data["/blocks"], str)

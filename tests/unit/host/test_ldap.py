@@ -1,4 +1,4 @@
-"""People from a directory: what SSSD, sshd and sudo are told, and what the program on the node makes of the files there."""
+"""LDAP logins: the configuration of SSSD, sshd and sudo, and the remote program that applies it."""
 
 from __future__ import annotations
 
@@ -63,27 +63,27 @@ Match all
 """
 
 
-def test_sssd_is_told_what_is_declared() -> None:
+def test_the_sssd_configuration_matches_the_settings() -> None:
     assert ldap.sssd_text(DIRECTORY, "ansible") == SSSD
 
 
-def test_without_an_account_it_reads_anonymously_and_starttls_is_asked_for() -> None:
+def test_sssd_supports_an_anonymous_bind_and_starttls() -> None:
     text = ldap.sssd_text(replace(DIRECTORY, bind=None, password=None, start_tls=True, ca="PEM"), "ansible")
     assert "authtok" not in text and "bind" not in text
     assert "use_start_tls = true\n" in text and f"cacert = {ldap.CA}\n" in text and "reqcert = demand\n" in text
 
 
-def test_passwords_over_ssh_are_off_unless_asked_for() -> None:
+def test_ssh_password_authentication_is_off_unless_enabled() -> None:
     assert ldap.sshd_text(DIRECTORY) == SSHD
-    asked = ldap.sshd_text(replace(DIRECTORY, ssh=["password"]))
-    assert "PasswordAuthentication yes\n" in asked and "AuthorizedKeysCommand" not in asked
+    text = ldap.sshd_text(replace(DIRECTORY, ssh=["password"]))
+    assert "PasswordAuthentication yes\n" in text and "AuthorizedKeysCommand" not in text
 
 
 def test_the_password_is_in_one_file_that_only_root_reads() -> None:
-    holding = {
+    with_password = {
         path: mode for path, (text, mode) in ldap.files(DIRECTORY, "ansible").items() if "canary" in (text or "")
     }
-    assert holding == {"/etc/sssd/sssd.conf": 0o600}
+    assert with_password == {"/etc/sssd/sssd.conf": 0o600}
     assert "canary" not in repr(DIRECTORY)
 
 
@@ -96,35 +96,35 @@ hosts:          files dns
 """
 
 
-def test_the_node_s_own_accounts_come_first() -> None:
-    put_right = remote.with_sss(NSSWITCH)
-    assert not remote.sss_is_last(NSSWITCH) and remote.sss_is_last(put_right)
-    assert [line.split() for line in put_right.splitlines()[1:]] == [
+def test_local_accounts_come_first_in_nsswitch() -> None:
+    fixed = remote.with_sss(NSSWITCH)
+    assert not remote.sss_is_last(NSSWITCH) and remote.sss_is_last(fixed)
+    assert [line.split() for line in fixed.splitlines()[1:]] == [
         ["passwd:", "files", "systemd", "sss"],
         ["group:", "files", "systemd", "sss"],
         ["shadow:", "files", "systemd", "sss"],
         ["hosts:", "files", "dns"],
     ]
-    assert remote.with_sss(put_right) == put_right
+    assert remote.with_sss(fixed) == fixed
 
 
 class Node:
-    """A node with SSSD: ``finds`` says whether it gets any group from the directory."""
+    """A node with SSSD. ``finds_groups`` is whether group lookups in the directory succeed."""
 
     def __init__(self) -> None:
-        self.did: list[str] = []
-        self.finds = True
+        self.commands: list[str] = []
+        self.finds_groups = True
 
     def run(self, *argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-        """What the program asks of the system."""
-        self.did.append(" ".join(argv))
-        code = 2 if argv[0] == "getent" and not self.finds else 0
+        """Simulate the system commands that the program runs."""
+        self.commands.append(" ".join(argv))
+        code = 2 if argv[0] == "getent" and not self.finds_groups else 0
         return subprocess.CompletedProcess(argv, code, "active" if "is-active" in argv else "", "")
 
 
 @pytest.fixture
 def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    there = Node()
+    fake = Node()
     (tmp_path / "nsswitch.conf").write_text(remote.with_sss(NSSWITCH))
     for name, value in {
         "CONFIG": tmp_path / "sssd.conf",
@@ -133,66 +133,66 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         "INSTALLED": tmp_path / "packages",
         "STATE": tmp_path / "sss",
         "GROUP_TIMEOUT": 0,
-        "run": there.run,
+        "run": fake.run,
         "pam_uses_sssd": lambda: True,
     }.items():
         monkeypatch.setattr(remote, name, value)
-    monkeypatch.setattr(commands, "run", there.run)
-    monkeypatch.setattr(manager, "run", there.run)
+    monkeypatch.setattr(commands, "run", fake.run)
+    monkeypatch.setattr(manager, "run", fake.run)
     monkeypatch.setattr(packages, "release", lambda: {"ID": "debian"})
-    return there
+    return fake
 
 
-def wanted(text: str) -> dict[str, object]:
+def apply_args(text: str) -> dict[str, object]:
     return {"action": "apply", "files": {str(remote.CONFIG): [text, 0o600]}, "groups": ["admins"]}
 
 
-def test_what_is_in_force_is_not_restarted(node: Node) -> None:
-    assert remote.main(wanted(SSSD)) == []
-    assert "systemctl enable --now sssd.service" in node.did
-    node.did.clear()
-    assert remote.main(wanted(SSSD)) == []
-    assert node.did == ["systemctl is-active sssd.service"]
+def test_sssd_is_not_restarted_without_a_change(node: Node) -> None:
+    assert remote.main(apply_args(SSSD)) == []
+    assert "systemctl enable --now sssd.service" in node.commands
+    node.commands.clear()
+    assert remote.main(apply_args(SSSD)) == []
+    assert node.commands == ["systemctl is-active sssd.service"]
 
 
-def test_a_hand_edit_is_seen_and_so_is_a_file_that_others_may_read(node: Node) -> None:
-    remote.main(wanted(SSSD))
+def test_a_world_readable_sssd_conf_is_detected_and_fixed(node: Node) -> None:
+    remote.main(apply_args(SSSD))
     remote.CONFIG.chmod(0o644)
-    assert remote.main({**wanted(SSSD), "action": "check"}) == [str(remote.CONFIG)]
-    remote.main(wanted(SSSD))
+    assert remote.main({**apply_args(SSSD), "action": "check"}) == [str(remote.CONFIG)]
+    remote.main(apply_args(SSSD))
     assert remote.CONFIG.stat().st_mode & 0o777 == 0o600
 
 
-def test_what_was_there_comes_back_where_sssd_finds_nobody(node: Node) -> None:
-    remote.main(wanted(SSSD))
-    node.finds = False
+def test_the_configuration_is_rolled_back_if_sssd_finds_no_group(node: Node) -> None:
+    remote.main(apply_args(SSSD))
+    node.finds_groups = False
     with golden.raises(SystemExit, "SSSD", "admins"):
-        remote.main(wanted(SSSD.replace("dc=org", "dc=com")))
+        remote.main(apply_args(SSSD.replace("dc=org", "dc=com")))
     assert remote.CONFIG.read_text() == SSSD and remote.CONFIG.stat().st_mode & 0o777 == 0o600
 
 
-def test_passwords_stay_remembered_until_it_is_another_directory(node: Node) -> None:
-    remote.main(wanted(SSSD))
-    remembered = remote.STATE / "db" / "cache_ldap.ldb"
-    remembered.parent.mkdir(parents=True)
-    remembered.touch()
-    remote.main(wanted(SSSD.replace("admins, ops", "admins")))
-    assert remembered.exists(), "the directory may be away when the next one logs in"
-    remote.main(wanted(SSSD.replace("dc=example,dc=org", "dc=example,dc=com")))
-    assert not remembered.exists()
+def test_the_credential_cache_is_cleared_only_when_the_directory_changes(node: Node) -> None:
+    remote.main(apply_args(SSSD))
+    cache = remote.STATE / "db" / "cache_ldap.ldb"
+    cache.parent.mkdir(parents=True)
+    cache.touch()
+    remote.main(apply_args(SSSD.replace("admins, ops", "admins")))
+    assert cache.exists(), "the directory may be away when the next one logs in"
+    remote.main(apply_args(SSSD.replace("dc=example,dc=org", "dc=example,dc=com")))
+    assert not cache.exists()
 
 
-def test_somebody_s_own_sssd_is_left_alone(node: Node) -> None:
+def test_an_unmanaged_sssd_is_not_changed(node: Node) -> None:
     remote.CONFIG.write_text("[sssd]\n")
     with golden.raises(SystemExit):
         remote.main({"action": "install", "files": {}, "timeout": 1})
     remote.main({"action": "remove", "files": {str(remote.CONFIG): [None, 0]}, "timeout": 1})
-    assert remote.CONFIG.read_text() == "[sssd]\n" and node.did == []
+    assert remote.CONFIG.read_text() == "[sssd]\n" and node.commands == []
 
 
-def test_what_was_installed_goes_with_it(node: Node) -> None:
-    remote.main(wanted(SSSD))
+def test_remove_purges_the_installed_packages(node: Node) -> None:
+    remote.main(apply_args(SSSD))
     remote.INSTALLED.write_text("sssd-ldap\nsssd-common\n")
     remote.main({"action": "remove", "files": {str(remote.CONFIG): [None, 0]}, "timeout": 1})
-    assert node.did[-1] == "dpkg --purge sssd-ldap sssd-common"
+    assert node.commands[-1] == "dpkg --purge sssd-ldap sssd-common"
     assert not remote.CONFIG.exists() and not remote.INSTALLED.exists()

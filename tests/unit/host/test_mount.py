@@ -1,4 +1,4 @@
-"""A network mount on a node: there on demand, never hiding or losing files, and out of the way of dockerd."""
+"""A network mount on a node is mounted on demand, never hides or loses files, and does not stop dockerd."""
 
 from __future__ import annotations
 
@@ -17,28 +17,28 @@ from proxmox_swarm.host.remote.shared import commands, packages
 from tests import golden
 
 MEDIA = "nas:/export/media"
-#: A connection that only `Node.run_feature` would look at.
+#: A placeholder connection. `Node.run_feature` ignores it.
 CONN: Any = None
 
 
 class Node:
-    """A node's systemd, kernel and engine. ``server`` is what a mount comes to: "" where it works, else its result."""
+    """A fake systemd, kernel and engine. ``mount_error`` is the mount unit's result, or "" on success."""
 
     def __init__(self, root: Path) -> None:
         self.units, self.processes, self.keys = root / "units", root / "proc", root / "keys"
         self.path = str(root / "media")
         self.mounts: dict[str, str] = {}
-        self.server, self.containers = "", list[dict[str, Any]]()
-        self.said = "mount.nfs: access denied by server"
+        self.mount_error, self.containers = "", list[dict[str, Any]]()
+        self.journal = "mount.nfs: access denied by server"
         self.log: list[str] = []
         self.installed: list[tuple[object, ...]] = []
         self.units.mkdir()
         self.process(1, self.path)
         (self.processes / "self").symlink_to("1")
-        self.tell()
+        self.write_mountinfo()
 
     def process(self, number: int, *files: str, namespace: str = "mnt:[1]") -> None:
-        """Somebody with open files."""
+        """Add a process with open files."""
         folder = self.processes / str(number)
         (folder / "fd").mkdir(parents=True)
         (folder / "ns").mkdir()
@@ -48,8 +48,8 @@ class Node:
         for index, file in enumerate(files if number > 1 else ()):
             (folder / "fd" / str(index)).symlink_to(file)
 
-    def tell(self) -> None:
-        """The kernel's table, which has spaces as octal numbers."""
+    def write_mountinfo(self) -> None:
+        """Write the kernel's mount table, which escapes spaces in octal."""
         rows = [
             f"30 1 0:{n} / {self.path} rw,relatime shared:1 - {kind} {source} rw"
             for n, (kind, source) in enumerate(self.mounts.items())
@@ -63,14 +63,14 @@ class Node:
         elif argv[0] == "/usr/bin/docker":
             out = "c1 c2" if argv[1] == "ps" and self.containers else json.dumps(self.containers)
         elif argv[0] == "journalctl":
-            out = self.said
+            out = self.journal
         elif argv[0] == "systemctl":
             code, out = self.systemctl(argv[1], *argv[2:])
-        self.tell()
+        self.write_mountinfo()
         return subprocess.CompletedProcess(argv, code, out, "")
 
     def run_feature(self, _conn: Any, name: str, action: str, args: dict[str, Any], **_: Any) -> dict[str, Any]:
-        """As it arrives there: JSON."""
+        """Pass the arguments through JSON, as on a real node."""
         assert name == "mount"
         return remote.main(json.loads(json.dumps({**args, "action": action})))
 
@@ -83,7 +83,7 @@ class Node:
         if verb == "is-enabled":
             return 0 if all(link.is_symlink() for link in links) else 1, ""
         if verb == "show":
-            return 0, f"{self.server}\n0123456789abcdef"
+            return 0, f"{self.mount_error}\n0123456789abcdef"
         self.log.append(" ".join((verb, *names)))
         if verb == "enable":
             for link in links:
@@ -97,19 +97,19 @@ class Node:
             assert not self.mounts, "systemd refuses one on top of a mount"
             Path(self.path).mkdir(exist_ok=True)
             self.mounts["autofs"] = "systemd-1"
-        elif verb == "start" and self.server:
+        elif verb == "start" and self.mount_error:
             return 1, ""
         elif verb == "start":
-            what = next(
+            source_line = next(
                 line for line in (self.units / "media.mount").read_text().splitlines() if line.startswith("What=")
             )
-            self.mounts["nfs4"] = what.removeprefix("What=").replace("%%", "%").replace(" ", "\\040")
+            self.mounts["nfs4"] = source_line.removeprefix("What=").replace("%%", "%").replace(" ", "\\040")
         return 0, ""
 
-    def put(self, source: str = MEDIA, kind: str = "nfs", **fields: Any) -> str:
+    def apply(self, source: str = MEDIA, kind: str = "nfs", **fields: Any) -> str:
         return host_mount.apply(CONN, Mount(source, self.path, kind, **fields), install_timeout=5)
 
-    def in_force(self, source: str = MEDIA, kind: str = "nfs", **fields: Any) -> bool:
+    def is_applied(self, source: str = MEDIA, kind: str = "nfs", **fields: Any) -> bool:
         return not host_mount.check(CONN, Mount(source, self.path, kind, **fields))
 
     def remove(self) -> None:
@@ -118,25 +118,25 @@ class Node:
 
 @pytest.fixture
 def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    there = Node(tmp_path)
-    mine = {"UNITS": there.units, "PROCESSES": there.processes, "BUSY_TIMEOUT": 0.0, "LOCK": tmp_path / "lock"}
-    for name, value in {**mine, "run": there.run}.items():
+    fake = Node(tmp_path)
+    overrides = {"UNITS": fake.units, "PROCESSES": fake.processes, "BUSY_TIMEOUT": 0.0, "LOCK": tmp_path / "lock"}
+    for name, value in {**overrides, "run": fake.run}.items():
         monkeypatch.setattr(remote, name, value)
-    monkeypatch.setattr(commands, "run", there.run)
-    monkeypatch.setattr(packages, "need", lambda *asked: there.installed.append(asked[:3]))
-    monkeypatch.setattr(host_mount, "run_feature", there.run_feature)
-    monkeypatch.setattr(host_mount, "KEYS", str(there.keys))
-    return there
+    monkeypatch.setattr(commands, "run", fake.run)
+    monkeypatch.setattr(packages, "need", lambda *args: fake.installed.append(args[:3]))
+    monkeypatch.setattr(host_mount, "run_feature", fake.run_feature)
+    monkeypatch.setattr(host_mount, "KEYS", str(fake.keys))
+    return fake
 
 
-def test_what_people_write_stays_text_in_a_unit() -> None:
+def test_percent_signs_are_escaped_in_a_mount_unit() -> None:
     text = units(Mount("nas:/volume1/100% family photos", "/mnt/photos", "nfs", "ro,context=a:b%c"))["mount"]
     assert "\nWhat=nas:/volume1/100%% family photos\nWhere=/mnt/photos\nType=nfs\nOptions=ro,context=a:b%%c\n" in text
     assert "Options=" not in units(Mount(MEDIA, "/mnt/media", "nfs"))["mount"]
 
 
-def test_the_units_of_nfs_are_as_nodes_have_them() -> None:
-    """A byte more would be a change on every node, for which all that uses the mount has to stop."""
+def test_the_nfs_units_match_the_units_on_deployed_nodes() -> None:
+    """Any difference would update every node, and everything that uses the mount would have to stop."""
     assert units(Mount(MEDIA, "/mnt/media", "nfs4", "ro")) == {
         "mount": """\
 # Managed by proxmox-swarm: change the settings, not this file.
@@ -167,119 +167,121 @@ RequiredBy=docker.service
     }
 
 
-def test_it_is_there_on_demand_and_a_second_time_changes_nothing(node: Node) -> None:
-    assert node.put() == "" and node.in_force() and not node.in_force("other:/media")
+def test_apply_creates_an_automount_and_is_idempotent(node: Node) -> None:
+    assert node.apply() == "" and node.is_applied() and not node.is_applied("other:/media")
     assert node.mounts == {"autofs": "systemd-1", "nfs4": MEDIA}
     node.log.clear()
-    node.put()
+    node.apply()
     assert node.log == ["reset-failed media.mount", "start media.mount"]
 
 
-def test_a_source_with_spaces_is_known_again(node: Node) -> None:
-    node.put("nas:/family photos 100%")
-    assert node.in_force("nas:/family photos 100%")
+def test_a_source_with_spaces_shows_no_drift(node: Node) -> None:
+    node.apply("nas:/family photos 100%")
+    assert node.is_applied("nas:/family photos 100%")
 
 
-def test_a_server_that_is_away_is_waited_for_and_one_that_refuses_is_an_error(node: Node) -> None:
-    node.server = "timeout"
-    assert "access denied" in node.put()
-    assert node.in_force(), "whoever looks into the folder tries again"
+def test_an_offline_server_is_tolerated_and_a_refused_mount_is_an_error(node: Node) -> None:
+    node.mount_error = "timeout"
+    assert "access denied" in node.apply()
+    assert node.is_applied(), "whoever looks into the folder tries again"
     node.remove()
-    node.server = "exit-code"
+    node.mount_error = "exit-code"
     with golden.raises(SystemExit, "mount.nfs: access denied by server", "os.mounts"):
-        node.put()
+        node.apply()
     assert node.mounts == {} and [*node.units.glob("media.*")] == [], "nothing of it stays"
 
 
-def test_a_program_that_fails_alike_has_the_servers_asked(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    asked, there = list[tuple[str, int]](), {"g3"}
+def test_a_glusterfs_or_ceph_mount_failure_is_an_error_only_if_a_server_is_reachable(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    probed, online = list[tuple[str, int]](), {"g3"}
 
     def connect(address: tuple[str, int], timeout: float) -> socket.socket:
-        asked.append(address)
-        if address[0] not in there:
+        probed.append(address)
+        if address[0] not in online:
             raise ConnectionRefusedError
         return socket.socket()
 
     monkeypatch.setattr(remote.socket, "create_connection", connect)
     volume: dict[str, Any] = {"source": "g1:/media", "kind": "glusterfs", "options": "ro,backup-volfile-servers=g2:g3"}
-    node.server = "exit-code"
+    node.mount_error = "exit-code"
     with golden.raises(SystemExit, "os.mounts"):
-        node.put(**volume)
-    assert asked == [("g1", 24007), ("g2", 24007), ("g3", 24007)]
-    there.clear()
-    assert "access denied" in node.put(**volume), "a node without its servers joins all the same"
-    there.add("10.0.0.2")
-    asked.clear()
+        node.apply(**volume)
+    assert probed == [("g1", 24007), ("g2", 24007), ("g3", 24007)]
+    online.clear()
+    assert "access denied" in node.apply(**volume), "a node without its servers joins all the same"
+    online.add("10.0.0.2")
+    probed.clear()
     with pytest.raises(SystemExit):
-        node.put("10.0.0.1,[fd00::2]:3300,10.0.0.2:/", "ceph", client="swarm", key="one")
-    assert asked == [("10.0.0.1", 6789), ("fd00::2", 3300), ("10.0.0.2", 6789)]
-    assert node.in_force(**volume) and node.installed[0] == ("mount.glusterfs", {"deb": "glusterfs-client"}, 5)
+        node.apply("10.0.0.1,[fd00::2]:3300,10.0.0.2:/", "ceph", client="swarm", key="one")
+    assert probed == [("10.0.0.1", 6789), ("fd00::2", 3300), ("10.0.0.2", 6789)]
+    assert node.is_applied(**volume) and node.installed[0] == ("mount.glusterfs", {"deb": "glusterfs-client"}, 5)
 
 
-def test_the_reason_is_what_mounting_failed_on_and_not_what_else_was_missed(node: Node) -> None:
+def test_a_mount_error_omits_unrelated_keyring_warnings(node: Node) -> None:
     noise = "auth: unable to find a keyring on /etc/ceph/keyring"
     fs: dict[str, Any] = {"source": "10.0.0.1:/", "kind": "ceph", "client": "swarm", "key": "one"}
-    node.server, node.said = "timeout", noise
-    golden.check(node.put(**fs))
+    node.mount_error, node.journal = "timeout", noise
+    golden.check(node.apply(**fs))
     node.remove()
-    node.server, node.said = "exit-code", f"mount error 2 = No such file or directory\n{noise}"
+    node.mount_error, node.journal = "exit-code", f"mount error 2 = No such file or directory\n{noise}"
     with golden.raises(SystemExit, "mount error 2 = No such file or directory", "os.mounts"):
-        node.put(**fs)
+        node.apply(**fs)
 
 
 def test_a_key_is_in_a_file_that_only_root_reads(node: Node) -> None:
     fs: dict[str, Any] = {"source": "10.0.0.1,10.0.0.2:/", "kind": "ceph", "client": "swarm"}
-    node.put(**fs, key="one==", options="noatime")
+    node.apply(**fs, key="one==", options="noatime")
     [file] = node.keys.iterdir()
     assert (file.read_text(), file.stat().st_mode & 0o777) == ("one==", 0o600)
     text = (node.units / "media.mount").read_text()
     assert f"\nType=ceph\nOptions=recover_session=clean,mount_timeout=20,noatime,name=swarm,secretfile={file}\n" in text
     assert "one==" not in text
-    assert node.in_force(**fs, key="one==", options="noatime") and not node.in_force(**fs, key="two==")
-    node.put(**fs, key="two==")
+    assert node.is_applied(**fs, key="one==", options="noatime") and not node.is_applied(**fs, key="two==")
+    node.apply(**fs, key="two==")
     assert file.read_text() == "two==" and node.log.count("stop media.mount media.automount") == 1
-    node.server = "exit-code"
+    node.mount_error = "exit-code"
     with pytest.raises(SystemExit):
-        node.put(**fs, key="wrong")
+        node.apply(**fs, key="wrong")
     assert file.read_text() == "two==", "as it was"
     assert "two==" not in repr(Mount(MEDIA, "/mnt/a", "ceph", key="two=="))
     node.remove()
     assert not node.keys.exists()
 
 
-def test_a_change_that_fails_is_taken_back(node: Node) -> None:
-    node.put()
-    node.server = "exit-code"
+def test_a_failed_change_is_rolled_back(node: Node) -> None:
+    node.apply()
+    node.mount_error = "exit-code"
     with pytest.raises(SystemExit, match="access denied"):
-        node.put("nas:/nothing")
-    node.server = ""
-    assert node.in_force() and node.put() == ""
+        node.apply("nas:/nothing")
+    node.mount_error = ""
+    assert node.is_applied() and node.apply() == ""
 
 
-def test_files_below_are_never_hidden(node: Node) -> None:
+def test_a_non_empty_mount_point_is_refused(node: Node) -> None:
     Path(node.path).mkdir()
     (Path(node.path) / "film").touch()
     with golden.raises(SystemExit, "film"):
-        node.put()
+        node.apply()
     assert node.log == []
 
 
-def test_what_is_mounted_by_hand_is_taken_on_from_its_own_source_only(node: Node) -> None:
+def test_a_manual_mount_is_adopted_only_if_its_source_matches(node: Node) -> None:
     node.mounts["nfs4"] = "old:/media"
-    node.tell()
+    node.write_mountinfo()
     with golden.raises(SystemExit, "old:/media"):
-        node.put()
+        node.apply()
     node.mounts["nfs4"] = MEDIA
-    node.tell()
-    node.put()
-    assert node.in_force() and "start media.automount" not in node.log, "it is on demand after the next boot"
+    node.write_mountinfo()
+    node.apply()
+    assert node.is_applied() and "start media.automount" not in node.log, "it is on demand after the next boot"
     (node.units / "media.mount").write_text("[Mount]\n")
     with golden.raises(SystemExit, "media.mount"):
-        node.put("nas:/other")
+        node.apply("nas:/other")
 
 
-def test_what_uses_it_is_named_and_keeps_it(node: Node) -> None:
-    node.put()
+def test_a_busy_mount_is_kept_and_the_error_names_its_users(node: Node) -> None:
+    node.apply()
     labels = {"com.docker.swarm.service.name": "shop_web"}
     mounts = [{"Type": "bind", "Source": f"{node.path}/films"}]
     node.containers = [
@@ -288,22 +290,22 @@ def test_what_uses_it_is_named_and_keeps_it(node: Node) -> None:
     ]
     node.process(7, "/dev/null", f"{node.path}/films/a")
     node.process(8, f"{node.path}/films/a", namespace="mnt:[2]")
-    for change in (node.remove, lambda: node.put("nas:/other")):
+    for change in (node.remove, lambda: node.apply("nas:/other")):
         with golden.raises(SystemExit, "7", "backup", "shop_web"):
             change()
-    assert node.in_force()
+    assert node.is_applied()
 
 
-def test_nothing_is_left_without_the_setting(node: Node) -> None:
-    node.put()
+def test_remove_deletes_the_units_and_the_mount_point(node: Node) -> None:
+    node.apply()
     node.remove()
     assert node.mounts == {} and [file for file in node.units.rglob("*") if file.is_file()] == []
     assert not Path(node.path).exists(), "a container that wants the folder does not start"
     node.remove()
 
 
-def test_somebody_s_own_mount_is_left_alone(node: Node) -> None:
+def test_remove_keeps_an_unmanaged_mount(node: Node) -> None:
     node.mounts["nfs4"] = MEDIA
-    node.tell()
+    node.write_mountinfo()
     node.remove()
     assert node.mounts and node.log == []

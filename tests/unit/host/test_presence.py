@@ -10,10 +10,10 @@ from proxmox_swarm.host import presence
 from proxmox_swarm.host.ssh import pool
 
 
-def test_the_host_key_decides_whether_a_host_is_there(server):
-    there = replace(server.target(), may_be_offline=True)
+def test_a_host_with_another_host_key_counts_as_offline(server):
+    target = replace(server.target(), may_be_offline=True)
     other_key = asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode().strip()
-    found = presence.offline([there, replace(there, node="moved", host_key=other_key)])
+    found = presence.offline([target, replace(target, node="moved", host_key=other_key)])
     assert list(found) == ["moved"]
     assert presence.is_other_machine(found["moved"])
 
@@ -25,7 +25,7 @@ def test_a_host_that_refuses_the_login_is_not_offline(server, client_key, tmp_pa
     assert server.logins == 0
 
 
-def test_a_host_that_is_off_is_dialled_once_and_briefly(server, monkeypatch):
+def test_an_offline_host_is_dialled_once_with_a_short_timeout(server, monkeypatch):
     timeouts = []
 
     async def dial(_target, timeout):
@@ -33,8 +33,8 @@ def test_a_host_that_is_off_is_dialled_once_and_briefly(server, monkeypatch):
         raise ConnectionError("no answer")
 
     monkeypatch.setattr(pool, "_dial", dial)
-    off = replace(server.target(), may_be_offline=True)
+    offline = replace(server.target(), may_be_offline=True)
     for _ in range(2):
-        (why,) = presence.offline([off, replace(server.target(), node="always on")]).values()
-    assert not presence.is_other_machine(why)
+        (error,) = presence.offline([offline, replace(server.target(), node="always on")]).values()
+    assert not presence.is_other_machine(error)
     assert timeouts == [pool.SHORT_DIAL_TIMEOUT]

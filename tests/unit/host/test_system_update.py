@@ -1,4 +1,4 @@
-"""What an update takes along: as apt tells it, and never the engine."""
+"""A system update includes the packages that apt lists, but never the engine."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from proxmox_swarm.host.remote import system_update
 from proxmox_swarm.host.remote.shared import apt, manager, packages
 
-#: A simulation on Debian 13: packages with and without a version that is there, of three origins.
+#: A simulated upgrade on Debian 13, with installed and new packages from several origins.
 SIMULATED = """\
 Reading package lists...
 Inst libssl3t64 [3.5.1-1] (3.5.1-1+deb13u1 Debian-Security:13/stable-security [amd64]) []
@@ -31,7 +31,7 @@ Inst containerd.io [1.7.24-1] (1.7.25-1 Docker CE:noble [amd64])
 """
 
 
-def newer(
+def upgradable(
     monkeypatch: pytest.MonkeyPatch, system: str, simulated: str, *, security: bool
 ) -> dict[str, tuple[str, str]]:
     monkeypatch.setattr(packages, "release", lambda: {"ID": system})
@@ -39,16 +39,16 @@ def newer(
     return system_update.main({"install": False, "security": security, "timeout": 5})["packages"]
 
 
-def test_ubuntu_names_its_security_updates_by_pocket(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert [*newer(monkeypatch, "ubuntu", NOBLE, security=True)] == ["libc6"]
-    assert [*newer(monkeypatch, "ubuntu", NOBLE, security=False)] == ["libc6", "cloud-init"]
+def test_ubuntu_security_updates_are_selected_by_pocket(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert [*upgradable(monkeypatch, "ubuntu", NOBLE, security=True)] == ["libc6"]
+    assert [*upgradable(monkeypatch, "ubuntu", NOBLE, security=False)] == ["libc6", "cloud-init"]
 
 
 @pytest.mark.parametrize(("security", "besides"), [(False, ["tzdata"]), (True, [])])
-def test_the_engine_stays_and_security_alone_is_less(
+def test_an_update_excludes_the_engine_and_can_be_limited_to_security_updates(
     security: bool, besides: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    found = newer(monkeypatch, "debian", SIMULATED, security=security)
+    found = upgradable(monkeypatch, "debian", SIMULATED, security=security)
     assert [*found] == ["libssl3t64", "openssl", "linux-image-amd64", *besides]
     assert found["openssl"] == (
         "3.5.1-1",
@@ -57,7 +57,7 @@ def test_the_engine_stays_and_security_alone_is_less(
 
 
 @pytest.mark.parametrize(
-    ("kernels", "waits"),
+    ("kernels", "needs_reboot"),
     [
         (["6.12.9+deb13-amd64"], False),
         (["6.12.9+deb13-amd64", "6.12.48+deb13-amd64"], True),
@@ -66,14 +66,14 @@ def test_the_engine_stays_and_security_alone_is_less(
         ([], False),
     ],
 )
-def test_a_newer_kernel_waits_for_a_reboot(
-    kernels: list[str], waits: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_newer_kernel_requires_a_reboot(
+    kernels: list[str], needs_reboot: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(apt, "BOOT", tmp_path)
     monkeypatch.setattr(apt, "REBOOT", tmp_path / "reboot-required")
     monkeypatch.setattr(apt.platform, "release", lambda: "6.12.9+deb13-amd64")
     for kernel in kernels:
         (tmp_path / f"vmlinuz-{kernel}").touch()
-    assert apt.Apt({}, 5).waits_for_reboot() == waits
+    assert apt.Apt({}, 5).waits_for_reboot() == needs_reboot
     (tmp_path / "reboot-required").touch()
     assert apt.Apt({}, 5).waits_for_reboot()

@@ -1,4 +1,4 @@
-"""A volume's data goes from one host to another as it is, by way of this process; real tar, in folders of this test."""
+"""Volume data is copied unchanged between hosts through this process. Uses real tar and temporary folders."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from proxmox_swarm.swarm.objects.volume_data import SSH_DATA, DataPath
 from tests import golden
 from tests.unit.host.ssh_server import Server
 
-#: Knows the volumes that were made, and containers that the test names; gives the folder to root with dockerd's own mode.
+#: A fake docker: logs its calls, lists the containers that the test sets, and resets the folder's mode like dockerd.
 DOCKER = """#!/bin/sh
 echo "$@" >>"{log}"
 [ "$1" = ps ] && cat "{users}" && exit
@@ -32,7 +32,7 @@ class Site:
 
     def __init__(self, tmp_path: Path, server: Server, other: Server) -> None:
         self.servers = (server, other)
-        self.source, self.target = (self._host(tmp_path, one, name) for name, one in (("a", server), ("b", other)))
+        self.source, self.target = (self._host(tmp_path, host, name) for name, host in (("a", server), ("b", other)))
         self.log, self.users = tmp_path / "b.log", tmp_path / "b.users"
 
     def _host(self, tmp_path: Path, server: Server, name: str) -> DataPath:
@@ -49,12 +49,12 @@ class Site:
         return Path(self.source.path)
 
     @property
-    def there(self) -> Path:
+    def destination(self) -> Path:
         return Path(self.target.path)
 
     @property
-    def arriving(self) -> Path:
-        return Path(f"{self.there.parent}{remote.STAGING_SUFFIX}")
+    def staging(self) -> Path:
+        return Path(f"{self.destination.parent}{remote.STAGING_SUFFIX}")
 
     def copy(self) -> None:
         SSH_DATA.copy(self.source.node, SSH_DATA.measure(self.source), self.target, lambda size: None)
@@ -78,7 +78,7 @@ def site(tmp_path: Path, server: Server, client_key: Path) -> Iterator[Site]:
 
 
 def fill(data: Path) -> None:
-    """What databases and people leave in a volume."""
+    """Fill a volume with the kinds of files that databases and users create."""
     (data / "folder" / "deep").mkdir(parents=True)
     (data / "file").write_bytes(os.urandom(3_000_000))
     os.link(data / "file", data / "folder" / "same")
@@ -99,24 +99,24 @@ def fill(data: Path) -> None:
     data.chmod(0o700)
 
 
-def test_it_arrives_with_all_that_belongs_to_it_and_becomes_the_volume_in_one_step(site: Site) -> None:
+def test_a_copy_preserves_data_and_metadata_and_becomes_the_volume_when_placed(site: Site) -> None:
     site.copy()
-    assert not site.there.exists()
+    assert not site.destination.exists()
     assert site.place(**{"com.docker.stack.namespace": "shop"})
     assert SSH_DATA.measure(site.target, contents=True).sha256 == SSH_DATA.measure(site.source, contents=True).sha256
-    assert (site.there / "file").samefile(site.there / "folder" / "same")
-    assert (site.there / "file").stat().st_mtime_ns == 1_600_000_000_123_456_789
-    assert os.getxattr(site.there / "file", "user.note") == b"a\0b"
-    assert (site.there / "folder").stat().st_mode & 0o7777 == 0o2750
-    assert (site.there / "sparse").stat().st_blocks * 512 < 1 << 20
-    assert site.there.stat().st_mode & 0o777 == 0o700, "dockerd has changed it"
-    assert not (site.there / "socket").exists()
+    assert (site.destination / "file").samefile(site.destination / "folder" / "same")
+    assert (site.destination / "file").stat().st_mtime_ns == 1_600_000_000_123_456_789
+    assert os.getxattr(site.destination / "file", "user.note") == b"a\0b"
+    assert (site.destination / "folder").stat().st_mode & 0o7777 == 0o2750
+    assert (site.destination / "sparse").stat().st_blocks * 512 < 1 << 20
+    assert site.destination.stat().st_mode & 0o777 == 0o700, "dockerd has changed it"
+    assert not (site.destination / "socket").exists()
     assert "volume create --label com.docker.stack.namespace=shop -- shop_data" in site.log.read_text()
-    assert not site.arriving.exists()
+    assert not site.staging.exists()
 
 
 @pytest.mark.parametrize("change", ["content", "mode", "link", "time", "attribute", "gone"])
-def test_any_difference_counts(site: Site, change: str) -> None:
+def test_any_change_of_content_or_metadata_changes_the_checksum(site: Site, change: str) -> None:
     before = SSH_DATA.measure(site.source, contents=True)
     file = site.data / "file"
     times = file.stat()
@@ -142,48 +142,48 @@ def test_any_difference_counts(site: Site, change: str) -> None:
     assert SSH_DATA.measure(site.source, contents=True).sha256 != before.sha256
 
 
-def test_half_a_copy_is_no_volume_and_the_next_one_starts_anew(site: Site) -> None:
+def test_a_partial_copy_is_not_placed_and_the_next_copy_starts_from_scratch(site: Site) -> None:
     parts = []
 
-    def breaks_off(size: int) -> None:
+    def disconnect(size: int) -> None:
         parts.append(size)
         site.servers[0].break_connections()
 
     with pytest.raises(HostError):
-        SSH_DATA.copy(site.source.node, SSH_DATA.measure(site.source), site.target, breaks_off)
+        SSH_DATA.copy(site.source.node, SSH_DATA.measure(site.source), site.target, disconnect)
     assert parts
-    assert not site.there.exists()
-    (site.arriving / remote.DATA).mkdir(parents=True, exist_ok=True)
-    (site.arriving / remote.DATA / "left over").touch()
+    assert not site.destination.exists()
+    (site.staging / remote.DATA).mkdir(parents=True, exist_ok=True)
+    (site.staging / remote.DATA / "left over").touch()
     assert not site.place(), "it is not what the other node has"
-    assert not site.there.exists()
+    assert not site.destination.exists()
     site.copy()
     assert site.place()
-    assert not (site.there / "left over").exists()
+    assert not (site.destination / "left over").exists()
 
 
-def test_what_was_there_is_replaced_at_once(site: Site) -> None:
-    site.there.mkdir(parents=True)
-    (site.there / "old").touch()
+def test_existing_data_is_replaced_only_when_the_copy_is_placed(site: Site) -> None:
+    site.destination.mkdir(parents=True)
+    (site.destination / "old").touch()
     site.copy()
-    assert (site.there / "old").exists()
+    assert (site.destination / "old").exists()
     assert site.place()
-    assert not (site.there / "old").exists()
-    assert (site.there / "file").exists()
+    assert not (site.destination / "old").exists()
+    assert (site.destination / "file").exists()
     assert site.place(), "done already"
 
 
-def test_a_container_that_started_meanwhile_keeps_its_volume(site: Site) -> None:
+def test_a_volume_is_not_replaced_if_a_container_started_during_the_copy(site: Site) -> None:
     site.copy()
     site.users.write_text("shop_db.1.x\n")
     with golden.raises(CommandFailed, "shop_db.1.x"):
         site.place()
-    assert not site.there.exists()
+    assert not site.destination.exists()
     SSH_DATA.clear(site.target)
-    assert not site.arriving.exists()
+    assert not site.staging.exists()
 
 
-def test_either_end_says_why_it_failed(site: Site) -> None:
+def test_a_tar_error_on_the_source_or_the_target_is_reported(site: Site) -> None:
     failing = "#!/bin/sh\necho 'tar: ./file: No space left on device' >&2; exit 2\n"
     site.servers[1].program("tar", failing)
     with golden.raises(CommandFailed, "shop_data", "b", "tar: ./file: No space left on device"):
@@ -194,15 +194,15 @@ def test_either_end_says_why_it_failed(site: Site) -> None:
         site.copy()
 
 
-def test_replaced_data_is_kept_as_a_volume_of_no_stack(site: Site) -> None:
-    site.there.mkdir(parents=True, mode=0o700)
-    (site.there / "old").write_text("old")
+def test_replaced_data_is_kept_as_a_volume_without_a_stack_label(site: Site) -> None:
+    site.destination.mkdir(parents=True, mode=0o700)
+    (site.destination / "old").write_text("old")
     site.copy()
     assert site.place(".kept", stack="shop")
-    kept = Path(f"{site.there.parent}.kept", "_data")
+    kept = Path(f"{site.destination.parent}.kept", "_data")
     assert ((kept / "old").read_text(), kept.stat().st_mode & 0o777) == ("old", 0o700)
     assert "volume create -- shop_data.kept" in site.log.read_text()
-    assert not (site.there / "old").exists()
+    assert not (site.destination / "old").exists()
 
 
 def test_a_bind_folder_is_copied_through_symbolic_links_and_gets_its_parents(site: Site, tmp_path: Path) -> None:
@@ -213,7 +213,7 @@ def test_a_bind_folder_is_copied_through_symbolic_links_and_gets_its_parents(sit
     assert not SSH_DATA.measure(site.target).owner
     site.copy()
     assert site.place(".kept")
-    assert site.there.is_symlink() and list(real.parent.iterdir()) == [real]
+    assert site.destination.is_symlink() and list(real.parent.iterdir()) == [real]
     assert (real / "file").read_bytes() == (site.data / "file").read_bytes()
     assert not site.log.exists(), "a path is not registered as a volume"
 
@@ -222,19 +222,19 @@ def test_a_bind_folder_is_copied_through_symbolic_links_and_gets_its_parents(sit
 def test_a_single_file_is_copied_and_the_previous_one_is_kept(site: Site, tmp_path: Path, name: str) -> None:
     site.bind(tmp_path / "a" / name, tmp_path / "b" / name)
     site.data.write_text("new")
-    site.there.write_text("old")
+    site.destination.write_text("old")
     assert SSH_DATA.measure(site.target).entries == 1
     site.copy()
     assert site.place(".kept")
-    assert (site.there.read_text(), Path(f"{site.there}.kept").read_text()) == ("new", "old")
+    assert (site.destination.read_text(), Path(f"{site.destination}.kept").read_text()) == ("new", "old")
     with pytest.raises(CommandFailed, match=r"\.kept"):
         SSH_DATA.empty(site.target, SSH_DATA.measure(site.source).owner, ".kept")
-    assert (site.there.read_text(), Path(f"{site.there}.kept").read_text()) == ("new", "old")
+    assert (site.destination.read_text(), Path(f"{site.destination}.kept").read_text()) == ("new", "old")
 
 
 def test_an_empty_start_keeps_the_previous_data_and_sets_the_owner(site: Site, tmp_path: Path) -> None:
     site.bind(site.data, tmp_path / "db")
-    (site.there / "old").mkdir(parents=True)
+    (site.destination / "old").mkdir(parents=True)
     owner = SSH_DATA.measure(site.source).owner
     for suffix in (".first", ".second"):
         SSH_DATA.empty(site.target, owner, suffix)

@@ -1,4 +1,4 @@
-"""The firewall's rules out of the settings, and a node that never keeps rules through which nobody can log in."""
+"""Firewall rules: rendering from the settings, and the rollback of rules that block SSH logins."""
 
 from __future__ import annotations
 
@@ -58,18 +58,18 @@ TARGET = Target(node="app-1", address="10.0.4.30", user="ops", host_key="ssh-ed2
 RULES = {"iptables": V4}
 
 
-def test_the_rules_say_what_the_settings_say() -> None:
+def test_the_rules_match_the_settings() -> None:
     opened = Firewall.model_validate(DECLARED).open
-    found = rules(opened, ["10.0.4.30", "10.0.4.31"], data_path_port=7789, shared_address=True)
-    assert found["iptables"] == V4
-    v6 = [line for line in found["ip6tables"].splitlines() if line.startswith("-A PROXMOX-SWARM-OPEN -s")]
+    rendered = rules(opened, ["10.0.4.30", "10.0.4.31"], data_path_port=7789, shared_address=True)
+    assert rendered["iptables"] == V4
+    v6 = [line for line in rendered["ip6tables"].splitlines() if line.startswith("-A PROXMOX-SWARM-OPEN -s")]
     assert v6 == [
         "-A PROXMOX-SWARM-OPEN -s ::/0 -p udp --dport 53 -j RETURN",
         "-A PROXMOX-SWARM-OPEN -s ::/0 -p tcp --dport 80 -j RETURN",
         "-A PROXMOX-SWARM-OPEN -s 2001:db8::7/128 -p tcp --dport 9443 -j RETURN",
     ]
-    turned = dict(reversed(opened.items()))
-    assert found == rules(turned, ["10.0.4.31", "10.0.4.30"], data_path_port=7789, shared_address=True)
+    reordered = dict(reversed(opened.items()))
+    assert rendered == rules(reordered, ["10.0.4.31", "10.0.4.30"], data_path_port=7789, shared_address=True)
     files = rules(opened, ["10.0.4.30", "10.0.4.31"], data_path_port=7789, shared_address=True, files=True)["iptables"]
     assert sorted({*files.splitlines()} - {*V4.splitlines()}) == [
         f"-A PROXMOX-SWARM-NODES -p tcp --dport {ports} -j RETURN" for ports in ("24007:24008", "49152:49251")
@@ -78,115 +78,115 @@ def test_the_rules_say_what_the_settings_say() -> None:
 
 
 class Node:
-    """A node on which rules are tried, kept and taken back."""
+    """A fake node that records the firewall actions."""
 
     def __init__(self) -> None:
-        self.did: list[str] = []
+        self.actions: list[str] = []
 
     def run_feature(self, _: Any, name: str, action: str, *_args: Any, **__: Any) -> dict[str, Any]:
         assert name == "firewall"
-        self.did.append(action)
+        self.actions.append(action)
         return {}
 
 
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch) -> Node:
-    there = Node()
-    monkeypatch.setattr(firewall, "run_feature", there.run_feature)
-    return there
+    fake = Node()
+    monkeypatch.setattr(firewall, "run_feature", fake.run_feature)
+    return fake
 
 
-def test_rules_stay_once_a_new_login_has_come_through_them(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(firewall, "verify_login", lambda *_: node.did.append("login"))
+def test_rules_are_persisted_after_a_new_login_succeeds(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(firewall, "verify_login", lambda *_: node.actions.append("login"))
     firewall.apply(Connection(TARGET), RULES)
     firewall.apply(Connection(TARGET), RULES, guests=["10.0.4.32"])
-    assert node.did == ["try", "login", "apply", "try", "login", "apply", "admit"]
+    assert node.actions == ["try", "login", "apply", "try", "login", "apply", "admit"]
 
 
-def test_rules_that_lock_us_out_are_taken_back(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rules_that_block_ssh_are_rolled_back(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise Unreachable("connecting by SSH", cause="port 22 does not answer within 15 s")
 
     monkeypatch.setattr(firewall, "verify_login", refuse)
     with golden.raises(HostError, "app-1", "port 22 does not answer", "os.firewall.ssh"):
         firewall.apply(Connection(TARGET), RULES)
-    assert node.did == ["try", "undo"]
+    assert node.actions == ["try", "undo"]
 
 
 class System:
-    """The programs that the node's own one calls."""
+    """Fakes of the system commands that the remote program calls."""
 
     def __init__(self) -> None:
-        self.ran: list[str] = []
+        self.commands: list[str] = []
         self.failing = ""
         self.interface = "ens18"
 
     def run(self, *argv: str) -> subprocess.CompletedProcess[str]:
-        words = " ".join(Path(word).name if word.startswith("/") else word for word in argv)
-        self.ran.append(words)
+        command = " ".join(Path(word).name if word.startswith("/") else word for word in argv)
+        self.commands.append(command)
         listed = f'[{{"ifname": "{self.interface}", "addr_info": [{{"local": "10.0.4.30"}}]}}]'
-        failed = bool(self.failing) and words.startswith(self.failing)
+        failed = bool(self.failing) and command.startswith(self.failing)
         return subprocess.CompletedProcess(argv, int(failed), listed if argv[0] == "ip" else "", "no such match\n")
 
 
 @pytest.fixture
 def system(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> System:
-    there = System()
-    monkeypatch.setattr(commands, "run", there.run)
-    monkeypatch.setattr(remote, "run", there.run)
+    fake = System()
+    monkeypatch.setattr(commands, "run", fake.run)
+    monkeypatch.setattr(remote, "run", fake.run)
     for name, file in (("LOADER", "load"), ("RULES", "kept"), ("TRIAL", "trial"), ("UNIT", "boot.service")):
         monkeypatch.setattr(remote, name, tmp_path / file)
-    return there
+    return fake
 
 
 TRY = {"action": "try", "rules": RULES, "loader": "#!/bin/sh\n", "address": "10.0.4.30", "timeout": 60}
 
 
-def test_the_node_takes_rules_back_by_itself(system: System) -> None:
+def test_the_rollback_timer_starts_before_the_trial_rules_are_loaded(system: System) -> None:
     remote.main(TRY)
-    timer, trial = system.ran[-2:]
+    timer, trial = system.commands[-2:]
     assert "--on-active=60" in timer and timer.endswith("load kept") and trial == "load trial"
     assert not remote.RULES.exists(), "nothing is kept yet"
 
 
-def test_rules_that_the_kernel_does_not_take_change_nothing(system: System) -> None:
+def test_rules_that_the_kernel_rejects_are_rolled_back(system: System) -> None:
     system.failing = "load trial"
     with golden.raises(SystemExit, "no such match"):
         remote.main(TRY)
-    assert system.ran[-2:] == ["systemctl stop proxmox-swarm-firewall-undo.timer", "load kept"]
+    assert system.commands[-2:] == ["systemctl stop proxmox-swarm-firewall-undo.timer", "load kept"]
 
 
-def test_without_a_way_back_nothing_is_tried(system: System) -> None:
+def test_no_rules_are_loaded_if_the_rollback_timer_fails(system: System) -> None:
     system.failing = "systemd-run"
     with golden.raises(SystemExit):
         remote.main(TRY)
-    assert "load trial" not in system.ran
+    assert "load trial" not in system.commands
 
 
-def test_a_node_whose_own_interface_counts_as_docker_s_is_refused(system: System) -> None:
+def test_a_node_interface_named_like_a_docker_bridge_is_refused(system: System) -> None:
     system.interface = "br-lan"
     with pytest.raises(SystemExit, match="br-lan"):
         remote.main(TRY)
 
 
-def test_what_is_kept_comes_back_at_boot_and_all_of_it_goes(system: System, tmp_path: Path) -> None:
+def test_applied_rules_are_enabled_at_boot_and_remove_deletes_all_files(system: System, tmp_path: Path) -> None:
     remote.main(TRY)
     remote.main({"action": "apply", "unit": "[Unit]\n"})
-    assert remote.read_rules(remote.RULES) == RULES and "systemctl enable boot.service" in system.ran
+    assert remote.read_rules(remote.RULES) == RULES and "systemctl enable boot.service" in system.commands
     remote.main({"action": "remove"})
-    assert "load kept" in system.ran and list(tmp_path.iterdir()) == []
+    assert "load kept" in system.commands and list(tmp_path.iterdir()) == []
 
 
-def test_the_kernel_s_rules_are_compared_as_iptables_writes_them(system: System, monkeypatch: Any) -> None:
+def test_check_detects_drift_in_the_saved_and_the_loaded_rules(system: System, monkeypatch: Any) -> None:
     remote.main(TRY)
     remote.main({"action": "apply", "unit": "[Unit]\n"})
-    look = {"action": "check", "rules": RULES}
-    assert remote.main(look) == []
-    assert remote.main({**look, "rules": {"iptables": "other"}}) == ["rules"]
+    check_args = {"action": "check", "rules": RULES}
+    assert remote.main(check_args) == []
+    assert remote.main({**check_args, "rules": {"iptables": "other"}}) == ["rules"]
 
     def run(*argv: str) -> subprocess.CompletedProcess[str]:
-        there = "-A PREROUTING -j PROXMOX-SWARM\n" if argv[0] == "unshare" else ":PREROUTING ACCEPT [5:300]\n"
-        return subprocess.CompletedProcess(argv, 0, there, "")
+        output = "-A PREROUTING -j PROXMOX-SWARM\n" if argv[0] == "unshare" else ":PREROUTING ACCEPT [5:300]\n"
+        return subprocess.CompletedProcess(argv, 0, output, "")
 
     monkeypatch.setattr(remote, "run", run)
-    assert remote.main(look) == ["rules"], "flushed by hand"
+    assert remote.main(check_args) == ["rules"], "flushed by hand"

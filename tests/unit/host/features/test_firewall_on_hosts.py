@@ -1,4 +1,4 @@
-"""What the firewall finds on a host that has containers and servers of its own."""
+"""Firewall checks on an existing host that runs standalone containers and other servers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def container(name, address, port, labels=None):
 
 @pytest.fixture
 def engine(monkeypatch):
-    has = {
+    objects = {
         "container": [
             container("camera", "::", "8080"),
             container("private", "127.0.0.1", "8081"),
@@ -39,31 +39,31 @@ def engine(monkeypatch):
     }
 
     def run(*argv, **_):
-        said = SS if argv[0] == "ss" else "id" if argv[2] == "ls" else json.dumps(has[argv[1]])
-        return subprocess.CompletedProcess(argv, 0, said, "")
+        output = SS if argv[0] == "ss" else "id" if argv[2] == "ls" else json.dumps(objects[argv[1]])
+        return subprocess.CompletedProcess(argv, 0, output, "")
 
     monkeypatch.setattr(commands, "run", run)
     monkeypatch.setattr(remote, "run", run)
     monkeypatch.setattr(firewall, "run_feature", lambda _, __, action, *a, **k: remote.main({"action": action}))
-    return has
+    return objects
 
 
-def closed(*opened):
+def closed_ports(*opened):
     return firewall.require_no_blocked_containers(SimpleNamespace(target="ida"), opened)
 
 
-def test_a_port_of_the_host_s_own_container_is_not_closed(engine):
+def test_blocking_the_port_of_a_standalone_container_is_refused(engine):
     with pytest.raises(firewall.CutsOffContainers) as refused:
-        closed("22/tcp")
+        closed_ports("22/tcp")
     assert (refused.value.ports, refused.value.bridges) == ({"8080/tcp": "camera"}, {})
 
 
-def test_a_bridge_that_the_rules_take_for_outside_is_refused(engine):
+def test_a_bridge_that_the_rules_treat_as_external_is_refused(engine):
     engine["network"].append({"Name": "sensors", "Options": {"com.docker.network.bridge.name": "sens0"}})
     with pytest.raises(firewall.CutsOffContainers) as refused:
-        closed("22/tcp", "8080/tcp")
+        closed_ports("22/tcp", "8080/tcp")
     assert refused.value.bridges == {"sens0": "sensors"}
 
 
-def test_other_servers_that_will_be_closed_are_named(engine):
-    assert closed("22/tcp", "8080/tcp") == ["445/tcp (smbd)", "51820/udp (kernel)"]
+def test_other_listening_ports_that_will_be_blocked_are_listed(engine):
+    assert closed_ports("22/tcp", "8080/tcp") == ["445/tcp (smbd)", "51820/udp (kernel)"]

@@ -92,7 +92,7 @@ class Node:
 
 @pytest.fixture
 def node(tmp_path, monkeypatch):
-    there = Node(tmp_path)
+    fake = Node(tmp_path)
     remote = "proxmox_swarm.host.remote."
     names = ("firewall", "gluster_server", "ldap", "mount", "route_wait", "virtual_ip")
     for module in (undo, *(importlib.import_module(f"{remote}features.{name}") for name in names)):
@@ -110,24 +110,24 @@ def node(tmp_path, monkeypatch):
     monkeypatch.setattr(script, "run_script", run_script)
     monkeypatch.setattr(ldap, "run_script", lambda *_, **__: {"away": []})
     monkeypatch.setattr(firewall, "verify_login", lambda *_: None)
-    monkeypatch.setattr(commands, "subprocess", SimpleNamespace(run=there.run, DEVNULL=None))
+    monkeypatch.setattr(commands, "subprocess", SimpleNamespace(run=fake.run, DEVNULL=None))
     monkeypatch.setattr(engine, "request", lambda path: {"DockerRootDir": "/var/lib/docker"})
-    monkeypatch.setattr(shutil, "which", there.which)
+    monkeypatch.setattr(shutil, "which", fake.which)
     monkeypatch.setattr(packages, "release", lambda: {"ID": "debian"})
     monkeypatch.setattr(undo, "RECORD", tmp_path / "var/lib/proxmox-swarm/features.json")
     monkeypatch.setattr(undo, "run", commands.run)
-    return there
+    return fake
 
 
 def features(root):
-    """Apply and remove of each feature."""
+    """Return the apply and remove functions of each feature."""
     texts = (virtual_ip.configuration(ADDRESS, [ADDRESS], "10.0.4.20", 24), virtual_ip.health_check(ADDRESS, 443))
     directory = ldap.Directory(["ldaps://dir"], "dc=org", ["ops"], ["publickey"], sudo=["ops"], ca="CA\n")
     server = glusterfs.Server("app-1", f"{root}/data", {"app-1": ADDRESS}, {"shared": f"{root}/data/shared/brick"})
 
     def mounted(*fields):
-        one = mount.Mount("nas:/x", f"{root}/mnt/nas/{fields[0]}", *fields[1:])
-        return lambda: mount.apply(SSH, one, install_timeout=1), lambda: mount.remove(SSH, one.path)
+        spec = mount.Mount("nas:/x", f"{root}/mnt/nas/{fields[0]}", *fields[1:])
+        return lambda: mount.apply(SSH, spec, install_timeout=1), lambda: mount.remove(SSH, spec.path)
 
     def route_wait(action):
         return lambda: script.run_feature(SSH, "route_wait", action, {"seconds": 1}, what=action, timeout=1)
@@ -173,17 +173,17 @@ def test_a_unit_that_has_hit_the_start_limit_is_started(node, name, unit):
 
 @pytest.mark.parametrize("order", [list, reversed])
 def test_features_share_folders_and_packages_in_any_order(node, order):
-    before, every = node.snapshot(), list(features(node.root).values())
-    for apply, _ in every:
+    before, all_features = node.snapshot(), list(features(node.root).values())
+    for apply, _ in all_features:
         apply()
-    for _, remove in order(every):
+    for _, remove in order(all_features):
         remove()
         assert ("nfs-common" in node.packages) == any((node.units / f"{n}.mount").exists() for n in ("media", "photos"))
     assert node.snapshot() == before
 
 
 @pytest.mark.parametrize("name", ["glusterfs", "nfs", "virtual_ip"])
-def test_what_the_node_had_before_stays(node, name):
+def test_remove_keeps_preexisting_packages_units_and_files(node, name):
     node.packages |= {*PROGRAMS.values()}
     node.enabled |= {"keepalived.service", "glusterd.service"}
     node.active |= {"glusterd.service"}
@@ -207,7 +207,7 @@ def test_what_the_node_had_before_stays(node, name):
         ("ceph", "ceph-common", "etc/ceph/ceph.client.admin.keyring", "key\n"),
     ],
 )
-def test_a_client_that_the_user_needs_stays(node, name, package, file, text):
+def test_remove_keeps_a_client_package_that_the_user_needs(node, name, package, file, text):
     apply, remove = features(node.root)[name]
     apply()
     (node.root / file).write_text(text)
@@ -232,6 +232,6 @@ def test_a_feature_from_an_earlier_release_is_removed_without_a_record(node, nam
     apply()
     undo.RECORD.unlink()
     remove()
-    left = {path for path in node.root.rglob("*") if path.is_file()} - files
-    assert [path for path in left if path.relative_to(node.root).parts[0] not in ("data", "run")] == []
+    remaining = {path for path in node.root.rglob("*") if path.is_file()} - files
+    assert [path for path in remaining if path.relative_to(node.root).parts[0] not in ("data", "run")] == []
     assert (node.enabled, node.active, node.rules) == (set(), set(), {})

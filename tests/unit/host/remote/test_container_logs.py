@@ -11,7 +11,7 @@ def frame(stream, text):
     return bytes([stream, 0, 0, 0]) + len(STAMP + text).to_bytes(4, "big") + STAMP + text
 
 
-def test_a_long_line_is_joined_and_the_last_needs_no_line_end():
+def test_a_split_line_is_joined_and_the_last_line_needs_no_newline():
     sent = frame(1, b"long ") + frame(2, b"error\n") + frame(1, b"line\n") + frame(1, b"\xff end")
     assert list(lines(BytesIO(sent))) == [(TIME, "error"), (TIME, "long line"), (TIME, "\ufffd end")]
 

@@ -15,14 +15,14 @@ from proxmox_swarm.host import remote, script
 
 ROOT = Path(remote.__file__).parent
 MODULES = sorted(str(path.relative_to(ROOT).with_suffix("")) for path in ROOT.rglob("[a-z]*.py"))
-#: What later versions have added that is likely to be reached for.
+#: Commonly used names that were added after Python 3.9.
 NEWER = {"tomllib", "pairwise", "batched", "file_digest", "UTC", "StrEnum", "Self", "TypeAlias", "bit_count"}
 NEWER |= {"freedesktop_os_release", "hardlink_to", "slots", "kw_only", "ignore_cleanup_errors", "process_group"}
 TYPES = {"None", "str", "int", "float", "bytes", "list", "dict", "tuple", "Path"}
 
 
 def evaluated(node: ast.AST) -> Iterator[ast.AST]:
-    """All but annotations."""
+    """Yield all syntax nodes except annotations."""
     yield node
     for child in ast.iter_child_nodes(node):
         if child not in (getattr(node, "annotation", None), getattr(node, "returns", None)):
@@ -45,25 +45,25 @@ def is_too_new(node: ast.AST) -> bool:
 
 
 @pytest.mark.parametrize("name", MODULES)
-def test_nothing_newer_is_used_and_nothing_that_is_not_sent(name: str) -> None:
+def test_a_module_uses_only_python_3_9_and_the_shared_modules(name: str) -> None:
     nodes = list(evaluated(ast.parse((ROOT / f"{name}.py").read_text(), feature_version=(3, 9))))
     assert [ast.unparse(node) for node in nodes if is_too_new(node)] == []
     imported = {node.module or "." for node in nodes if isinstance(node, ast.ImportFrom)}
     imported |= {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
     assert "__future__" in imported, "annotations must not be evaluated"
     assert {
-        each.partition(".")[0] for each in imported if not each.startswith(script.SHARED)
+        module.partition(".")[0] for module in imported if not module.startswith(script.SHARED)
     } <= sys.stdlib_module_names
 
 
 @pytest.fixture(scope="module")
 def python() -> str:
-    oldest = shutil.which("python3.9")  # a version manager's shim may have nothing behind it
+    oldest = shutil.which("python3.9")  # a version manager's shim may point to no installation
     return oldest if oldest and subprocess.run([oldest, "-V"], capture_output=True).returncode == 0 else sys.executable
 
 
 @pytest.mark.parametrize("name", [name for name in MODULES if not name.startswith("shared/")])
 def test_a_program_loads_as_it_is_sent(name: str, python: str) -> None:
     text = f"{script.definitions(name)}\nassert callable(main)"
-    done = subprocess.run([python, "-I", "-S", "-"], input=text, capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
+    result = subprocess.run([python, "-I", "-S", "-"], input=text, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr

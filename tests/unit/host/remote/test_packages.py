@@ -1,4 +1,4 @@
-"""Which system gets which packages from where, and what is refused. The real apt and dnf are in tests/lab/lab."""
+"""Packages and repositories for each distribution. tests/lab/lab uses the real apt and dnf."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Node:
         self.commands: list[str] = []
         self.errors: list[str] = []
 
-    def runs(self, release: str) -> None:
+    def set_release(self, release: str) -> None:
         (self.root / "os-release").write_text(release)
 
     def run(self, argv: tuple[str, ...], *, env: dict[str, str], **_: Any) -> subprocess.CompletedProcess[str]:
@@ -49,7 +49,7 @@ class Node:
 
 @pytest.fixture
 def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    there = Node(tmp_path)
+    fake = Node(tmp_path)
     monkeypatch.setattr(packages, "RELEASE", tmp_path / "os-release")
     monkeypatch.setattr(packages, "PATH", str(tmp_path))
     for module, name in (
@@ -60,9 +60,9 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         (gluster_server, "OTHERS"),
     ):
         monkeypatch.setattr(module, name, tmp_path / "etc")
-    monkeypatch.setattr(subprocess, "run", there.run)
+    monkeypatch.setattr(subprocess, "run", fake.run)
     monkeypatch.setattr(manager.time, "sleep", lambda _: None)
-    return there
+    return fake
 
 
 @pytest.mark.parametrize(
@@ -74,10 +74,10 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         (ALMA, "rpm", "docker-ce.repo", f"baseurl={DOCKER}/rhel/10/$basearch/stable\n"),
     ],
 )
-def test_each_system_gets_its_repository_with_the_pinned_key_alone(
+def test_each_distribution_gets_its_repository_only_with_the_pinned_key(
     node: Node, release: str, kind: str, file: str, text: str
 ) -> None:
-    node.runs(release)
+    node.set_release(release)
     with golden.raises(SystemExit, FINGERPRINT, FINGERPRINTS[kind]):
         node.add_repository(KEY, FINGERPRINTS)
     with golden.raises(SystemExit, FINGERPRINT):
@@ -102,14 +102,14 @@ def test_each_system_gets_its_repository_with_the_pinned_key_alone(
 def test_a_mirror_is_trusted_with_its_declared_key(
     node: Node, release: str, file: str, text: str, keyring: str
 ) -> None:
-    node.runs(release)
+    node.set_release(release)
     docker_install.add_repository(packages.find(), source({"url": "http://mirror/linux", "key": KEY}))
     assert text in (node.root / "etc" / file).read_text()
     assert (node.root / "etc" / keyring).read_text() == KEY
 
 
-def test_a_mirror_without_a_declared_key_must_serve_dockers(node: Node) -> None:
-    node.runs(BOOKWORM)
+def test_a_mirror_without_a_declared_key_must_serve_the_docker_key(node: Node) -> None:
+    node.set_release(BOOKWORM)
     (node.root / "debian").mkdir()
     (node.root / "debian/gpg").write_text(KEY)
     with pytest.raises(SystemExit, match=rf"{FINGERPRINT}.*docker\.repository\.key"):
@@ -118,7 +118,7 @@ def test_a_mirror_without_a_declared_key_must_serve_dockers(node: Node) -> None:
 
 
 def test_an_offline_mirror_is_not_replaced_by_dockers_repository(node: Node) -> None:
-    node.runs(BOOKWORM)
+    node.set_release(BOOKWORM)
     docker_install.add_repository(packages.find(), source({"url": "http://mirror/linux", "key": KEY}))
     docker_install.update_lists(packages.find(), source({"url": "http://other/linux", "key": KEY}))
     assert "http://mirror/" in (node.root / "etc/sources.list.d/docker.list").read_text()
@@ -128,17 +128,17 @@ def test_an_offline_mirror_is_not_replaced_by_dockers_repository(node: Node) -> 
     ("error", "setting"),
     [(socket.gaierror(-3, "Temporary failure"), "os.dns"), (ConnectionRefusedError(), "docker.repository")],
 )
-def test_an_unreachable_key_names_the_setting_that_helps(
+def test_a_failed_key_download_names_the_relevant_setting(
     node: Node, monkeypatch: pytest.MonkeyPatch, error: OSError, setting: str
 ) -> None:
     def connect(*_: Any, **__: Any) -> None:
         raise error
 
     monkeypatch.setattr(socket, "create_connection", connect)
-    node.runs(BOOKWORM)
-    with pytest.raises(SystemExit) as ended:
+    node.set_release(BOOKWORM)
+    with pytest.raises(SystemExit) as raised:
         docker_install.add_repository(packages.find(), source(None))
-    assert [name for name in ("os.dns", "docker.repository") if name in str(ended.value)] == [setting]
+    assert [name for name in ("os.dns", "docker.repository") if name in str(raised.value)] == [setting]
 
 
 @pytest.mark.parametrize(
@@ -157,22 +157,22 @@ def test_an_unreachable_key_names_the_setting_that_helps(
 def test_a_package_mirror_that_does_not_resolve_names_the_dns_setting(
     node: Node, release: str, errors: list[str]
 ) -> None:
-    node.runs(release)
+    node.set_release(release)
     node.errors = errors
     with golden.raises(SystemExit, "deb.example", "os.dns"):
         packages.need(*PROGRAMS["nfs"], 5)
 
 
 @pytest.mark.parametrize("lock", ["lib/apt/lists/lock", "lib/dpkg/lock-frontend", "cache/apt/archives/lock"])
-def test_each_of_apts_locks_is_waited_for(node: Node, lock: str) -> None:
-    node.runs(NOBLE)
+def test_an_install_waits_for_each_apt_lock(node: Node, lock: str) -> None:
+    node.set_release(NOBLE)
     node.errors = [f"E: Could not get lock /var/{lock}. It is held by process 7 (apt-get)"]
     packages.need(*PROGRAMS["nfs"], 5)
     assert node.commands == ["apt-get update", "apt-get update", "apt-get install nfs-common"]
 
 
 def test_the_guest_agent_is_installed_and_started_only_where_it_is_missing(node: Node) -> None:
-    node.runs(BOOKWORM)
+    node.set_release(BOOKWORM)
     assert guest_agent.main({"timeout": 5}) == {"installed": True}
     (node.root / "qemu-ga").touch(mode=0o755)
     assert guest_agent.main({"timeout": 5}) == {"installed": False}
@@ -182,29 +182,29 @@ def test_the_guest_agent_is_installed_and_started_only_where_it_is_missing(node:
 
 
 def test_a_failure_has_command_and_reason_in_its_last_line(node: Node) -> None:
-    node.runs(ALMA)
+    node.set_release(ALMA)
     node.errors = ["", "noise\nError: \n Problem: conflicting requests\n  - nothing provides rpcbind\n"]
     with golden.raises(SystemExit, "dnf install nfs-utils", "rpcbind"):
         packages.need(*PROGRAMS["nfs4"], 5)
 
 
-def test_what_red_hats_relatives_lack_is_refused_before_any_command(node: Node) -> None:
-    node.runs(ROCKY)
-    for ask in (
+def test_features_unavailable_on_rhel_derivatives_are_refused_before_any_command(node: Node) -> None:
+    node.set_release(ROCKY)
+    for install in (
         lambda: packages.need(*PROGRAMS["ceph"], 5),
         lambda: packages.need(*PROGRAMS["glusterfs"], 5),
         lambda: gluster_server.main({"action": "apply", "files": {}, "timeout": 5}),
         lambda: ldap.main({"action": "install", "files": {}, "timeout": 5}),
     ):
         with golden.raises(SystemExit, "rocky 9.6"):
-            ask()
+            install()
     (node.root / "mount.ceph").touch(mode=0o755)
-    packages.need(*PROGRAMS["ceph"], 5)  # an image may bring it
+    packages.need(*PROGRAMS["ceph"], 5)  # an image may include it
     assert node.commands == []
 
 
-def test_another_release_is_not_updated(node: Node) -> None:
-    node.runs(ROCKY.replace("9.6", "8.10"))
+def test_an_unsupported_release_is_not_updated(node: Node) -> None:
+    node.set_release(ROCKY.replace("9.6", "8.10"))
     with golden.raises(SystemExit, "rocky 8.10"):
         system_update.main({"timeout": 5})
 

@@ -1,4 +1,4 @@
-"""The programs that read and move raft state on a manager, run here against folders of this test."""
+"""The programs that read and move Raft state on a manager, run against temporary folders."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def message(**fields: int | bytes) -> bytes:
 
 
 def crc32c(data: bytes, crc: int = 0) -> int:
-    """Bit by bit, as in RFC 3720, B.4."""
+    """Compute the checksum bit by bit, as in RFC 3720, B.4."""
     crc ^= 0xFFFFFFFF
     for byte in data:
         crc ^= byte
@@ -53,7 +53,7 @@ def crc32c(data: bytes, crc: int = 0) -> int:
 
 
 def frame(record: bytes) -> bytes:
-    """A record as etcd's log has it: a length with the padding to eight bytes in its upper part, then the record."""
+    """Frame a record as in etcd's log: a length whose upper bits hold the padding to eight bytes, then the record."""
     padding = -len(record) % 8
     length = len(record) | ((0x80 | padding) << 56 if padding else 0)
     return struct.pack("<Q", length) + record + b"\0" * padding
@@ -63,7 +63,7 @@ Records = list[tuple[int, bytes]]
 
 
 def log_of(records: Records, crc: int = 0) -> bytes:
-    """A file starts with the checksum so far; each record has that of all data up to it (server/storage/wal/encoder.go)."""
+    """Encode a log: the previous checksum, then records with a running checksum (server/storage/wal/encoder.go)."""
     log = frame(message(f1=4, f2=crc))
     for kind, data in records:
         crc = crc32c(data, crc)
@@ -96,7 +96,7 @@ def write(
     (raft / "wal-v3-encrypted" / name).write_bytes(log_of(log) + tail)
 
 
-def test_commit_index_and_last_entry_are_read_out_of_the_log(raft: Path) -> None:
+def test_the_commit_index_and_the_last_entry_are_read_from_the_log(raft: Path) -> None:
     write(raft, metadata("n1") + [r for i in range(1, 40) for r in entry(2, i, b"x" * i)] + state(3, 37))
     found = raft_position.read(raft)
     assert {k: found[k] for k in ("node_id", "commit", "term", "index")} == {
@@ -114,14 +114,14 @@ def test_entries_that_were_overwritten_after_an_election_do_not_count(raft: Path
     assert (found["term"], found["index"], found["commit"]) == (3, 11, 11)
 
 
-def test_logs_are_read_in_their_order(raft: Path) -> None:
+def test_log_files_are_read_in_order(raft: Path) -> None:
     write(raft, metadata("n1") + entry(2, 1) + state(2, 1))
     write(raft, metadata("n1") + entry(4, 9) + state(4, 8), "0000000000000001-0000000000000002.wal")
     found = raft_position.read(raft)
     assert (found["term"], found["index"], found["commit"]) == (4, 9, 8)
 
 
-def test_a_snapshot_that_is_ahead_of_the_log_counts(raft: Path) -> None:
+def test_a_snapshot_ahead_of_the_log_sets_the_position(raft: Path) -> None:
     write(raft, metadata("n1") + entry(2, 30) + state(2, 30))
     (raft / "snap-v3-encrypted" / "0000000000000005-00000000000003e8.snap").touch()
     (raft / "snap-v3-encrypted" / "db.tmp").touch()
@@ -130,19 +130,21 @@ def test_a_snapshot_that_is_ahead_of_the_log_counts(raft: Path) -> None:
 
 
 @pytest.mark.parametrize("tail", [log_of(entry(2, 3))[16:-9], b"\xff" * 64, b"\x10\0\0\0\0\0\0\0" + b"\x0b" * 16])
-def test_a_torn_end_is_left_out(raft: Path, tail: bytes) -> None:
+def test_a_torn_write_at_the_end_of_the_log_is_ignored(raft: Path, tail: bytes) -> None:
     write(raft, metadata("n1") + entry(2, 1) + entry(2, 2) + state(2, 2), tail=tail)
     found = raft_position.read(raft)
     assert (found["index"], found["commit"]) == (2, 2)
 
 
-def positions_on_the_way(records: Records) -> list[dict[str, object] | None]:
-    """The position after each number of records, from the values that they were made of."""
+def expected_positions(records: Records) -> list[dict[str, object] | None]:
+    """Return the expected position after each number of records, computed from their fields."""
     found: list[dict[str, object] | None] = [None]
     for kind, data in records:
         values = raft_position.fields(data)
-        now = found[-1] or {"node_id": "n1", "commit": 0, "term": 0, "index": 0}
-        found.append(now | {2: {"term": values[2], "index": values.get(3)}, 3: {"commit": values.get(3)}}.get(kind, {}))
+        current = found[-1] or {"node_id": "n1", "commit": 0, "term": 0, "index": 0}
+        found.append(
+            current | {2: {"term": values[2], "index": values.get(3)}, 3: {"commit": values.get(3)}}.get(kind, {})
+        )
     return found
 
 
@@ -151,14 +153,14 @@ snapshot_record = [(5, message(f1=0, f2=0))]
 logs = st.lists(
     st.builds(entry, numbers, numbers, st.binary(min_size=1, max_size=9)) | st.builds(state, numbers, numbers),
     max_size=4,
-).map(lambda made: metadata("n1") + snapshot_record + [record for records in made for record in records])
+).map(lambda groups: metadata("n1") + snapshot_record + [record for records in groups for record in records])
 seeds = st.integers(0, 2**32 - 1)
 
 
 @settings(max_examples=25, derandomize=True, database=None)
 @given(logs, seeds)
-def test_a_log_that_is_cut_anywhere_has_the_position_of_its_whole_records(records: Records, seed: int) -> None:
-    log, expected = log_of(records, seed), positions_on_the_way(records)
+def test_a_truncated_log_has_the_position_of_its_complete_records(records: Records, seed: int) -> None:
+    log, expected = log_of(records, seed), expected_positions(records)
     ends = [len(log_of(records[: count + 1], seed)) for count in range(len(records))]
     for size in range(len(log) + 1):
         assert raft_position.position([log[:size]], []) == expected[sum(end <= size for end in ends)]
@@ -167,7 +169,7 @@ def test_a_log_that_is_cut_anywhere_has_the_position_of_its_whole_records(record
 @settings(max_examples=8, derandomize=True, database=None)
 @given(logs, seeds)
 def test_no_flipped_bit_gives_a_position_that_the_node_never_had(records: Records, seed: int) -> None:
-    log, expected = log_of(records, seed), positions_on_the_way(records)
+    log, expected = log_of(records, seed), expected_positions(records)
     for bit in range(len(log) * 8):
         damaged = bytearray(log + b"\0" * 64)
         damaged[bit // 8] ^= 1 << bit % 8
@@ -178,13 +180,13 @@ def test_a_damaged_log_takes_linear_time() -> None:
     assert raft_position.position([frame(b"\xff" * 20_000_000)], []) is None
 
 
-def test_where_there_is_no_log_there_is_no_position(raft: Path) -> None:
+def test_a_missing_or_empty_log_has_no_position(raft: Path) -> None:
     assert raft_position.read(raft) is None
     write(raft, [])
     assert raft_position.read(raft) is None
 
 
-def test_it_is_read_out_of_a_packed_folder_too(raft: Path) -> None:
+def test_the_position_is_read_from_an_archive(raft: Path) -> None:
     write(raft, metadata("n1") + entry(2, 9) + state(2, 8))
     (raft / "snap-v3-encrypted" / "0000000000000001-0000000000000003.snap").touch()
     packed = swarm_files.pack(raft.parent)
@@ -195,13 +197,13 @@ def test_it_is_read_out_of_a_packed_folder_too(raft: Path) -> None:
 
 
 class Systemd:
-    """What the programs ask of systemd, and dockerd with it."""
+    """A fake systemd and dockerd."""
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.log: list[str] = []
         self.state = "active"
         self.guarded = False
-        self.refuses = ""
+        self.failing_step = ""
         self.containers: dict[str, dict] = {}
         monkeypatch.setattr(swarm_files, "request", self.request)
         monkeypatch.setattr(swarm_files, "run", self.run)
@@ -219,14 +221,14 @@ class Systemd:
         self.log.append(" ".join(argv[:2]))
         out, code = "", 0
         if argv[0] == "systemd-run":
-            self.guarded, code = True, 1 if self.refuses == "guard" else 0
+            self.guarded, code = True, 1 if self.failing_step == "guard" else 0
         elif argv[:2] == ("systemctl", "stop") and argv[2].endswith(".timer"):
             self.guarded = False
         elif argv[:2] == ("systemctl", "stop"):
             assert self.guarded, "a kill from here on must not leave dockerd stopped"
-            self.state = "active" if self.refuses == "stop" else "inactive"
+            self.state = "active" if self.failing_step == "stop" else "inactive"
         elif argv[:2] == ("systemctl", "start"):
-            self.state, code = ("failed", 1) if self.refuses == "start" else ("active", 0)
+            self.state, code = ("failed", 1) if self.failing_step == "start" else ("active", 0)
         elif argv[:2] == ("systemctl", "is-active"):
             out = self.state
         elif argv[0] == "journalctl":
@@ -248,15 +250,15 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Systemd:
     return Systemd(tmp_path / "docker", monkeypatch)
 
 
-class Out:
-    """A stdout whose bytes are kept."""
+class CapturedStdout:
+    """A stdout that captures its bytes."""
 
     def __init__(self) -> None:
         self.buffer = io.BytesIO()
 
 
-def saved(host: Systemd, monkeypatch: pytest.MonkeyPatch, **args: object) -> tuple[bytes, dict]:
-    out = Out()
+def save_state(host: Systemd, monkeypatch: pytest.MonkeyPatch, **args: object) -> tuple[bytes, dict]:
+    out = CapturedStdout()
     with monkeypatch.context() as patch:
         patch.setattr(sys, "stdout", out)
         result = host.main(save=True, **args)
@@ -268,49 +270,49 @@ def names(packed: bytes) -> set[str]:
         return {member.name for member in archive if member.isreg()}
 
 
-def test_it_is_packed_with_dockerd_stopped_and_dockerd_runs_before_anything_is_sent(
-    host: Systemd, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_save_archives_the_state_and_leaves_dockerd_running(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
     (host.swarm / "proxmox-swarm-recovery").touch()
-    packed, result = saved(host, monkeypatch)
+    packed, result = save_state(host, monkeypatch)
     assert names(packed) == {"./certificates/swarm-node.key", "./raft/wal-v3-encrypted/0.wal", "./docker-state.json"}
     assert result["size"] == len(packed)
     assert (host.state, host.guarded) == ("active", False)
     assert {p.name for p in host.root.iterdir()} == {"swarm"}, "nothing is left on the host"
 
 
-@pytest.mark.parametrize("refuses", ["guard", "stop", "start"])
-def test_whatever_fails_dockerd_is_started_again_or_its_last_words_are_told(
-    host: Systemd, monkeypatch: pytest.MonkeyPatch, refuses: str
+@pytest.mark.parametrize("failing_step", ["guard", "stop", "start"])
+def test_a_failed_save_leaves_dockerd_running_or_reports_its_log(
+    host: Systemd, monkeypatch: pytest.MonkeyPatch, failing_step: str
 ) -> None:
-    host.refuses = refuses
-    with pytest.raises(SystemExit, match="no such driver" if refuses == "start" else "dockerd"):
-        saved(host, monkeypatch)
-    assert host.state == ("failed" if refuses == "start" else "active")
-    assert host.guarded is (refuses == "start" or refuses == "guard"), "systemd goes on trying where we could not"
+    host.failing_step = failing_step
+    with pytest.raises(SystemExit, match="no such driver" if failing_step == "start" else "dockerd"):
+        save_state(host, monkeypatch)
+    assert host.state == ("failed" if failing_step == "start" else "active")
+    assert host.guarded is (failing_step == "start" or failing_step == "guard"), (
+        "systemd goes on trying where we could not"
+    )
 
 
-def test_detached_state_waits_for_a_force_and_can_be_packed_again(
+def test_detached_state_is_marked_for_recovery_and_can_be_saved_again(
     host: Systemd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    saved(host, monkeypatch, detach=True)
-    packed, _ = saved(host, monkeypatch, detach=True)
+    save_state(host, monkeypatch, detach=True)
+    packed, _ = save_state(host, monkeypatch, detach=True)
     assert "./raft/wal-v3-encrypted/0.wal" in names(packed)
     assert not (host.swarm / "docker-state.json").exists()
     assert (host.swarm / "proxmox-swarm-recovery").exists()
 
 
 def test_a_detached_swarm_is_attached_again_by_an_undo(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
-    saved(host, monkeypatch, detach=True)
+    save_state(host, monkeypatch, detach=True)
     assert host.main(undo=True)["aside"] is None
     assert (host.swarm / "docker-state.json").read_text() == "{}"
     assert not (host.swarm / "proxmox-swarm-recovery").exists()
 
 
-def test_the_end_of_a_recovery_restarts_dockerd_and_removes_the_mark(
+def test_finishing_a_recovery_restarts_dockerd_and_removes_the_marker(
     host: Systemd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    saved(host, monkeypatch, detach=True)
+    save_state(host, monkeypatch, detach=True)
     (host.swarm / "docker-state.json").write_text("new")
     host.log.clear()
     host.main(finish=True)
@@ -351,10 +353,10 @@ def put(host: Systemd, monkeypatch: pytest.MonkeyPatch, data: bytes, sha256: str
         return host.main(put=True, sha256=sha256 or hashlib.sha256(data).hexdigest())
 
 
-def test_packed_state_is_put_in_place_detached_and_what_was_there_is_kept(
+def test_put_restores_the_state_detached_and_keeps_the_previous_state(
     host: Systemd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    packed, _ = saved(host, monkeypatch)
+    packed, _ = save_state(host, monkeypatch)
     (host.swarm / "raft" / "wal-v3-encrypted" / "0.wal").write_text("later")
     aside = put(host, monkeypatch, packed)["aside"]
     wal = "raft/wal-v3-encrypted/0.wal"
@@ -365,26 +367,26 @@ def test_packed_state_is_put_in_place_detached_and_what_was_there_is_kept(
     assert host.swarm.stat().st_mode & 0o777 == 0o700
 
 
-def test_state_from_a_backup_is_taken_away_by_an_undo(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
-    packed, _ = saved(host, monkeypatch)
+def test_undo_moves_restored_state_aside(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
+    packed, _ = save_state(host, monkeypatch)
     put(host, monkeypatch, packed)
     aside = host.main(undo=True)["aside"]
     assert aside and not host.swarm.exists()
 
 
-def test_a_damaged_or_foreign_archive_changes_nothing(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
-    packed, _ = saved(host, monkeypatch)
+def test_a_damaged_or_unsafe_archive_changes_nothing(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
+    packed, _ = save_state(host, monkeypatch)
     with golden.raises(SystemExit):
         put(host, monkeypatch, packed[:-1], sha256="0")
-    evil = io.BytesIO()
-    with tarfile.open(fileobj=evil, mode="w:gz") as archive:
+    unsafe = io.BytesIO()
+    with tarfile.open(fileobj=unsafe, mode="w:gz") as archive:
         archive.addfile(tarfile.TarInfo("../../etc/cron.d/x"))
     with golden.raises(SystemExit):
-        put(host, monkeypatch, evil.getvalue())
+        put(host, monkeypatch, unsafe.getvalue())
     assert (host.swarm / "docker-state.json").exists() and host.state == "active"
 
 
-def test_a_program_gets_what_follows_its_arguments_byte_for_byte() -> None:
+def test_a_program_receives_the_input_after_its_arguments_unchanged() -> None:
     data = bytes(range(256)) * 100
     program = "import sys,hashlib\ndef main(args):\n return hashlib.sha256(sys.stdin.buffer.read()).hexdigest()\n"
     line = json.dumps({"program": program + "print(main(args))", "args": {}}).encode() + b"\n"

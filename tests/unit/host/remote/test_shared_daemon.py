@@ -1,4 +1,4 @@
-"""daemon.json on a host that has an owner."""
+"""daemon.json on an existing host, whose owner also edits it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from proxmox_swarm.host import state
 from proxmox_swarm.host.remote import host_claim, host_state
 from proxmox_swarm.host.remote.shared import dnf, engine, undo
 
-OWN = '{ "debug": true,\n\t"log-driver": "journald" }'
+ORIGINAL = '{ "debug": true,\n\t"log-driver": "journald" }'
 
 
 @pytest.fixture
@@ -24,19 +24,19 @@ def host(tmp_path, monkeypatch):
                 monkeypatch.setattr(module, name, tmp_path / value.relative_to("/"))
     for folder in ("var/lib", "run", "etc/docker"):
         (tmp_path / folder).mkdir(parents=True)
-    there = SimpleNamespace(containers=["own"], restarts=0, file=host_state.DAEMON, invalid=None)
-    there.file.write_text(OWN)
-    there.file.chmod(0o640)
+    machine = SimpleNamespace(containers=["own"], restarts=0, file=host_state.DAEMON, invalid=None)
+    machine.file.write_text(ORIGINAL)
+    machine.file.chmod(0o640)
 
     def restart(_):
-        there.restarts += 1
+        machine.restarts += 1
 
     fakes = {
         "dockerd": lambda: "dockerd",
         "is_responding": lambda: True,
-        "own_containers": lambda: there.containers,
-        "validation_error": lambda _: there.invalid,
-        "reload": lambda text: bool(there.file.write_text(text)),
+        "own_containers": lambda: machine.containers,
+        "validation_error": lambda _: machine.invalid,
+        "reload": lambda text: bool(machine.file.write_text(text)),
         "restart": restart,
         "run": lambda *_: SimpleNamespace(stdout="active"),
     }
@@ -47,7 +47,7 @@ def host(tmp_path, monkeypatch):
     monkeypatch.setattr(engine, "is_responding", lambda: False)
     monkeypatch.setattr(host_claim, "is_active", lambda _: False)
     host_claim.record([], "swarm-robots")
-    return there
+    return machine
 
 
 def declare(daemon):
@@ -56,7 +56,7 @@ def declare(daemon):
 
 
 def test_without_declared_keys_the_file_is_not_written(host):
-    assert (declare({}), host.file.read_text()) == ({}, OWN)
+    assert (declare({}), host.file.read_text()) == ({}, ORIGINAL)
 
 
 def test_a_key_that_needs_a_restart_waits_while_the_host_has_containers(host):
@@ -65,34 +65,34 @@ def test_a_key_that_needs_a_restart_waits_while_the_host_has_containers(host):
     assert (declare({"log-driver": "local", "labels": ["a=b"]}), host.restarts) == ({}, 0)
 
 
-def test_a_host_without_containers_restarts(host):
+def test_dockerd_restarts_on_a_host_without_containers(host):
     host.containers = []
     assert (declare({"log-driver": "local"}), host.restarts) == ({}, 1)
 
 
-def test_an_invalid_key_leaves_the_file(host):
+def test_an_invalid_key_leaves_the_file_unchanged(host):
     host.invalid = "unknown key"
-    assert (declare({"nonsense": 1}), host.file.read_text()) == ({"refused": "unknown key"}, OWN)
+    assert (declare({"nonsense": 1}), host.file.read_text()) == ({"refused": "unknown key"}, ORIGINAL)
 
 
 def test_the_release_restores_bytes_and_mode(host):
     declare({"log-driver": "local", "labels": ["a=b"]})
     declare({})
     assert host_claim.release(1) == []
-    assert (host.file.read_text(), host.file.stat().st_mode & 0o777) == (OWN, 0o640)
+    assert (host.file.read_text(), host.file.stat().st_mode & 0o777) == (ORIGINAL, 0o640)
     assert not host_claim.STATE.exists()
 
 
-def test_a_key_that_the_owner_added_meanwhile_stays(host):
+def test_the_release_keeps_a_key_that_the_owner_added(host):
     declare({"log-driver": "local"})
     host.file.write_text(json.dumps({**json.loads(host.file.read_text()), "mtu": 1400}))
     declare({})
     host_claim.release(1)
-    assert json.loads(host.file.read_text()) == {**json.loads(OWN), "mtu": 1400}
+    assert json.loads(host.file.read_text()) == {**json.loads(ORIGINAL), "mtu": 1400}
 
 
 @pytest.mark.parametrize(("volumes", "purged"), [([], ["docker-ce"]), ([{"Name": "data"}], [])])
-def test_an_engine_that_we_installed_stays_for_its_volumes(host, tmp_path, monkeypatch, volumes, purged):
+def test_the_release_uninstalls_a_managed_engine_unless_it_has_volumes(host, tmp_path, monkeypatch, volumes, purged):
     removed, source = [], tmp_path / "docker.list"
     manager = SimpleNamespace(unhold=lambda _: None, purge=removed.extend)
     undo.begin(undo.ENGINE, [])
@@ -100,8 +100,8 @@ def test_an_engine_that_we_installed_stays_for_its_volumes(host, tmp_path, monke
         source.write_text("deb")
     with undo.notes(undo.HOST) as notes:
         notes["engine"] = ["docker-ce"]
-    answers = {"/info": {}, "/containers/json?all=1": [], "/volumes": {"Volumes": volumes}}
-    monkeypatch.setattr(engine, "request", answers.get)
+    responses = {"/info": {}, "/containers/json?all=1": [], "/volumes": {"Volumes": volumes}}
+    monkeypatch.setattr(engine, "request", responses.get)
     monkeypatch.setattr(engine, "dockerd", lambda: "dockerd")
     monkeypatch.setattr(host_claim, "run", lambda *_: None)
     monkeypatch.setattr(host_claim.packages, "find", lambda _: manager)
@@ -110,7 +110,7 @@ def test_an_engine_that_we_installed_stays_for_its_volumes(host, tmp_path, monke
 
 
 @pytest.mark.parametrize("config", ["[main]\ngpgcheck=1\n", "[main]\nexclude=kernel*\nbest=1\n"])
-def test_dnf_s_hold_is_undone(config):
+def test_a_dnf_hold_is_undone(config):
     assert dnf.including(dnf.excluding(config, host_claim.PACKAGES), host_claim.PACKAGES) == config
 
 
@@ -127,7 +127,7 @@ def test_a_containerd_without_docker_is_found(host, monkeypatch, active, expecte
 
 
 @pytest.mark.parametrize("volumes", [[], [{"Name": "data"}]])
-def test_an_engine_that_we_installed_keeps_its_storage_driver_for_as_long_as_it_stays(host, monkeypatch, volumes):
+def test_the_release_keeps_the_storage_driver_only_if_it_keeps_the_engine(host, monkeypatch, volumes):
     purged = []
     with undo.notes(undo.HOST) as notes:
         notes["engine"] = ["docker-ce"]
@@ -140,10 +140,13 @@ def test_an_engine_that_we_installed_keeps_its_storage_driver_for_as_long_as_it_
     monkeypatch.setattr(host_claim, "run", lambda *_: None)
     monkeypatch.setattr(host_claim.packages, "find", lambda _: SimpleNamespace(unhold=len, purge=purged.extend))
     host_claim.release(1)
-    assert json.loads(host.file.read_text()) == {**json.loads(OWN), **({"storage-driver": "zfs"} if volumes else {})}
+    assert json.loads(host.file.read_text()) == {
+        **json.loads(ORIGINAL),
+        **({"storage-driver": "zfs"} if volumes else {}),
+    }
 
 
-def test_a_stopped_engine_is_reported_because_it_has_not_left(host, monkeypatch):
+def test_the_release_reports_that_a_stopped_engine_has_not_left_the_swarm(host, monkeypatch):
     monkeypatch.setattr(engine, "dockerd", lambda: "dockerd")
     monkeypatch.setattr(engine, "request", lambda *_: None)
-    assert ["docker swarm leave" in what for what in host_claim.release(1)] == [True]
+    assert ["docker swarm leave" in message for message in host_claim.release(1)] == [True]

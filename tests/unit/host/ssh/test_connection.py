@@ -1,4 +1,4 @@
-"""SSH: who is trusted, what is kept open, what happens when it breaks."""
+"""SSH connections: authentication, reuse and failures."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ from tests import golden
 from tests.unit.host.ssh_server import Server
 
 
-def test_a_command_gets_its_input_and_gives_code_and_both_outputs(server: Server) -> None:
+def test_a_command_receives_stdin_and_returns_exit_code_stdout_and_stderr(server: Server) -> None:
     with connect(server.target(), 10) as host:
         result = host.run(["sh", "-c", "cat; echo err >&2; exit 3"], input=b"\x00\xffin", timeout=10)
         assert (result.code, result.stdout, result.stderr) == (3, b"\x00\xffin", b"err\n")
         assert host.run(["printf", "%s|", "a b", "$HOME", "'"], timeout=10).stdout == b"a b|$HOME|'|"
 
 
-def test_sudo_never_asks_and_root_does_not_need_it(server: Server) -> None:
+def test_sudo_is_non_interactive_and_skipped_for_root(server: Server) -> None:
     assert connect(server.target(), 10).command(["id", "-u"], sudo=True) == "sudo -n -- id -u"
     assert connect(server.target(user="root"), 10).command(["id"], sudo=True) == "id"
     server.program("sudo", "#!/bin/sh\necho 'sudo: a password is required' >&2; exit 1\n")
@@ -51,7 +51,7 @@ def test_one_login_serves_all_threads_within_the_limit_of_sessions(server: Serve
     assert server.logins == 1 and 1 < server.most_sessions <= 9
 
 
-def test_a_broken_connection_is_replaced_without_notice(server: Server) -> None:
+def test_a_broken_connection_is_replaced_transparently(server: Server) -> None:
     host = connect(server.target(), 10)
     host.run(["true"], timeout=10)
     server.break_connections()
@@ -59,14 +59,14 @@ def test_a_broken_connection_is_replaced_without_notice(server: Server) -> None:
     assert server.logins == 2
 
 
-def test_a_connection_that_breaks_under_a_command_is_an_error_not_a_result(server: Server) -> None:
+def test_a_connection_that_breaks_during_a_command_raises_unreachable(server: Server) -> None:
     host = connect(server.target(), 10)
     threading.Timer(0.3, server.break_connections).start()
     with pytest.raises(Unreachable, match=r"n1 \(127.0.0.1\)"):
         host.run(["sleep", "5"], timeout=10)
 
 
-def test_a_command_has_its_time_and_no_more(server: Server) -> None:
+def test_a_command_timeout_raises_and_keeps_the_connection(server: Server) -> None:
     host = connect(server.target(), 10)
     start = time.monotonic()
     with pytest.raises(CommandTimeout, match="sleep 20"):
@@ -109,7 +109,9 @@ def test_an_unknown_user_key_is_an_authentication_failure(server: Server, client
         connect(server.target(), 10)
 
 
-def test_a_key_that_cannot_be_read_is_named(server: Server, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_the_error_for_an_unreadable_key_names_the_file_or_the_agent(
+    server: Server, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setenv("PROXMOX_SWARM_SSH_KEY", str(tmp_path / "missing"))
     with golden.raises(AuthenticationFailed, "missing", "PROXMOX_SWARM_SSH_KEY"):
         connect(server.target(), 10)
@@ -119,7 +121,7 @@ def test_a_key_that_cannot_be_read_is_named(server: Server, monkeypatch: pytest.
         connect(server.target(), 10)
 
 
-def test_no_answer_is_unreachable_within_the_timeout(server: Server) -> None:
+def test_a_refused_connection_raises_unreachable_before_the_timeout(server: Server) -> None:
     target = server.target()
     server.stop()
     start = time.monotonic()
@@ -176,30 +178,30 @@ def test_a_login_that_times_out_is_reported_with_its_timeout(server, monkeypatch
     assert raised.value.cause == "no answer in 1 s"
 
 
-def test_those_who_ask_at_the_same_time_share_one_try(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A host that is off costs a refresh its patience once, not once for everybody who asks for it."""
-    tries: list[float] = []
+def test_concurrent_callers_share_one_connection_attempt(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A refresh waits for an offline host once, not once per caller."""
+    attempts: list[float] = []
 
     async def dial(_target: Target, timeout: float) -> socket.socket:
-        tries.append(timeout)
+        attempts.append(timeout)
         await asyncio.sleep(min(timeout, 0.6))
         raise ConnectionError("no answer")
 
     monkeypatch.setattr(pool, "_dial", dial)
 
-    def ask(_: int) -> str:
+    def connection_error(_: int) -> str:
         with pytest.raises(Unreachable) as refused:
             connect(server.target(), 10)
         return refused.value.cause
 
     start = time.monotonic()
     with ThreadPoolExecutor(8) as threads:
-        assert set(threads.map(ask, range(8))) == {"no answer"}
+        assert set(threads.map(connection_error, range(8))) == {"no answer"}
     assert time.monotonic() - start < 1.5
-    assert tries == [pool.DIAL_TIMEOUT]
+    assert attempts == [pool.DIAL_TIMEOUT]
 
 
-def test_a_short_try_does_not_speak_for_those_with_more_patience(
+def test_a_failed_short_attempt_does_not_fail_a_caller_with_a_longer_timeout(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     dial = pool._dial
@@ -214,13 +216,13 @@ def test_a_short_try_does_not_speak_for_those_with_more_patience(
     with ThreadPoolExecutor(2) as threads:
         short = threads.submit(lambda: call(pool.ensure(server.target(), 10, tcp_timeout=0.5)))
         time.sleep(0.1)
-        patient = threads.submit(lambda: connect(server.target(), 10))
+        long = threads.submit(lambda: connect(server.target(), 10))
         with pytest.raises(Unreachable):
             short.result()
-        assert patient.result().run(["true"], timeout=10).code == 0
+        assert long.result().run(["true"], timeout=10).code == 0
 
 
-def test_waiting_ends_as_soon_as_the_host_lets_us_in(server: Server) -> None:
+def test_wait_for_ssh_returns_as_soon_as_the_login_succeeds(server: Server) -> None:
     target = server.target()
     server.stop()
     threading.Timer(1.0, server.start).start()
@@ -229,7 +231,7 @@ def test_waiting_ends_as_soon_as_the_host_lets_us_in(server: Server) -> None:
     assert 0.9 < time.monotonic() - start < 3
 
 
-def test_waiting_ends_at_the_deadline_with_the_last_reason(server: Server) -> None:
+def test_wait_for_ssh_times_out_with_the_last_error(server: Server) -> None:
     target = server.target()
     server.stop()
     with golden.raises(Unreachable, "1 s", "n1", "Connection refused", volatile=r"\b\d{5}\b"):
@@ -237,7 +239,7 @@ def test_waiting_ends_at_the_deadline_with_the_last_reason(server: Server) -> No
     server.start()
 
 
-def test_a_wrong_key_ends_the_wait_when_a_first_boot_no_longer_explains_it(
+def test_wait_for_ssh_fails_on_a_wrong_host_key_after_the_grace_period(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(connection_module, "GRACE", 0.5)
@@ -248,7 +250,7 @@ def test_a_wrong_key_ends_the_wait_when_a_first_boot_no_longer_explains_it(
     assert 0.4 < time.monotonic() - start < 5
 
 
-def test_files_are_read_and_put_in_place_whole(server: Server) -> None:
+def test_files_are_read_and_written_without_leaving_a_temporary_file(server: Server) -> None:
     host = connect(server.target(), 10)
     path = server.folder / "etc" / "sub" / "file"
     owner = f"{path.parent.parent.parent.stat().st_uid}:{path.parent.parent.parent.stat().st_gid}"
@@ -260,7 +262,7 @@ def test_files_are_read_and_put_in_place_whole(server: Server) -> None:
     assert [p.name for p in path.parent.iterdir()] == ["file"], "no half-written file stays"
 
 
-def test_a_jump_host_is_strict_about_its_own_key(
+def test_an_unknown_or_malformed_jump_host_is_refused(
     server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PROXMOX_SWARM_SSH_JUMP", f"me@127.0.0.1:{server.port}")

@@ -13,12 +13,12 @@ from proxmox_swarm.host.ssh import pool
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 
-OWN = "192.168.4.110"
+HOST_ADDRESS = "192.168.4.110"
 
 
 @pytest.fixture
 def dns(monkeypatch, server):
-    """The names that resolve, and how often each was asked for. Nothing listens on 127.0.0.2."""
+    """The DNS records and the number of lookups. Nothing listens on 127.0.0.2."""
     records, real = {}, socket.getaddrinfo
 
     def lookup(host, port, *args, **options):
@@ -30,7 +30,7 @@ def dns(monkeypatch, server):
         return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, port or 0)) for address in records[host]]
 
     monkeypatch.setattr(socket, "getaddrinfo", lookup)
-    server.environment["SSH_CONNECTION"] = f"192.168.4.1 50000 {OWN} 22"
+    server.environment["SSH_CONNECTION"] = f"192.168.4.1 50000 {HOST_ADDRESS} 22"
     server.program("ip", "#!/bin/sh\necho '192.0.2.1 via 192.168.4.1 dev eth0 src 192.168.4.111 uid 0'\n")
     return records
 
@@ -39,7 +39,7 @@ def other_key():
     return asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode().strip()
 
 
-def test_an_ip_address_costs_no_login(server):
+def test_locating_an_ip_address_needs_no_login(server):
     assert locate(server.target()) == server.target()
     assert server.logins == 0
 
@@ -48,7 +48,7 @@ def test_a_name_with_several_addresses_is_located_once_and_its_connection_is_reu
     dns["ida.lab"] = ["127.0.0.2", "127.0.0.1"]
     declared = server.target(address="ida.lab")
     first, second = locate_all([declared, declared])
-    assert (first.address, first.declared, first.by_name, second) == (OWN, declared, True, first)
+    assert (first.address, first.declared, first.by_name, second) == (HOST_ADDRESS, declared, True, first)
     assert connect(first, 5).check(["echo", "here"], timeout=5) == b"here\n"
     assert (server.logins, dns["asked"], login_address(first)) == (1, 1, "127.0.0.1")
 
@@ -59,7 +59,7 @@ def test_a_name_for_loopback_gives_the_address_of_the_default_route(server, dns)
     assert locate(server.target(address="ida.lab")).address == "192.168.4.111"
 
 
-def test_a_name_that_does_not_resolve_stays_and_the_login_names_it(server, dns):
+def test_an_unresolved_name_is_kept_and_appears_in_the_login_error(server, dns):
     declared = server.target(address="ida.lab")
     assert locate(declared) == locate(declared) == declared
     assert dns["asked"] == 1
@@ -70,7 +70,7 @@ def test_a_name_that_does_not_resolve_stays_and_the_login_names_it(server, dns):
 
 
 @pytest.mark.parametrize(("offline", "error"), [(False, HostKeyMismatch), (True, Unreachable)])
-def test_another_machine_at_the_name_is_not_taken_for_the_host(server, dns, offline, error):
+def test_a_name_that_resolves_to_another_machine_is_not_located(server, dns, offline, error):
     dns["ida.lab"] = ["127.0.0.1"]
     declared = server.target(address="ida.lab", host_key=other_key(), may_be_offline=offline)
     assert not locate(declared).located
@@ -79,7 +79,7 @@ def test_another_machine_at_the_name_is_not_taken_for_the_host(server, dns, offl
     assert server.logins == 0
 
 
-def test_a_refused_login_is_not_reported_as_a_host_that_is_off(server, dns):
+def test_a_refused_login_is_not_reported_as_an_offline_host(server, dns):
     dns["ida.lab"] = ["127.0.0.2", "127.0.0.1"]
     server.stop()
     server.authorized.write_text(other_key())
@@ -89,15 +89,15 @@ def test_a_refused_login_is_not_reported_as_a_host_that_is_off(server, dns):
 
 
 @pytest.mark.parametrize("record", [["127.0.0.2"], None])
-def test_a_stale_or_missing_record_is_bypassed_with_a_lead(server, dns, record):
+def test_a_stale_or_missing_record_falls_back_to_a_lead_address(server, dns, record):
     dns.update({"ida.lab": record} if record else {})
     declared = server.target(address="ida.lab", may_be_offline=True)
     assert not locate(declared).located
-    assert locate(declared, lambda _: ["127.0.0.1"]).address == OWN
+    assert locate(declared, lambda _: ["127.0.0.1"]).address == HOST_ADDRESS
     assert connect(declared, 5).check(["true"], timeout=5) == b""
 
 
-def test_a_lead_is_followed_at_once_after_the_name_led_to_another_machine(server, dns, monkeypatch):
+def test_a_lead_address_is_tried_immediately_after_a_host_key_mismatch(server, dns, monkeypatch):
     dns["ida.lab"], open_at = ["127.0.0.2"], pool._open_at
 
     async def another_machine(target, *args):
@@ -106,7 +106,7 @@ def test_a_lead_is_followed_at_once_after_the_name_led_to_another_machine(server
         return await open_at(target, *args)
 
     monkeypatch.setattr(pool, "_open_at", another_machine)
-    assert locate(server.target(address="ida.lab"), lambda _: ["127.0.0.1"]).address == OWN
+    assert locate(server.target(address="ida.lab"), lambda _: ["127.0.0.1"]).address == HOST_ADDRESS
 
 
 def test_a_host_that_was_missed_or_restarted_is_located_again_after_a_login(server, dns):
@@ -115,19 +115,19 @@ def test_a_host_that_was_missed_or_restarted_is_located_again_after_a_login(serv
     dns["ida.lab"] = ["127.0.0.1"]
     connect(declared, 5)
     located = locate(declared)
-    assert located.address == OWN
+    assert located.address == HOST_ADDRESS
     server.environment["SSH_CONNECTION"] = "192.168.4.1 50000 192.168.4.120 22"
     server.break_connections()
     connect(located, 5).check(["true"], timeout=5)
     assert locate(located).address == "192.168.4.120"
 
 
-def test_the_fingerprint_is_that_of_openssh(server):
+def test_the_fingerprint_has_the_openssh_format(server):
     assert server.target().fingerprint == server.key.get_fingerprint()
     assert Target("a", "a.lab", "pi", "").fingerprint == ""
 
 
-def test_a_name_that_only_the_jump_host_resolves(server, dns, tmp_path, monkeypatch):
+def test_a_name_is_resolved_by_the_jump_host(server, dns, tmp_path, monkeypatch):
     class Jump(asyncssh.SSHServer):
         def connection_made(self, connection):
             self.connection = connection
@@ -145,7 +145,7 @@ def test_a_name_that_only_the_jump_host_resolves(server, dns, tmp_path, monkeypa
     known.write_text(f"[127.0.0.1]:{jump.get_port()} {server.target().host_key}\n")
     monkeypatch.setenv("PROXMOX_SWARM_SSH_JUMP", f"me@127.0.0.1:{jump.get_port()}")
     try:
-        assert locate(server.target(address="ida.lab")).address == OWN
+        assert locate(server.target(address="ida.lab")).address == HOST_ADDRESS
         with pytest.raises(Unreachable):
             connect(server.target(address="otto.lab"), 5)
         assert "asked" not in dns
