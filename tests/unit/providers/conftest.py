@@ -1,4 +1,4 @@
-"""Each test of a provider is a run of its own."""
+"""Each provider test gets a new ``ProviderRun``."""
 
 import pytest
 

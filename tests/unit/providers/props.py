@@ -1,4 +1,4 @@
-"""Resource properties as they come over the wire: numbers are floats, what is None is left out."""
+"""Resource properties in Pulumi's wire format: numbers are floats, and None values are omitted."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def cluster(**changes: Any) -> dict[str, Any]:
 
 
 def settings(**changes: Any) -> dict[str, Any]:
-    """A cluster settings' inputs."""
+    """The inputs of the cluster settings."""
     return {
         "managers": MANAGERS,
         "cluster_id": "c1",

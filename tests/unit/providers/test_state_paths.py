@@ -1,4 +1,4 @@
-"""What Pulumi's state holds of us by name. A change here orphans what people have running: move nothing without an alias."""
+"""The names stored in Pulumi's state. A change orphans deployed resources, so every move needs an alias."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ URNS = Path(__file__).with_name("urns_of_prod.txt")
 
 
 def resources() -> dict[str, type[Resource]]:
-    """Every kind of resource we have."""
+    """Return every resource class by name."""
     modules = pkgutil.walk_packages(proxmox_swarm.providers.__path__, "proxmox_swarm.providers.")
     return {
         name: value
@@ -73,45 +73,45 @@ def resources() -> dict[str, type[Resource]]:
 
 
 def pickled(kind: str) -> str:
-    """What a new provider of this kind is pickled as."""
+    """Return the pickle of a new provider of this kind."""
     module, _, name = PINNED[kind].rpartition(".")
     return str(serialize_provider(getattr(importlib.import_module(module), name)()))
 
 
 def globals_in(data: bytes) -> list[str]:
-    """The dotted names a pickle refers to, and nothing but names: protocol 4 has module and name as two strings."""
-    words: list[str] = []
+    """Return the dotted names that a pickle refers to. Protocol 4 stores the module and the name as two strings."""
+    strings: list[str] = []
     found: list[str] = []
     for opcode, argument, _ in pickletools.genops(data):
         if opcode.name == "SHORT_BINUNICODE":
-            words.append(str(argument))
+            strings.append(str(argument))
         elif opcode.name == "STACK_GLOBAL":
-            found.append(".".join(words[-2:]))
+            found.append(".".join(strings[-2:]))
     return found
 
 
-def test_every_kind_of_resource_we_have_is_pinned_here_with_its_type_token() -> None:
+def test_every_resource_kind_is_pinned_with_its_type_token() -> None:
     assert {name: kind._resource_type_name for name, kind in resources().items()} == {
         name: f"dynamic/swarm:{name}" for name in PINNED
     }
 
 
-def test_what_is_registered_is_pickled_as_a_new_provider_is() -> None:
-    """Instances of one kind must not differ, and encrypting each one would cost time: nothing in them is worth it."""
+def test_a_registered_provider_has_the_same_pickle_as_a_new_provider() -> None:
+    """Instances of one kind must be identical. They hold no secrets, so encrypting each would only cost time."""
     for resource in bring_up().resources.values():
         if resource.request.type.startswith(DYNAMIC):
             assert resource.inputs["__provider"] == pickled(resource.kind), resource
 
 
 @pytest.mark.parametrize("kind", sorted(PINNED))
-def test_a_provider_is_pickled_by_reference_to_this_path(kind: str) -> None:
+def test_a_provider_is_pickled_by_reference_to_its_pinned_path(kind: str) -> None:
     data = base64.b64decode(pickled(kind))
     assert globals_in(data) == [PINNED[kind]]
     assert len(data) < 120, "more than a reference: instances must carry nothing"
 
 
 @pytest.mark.parametrize("kind", sorted(PINNED))
-def test_state_made_today_can_be_read_by_this_code(kind: str) -> None:
+def test_a_pickled_provider_can_be_loaded(kind: str) -> None:
     import dill
 
     provider = dill.loads(base64.b64decode(pickled(kind)))
@@ -120,7 +120,7 @@ def test_state_made_today_can_be_read_by_this_code(kind: str) -> None:
     assert vars(provider) == {}
 
 
-def test_every_provider_has_its_name_in_the_state() -> None:
+def test_every_provider_uses_its_pinned_state_path() -> None:
     """A provider that does not set ``__module__`` would store its folder in the state."""
     resources()
     classes, paths = [Provider], set()
@@ -131,18 +131,18 @@ def test_every_provider_has_its_name_in_the_state() -> None:
     assert paths == {*PINNED.values(), "proxmox_swarm.providers.remote_feature.RemoteFeatureProvider"}
 
 
-def test_a_name_that_no_file_has_is_not_found() -> None:
+def test_a_state_path_without_a_module_is_not_found() -> None:
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("proxmox_swarm.providers.nothing")
 
 
-def test_a_name_in_the_state_means_one_file() -> None:
+def test_each_state_path_maps_to_one_file() -> None:
     files = Path(proxmox_swarm.providers.__file__).parent.glob("*/[a-z]*.py")
     names = [file.name for file in files if file.parent.name in state_paths.FOLDERS]
     assert len(names) == len(set(names)) > 20
 
 
-SHOW = """
+PRINT_PICKLES = """
 import importlib
 from pulumi.dynamic.dynamic import serialize_provider
 for path in {paths!r}:
@@ -154,20 +154,20 @@ for path in {paths!r}:
 def test_the_pickle_does_not_depend_on_the_process() -> None:
     """A different pickle would preview as a change of every resource."""
     paths = sorted(PINNED.values())
-    here = [pickled(kind) for kind in sorted(PINNED, key=lambda kind: PINNED[kind])]
+    expected = [pickled(kind) for kind in sorted(PINNED, key=lambda kind: PINNED[kind])]
     running = [
         subprocess.Popen(
-            [sys.executable, "-c", SHOW.format(paths=paths)],
+            [sys.executable, "-c", PRINT_PICKLES.format(paths=paths)],
             env={**os.environ, "PYTHONHASHSEED": seed},
             stdout=subprocess.PIPE,
             text=True,
         )
         for seed in ("0", "4294967295")
     ]
-    assert [process.communicate(timeout=60)[0].split() for process in running] == [here] * 2
+    assert [process.communicate(timeout=60)[0].split() for process in running] == [expected] * 2
 
 
 @pytest.mark.parametrize("graph", [bring_up, rolling])
-def test_urns_of_the_production_stack(graph: object) -> None:
+def test_the_urns_of_the_production_stack_are_unchanged(graph: object) -> None:
     expected = URNS.read_text().splitlines()
     assert graph().urns() == expected  # type: ignore[operator]

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from proxmox_swarm.providers.workarounds import thread_limit
 
 
-def test_only_the_pool_that_runs_the_call_is_widened():
+def test_the_limit_is_raised_only_for_the_pool_that_runs_the_call():
     with ThreadPoolExecutor(thread_limit.SDK_THREADS) as pool, ThreadPoolExecutor(thread_limit.SDK_THREADS) as other:
         thread_limit.raise_limit()
         assert pool._max_workers == thread_limit.SDK_THREADS

@@ -13,7 +13,7 @@ class Example(Provider):
         return UpdateResult({**news, "seen": (olds["note"], news["size"], news["limits"])})
 
 
-def test_whole_numbers_are_integers_at_any_depth():
+def test_floats_without_a_fraction_become_integers_at_any_depth():
     _, size, limits = Example().update("x", {}, {"size": 3.0, "limits": [{"cpu": 0.5, "pids": 9.0}]}).outs["seen"]
     assert [type(value) for value in (size, limits[0]["cpu"], limits[0]["pids"])] == [int, float, int]
 
@@ -29,5 +29,5 @@ def test_a_default_does_not_hide_a_change():
     assert not Example().diff("x", {"size": 1.0}, {"size": 1}).changes
 
 
-def test_it_is_a_provider_for_pulumi():
+def test_a_provider_is_a_pulumi_resource_provider():
     assert isinstance(Example(), ResourceProvider)

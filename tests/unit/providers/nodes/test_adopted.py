@@ -1,4 +1,4 @@
-"""Nodes that were there before, as providers handle them: adopted by their claim, read not written, let go with care."""
+"""Adopted nodes: the claim adopts the VM, the first run only reads the host, and a rebuild protects its disks."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ DISKS = {"scsi1": "tank:vm-4101-disk-1,size=100G"}
 CLAIM = ClaimProvider()
 
 
-def adopting(**changes: Any) -> dict[str, Any]:
+def adoption_inputs(**changes: Any) -> dict[str, Any]:
     return claim(vm_ids=[4101.0], adopted=ADOPTED, **changes)
 
 
 class Proxmox:
-    """One VM, and what was asked to be adopted."""
+    """A fake Proxmox VE with one VM. Records the adoption requests."""
 
     def __init__(self) -> None:
         self.config: dict[str, Any] = {"description": "", **DISKS, "scsi0": "tank:vm-4101-disk-0"}
@@ -74,12 +74,12 @@ def proxmox(monkeypatch: pytest.MonkeyPatch) -> Proxmox:
 @pytest.fixture
 def adopted(proxmox: Proxmox) -> dict[str, Any]:
     """The outputs of a claim that adopted its machine."""
-    outputs = CLAIM.create(adopting()).outs
+    outputs = CLAIM.create(adoption_inputs()).outs
     assert outputs is not None
     return outputs
 
 
-def test_a_claim_on_a_machine_that_is_there_adopts_it(proxmox: Proxmox, adopted: dict[str, Any]) -> None:
+def test_a_claim_adopts_an_existing_machine(proxmox: Proxmox, adopted: dict[str, Any]) -> None:
     assert proxmox.wanted == [
         DeclaredVm(
             4101,
@@ -94,25 +94,27 @@ def test_a_claim_on_a_machine_that_is_there_adopts_it(proxmox: Proxmox, adopted:
     ]
     assert adopted["disks"] == DISKS
     assert adopted["marker"] == proxmox.config["description"]
-    assert not CLAIM.diff("app-2", adopted, adopting()).changes
+    assert not CLAIM.diff("app-2", adopted, adoption_inputs()).changes
     assert CLAIM.read("app-2", adopted).outs == adopted
 
 
-def test_a_refresh_learns_of_disks_that_came_later(proxmox: Proxmox, adopted: dict[str, Any]) -> None:
+def test_a_refresh_records_disks_added_after_the_adoption(proxmox: Proxmox, adopted: dict[str, Any]) -> None:
     proxmox.config["virtio4"] = "tank:vm-4101-disk-4"
     outputs = CLAIM.read("app-2", adopted).outs or {}
     assert list(outputs["disks"]) == ["scsi1", "virtio4"]
-    assert not CLAIM.diff("app-2", outputs, adopting()).changes
+    assert not CLAIM.diff("app-2", outputs, adoption_inputs()).changes
 
 
-def test_hardware_that_is_declared_otherwise_later_is_no_matter_of_the_claim(adopted: dict[str, Any]) -> None:
-    assert not CLAIM.diff("app-2", adopted, {**adopting(), "adopted": {**ADOPTED, "cpu": 8.0}}).changes
+def test_a_hardware_change_after_the_adoption_does_not_change_the_claim(adopted: dict[str, Any]) -> None:
+    assert not CLAIM.diff("app-2", adopted, {**adoption_inputs(), "adopted": {**ADOPTED, "cpu": 8.0}}).changes
 
 
 @pytest.mark.parametrize("change", [{"vm_ids": [4191.0]}, {"addresses": ["10.0.4.99"]}])
-def test_an_adopted_machine_keeps_its_id_and_its_addresses(adopted: dict[str, Any], change: dict[str, Any]) -> None:
+def test_changing_the_id_or_addresses_of_an_adopted_machine_is_refused(
+    adopted: dict[str, Any], change: dict[str, Any]
+) -> None:
     with golden.raises(AdoptionError, "app-2"):
-        CLAIM.diff("app-2", adopted, {**adopting(), **change})
+        CLAIM.diff("app-2", adopted, {**adoption_inputs(), **change})
 
 
 def test_without_its_host_key_an_adopted_machine_is_not_rebuilt_by_accident(adopted: dict[str, Any]) -> None:
@@ -120,30 +122,30 @@ def test_without_its_host_key_an_adopted_machine_is_not_rebuilt_by_accident(adop
         CLAIM.diff("app-2", adopted, claim())
 
 
-def test_a_rebuild_is_refused_in_preview_and_in_up_while_it_would_cost_a_disk(
+def test_a_rebuild_that_would_delete_a_disk_is_refused_in_preview_and_up(
     proxmox: Proxmox, adopted: dict[str, Any]
 ) -> None:
     for call in (CLAIM.diff, CLAIM.update):
         with pytest.raises(AdoptionError, match=r"scsi1 \(tank:vm-4101-disk-1\)"):
             call("app-2", adopted, claim(rebuilt=True))
-    proxmox.config["virtio4"] = "tank:vm-4101-disk-4"  # since the preview
+    proxmox.config["virtio4"] = "tank:vm-4101-disk-4"  # added after the preview
     news = claim(rebuilt=True, discard=["scsi1"])
     assert CLAIM.diff("app-2", adopted, news).changes
     with pytest.raises(AdoptionError, match="virtio4"):
         CLAIM.update("app-2", adopted, news)
 
 
-def test_a_rebuilt_machine_is_claimed_by_the_same_word(proxmox: Proxmox, adopted: dict[str, Any]) -> None:
+def test_a_rebuilt_machine_keeps_its_claim_token(proxmox: Proxmox, adopted: dict[str, Any]) -> None:
     news = claim(rebuilt=True, discard=["scsi1"])
     outputs = CLAIM.update("app-2", adopted, news).outs or {}
     assert outputs["claim"] == adopted["claim"]
     assert not CLAIM.diff("app-2", outputs, news).changes
     assert not CLAIM.diff("app-2", outputs, claim(rebuilt=True)).changes
     with golden.raises(AdoptionError, "hostKey"):
-        CLAIM.diff("app-2", outputs, adopting())
+        CLAIM.diff("app-2", outputs, adoption_inputs())
 
 
-def test_a_machine_that_is_gone_is_rebuilt_without_a_word_about_disks(
+def test_a_deleted_machine_is_rebuilt_without_a_disk_check(
     proxmox: Proxmox, adopted: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ownership, "inventory", lambda _: Inventory((), {}))
@@ -151,7 +153,7 @@ def test_a_machine_that_is_gone_is_rebuilt_without_a_word_about_disks(
 
 
 class Machine:
-    """A host that can be logged in to, with a host key of its own."""
+    """A reachable host with an existing host key."""
 
     def __init__(self) -> None:
         self.key = asyncssh.generate_private_key("ssh-ed25519")
@@ -171,7 +173,7 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     return fake
 
 
-def test_the_successor_of_an_adopted_machine_shows_the_same_host_key(machine: Machine) -> None:
+def test_a_rebuilt_adopted_machine_keeps_its_host_key(machine: Machine) -> None:
     former = {**manager(2), "host_key": machine.public}
     outputs = FirstBootProvider().create(boot(generation=2.0, former=former)).outs or {}
     assert outputs["host_public_key"] == machine.public
@@ -179,18 +181,18 @@ def test_the_successor_of_an_adopted_machine_shows_the_same_host_key(machine: Ma
 
 
 @pytest.mark.parametrize("file", [None, b"", b"nonsense"])
-def test_a_host_key_that_cannot_be_kept_is_told_with_the_way_out(machine: Machine, file: bytes | None) -> None:
+def test_the_error_for_an_unreadable_host_key_names_the_setting(machine: Machine, file: bytes | None) -> None:
     machine.file = file
     with golden.raises(CommandFailed, "app-2", "hostKey"):
         FirstBootProvider().create(boot(former={**manager(2), "host_key": machine.public}))
 
 
-def test_a_host_key_other_than_the_declared_one_is_not_taken(machine: Machine) -> None:
+def test_a_host_key_that_differs_from_the_declared_key_is_refused(machine: Machine) -> None:
     with golden.raises(CommandFailed, "hostKey"):
         FirstBootProvider().create(boot(former=manager(2)))
 
 
-def test_a_machine_that_is_off_cannot_give_its_host_key(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reading_the_host_key_of_an_offline_machine_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     def unreachable(target: Any, timeout: float) -> Connection:
         raise Unreachable("connecting", target=str(target), cause="timed out")
 
@@ -200,26 +202,26 @@ def test_a_machine_that_is_off_cannot_give_its_host_key(monkeypatch: pytest.Monk
 
 
 class Host:
-    """What HostState finds, and how it was asked."""
+    """A fake host layer that returns the observed state and records the calls."""
 
     def __init__(self) -> None:
         self.found = {**plain(host()["wanted"]), "daemon": {}, "apt_cache": None}
-        self.asked: list[tuple[str, HostSpec]] = []
+        self.calls: list[tuple[str, HostSpec]] = []
 
     def adopt(self, _: Connection, spec: HostSpec, *, install: Any) -> dict[str, Any]:
-        self.asked.append(("adopt", spec))
+        self.calls.append(("adopt", spec))
         return self.found
 
     def apply(self, _: Connection, spec: HostSpec, **options: Any) -> dict[str, Any]:
-        self.asked.append(("apply", spec))
+        self.calls.append(("apply", spec))
         return declared_state.wanted(spec)
 
     def observe(self, _: Connection, spec: HostSpec) -> dict[str, Any]:
-        self.asked.append(("observe", spec))
+        self.calls.append(("observe", spec))
         return self.found
 
 
-def test_a_hosts_differences_are_left_at_its_adoption_and_applied_by_the_next_run(
+def test_host_drift_is_recorded_at_adoption_and_fixed_by_the_next_run(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     fake, provider = Host(), HostStateProvider()
@@ -236,21 +238,21 @@ def test_a_hosts_differences_are_left_at_its_adoption_and_applied_by_the_next_ru
     outputs = provider.update("app-2", outputs, news).outs or {}
     assert not provider.diff("app-2", outputs, news).changes
     declared = plain(news["wanted"]["daemon"])
-    assert [(name, spec.keep, spec.daemon) for name, spec in fake.asked] == [
+    assert [(name, spec.keep, spec.daemon) for name, spec in fake.calls] == [
         ("adopt", True, declared),
         ("observe", True, declared),
         ("apply", True, declared),
     ]
 
 
-def test_labels_that_were_declared_and_are_no_more_are_named_to_the_domain(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_removed_labels_are_passed_to_reconcile_as_undeclared(monkeypatch: pytest.MonkeyPatch) -> None:
     specs: list[Any] = []
 
-    def reached(_swarm: Any, spec: Any, *_: Any, **__: Any) -> MemberState:
+    def reconcile(_swarm: Any, spec: Any, *_: Any, **__: Any) -> MemberState:
         specs.append(spec)
         return MemberState("ok", "", "n2", spec.role, spec.availability, dict(spec.labels), engine_id="e2")
 
-    monkeypatch.setattr(lifecycle, "reconcile", reached)
+    monkeypatch.setattr(lifecycle, "reconcile", reconcile)
     provider = MemberProvider()
     news = member(adopted=True, labels={"zone": "a", "disk": "ssd"})
     outputs = provider.create(news).outs or {}

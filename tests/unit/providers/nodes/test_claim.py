@@ -18,17 +18,17 @@ PROVIDER = ClaimProvider()
 
 
 class Proxmox:
-    """A Proxmox VE cluster: guests by id with their descriptions. ``error`` is what asking it raises."""
+    """A fake Proxmox VE cluster: guests by id, with their descriptions. Connecting raises ``error``, if set."""
 
     def __init__(self) -> None:
         self.guests: dict[int, tuple[str, str]] = {}
         self.tags: dict[int, set[str]] = defaultdict(lambda: {"swarm-prod"})
         self.answering: set[str] = set()
         self.error: ProxmoxError | None = None
-        self.asked: list[tuple[Any, bool]] = []
+        self.connections: list[tuple[Any, bool]] = []
 
     def connect(self, endpoints: Any, *, insecure: bool) -> Proxmox:
-        self.asked.append((endpoints, insecure))
+        self.connections.append((endpoints, insecure))
         if self.error:
             raise self.error
         return self
@@ -51,8 +51,8 @@ def proxmox(monkeypatch: pytest.MonkeyPatch) -> Proxmox:
     return fake
 
 
-def made(proxmox: Proxmox) -> dict[str, Any]:
-    """A claim's outputs, and its VM beside it."""
+def create_claim(proxmox: Proxmox) -> dict[str, Any]:
+    """Create a claim and its VM, and return the claim's outputs."""
     outputs = PROVIDER.create(claim()).outs
     assert outputs is not None
     proxmox.guests[4101] = ("app-2", outputs["marker"])
@@ -65,7 +65,7 @@ def needs_update(olds: Any, news: dict[str, Any]) -> bool:
     return bool(result.changes)
 
 
-def test_create_makes_a_word_that_nobody_else_knows(proxmox: Proxmox) -> None:
+def test_create_generates_a_unique_claim_token(proxmox: Proxmox) -> None:
     first, second = PROVIDER.create(claim()), PROVIDER.create(claim())
     assert first.id == "app-2"
     outs, others = first.outs or {}, second.outs or {}
@@ -74,50 +74,50 @@ def test_create_makes_a_word_that_nobody_else_knows(proxmox: Proxmox) -> None:
     assert outs["marker"] == f"proxmox-swarm project=swarm stack=prod node=app-2 claim={outs['claim']}"
     assert Marker.find(outs["marker"]) == Marker("swarm", "prod", "app-2", outs["claim"])
     assert not needs_update(outs, claim())
-    assert proxmox.asked[0] == (["https://pve01:8006"], False)
+    assert proxmox.connections[0] == (["https://pve01:8006"], False)
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "told"),
+    ("before", "after", "warns"),
     [
         ([4101.0, 4601.0], [4101.0], True),
         ([4101.0, 4601.0], [4101.0, 4601.0], False),
         ([4101.0], [4101.0, 4601.0], False),
     ],
 )
-def test_a_preview_says_that_a_data_disk_is_taken_away(
-    proxmox: Proxmox, capsys: pytest.CaptureFixture[str], before: list[float], after: list[float], told: bool
+def test_a_preview_reports_the_removal_of_a_data_disk(
+    proxmox: Proxmox, capsys: pytest.CaptureFixture[str], before: list[float], after: list[float], warns: bool
 ) -> None:
     outputs = PROVIDER.create(claim(vm_ids=before)).outs
     assert needs_update(outputs, claim(vm_ids=after)) == (before != after)
-    said = capsys.readouterr().err
-    assert bool(said) is told
-    if told:
-        golden.check(said, "app-2", "4601")
+    stderr = capsys.readouterr().err
+    assert bool(stderr) is warns
+    if warns:
+        golden.check(stderr, "app-2", "4601")
 
 
 @pytest.mark.parametrize("vm_id", [4101, 4601])
-def test_create_refuses_an_id_that_somebody_has(proxmox: Proxmox, vm_id: int) -> None:
+def test_create_refuses_a_vm_id_that_is_in_use(proxmox: Proxmox, vm_id: int) -> None:
     proxmox.guests[vm_id] = ("web", "a VM of somebody else")
     with golden.raises(TakenError, str(vm_id), "app-2", "web", "pve01"):
         PROVIDER.create(claim())
 
 
-def test_create_refuses_an_address_that_answers(proxmox: Proxmox) -> None:
+def test_create_refuses_an_address_that_is_in_use(proxmox: Proxmox) -> None:
     proxmox.answering.add("10.0.12.2")
     with golden.raises(TakenError, "10.0.12.2"):
         PROVIDER.create(claim())
 
 
-def test_read_finds_no_change_while_the_ids_are_free_or_ours(proxmox: Proxmox) -> None:
+def test_read_finds_no_change_while_the_ids_are_free_or_owned_by_the_claim(proxmox: Proxmox) -> None:
     outputs = PROVIDER.create(claim()).outs or {}
     assert PROVIDER.read("app-2", outputs).outs == outputs
     proxmox.guests[4101] = ("app-2", outputs["marker"])
     assert PROVIDER.read("app-2", outputs).outs == outputs
 
 
-def test_our_tag_that_somebody_takes_off_comes_back_beside_theirs(proxmox: Proxmox) -> None:
-    outputs = made(proxmox)
+def test_a_removed_stack_tag_is_restored_and_other_tags_are_kept(proxmox: Proxmox) -> None:
+    outputs = create_claim(proxmox)
     proxmox.tags[4101] = {"ann", "gold"}
     read = PROVIDER.read("app-2", outputs).outs or {}
     golden.check(read["owner"], "swarm-prod", "4101", "app-2", "pve01")
@@ -128,8 +128,8 @@ def test_our_tag_that_somebody_takes_off_comes_back_beside_theirs(proxmox: Proxm
 
 
 @pytest.mark.parametrize("description", ["nothing of ours", str(Marker("swarm", "prod", "app-2", "another-claim"))])
-def test_an_id_that_somebody_took_shows_and_up_refuses_to_go_on(proxmox: Proxmox, description: str) -> None:
-    outputs = made(proxmox)
+def test_a_vm_id_used_by_another_guest_shows_as_drift_and_fails_the_update(proxmox: Proxmox, description: str) -> None:
+    outputs = create_claim(proxmox)
     proxmox.guests[4101] = ("web", description)
     result = PROVIDER.read("app-2", outputs)
     assert result.id == "app-2"
@@ -141,19 +141,17 @@ def test_an_id_that_somebody_took_shows_and_up_refuses_to_go_on(proxmox: Proxmox
     assert PROVIDER.update("app-2", result.outs or {}, claim()).outs == outputs
 
 
-def test_a_guest_whose_configuration_cannot_be_read_is_not_disowned(
+def test_read_keeps_the_owner_if_the_guest_configuration_is_unreadable(
     proxmox: Proxmox, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    outputs = made(proxmox)
+    outputs = create_claim(proxmox)
     guest = Guest(4101, "app-2", "pve02", "qemu", "unknown", ())
     monkeypatch.setattr(ownership, "inventory", lambda _: Inventory((guest,), {4101: {}}))
     assert PROVIDER.read("app-2", outputs).outs == outputs
 
 
-def test_where_the_api_does_not_answer_the_recorded_owner_stays(
-    proxmox: Proxmox, capsys: pytest.CaptureFixture[str]
-) -> None:
-    outputs = made(proxmox)
+def test_read_keeps_the_owner_if_the_api_is_unreachable(proxmox: Proxmox, capsys: pytest.CaptureFixture[str]) -> None:
+    outputs = create_claim(proxmox)
     proxmox.error = ProxmoxError("no Proxmox VE endpoint answered: https://pve01:8006: refused")
     result = PROVIDER.read("app-2", outputs)
     assert (result.id, result.outs) == ("app-2", outputs)
@@ -161,8 +159,8 @@ def test_where_the_api_does_not_answer_the_recorded_owner_stays(
 
 
 @pytest.mark.parametrize("change", [{"vm_ids": [4191.0]}, {"addresses": ["10.0.4.99"]}])
-def test_other_ids_and_addresses_are_claimed_by_the_same_word(proxmox: Proxmox, change: dict[str, Any]) -> None:
-    outputs = made(proxmox)
+def test_changing_ids_or_addresses_keeps_the_claim_token(proxmox: Proxmox, change: dict[str, Any]) -> None:
+    outputs = create_claim(proxmox)
     news = claim(**change)
     assert needs_update(outputs, news)
     updated = PROVIDER.update("app-2", outputs, news).outs or {}
@@ -171,14 +169,14 @@ def test_other_ids_and_addresses_are_claimed_by_the_same_word(proxmox: Proxmox, 
 
 
 def test_an_update_to_a_taken_id_is_refused(proxmox: Proxmox) -> None:
-    outputs = made(proxmox)
+    outputs = create_claim(proxmox)
     proxmox.guests[4191] = ("web", "")
     with golden.raises(TakenError, "4191"):
         PROVIDER.update("app-2", outputs, claim(vm_ids=[4191.0]))
 
 
-def test_errors_of_the_api_come_through_as_they_are(proxmox: Proxmox) -> None:
-    outputs = made(proxmox)
+def test_api_errors_propagate_unchanged(proxmox: Proxmox) -> None:
+    outputs = create_claim(proxmox)
     proxmox.error = ProxmoxError("Proxmox VE endpoint")
     for call in (lambda: PROVIDER.create(claim()), lambda: PROVIDER.update("app-2", outputs, claim())):
         with pytest.raises(ProxmoxError) as raised:
@@ -186,11 +184,11 @@ def test_errors_of_the_api_come_through_as_they_are(proxmox: Proxmox) -> None:
         assert raised.value is proxmox.error
 
 
-def test_deleting_a_claim_touches_nothing(proxmox: Proxmox) -> None:
-    outputs = made(proxmox)
-    proxmox.asked.clear()
+def test_deleting_a_claim_makes_no_api_call(proxmox: Proxmox) -> None:
+    outputs = create_claim(proxmox)
+    proxmox.connections.clear()
     PROVIDER.delete("app-2", outputs)
-    assert proxmox.asked == []
+    assert proxmox.connections == []
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""A node's firewall while nodes come and go."""
+"""A node's firewall while nodes join and leave."""
 
 from __future__ import annotations
 
@@ -22,88 +22,90 @@ PROPS: dict[str, Any] = {
 
 
 class Nodes:
-    """Who was told what; those in ``off`` do not answer."""
+    """Records the firewall calls for each node. The nodes in ``offline`` are unreachable."""
 
     def __init__(self) -> None:
-        self.did: list[tuple[Any, ...]] = []
-        self.off: set[str] = set()
-        self.found = True
+        self.calls: list[tuple[Any, ...]] = []
+        self.offline: set[str] = set()
+        self.is_applied = True
 
     def connect(self, target: Any, _: float) -> Any:
-        if target.node in self.off:
+        if target.node in self.offline:
             raise Unreachable("connecting by SSH", target=target.node, cause="no route to host")
-        self.asked = target.node
+        self.connected = target.node
         return self
 
     def __enter__(self) -> str:
-        return self.asked
+        return self.connected
 
     def __exit__(self, *_: object) -> None:
         return None
 
     def apply(self, node: str, _: object, *, guests: list[str]) -> None:
-        self.did.append((node, "put", *guests))
+        self.calls.append((node, "put", *guests))
 
     def admit(self, node: str, guests: list[str]) -> None:
-        self.did.append((node, "admit", *guests))
+        self.calls.append((node, "admit", *guests))
 
     def remove(self, node: str) -> None:
-        self.did.append((node, "remove"))
+        self.calls.append((node, "remove"))
 
     def check(self, *_: object) -> list[str]:
-        return [] if self.found else ["rules"]
+        return [] if self.is_applied else ["rules"]
 
 
 @pytest.fixture
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Nodes:
-    there = Nodes()
-    monkeypatch.setattr(connection, "connect", there.connect)
-    monkeypatch.setattr(features, "firewall", there, raising=False)
-    return there
+    fake = Nodes()
+    monkeypatch.setattr(connection, "connect", fake.connect)
+    monkeypatch.setattr(features, "firewall", fake, raising=False)
+    return fake
 
 
-def test_a_new_node_is_let_in_by_managers_whose_turn_is_yet_to_come(nodes: Nodes) -> None:
+def test_managers_admit_a_new_node_before_their_own_rules_are_updated(nodes: Nodes) -> None:
     PROVIDER.create(PROPS)
-    assert nodes.did == [("app-2", "put"), ("app-1", "admit", "10.0.4.2", "10.0.12.2")]
+    assert nodes.calls == [("app-2", "put"), ("app-1", "admit", "10.0.4.2", "10.0.12.2")]
 
 
-def test_one_manager_that_is_off_keeps_nobody_out(nodes: Nodes, capsys: pytest.CaptureFixture[str]) -> None:
-    nodes.off = {"app-1"}
+def test_an_offline_manager_does_not_block_a_new_node(nodes: Nodes, capsys: pytest.CaptureFixture[str]) -> None:
+    nodes.offline = {"app-1"}
     PROVIDER.create(PROPS)
     golden.check(capsys.readouterr().err, "app-1")
 
 
-def test_a_node_that_leaves_is_let_in_until_it_has_left(nodes: Nodes) -> None:
+def test_a_leaving_node_is_admitted_as_a_guest(nodes: Nodes) -> None:
     PROVIDER.update("app-2", PROPS, {**PROPS, "nodes": {"app-2": NODES["app-2"]}})
-    assert nodes.did == [("app-2", "put", "10.0.4.1")]
+    assert nodes.calls == [("app-2", "put", "10.0.4.1")]
 
 
-def test_a_change_by_hand_is_seen_and_an_absent_node_is_no_change(nodes: Nodes) -> None:
-    nodes.found = False
+def test_a_manual_change_is_drift_and_an_offline_node_is_not(nodes: Nodes) -> None:
+    nodes.is_applied = False
     outs = PROVIDER.read("app-2", PROPS).outs or {}
     assert outs["in_force"] is False and PROVIDER.diff("app-2", outs, PROPS).changes
-    nodes.off = {"app-2"}
+    nodes.offline = {"app-2"}
     outs = PROVIDER.read("app-2", PROPS).outs or {}
     assert not PROVIDER.diff("app-2", outs, PROPS).changes
     assert not PROVIDER.diff("app-2", PROPS, {**PROPS, "managers": []}).changes
 
 
-def test_one_that_cannot_be_removed_now_says_how_later(nodes: Nodes, capsys: pytest.CaptureFixture[str]) -> None:
+def test_delete_on_an_offline_node_explains_the_manual_removal(
+    nodes: Nodes, capsys: pytest.CaptureFixture[str]
+) -> None:
     PROVIDER.delete("app-2", PROPS)
-    assert nodes.did == [("app-2", "remove")]
-    nodes.off = {"app-2"}
+    assert nodes.calls == [("app-2", "remove")]
+    nodes.offline = {"app-2"}
     PROVIDER.delete("app-2", PROPS)
     golden.check(capsys.readouterr().err, "no route to host", "/etc/proxmox-swarm-firewall")
 
 
-def test_a_preview_says_what_will_be_open(capsys: pytest.CaptureFixture[str]) -> None:
-    def said() -> str:
+def test_a_preview_lists_the_open_ports(capsys: pytest.CaptureFixture[str]) -> None:
+    def stderr() -> str:
         return capsys.readouterr().err
 
     PROVIDER.check({}, PROPS)
-    golden.check(said(), "app-2", "80/tcp")
+    golden.check(stderr(), "app-2", "80/tcp")
     PROVIDER.check(PROPS, PROPS)
     PROVIDER.diff("app-2", PROPS, {**PROPS, "nodes": {}})
-    assert said() == ""
+    assert stderr() == ""
     PROVIDER.diff("app-2", {**PROPS, "in_force": False}, {**PROPS, "open": {"443/tcp": ["10.0.0.0/8", "::/0"]}})
-    golden.check(said().splitlines(), "app-2", "443/tcp", "10.0.0.0/8, ::/0")
+    golden.check(stderr().splitlines(), "app-2", "443/tcp", "10.0.0.0/8, ::/0")

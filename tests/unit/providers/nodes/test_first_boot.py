@@ -23,7 +23,7 @@ DAEMON = "/etc/docker/daemon.json"
 SSHD = "/etc/ssh/sshd_config.d/50-cloud-init.conf"
 
 
-def written(document: dict[str, Any]) -> dict[str, str]:
+def written_files(document: dict[str, Any]) -> dict[str, str]:
     return {command[-2]: command[-1] for command in document["bootcmd"] if command[0] == "sh"}
 
 
@@ -44,7 +44,7 @@ def document(outputs: dict[str, Any]) -> dict[str, Any]:
     return loaded
 
 
-def test_both_halves_of_the_host_key_belong_together(outputs: dict[str, Any], document: dict[str, Any]) -> None:
+def test_the_public_host_key_matches_the_private_key(outputs: dict[str, Any], document: dict[str, Any]) -> None:
     private = asyncssh.import_private_key(outputs["host_private_key"])
     public = asyncssh.import_public_key(outputs["host_public_key"])
     assert private.public_data == public.public_data
@@ -56,21 +56,21 @@ def test_both_halves_of_the_host_key_belong_together(outputs: dict[str, Any], do
     }
 
 
-def test_each_machine_has_a_key_of_its_own() -> None:
+def test_each_machine_gets_a_unique_host_key() -> None:
     assert created()["host_public_key"] != created()["host_public_key"]
 
 
-def test_the_digest_is_that_of_the_text(outputs: dict[str, Any]) -> None:
+def test_the_digest_is_computed_from_the_user_data(outputs: dict[str, Any]) -> None:
     assert outputs["digest"] == hashlib.sha256(outputs["user_data"].encode()).hexdigest()[:12]
 
 
-def test_what_is_private_is_declared_secret(outputs: dict[str, Any]) -> None:
+def test_outputs_that_contain_the_private_key_are_secret(outputs: dict[str, Any]) -> None:
     private = outputs["host_private_key"]
-    holding = {key for key, value in outputs.items() if private.splitlines()[1] in str(value)}
-    assert holding == set(SECRET) == {"user_data", "host_private_key"}
+    with_private_key = {key for key, value in outputs.items() if private.splitlines()[1] in str(value)}
+    assert with_private_key == set(SECRET) == {"user_data", "host_private_key"}
 
 
-def test_a_higher_generation_renders_anew_and_keeps_the_host_key() -> None:
+def test_a_higher_generation_renders_new_user_data_and_keeps_the_host_key() -> None:
     before = created()
     news = boot(generation=2.0, keys=["ssh-ed25519 CCCC another"])
     assert PROVIDER.diff("app-2", before, news).changes
@@ -79,7 +79,7 @@ def test_a_higher_generation_renders_anew_and_keeps_the_host_key() -> None:
         before["host_public_key"],
         before["host_private_key"],
     )
-    assert written(yaml.safe_load(after["user_data"]))[DAEMON] == '{\n  "log-driver": "json-file"\n}\n'
+    assert written_files(yaml.safe_load(after["user_data"]))[DAEMON] == '{\n  "log-driver": "json-file"\n}\n'
     assert yaml.safe_load(after["user_data"])["users"][0]["ssh_authorized_keys"] == ["ssh-ed25519 CCCC another"]
     assert after["digest"] != before["digest"]
     assert not PROVIDER.diff("app-2", after, news).changes
@@ -90,7 +90,7 @@ def test_the_same_inputs_and_key_render_the_same_text() -> None:
     assert PROVIDER.update("app-2", before, boot()).outs == before
 
 
-def test_each_generation_has_a_text_of_its_own_since_preview_shows_a_new_one() -> None:
+def test_each_generation_has_different_user_data_to_match_the_preview() -> None:
     before = created()
     after = PROVIDER.update("app-2", before, boot(generation=2.0)).outs or {}
     assert (
@@ -99,7 +99,7 @@ def test_each_generation_has_a_text_of_its_own_since_preview_shows_a_new_one() -
     assert after["digest"] != before["digest"]
 
 
-def test_read_and_delete_touch_nothing(outputs: dict[str, Any]) -> None:
+def test_read_and_delete_change_nothing(outputs: dict[str, Any]) -> None:
     result = PROVIDER.read("app-2", dict(outputs))
     assert (result.id, result.outs) == ("app-2", outputs)
     PROVIDER.delete("app-2", dict(outputs))
@@ -108,12 +108,12 @@ def test_read_and_delete_touch_nothing(outputs: dict[str, Any]) -> None:
 # -- the user-data itself ----------------------------------------------------------------------------------------------
 
 
-def test_it_is_cloud_config(outputs: dict[str, Any]) -> None:
+def test_the_user_data_is_a_cloud_config_under_16_kib(outputs: dict[str, Any]) -> None:
     assert outputs["user_data"].startswith("#cloud-config\n")
     assert len(outputs["user_data"].encode()) < 16 * 1024, "larger ones do not fit every data source"
 
 
-def test_one_user_who_has_keys_and_no_password(document: dict[str, Any]) -> None:
+def test_the_only_user_has_ssh_keys_and_no_password(document: dict[str, Any]) -> None:
     (user,) = document["users"]
     assert user == {
         "name": "ops",
@@ -127,7 +127,7 @@ def test_one_user_who_has_keys_and_no_password(document: dict[str, Any]) -> None
 
 
 def test_sshd_refuses_passwords_from_its_first_start(document: dict[str, Any]) -> None:
-    assert written(document)[SSHD] == "PasswordAuthentication no\n"
+    assert written_files(document)[SSHD] == "PasswordAuthentication no\n"
 
 
 @pytest.mark.parametrize(("serials", "held"), [("\ndata-4700\n", True), ("\n", False), ("my-data-1\n", False)])
@@ -145,13 +145,13 @@ def test_dockerd_waits_for_a_data_disk_at_the_first_boot_only(
     assert (log.read_text() if log.exists() else "") == ("stop --no-block docker.service\n" if held else "")
 
 
-def test_the_machine_shows_our_host_key_and_no_other(document: dict[str, Any]) -> None:
+def test_the_machine_gets_only_the_generated_host_key(document: dict[str, Any]) -> None:
     assert document["ssh_deletekeys"] is True
     assert list(document["ssh_keys"]) == ["ed25519_private", "ed25519_public"]
 
 
-def test_it_holds_the_minimum_and_of_day_two_only_the_engines_first_configuration(document: dict[str, Any]) -> None:
-    assert list(written(document)) == [DAEMON, SSHD]
+def test_the_user_data_has_only_the_first_boot_settings_and_the_initial_daemon_json(document: dict[str, Any]) -> None:
+    assert list(written_files(document)) == [DAEMON, SSHD]
     assert set(document) == {
         "hostname",
         "prefer_fqdn_over_hostname",
@@ -167,7 +167,7 @@ def test_it_holds_the_minimum_and_of_day_two_only_the_engines_first_configuratio
     assert document["hostname"] == "app-2"
 
 
-def test_the_command_at_the_end_is_a_shell_that_is_given_one_script(document: dict[str, Any]) -> None:
+def test_runcmd_is_one_valid_shell_script(document: dict[str, Any]) -> None:
     ((shell, flag, script),) = document["runcmd"]
     assert (shell, flag) == ("sh", "-c")
     subprocess.run(["sh", "-n"], input=script, text=True, check=True)
@@ -196,25 +196,25 @@ def test_the_agent_is_installed_only_where_it_is_absent(
 
 
 def schemas() -> list[str]:
-    """cloud-init's own schema: of this machine, and of the newest machine image of the lab's that is at hand."""
+    """Return cloud-init's schemas from this machine and from the newest cached lab image."""
     found = []
-    here = Path("/") / SCHEMA
-    if here.exists():
-        found.append(here.read_text())
+    local = Path("/") / SCHEMA
+    if local.exists():
+        found.append(local.read_text())
     from proxmox_swarm.lab.image import cache
 
     images = sorted(cache.cache_root().glob("*/image.raw"), key=lambda path: path.stat().st_mtime)
     debugfs = shutil.which("debugfs", path=f"{os.defpath}:/usr/sbin:/sbin")
     if images and debugfs:
-        shown = subprocess.run(
+        result = subprocess.run(
             [debugfs, "-R", f"cat /{SCHEMA}", str(images[-1])], capture_output=True, text=True, check=False
         )
-        if shown.stdout.startswith("{"):
-            found.append(shown.stdout)
+        if result.stdout.startswith("{"):
+            found.append(result.stdout)
     return found
 
 
-def test_cloud_inits_own_schema_accepts_it(document: dict[str, Any]) -> None:
+def test_the_user_data_matches_the_cloud_init_schema(document: dict[str, Any]) -> None:
     found = schemas()
     if not found:
         pytest.skip("neither cloud-init nor an image of the lab's is on this machine")
@@ -226,10 +226,8 @@ def test_cloud_inits_own_schema_accepts_it(document: dict[str, Any]) -> None:
         assert list(checker.iter_errors(wrong)), "the schema checks nothing"
 
 
-def test_what_day_two_has_made_of_a_file_stays_when_cloud_init_does_all_of_it_again(
-    document: dict[str, Any], tmp_path: Path
-) -> None:
-    """It does where the network configuration has changed: Proxmox VE makes the instance's id out of that."""
+def test_a_second_cloud_init_run_keeps_later_changes_to_daemon_json(document: dict[str, Any], tmp_path: Path) -> None:
+    """cloud-init runs again when the network configuration changes: Proxmox VE derives the instance id from it."""
     shell, flag, script, _, text = next(command for command in document["bootcmd"] if DAEMON in command)
     file = tmp_path / "etc" / "docker" / "daemon.json"
 

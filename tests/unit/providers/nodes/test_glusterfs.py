@@ -1,4 +1,4 @@
-"""GlusterFS as resources: by whichever server answers, never moved, and heard of before a node goes down."""
+"""GlusterFS resources: any reachable server is used, bricks never move, and a power cycle waits for healing."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ from tests import golden
 from tests.unit.providers.props import manager, member
 
 SERVER, VOLUME = gluster_server.GlusterServerProvider(), gluster_volume.GlusterVolumeProvider()
-SERVES: dict[str, Any] = {
+SERVER_PROPS: dict[str, Any] = {
     **manager(2), "machine": "4101", "folder": "/data", "servers": {"app-2": "10.0.4.31"},
     "bricks": {"shared": "/data/shared/brick"}, "install_timeout": 300.0, "in_force": True,
 }  # fmt: skip
-FILES: dict[str, Any] = {
+VOLUME_PROPS: dict[str, Any] = {
     "servers": [manager(1), manager(2), manager(3)], "volume": "shared", "in_force": True,
     "bricks": ["10.0.4.30:/b", "10.0.4.31:/b", "10.0.4.32:/b"], "clients": ["10.0.4.30"], "folders": ["wiki"],
 }  # fmt: skip
 
 
 class Nodes:
-    """The way to nodes, of which some are ``down``; ``at`` is the last one that was logged in to."""
+    """Fake SSH connections. The nodes in ``down`` are unreachable, and ``connected`` is the node of the last login."""
 
     def __init__(self) -> None:
         self.down: set[str] = set()
-        self.at, self.served, self.found = "", 3, True
+        self.connected, self.served, self.is_applied = "", 3, True
 
     def connect(self, target: Target, _: float) -> Nodes:
         if target.node in self.down:
             raise Unreachable("connecting by SSH", target=target.node, cause="no route to host")
-        self.at = target.node
+        self.connected = target.node
         return self
 
     def __enter__(self) -> Nodes:
@@ -50,53 +50,55 @@ class Nodes:
 
 @pytest.fixture
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Nodes:
-    there = Nodes()
-    monkeypatch.setattr(connection, "connect", there.connect)
-    answers: dict[str, Callable[..., Any]] = {
-        "apply_volume": lambda *_: there.served,
-        "check_volume": lambda *_: [] if there.found else ["shared"],
+    fake = Nodes()
+    monkeypatch.setattr(connection, "connect", fake.connect)
+    stubs: dict[str, Callable[..., Any]] = {
+        "apply_volume": lambda *_: fake.served,
+        "check_volume": lambda *_: [] if fake.is_applied else ["shared"],
         "remove_volume": lambda *_: None,
         "apply": lambda *_, install_timeout: ["shared"],
     }
-    for name, answer in answers.items():
-        monkeypatch.setattr(glusterfs, name, answer)
-    return there
+    for name, stub in stubs.items():
+        monkeypatch.setattr(glusterfs, name, stub)
+    return fake
 
 
-def test_any_server_does_for_the_volume(nodes: Nodes, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_volume_is_managed_through_any_reachable_server(nodes: Nodes, capsys: pytest.CaptureFixture[str]) -> None:
     nodes.down, nodes.served = {"app-1"}, 2
-    VOLUME.create(FILES)
-    assert nodes.at == "app-2"
+    VOLUME.create(VOLUME_PROPS)
+    assert nodes.connected == "app-2"
     golden.check(capsys.readouterr().err, "shared", "2 of 3")
-    nodes.found = False
-    assert VOLUME.diff("a", VOLUME.read("a", FILES).outs or {}, FILES).changes
+    nodes.is_applied = False
+    assert VOLUME.diff("a", VOLUME.read("a", VOLUME_PROPS).outs or {}, VOLUME_PROPS).changes
     nodes.down = {"app-1", "app-2", "app-3"}
-    assert not VOLUME.diff("a", VOLUME.read("a", FILES).outs or {}, FILES).changes
+    assert not VOLUME.diff("a", VOLUME.read("a", VOLUME_PROPS).outs or {}, VOLUME_PROPS).changes
     with pytest.raises(Unreachable):
-        VOLUME.delete("a", FILES)
+        VOLUME.delete("a", VOLUME_PROPS)
 
 
-def test_copies_do_not_move_and_the_preview_says_so(nodes: Nodes) -> None:
-    assert VOLUME.diff("a", FILES, {**FILES, "clients": ["10.0.4.30", "10.0.4.40"]}).changes
-    other = {**FILES, "bricks": [*FILES["bricks"][:2], "10.0.4.40:/b"]}
+def test_moving_a_brick_is_refused_in_preview(nodes: Nodes) -> None:
+    assert VOLUME.diff("a", VOLUME_PROPS, {**VOLUME_PROPS, "clients": ["10.0.4.30", "10.0.4.40"]}).changes
+    other = {**VOLUME_PROPS, "bricks": [*VOLUME_PROPS["bricks"][:2], "10.0.4.40:/b"]}
     with golden.raises(HostError, "10.0.4.32:/b", "10.0.4.40:/b"):
-        VOLUME.diff("a", FILES, other)
+        VOLUME.diff("a", VOLUME_PROPS, other)
 
 
-def test_it_is_said_where_the_files_stay(nodes: Nodes, capsys: pytest.CaptureFixture[str]) -> None:
-    VOLUME.delete("a", FILES)
+def test_kept_bricks_and_reset_bricks_are_reported(nodes: Nodes, capsys: pytest.CaptureFixture[str]) -> None:
+    VOLUME.delete("a", VOLUME_PROPS)
     golden.check(capsys.readouterr().err, "shared", "10.0.4.30:/b, 10.0.4.31:/b, 10.0.4.32:/b")
-    SERVER.create(SERVES)
+    SERVER.create(SERVER_PROPS)
     golden.check(capsys.readouterr().err, "app-2", "shared")
 
 
-def test_a_node_goes_down_when_the_others_have_all_it_has(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_power_cycle_waits_for_healing_only_on_a_gluster_server(
+    nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
     waited: list[tuple[str, float]] = []
     monkeypatch.setattr(power, "wait_until_free", lambda *_, **__: None)
     monkeypatch.setattr(glusterfs, "wait_for_healing", lambda target, limit, _: waited.append((target.node, limit)))
     props = member()
     power_cycle.wait_until_free(props)
     assert waited == [], "nobody else is asked"
-    SERVER.check({}, {**SERVES, "node": props["node"]})
+    SERVER.check({}, {**SERVER_PROPS, "node": props["node"]})
     power_cycle.wait_until_free(props)
     assert waited == [(props["node"], float(props["deadlines"]["drain"]))]

@@ -29,7 +29,7 @@ PROPS = {**manager(2), "path": "/mnt/media", "program": "motd"}
         ("destroy or target", False, False),
     ],
 )
-def test_a_failed_removal_is_an_error_unless_the_machine_goes(kind, run, online, fails, monkeypatch, capsys):
+def test_a_failed_removal_is_an_error_unless_the_machine_is_removed(kind, run, online, fails, monkeypatch, capsys):
     def log_in(_):
         if not online:
             raise Unreachable("connecting by SSH", target="app-2", cause="no route to host")

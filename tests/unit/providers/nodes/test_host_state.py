@@ -38,10 +38,10 @@ AS_DECLARED = {**plain(host()["wanted"]), "apt_cache": None}
 
 
 class Host:
-    """Stands for the host domain: steps in the order they were taken, and what the host is set to."""
+    """A fake host layer that records the steps in order and holds the host's actual settings."""
 
     def __init__(self) -> None:
-        self.firsts: list[bool] = []
+        self.first_flags: list[bool] = []
         self.steps: list[Any] = []
         self.actual: dict[str, Any] = AS_DECLARED
         self.error: OperationError | None = None
@@ -94,7 +94,7 @@ class Host:
         around_restart: Callable[..., None] | None = None,
         renewing: bool = False,
     ) -> dict[str, Any]:
-        self.firsts.append(first)
+        self.first_flags.append(first)
         self.steps.append(("apply", spec))
         if not self.has_docker or renewing:
             install()
@@ -102,10 +102,10 @@ class Host:
             around_restart(lambda: self.steps.append("restart"))
         return self.actual
 
-    def restart_engine(self, target: Target, managers: Any, restart: Callable[[], None], **more: Any) -> None:
+    def restart_engine(self, target: Target, managers: Any, restart: Callable[[], None], **kwargs: Any) -> None:
         assert target == TARGET
         assert [m.address for m in managers] == [m["address"] for m in MANAGERS]
-        assert more == {"drain_timeout": 600.0, "back_timeout": 300.0, "retiring": self.leaving}
+        assert kwargs == {"drain_timeout": 600.0, "back_timeout": 300.0, "retiring": self.leaving}
         self.steps.append("drain")
         restart()
         self.steps.append("activate")
@@ -152,7 +152,7 @@ def needs_update(olds: Any, news: dict[str, Any]) -> bool:
     return bool(result.changes)
 
 
-def test_create_waits_mounts_and_applies_installing_on_the_way(machine: Host) -> None:
+def test_create_waits_for_ssh_mounts_the_disk_applies_settings_and_installs_docker(machine: Host) -> None:
     machine.has_docker = False
     result = PROVIDER.create(host(disk=DISK, docker="29.8.2"))
     assert result.id == "app-2"
@@ -167,31 +167,31 @@ def test_docker_is_installed_from_the_declared_mirror(machine: Host) -> None:
 
 
 @pytest.mark.parametrize(("old", "new"), [(None, MIRROR), (MIRROR, None)])
-def test_another_repository_reaches_an_existing_node_without_a_drain(machine: Host, old: Any, new: Any) -> None:
+def test_a_changed_repository_is_applied_without_a_drain(machine: Host, old: Any, new: Any) -> None:
     assert needs_update(host(repository=old), host(repository=new))
     outs = PROVIDER.update("app-2", host(repository=old), host(repository=new)).outs
     assert machine.steps == [("apply", SPEC), ("repository", new)]
     assert not needs_update(outs, host(repository=new))
 
 
-def test_whole_numbers_reach_daemon_json_as_whole_numbers(machine: Host) -> None:
+def test_integers_are_not_written_to_daemon_json_as_floats(machine: Host) -> None:
     PROVIDER.create(host())
     (spec,) = [step[1] for step in machine.steps if step[0] == "apply"]
     assert '"size": 24}' in json.dumps(spec.daemon)
 
 
-def test_without_a_data_disk_none_is_looked_for_and_the_engine_that_is_there_will_do(machine: Host) -> None:
+def test_create_skips_an_undeclared_data_disk_and_keeps_an_installed_engine(machine: Host) -> None:
     PROVIDER.create(host())
     assert [step[0] for step in machine.steps] == ["wait", "apply"]
 
 
-def test_no_version_means_the_newest(machine: Host) -> None:
+def test_docker_is_installed_without_a_version_by_default(machine: Host) -> None:
     machine.has_docker = False
     PROVIDER.create(host())
     assert machine.steps[-1] == ("docker", None, 300.0)
 
 
-def test_read_as_declared_is_no_change(machine: Host) -> None:
+def test_read_finds_no_change_on_a_host_without_drift(machine: Host) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     result = PROVIDER.read("app-2", outputs)
     assert (result.id, result.outs) == ("app-2", outputs)
@@ -208,7 +208,7 @@ def test_read_as_declared_is_no_change(machine: Host) -> None:
         {"extra": {"/etc/docker/daemon.json": "(not loaded yet: dockerd has to restart)"}},
     ],
 )
-def test_drift_shows_by_field_and_is_put_back(machine: Host, found: dict[str, Any]) -> None:
+def test_drift_is_reported_by_field_and_fixed(machine: Host, found: dict[str, Any]) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     machine.actual = {**AS_DECLARED, **found}
     result = PROVIDER.read("app-2", outputs)
@@ -230,7 +230,7 @@ def test_drift_shows_by_field_and_is_put_back(machine: Host, found: dict[str, An
         HostKeyMismatch("checking the host key", target="app-2 (10.0.4.2)"),
     ],
 )
-def test_a_host_that_cannot_be_asked_keeps_what_was_recorded(
+def test_read_keeps_the_recorded_state_of_an_unreachable_host(
     machine: Host, capsys: pytest.CaptureFixture[str], error: OperationError
 ) -> None:
     outputs = PROVIDER.create(host()).outs or {}
@@ -239,19 +239,19 @@ def test_a_host_that_cannot_be_asked_keeps_what_was_recorded(
     result = PROVIDER.read("app-2", outputs)
     assert result.id == "app-2"
     assert not needs_update(result.outs, host())
-    said = capsys.readouterr().err
-    assert said.startswith("app-2: host settings not read: ")
-    assert "app-2 (10.0.4.2)" in said
-    assert said.count("\n") == 1
+    stderr = capsys.readouterr().err
+    assert stderr.startswith("app-2: host settings not read: ")
+    assert "app-2 (10.0.4.2)" in stderr
+    assert stderr.count("\n") == 1
 
 
-def test_only_a_new_machine_is_seen_for_the_first_time(machine: Host) -> None:
+def test_the_first_flag_is_set_on_create_but_not_on_update(machine: Host) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     PROVIDER.update("app-2", outputs, host(wanted={"daemon": {"debug": True}}))
-    assert machine.firsts == [True, False]
+    assert machine.first_flags == [True, False]
 
 
-def test_a_restart_of_the_engine_drains_the_node_and_knows_which_managers_are_to_go(
+def test_an_engine_restart_drains_the_node_and_gets_the_retiring_managers(
     machine: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     outputs = PROVIDER.create(host()).outs or {}
@@ -263,7 +263,7 @@ def test_a_restart_of_the_engine_drains_the_node_and_knows_which_managers_are_to
     assert machine.steps[1:] == ["drain", "restart", "activate"]
 
 
-def test_an_engine_is_replaced_with_the_node_out_and_its_packages_there(
+def test_an_engine_upgrade_fetches_the_packages_before_the_drain(
     machine: Host, capsys: pytest.CaptureFixture[str]
 ) -> None:
     outputs = PROVIDER.create(host(docker="29.8.2")).outs or {}
@@ -284,15 +284,15 @@ def test_an_engine_is_replaced_with_the_node_out_and_its_packages_there(
     assert not needs_update(updated, host(docker="29.9.0"))
 
 
-def test_another_version_alone_changes_nothing_and_is_not_taken_for_done(machine: Host) -> None:
-    """Whether an engine is replaced the program finds out, for all nodes at once: one from elsewhere stays."""
+def test_a_new_version_without_a_planned_upgrade_is_neither_applied_nor_recorded(machine: Host) -> None:
+    """The program decides on upgrades for all nodes together. It keeps an engine from another package."""
     outputs = PROVIDER.create(host(docker="29.8.2")).outs or {}
     assert not needs_update(outputs, host(docker="29.9.0"))
     updated = PROVIDER.update("app-2", outputs, host(docker="29.9.0", wanted={"daemon": {"debug": True}})).outs or {}
     assert updated["docker"] == "29.8.2"
 
 
-def test_a_machine_that_is_rebuilt_gets_its_engine_with_no_word_of_an_upgrade(
+def test_a_rebuilt_machine_installs_the_new_engine_without_an_upgrade_message(
     machine: Host, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     outputs = PROVIDER.create(host(docker="29.8.2")).outs or {}
@@ -314,7 +314,7 @@ def test_a_new_data_disk_is_mounted_by_an_update(machine: Host) -> None:
     assert [step[0] for step in machine.steps] == ["disk", "apply"]
 
 
-def test_a_new_data_disk_that_a_running_machine_does_not_show_takes_a_power_cycle_with_the_node_drained(
+def test_a_new_data_disk_that_the_guest_does_not_detect_causes_a_drain_and_a_power_cycle(
     machine: Host,
 ) -> None:
     outputs = PROVIDER.create(host()).outs or {}
@@ -327,7 +327,7 @@ def test_a_new_data_disk_that_a_running_machine_does_not_show_takes_a_power_cycl
 
 
 def test_volumes_move_to_the_data_disk_with_the_node_drained(machine: Host) -> None:
-    """Also on a node whose disk was there before volumes were kept on it."""
+    """This includes a node whose data disk was added before volumes were stored on it."""
     outputs = PROVIDER.create(host(disk={**DISK, "volumes": None})).outs or {}
     machine.steps.clear()
     machine.moves_volumes = True
@@ -337,14 +337,14 @@ def test_volumes_move_to_the_data_disk_with_the_node_drained(machine: Host) -> N
 
 
 def test_a_node_of_an_earlier_version_is_converted_once_although_no_input_changes(machine: Host) -> None:
-    released = PROVIDER.read("app-2", host(disk=DISK)).outs
-    assert needs_update(released, host(disk=DISK))
-    outputs = PROVIDER.update("app-2", released, host(disk=DISK)).outs
+    legacy_outputs = PROVIDER.read("app-2", host(disk=DISK)).outs
+    assert needs_update(legacy_outputs, host(disk=DISK))
+    outputs = PROVIDER.update("app-2", legacy_outputs, host(disk=DISK)).outs
     assert machine.steps == [MOUNTED, ("apply", SPEC)]
     assert not needs_update(PROVIDER.read("app-2", outputs).outs, host(disk=DISK))
 
 
-def test_a_missing_guest_agent_is_installed_after_the_name_servers_are_set_and_fails_no_run(
+def test_the_guest_agent_is_installed_after_the_dns_settings_and_a_failure_is_only_reported(
     machine: Host, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def fail(*_: Any, **__: Any) -> bool:
@@ -368,7 +368,7 @@ def test_a_new_machine_without_its_data_disk_is_not_power_cycled(machine: Host) 
 @pytest.mark.parametrize(
     ("mount", "step"), [("/data", ("disk", "data-app-2", "/data", "/srv/data")), ("/srv/data", MOUNTED)]
 )
-def test_a_mount_that_is_no_longer_declared_is_let_go(machine: Host, mount: str, step: object) -> None:
+def test_the_former_mount_point_is_passed_only_if_it_changed(machine: Host, mount: str, step: object) -> None:
     outputs = PROVIDER.create(host(disk=DISK)).outs or {}
     machine.steps.clear()
     PROVIDER.update("app-2", outputs, host(disk={**DISK, "mount": mount}))
@@ -392,14 +392,14 @@ def test_a_preview_names_the_data_of_a_node_that_is_drained(machine, monkeypatch
     assert len(drained) == drains
 
 
-def test_a_data_disk_is_not_made_anew_elsewhere(machine: Host) -> None:
-    """Pulumi asks with the former inputs, and as unknown what came from the VM that it would replace."""
+def test_recreating_a_data_disk_in_another_location_is_refused(machine: Host) -> None:
+    """Pulumi calls diff with the old inputs, and marks those that come from the replaced VM as unknown."""
     outputs = PROVIDER.create(host(disk=DISK)).outs or {}
     with pytest.raises(HostError, match=r"data disk of app-2.*in tank on pve01 .*`data: 0`"):
         PROVIDER.diff("app-2", outputs, host(disk=UNKNOWN))
 
 
-def test_errors_of_the_domain_come_through_as_they_are(machine: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_domain_errors_propagate_unchanged(machine: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     error = EngineConfigRefused("loading the new daemon.json", target="app-2 (10.0.4.2)", cause="bad", hint="Mend.")
 
     def refuse(*_: Any, **__: Any) -> None:
@@ -414,7 +414,7 @@ def test_errors_of_the_domain_come_through_as_they_are(machine: Host, monkeypatc
 
 @pytest.mark.parametrize("booting", [True, False], ids=["started by this run", "dead"])
 def test_a_change_waits_for_a_machine_that_has_just_been_started(machine: Host, booting: bool) -> None:
-    """One that was off is started in the run that changes it, and takes a while to answer."""
+    """A stopped machine is started by the run that updates it, and needs time to boot."""
     outputs = PROVIDER.create(host()).outs or {}
     machine.steps.clear()
     machine.booting = booting
@@ -428,8 +428,8 @@ def test_a_change_waits_for_a_machine_that_has_just_been_started(machine: Host, 
         assert machine.steps == []
 
 
-def test_delete_has_what_is_written_reach_the_data_disk(machine: Host, monkeypatch: pytest.MonkeyPatch) -> None:
-    """And nothing else; not even that where there is none, or where the machine is dead."""
+def test_delete_syncs_the_data_disk(machine: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Delete does nothing else, and skips the sync without a data disk or on an unreachable machine."""
     monkeypatch.setattr(Connection, "check", lambda _, argv, timeout: machine.steps.append((*argv, timeout)))
     PROVIDER.delete("app-2", host())
     assert machine.steps == []
@@ -439,7 +439,7 @@ def test_delete_has_what_is_written_reach_the_data_disk(machine: Host, monkeypat
     PROVIDER.delete("app-2", host(disk=DISK))
 
 
-def test_the_successor_of_a_deleted_machine_is_set_up_also_after_a_run_that_broke_off(machine: Host) -> None:
+def test_a_recreated_machine_is_set_up_even_after_an_interrupted_run(machine: Host) -> None:
     declared = host(disk=DISK)
     outputs = PROVIDER.create(declared).outs
     machine.error, machine.power = Unreachable("connecting by SSH", target="app-2"), "absent"
@@ -449,6 +449,6 @@ def test_the_successor_of_a_deleted_machine_is_set_up_also_after_a_run_that_brok
     assert needs_update(outputs, declared)
     machine.steps.clear()
     outputs = PROVIDER.update("app-2", outputs, declared).outs
-    assert machine.steps == [("wait", TARGET, 300.0), MOUNTED, ("apply", SPEC)] and machine.firsts[-1]
+    assert machine.steps == [("wait", TARGET, 300.0), MOUNTED, ("apply", SPEC)] and machine.first_flags[-1]
     assert not needs_update(outputs, declared)
     assert PROVIDER.update("app-2", outputs, declared).outs["recreated"] == outputs["recreated"], "or hooks run again"

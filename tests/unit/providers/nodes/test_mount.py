@@ -1,4 +1,4 @@
-"""A network mount as a resource: what is said of a server that is away, and when unmounting may fail."""
+"""The network mount resource: offline servers, drift and failures to unmount."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Node:
 
     def __init__(self) -> None:
         self.error: HostError | None = None
-        self.away, self.found = "", True
+        self.offline_reason, self.is_applied = "", True
         self.unmount_error: HostError | None = None
         self.unmounted: list[str] = []
 
@@ -45,11 +45,11 @@ class Node:
         return None
 
     def apply(self, _: object, declared: Mount, install_timeout: float) -> str:
-        self.put_last = declared
-        return self.away
+        self.last_applied = declared
+        return self.offline_reason
 
     def check(self, *_: object) -> list[str]:
-        return [] if self.found else ["/mnt/media"]
+        return [] if self.is_applied else ["/mnt/media"]
 
     def remove(self, _: object, path: str) -> None:
         if self.unmount_error:
@@ -59,21 +59,21 @@ class Node:
 
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch) -> Node:
-    there = Node()
-    monkeypatch.setattr(connection, "connect", there.connect)
-    monkeypatch.setattr(features, "mount", there, raising=False)
+    fake = Node()
+    monkeypatch.setattr(connection, "connect", fake.connect)
+    monkeypatch.setattr(features, "mount", fake, raising=False)
     monkeypatch.setattr(provider_run.current.declared, "members", {"app-2"})
-    return there
+    return fake
 
 
-def test_a_server_that_is_away_stops_nothing_and_is_told(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
-    node.away = "mount.nfs: Connection timed out"
+def test_an_offline_server_is_reported_and_does_not_fail_create(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+    node.offline_reason = "mount.nfs: Connection timed out"
     PROVIDER.create(PROPS)
-    golden.check(capsys.readouterr().err, "nas:/media", "app-2", "/mnt/media", node.away)
+    golden.check(capsys.readouterr().err, "nas:/media", "app-2", "/mnt/media", node.offline_reason)
 
 
-def test_a_change_by_hand_is_seen_and_an_absent_node_is_no_change(node: Node) -> None:
-    node.found = False
+def test_a_manual_change_is_drift_and_an_offline_node_is_not(node: Node) -> None:
+    node.is_applied = False
     outs = PROVIDER.read("a", PROPS).outs or {}
     assert PROVIDER.diff("a", outs, PROPS).changes
     node.error = Unreachable("connecting by SSH", target="app-2", cause="no route to host")
@@ -82,28 +82,28 @@ def test_a_change_by_hand_is_seen_and_an_absent_node_is_no_change(node: Node) ->
     assert PROVIDER.diff("a", PROPS, {**PROPS, "options": "ro"}).changes
 
 
-def test_another_key_is_a_change_and_nfs_from_before_there_were_keys_is_none(node: Node) -> None:
+def test_a_new_key_is_a_change_and_older_nfs_state_without_a_key_is_not(node: Node) -> None:
     fs = {**PROPS, "type": "ceph", "client": "swarm", "key": "one"}
     assert not PROVIDER.diff("a", fs, {**fs}).changes
     assert PROVIDER.diff("a", fs, {**fs, "key": "two"}).changes
     assert not PROVIDER.diff("a", PROPS, {**PROPS, "client": None, "key": None}).changes
     PROVIDER.create(fs)
-    assert node.put_last == Mount("nas:/media", "/mnt/media", "ceph", "", "swarm", "one")
+    assert node.last_applied == Mount("nas:/media", "/mnt/media", "ceph", "", "swarm", "one")
 
 
-def test_deleting_it_unmounts_the_path(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_delete_unmounts_the_path(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     PROVIDER.delete("a", PROPS)
     assert node.unmounted == ["/mnt/media"]
     assert capsys.readouterr().err == ""
 
 
-def test_deleting_it_fails_while_the_node_is_offline(node: Node) -> None:
+def test_delete_fails_while_the_node_is_offline(node: Node) -> None:
     node.error = Unreachable("connecting by SSH", target="app-2", cause="no route to host")
     with pytest.raises(Unreachable):
         PROVIDER.delete("a", PROPS)
 
 
-def test_what_uses_it_holds_up_its_removal_but_not_a_rebuild(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_busy_mount_blocks_its_removal_but_not_a_rebuild(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.unmount_error = HostError("unmounting /mnt/media", target="app-2", cause="used by service shop_web")
     with pytest.raises(HostError) as refused:
         PROVIDER.delete("a", PROPS)

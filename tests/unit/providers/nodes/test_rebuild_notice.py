@@ -1,4 +1,4 @@
-"""Whether a rebuild reports a VM's start order as a setting that was made by hand."""
+"""A rebuild reports a VM's start order only if it was set manually."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NODE = "docker-app-1"
     [({"startup": {"order": 3}}, False), ({}, True), (None, False)],
     ids=["declared", "by hand", "node removed"],
 )
-def test_only_a_start_order_made_by_hand_is_reported(declared, reported, monkeypatch, capsys):
+def test_only_a_manually_set_start_order_is_reported(declared, reported, monkeypatch, capsys):
     guest = Guest(4100, NODE, "pve01", "qemu", "running", ())
     client = SimpleNamespace(guests=lambda: (guest,), config=lambda _: {"startup": "order=3"})
     client.read, client.snapshots, client.status = lambda _: [], lambda _: [], lambda _: {}

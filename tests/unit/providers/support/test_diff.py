@@ -1,4 +1,4 @@
-"""What counts as a change: the same rules for every resource."""
+"""The diff rules that all resources share."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ json_values = st.recursive(
 
 
 def over_the_wire(value: Any) -> Any:
-    """What protobuf's Struct does to a value."""
+    """Convert a value as protobuf's Struct does."""
     if isinstance(value, bool) or not isinstance(value, int | dict | list):
         return value
     if isinstance(value, int):
@@ -57,7 +57,7 @@ def over_the_wire(value: Any) -> Any:
     return [over_the_wire(v) for v in value]
 
 
-def verdict(provider: Provider, olds: dict[str, Any], news: dict[str, Any]) -> tuple[bool, list[str]]:
+def diff_of(provider: Provider, olds: dict[str, Any], news: dict[str, Any]) -> tuple[bool, list[str]]:
     result = provider.diff("id", olds, news)
     assert result.changes is not None
     assert result.delete_before_replace is True
@@ -65,35 +65,35 @@ def verdict(provider: Provider, olds: dict[str, Any], news: dict[str, Any]) -> t
 
 
 @every_kind
-def test_the_same_is_no_change(provider: Provider, make: Callable[..., dict[str, Any]]) -> None:
-    assert verdict(provider, make(), make()) == (False, [])
+def test_identical_inputs_are_no_change(provider: Provider, make: Callable[..., dict[str, Any]]) -> None:
+    assert diff_of(provider, make(), make()) == (False, [])
 
 
 @every_kind
-def test_whole_numbers_as_floats_are_no_change(provider: Provider, make: Callable[..., dict[str, Any]]) -> None:
-    assert verdict(provider, plain(make()), make()) == (False, [])
-    assert verdict(provider, make(), plain(make())) == (False, [])
+def test_integers_sent_as_floats_are_no_change(provider: Provider, make: Callable[..., dict[str, Any]]) -> None:
+    assert diff_of(provider, plain(make()), make()) == (False, [])
+    assert diff_of(provider, make(), plain(make())) == (False, [])
 
 
 @every_kind
 def test_outputs_and_the_pickle_are_no_change(provider: Provider, make: Callable[..., dict[str, Any]]) -> None:
     olds = make(__provider="another pickle", node_id="n1", detail="", cluster_id="c1", marker="m", digest="d")
-    assert verdict(provider, olds, make()) == (False, [])
+    assert diff_of(provider, olds, make()) == (False, [])
 
 
 @every_kind
-def test_what_was_none_and_is_left_out_now_is_no_change(
+def test_an_omitted_input_that_becomes_none_is_no_change(
     provider: Provider, make: Callable[..., dict[str, Any]]
 ) -> None:
     news = {**make(), **{key: None for key in provider.watched if key not in make()}}
-    assert verdict(provider, make(), news) == (False, [])
+    assert diff_of(provider, make(), news) == (False, [])
 
 
 @every_kind
 def test_every_watched_input_is_a_change(provider: Provider, make: Callable[..., dict[str, Any]]) -> None:
     assert provider.watched
     for key in provider.watched:
-        changed, replaces = verdict(provider, make(), make(**{key: "something else"}))
+        changed, replaces = diff_of(provider, make(), make(**{key: "something else"}))
         assert changed, key
         assert replaces == ([key] if key in provider.replacing else []), key
 
@@ -103,46 +103,50 @@ def test_an_unknown_input_is_a_change_if_it_is_watched(provider: Provider, make:
     for key in make():
         for unknown in (Unknown(), UNKNOWN):
             expected = (key in provider.watched, [key] if key in provider.replacing else [])
-            assert verdict(provider, make(), make(**{key: unknown})) == expected, key
+            assert diff_of(provider, make(), make(**{key: unknown})) == expected, key
 
 
-def spoil(value: Any) -> list[Any]:
+def with_unknown_leaf(value: Any) -> list[Any]:
     """Copies of a value, each with one leaf unknown."""
     if isinstance(value, dict):
-        return [{**value, key: spoiled} for key, part in value.items() for spoiled in spoil(part)]
+        return [{**value, key: variant} for key, part in value.items() for variant in with_unknown_leaf(part)]
     if isinstance(value, list):
-        return [[*value[:i], spoiled, *value[i + 1 :]] for i, part in enumerate(value) for spoiled in spoil(part)]
+        return [
+            [*value[:i], variant, *value[i + 1 :]]
+            for i, part in enumerate(value)
+            for variant in with_unknown_leaf(part)
+        ]
     return [Unknown()]
 
 
 @every_kind
-def test_an_unknown_anywhere_inside_is_a_change(provider: Provider, make: Callable[..., dict[str, Any]]) -> None:
+def test_a_nested_unknown_value_is_a_change(provider: Provider, make: Callable[..., dict[str, Any]]) -> None:
     for key in provider.watched:
         if key not in (*provider.replacing, "managers"):
-            for spoiled in spoil(make().get(key)):
-                assert verdict(provider, make(), make(**{key: spoiled})) == (True, []), key
+            for variant in with_unknown_leaf(make().get(key)):
+                assert diff_of(provider, make(), make(**{key: variant})) == (True, []), key
 
 
 @pytest.mark.parametrize(("provider", "make"), [KINDS[1], KINDS[2], KINDS[5]], ids=["Cluster", "Settings", "Member"])
-def test_a_manager_more_is_a_change_although_its_host_key_is_not_known_yet(
+def test_an_added_manager_is_a_change_even_if_its_host_key_is_unknown(
     provider: Provider, make: Callable[..., dict[str, Any]]
 ) -> None:
-    """Else a preview would say less than `up` does."""
+    """Otherwise a preview would show fewer changes than `up` applies."""
     new = {**props.manager(4), "host_key": Unknown()}
-    assert verdict(provider, make(), make(managers=[*props.MANAGERS, new])) == (True, [])
+    assert diff_of(provider, make(), make(managers=[*props.MANAGERS, new])) == (True, [])
     renewed = [{**props.MANAGERS[0], "host_key": Unknown()}, *props.MANAGERS[1:]]
-    assert verdict(provider, make(), make(managers=renewed)) == (False, [])
+    assert diff_of(provider, make(), make(managers=renewed)) == (False, [])
 
 
 @pytest.mark.parametrize(("provider", "make"), KINDS[4:6], ids=["HostState", "Member"])
-def test_a_machine_that_is_replaced_replaces_what_lives_on_it(
+def test_replacing_a_machine_replaces_its_host_state_and_member(
     provider: Provider, make: Callable[..., dict[str, Any]]
 ) -> None:
-    assert verdict(provider, make(), make(machine=Unknown())) == (True, ["machine"])
-    assert verdict(provider, make(), make(machine="4199")) == (True, ["machine"])
+    assert diff_of(provider, make(), make(machine=Unknown())) == (True, ["machine"])
+    assert diff_of(provider, make(), make(machine="4199")) == (True, ["machine"])
 
 
-def test_only_a_machine_replaces() -> None:
+def test_only_the_machine_input_causes_a_replacement() -> None:
     assert {type(provider).__name__: provider.replacing for provider, _ in KINDS if provider.replacing} == {
         "HostStateProvider": ("machine",),
         "MemberProvider": ("machine",),
@@ -160,46 +164,46 @@ def test_only_a_machine_replaces() -> None:
         ("host_key", "ssh-ed25519 BBBB"),
     ],
 )
-def test_how_a_member_is_reached_is_no_change_of_the_member(key: str, value: Any) -> None:
-    assert verdict(MemberProvider(), props.member(), props.member(**{key: value})) == (False, [])
+def test_connection_settings_are_no_change_of_the_member(key: str, value: Any) -> None:
+    assert diff_of(MemberProvider(), props.member(), props.member(**{key: value})) == (False, [])
 
 
 @pytest.mark.parametrize(("key", "value"), [("keys", ["another"]), ("user", "other"), ("node", "other")])
-def test_a_first_boot_is_frozen(key: str, value: Any) -> None:
-    assert verdict(FirstBootProvider(), props.boot(), props.boot(**{key: value})) == (False, [])
-    assert verdict(FirstBootProvider(), props.boot(), props.boot(generation=2.0)) == (True, [])
+def test_a_first_boot_changes_only_with_its_generation(key: str, value: Any) -> None:
+    assert diff_of(FirstBootProvider(), props.boot(), props.boot(**{key: value})) == (False, [])
+    assert diff_of(FirstBootProvider(), props.boot(), props.boot(generation=2.0)) == (True, [])
 
 
-def test_ordinary_edits_are_no_change_of_the_cluster() -> None:
+def test_the_join_timeout_and_init_options_are_no_change_of_the_cluster() -> None:
     edits = {
         "join_timeout": 5.0,
         "init": {"address_pool": ["10.9.0.0/16"], "subnet_size": 25.0, "data_path_port": 4790.0},
     }
     for key, value in edits.items():
-        assert verdict(ClusterProvider(), props.cluster(), props.cluster(**{key: value})) == (False, [])
+        assert diff_of(ClusterProvider(), props.cluster(), props.cluster(**{key: value})) == (False, [])
 
 
 @given(json_values)
-def test_a_value_is_the_same_before_and_after_the_wire(value: Any) -> None:
+def test_a_plain_value_is_unchanged_by_the_wire_format(value: Any) -> None:
     before = copy.deepcopy(value)
     assert plain(over_the_wire(value)) == plain(value)
     assert value == before
 
 
 @given(json_values)
-def test_what_the_wire_carries_is_known(value: Any) -> None:
+def test_a_value_is_unknown_only_if_it_contains_an_unknown(value: Any) -> None:
     assert not is_unknown(value)
     assert is_unknown({"a": [value, {"b": Unknown()}]})
     assert is_unknown([value, UNKNOWN])
 
 
 @pytest.mark.parametrize(("value", "expected"), [(1.5, 1.5), (2.0, 2), (True, True), ("2.0", "2.0"), (-0.0, 0)])
-def test_only_whole_floats_become_integers(value: Any, expected: Any) -> None:
+def test_only_floats_without_a_fraction_become_integers(value: Any, expected: Any) -> None:
     assert plain(value) == expected
     assert type(plain(value)) is type(expected)
 
 
-def test_one_readable_line_unless_somebody_debugs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tracebacks_are_hidden_unless_debugging_is_enabled(monkeypatch: pytest.MonkeyPatch) -> None:
     import sys
 
     monkeypatch.setattr(sys, "tracebacklimit", 1000, raising=False)

@@ -1,4 +1,4 @@
-"""Another address, user or port of an existing host reaches the outputs, and changes nothing else."""
+"""A changed address, user or port of an existing host is recorded in the outputs and changes nothing else."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ VM = {"node": "ida", "address": "192.168.4.101", "user": "pi", "host_key": "ssh-
 HOST = {**VM, "ssh_port": "22"}
 
 
-class Thing(Provider):
+class ExampleProvider(Provider):
     watched = ("value",)
 
     def on_update(self, _id, _olds, news):
@@ -27,13 +27,13 @@ class Thing(Provider):
 
 
 def deleted(props):
-    thing = Thing()
-    thing.delete("id", props)
-    return thing.deleted
+    provider = ExampleProvider()
+    provider.delete("id", props)
+    return provider.deleted
 
 
-class Checked(Thing):
-    """Finds a change of its own after its parent found none."""
+class CheckingProvider(ExampleProvider):
+    """Can report a change even if the base class finds none."""
 
     def on_diff(self, id_, olds, news):
         return DiffResult(changes=super().on_diff(id_, olds, news).changes or bool(olds.get("broken")))
@@ -43,15 +43,17 @@ class Checked(Thing):
     "change", [{"address": "192.168.4.102"}, {"user": "root"}, {"ssh_port": "2222"}, {"host_key": "new"}]
 )
 @pytest.mark.parametrize("listed", [False, True])
-def test_another_login_is_recorded_without_applying_anything(change, listed):
-    olds, news = ({"managers": [at]} if listed else at for at in (HOST, {**HOST, **change}))
-    found = Thing().diff("id", {**olds, "output": "kept"}, news)
+def test_a_changed_login_is_recorded_without_applying_anything(change, listed):
+    olds, news = ({"managers": [login]} if listed else login for login in (HOST, {**HOST, **change}))
+    found = ExampleProvider().diff("id", {**olds, "output": "kept"}, news)
     assert (found.changes, found.replaces) == (True, [])
-    assert Thing().update("id", {**olds, "output": "kept"}, news).outs == {**news, "output": "kept"}
+    assert ExampleProvider().update("id", {**olds, "output": "kept"}, news).outs == {**news, "output": "kept"}
 
 
-@pytest.mark.parametrize(("provider", "more"), [(Thing(), {"value": 1}), (Checked(), {"broken": True})])
-def test_a_change_that_comes_with_it_is_applied(provider, more):
+@pytest.mark.parametrize(
+    ("provider", "more"), [(ExampleProvider(), {"value": 1}), (CheckingProvider(), {"broken": True})]
+)
+def test_a_change_that_accompanies_a_changed_login_is_applied(provider, more):
     olds, news = {**HOST, **more}, {**HOST, "user": "other"}
     assert provider.diff("other", olds, news).changes
     assert provider.update("other", olds, news).outs["applied"]
@@ -59,7 +61,9 @@ def test_a_change_that_comes_with_it_is_applied(provider, more):
 
 def test_the_login_of_a_vm_is_no_change():
     assert (
-        not Thing().diff("id", {**VM, "managers": [VM]}, {**VM, "user": "x", "managers": [{**VM, "user": "x"}]}).changes
+        not ExampleProvider()
+        .diff("id", {**VM, "managers": [VM]}, {**VM, "user": "x", "managers": [{**VM, "user": "x"}]})
+        .changes
     )
 
 
@@ -76,7 +80,7 @@ def test_a_delete_uses_the_login_that_is_declared_now():
 
 
 @pytest.mark.parametrize(("change", "replaced"), [({}, False), ({"attachable": True}, True)])
-def test_another_login_alone_recreates_no_service_in_a_preview(change, replaced):
+def test_a_changed_login_alone_replaces_no_service_in_a_preview(change, replaced):
     """The network is updated, so a preview does not know its id."""
     before, after = {"managers": [HOST]}, {"managers": [{**HOST, "user": "root"}]}
     network = {"network_name": "net"}
@@ -90,5 +94,5 @@ def test_another_login_alone_recreates_no_service_in_a_preview(change, replaced)
 
 def test_a_changed_login_does_not_skip_the_repair_of_an_unhealthy_service():
     olds, news = {"nodes": [HOST], "trouble": "0 of 1 running"}, {"nodes": [{**HOST, "host_key": "new"}]}
-    assert Thing().diff("db", olds, news).changes
-    assert Thing().update("db", olds, news).outs.get("applied")
+    assert ExampleProvider().diff("db", olds, news).changes
+    assert ExampleProvider().update("db", olds, news).outs.get("applied")

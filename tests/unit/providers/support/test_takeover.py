@@ -1,4 +1,4 @@
-"""What providers and the plan find in a live swarm that the state does not know."""
+"""How providers and the plan handle objects in a live swarm that are not in the state."""
 
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
@@ -52,9 +52,9 @@ def label_worker(swarm, **labels):
 def test_a_member_is_compared_with_its_node_before_the_swarm_has_an_id(swarm, announced):
     ClusterProvider().check({}, {"managers": [{**MANAGERS[0], "ssh_port": "22"}]})
     MemberProvider().check({}, member(cluster_id=UNKNOWN, address=swarm.access.target("app-2").address))
-    of_swarm, of_node = announced()
-    assert of_swarm.kind == "swarm"
-    assert of_node.fields == (Field("labels.zone", None, "a"), Field("role", "worker", "manager"))
+    swarm_effect, node_effect = announced()
+    assert swarm_effect.kind == "swarm"
+    assert node_effect.fields == (Field("labels.zone", None, "a"), Field("role", "worker", "manager"))
 
 
 def test_vms_are_not_contacted_without_credentials(swarm, announced, monkeypatch):
@@ -90,7 +90,7 @@ def test_a_swarm_that_does_not_respond_is_tried_once(swarm, monkeypatch, capsys)
     assert len(attempts) == capsys.readouterr().err.count("warning: ") == 1
 
 
-def test_the_name_label_needs_no_worker_and_keeps_manual_changes(swarm, monkeypatch):
+def test_the_name_label_is_set_while_the_worker_is_down_and_keeps_manual_labels(swarm, monkeypatch):
     engine, node_id = label_worker(swarm, manual="yes")
     swarm.access.stop_engine(swarm.access.target("app-2"))
     monkeypatch.setattr(member_module, "swarm_of", lambda _: swarm)

@@ -1,4 +1,4 @@
-"""A preview shows a change for an input that is unknown, unless the value is known to stay."""
+"""A preview shows a change for an unknown input, unless the value is known not to change."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_a_service_is_updated_for_a_value_that_is_generated_later(unknown):
 @pytest.mark.parametrize(
     "provider", [FirewallProvider, GlusterServerProvider, HookProvider, LdapProvider, MountProvider, VirtualIpProvider]
 )
-def test_what_is_on_a_node_is_updated_only_if_its_deleted_machine_is_set_up_again(provider, deleted):
+def test_a_host_feature_is_updated_only_if_its_deleted_machine_is_set_up_again(provider, deleted):
     host = props.host()
     HostStateProvider().diff("id", {**host, "deleted": deleted or None}, host)
     for node, changes in ((host["node"], deleted), ("another", False)):
@@ -78,11 +78,11 @@ def test_a_new_copy_of_the_only_managers_state_is_a_change():
         pytest.param(props.member(), "another", True, id="a node or a service is removed"),
     ],
 )
-def test_the_last_hook_runs_after_a_join_or_a_change_of_services(member, parts, runs):
+def test_the_after_up_hook_runs_after_a_join_or_a_service_change(member, parts, runs):
     MemberProvider().check(member, props.member())
     assert HookProvider().diff("id", AFTER_UP, {**AFTER_UP, "there": Unknown(), "parts": parts}).changes is runs
 
 
-def test_a_last_hook_of_an_earlier_release_does_not_run_again():
+def test_an_after_up_hook_from_an_earlier_release_does_not_run_again():
     olds = {key: value for key, value in AFTER_UP.items() if key != "parts"}
     assert not HookProvider().diff("id", olds, AFTER_UP).changes

@@ -21,14 +21,14 @@ TARGETS = [Target(m["node"], m["address"], "ops", KEY) for m in MANAGERS]
 CLUSTER = ClusterProvider()
 SETTINGS = ClusterSettingsProvider()
 FACTS = ClusterFacts("c1-and-more", "digest", created=True, init_node="app-1")
-REACHED = ClusterView("ok", "", "digest", FACTS)
-SILENT = ClusterView("unreachable", "nobody answers", "", None, NoManager("looking", cause="nobody answers"))
+REACHABLE = ClusterView("ok", "", "digest", FACTS)
+UNREACHABLE = ClusterView("unreachable", "nobody answers", "", None, NoManager("looking", cause="nobody answers"))
 
 
 class Swarm:
     def __init__(self) -> None:
         self.calls: list[tuple[Any, ...]] = []
-        self.view = REACHED
+        self.view = REACHABLE
         self.error: SwarmError | None = None
 
     def find_or_init(self, managers: Any, init: InitOptions, *, deadline: float) -> ClusterFacts:
@@ -57,7 +57,7 @@ def needs_update(olds: Any, news: dict[str, Any]) -> bool:
     return bool(result.changes)
 
 
-def test_create_finds_or_makes_the_swarm(swarm: Swarm, capsys: pytest.CaptureFixture[str]) -> None:
+def test_create_finds_or_initialises_the_swarm(swarm: Swarm, capsys: pytest.CaptureFixture[str]) -> None:
     result = CLUSTER.create(cluster())
     assert swarm.calls == [
         ("find_or_init", TARGETS, InitOptions(("10.201.0.0/16",), 24, 4789, {"app-1": "10.0.9.1"}), 120.0)
@@ -69,7 +69,7 @@ def test_create_finds_or_makes_the_swarm(swarm: Swarm, capsys: pytest.CaptureFix
     golden.check(capsys.readouterr().err, "app-1", "c1-a")
 
 
-def test_errors_of_the_domain_come_through_as_they_are(swarm: Swarm) -> None:
+def test_domain_errors_propagate_unchanged(swarm: Swarm) -> None:
     swarm.error = SplitDeclaration("looking for the swarm", cause="they are in different swarms")
     with pytest.raises(SplitDeclaration) as raised:
         CLUSTER.create(cluster())
@@ -83,9 +83,9 @@ def test_read_finds_no_change(swarm: Swarm) -> None:
     assert swarm.calls[-1] == ("read_cluster", TARGETS, "c1-and-more")
 
 
-def test_managers_that_do_not_answer_are_a_verdict_that_up_comes_back_to(swarm: Swarm) -> None:
+def test_unreachable_managers_are_recorded_by_a_refresh_and_retried_by_up(swarm: Swarm) -> None:
     outputs = CLUSTER.create(cluster()).outs or {}
-    swarm.view = SILENT
+    swarm.view = UNREACHABLE
     result = CLUSTER.read("c1-and-more", outputs)
     assert result.id == "c1-and-more", "never gone"
     outs = result.outs or {}
@@ -93,26 +93,26 @@ def test_managers_that_do_not_answer_are_a_verdict_that_up_comes_back_to(swarm: 
     assert needs_update(outs, cluster())
     with pytest.raises(NoManager, match="nobody answers"):
         CLUSTER.update("c1-and-more", outs, cluster())
-    swarm.view = REACHED
+    swarm.view = REACHABLE
     assert CLUSTER.update("c1-and-more", outs, cluster()).outs == outputs
 
 
 def test_managers_that_lost_their_data_disk_are_rescued_only_if_the_swarm_does_not_answer(swarm, monkeypatch):
-    asked = []
+    rescued = []
 
     def rescue(managers):
-        asked.append(managers)
-        swarm.view = REACHED
+        rescued.append(managers)
+        swarm.view = REACHABLE
         return True
 
     monkeypatch.setattr(lost_mount, "rescue", rescue)
-    swarm.view = SILENT
+    swarm.view = UNREACHABLE
     for _ in range(2):
         assert CLUSTER.update("c1", cluster(), cluster()).outs["verdict"] == "ok"
-    assert asked == [TARGETS]
+    assert rescued == [TARGETS]
 
 
-def test_another_set_of_managers_is_remembered_in_place(swarm: Swarm) -> None:
+def test_a_changed_manager_list_is_updated_in_place(swarm: Swarm) -> None:
     outputs = CLUSTER.create(cluster()).outs or {}
     news = cluster(managers=MANAGERS[:1])
     assert needs_update(outputs, news)
@@ -122,17 +122,17 @@ def test_another_set_of_managers_is_remembered_in_place(swarm: Swarm) -> None:
     assert not needs_update(updated, news)
 
 
-def test_deleting_the_cluster_does_nothing_by_itself(swarm: Swarm) -> None:
+def test_deleting_the_cluster_does_not_contact_the_swarm(swarm: Swarm) -> None:
     CLUSTER.delete("c1", cluster())
     assert swarm.calls == []
 
 
-# -- its settings ------------------------------------------------------------------------------------------------------
+# -- cluster settings --------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    """What the swarm is set to; None when nobody answers."""
+    """The swarm's settings. ``actual`` is None if no manager responds."""
     spec: dict[str, Any] = {"actual": {"task_history": 5, "labels": {}}, "applied": [], "targets": TARGETS}
 
     def apply(handle: Any, wanted: dict[str, Any]) -> dict[str, Any]:
@@ -153,14 +153,14 @@ def changes(olds: Any, news: dict[str, Any]) -> bool:
     return bool(result.changes)
 
 
-def test_fields_are_applied_as_whole_numbers(engine: dict[str, Any]) -> None:
+def test_numeric_fields_are_applied_as_integers(engine: dict[str, Any]) -> None:
     result = SETTINGS.create(settings())
     assert engine["applied"] == [{"task_history": 5, "labels": {}}]
     assert type(engine["applied"][0]["task_history"]) is int
     assert not changes(result.outs, settings())
 
 
-def test_drift_of_a_declared_field_shows_and_is_put_back(engine: dict[str, Any]) -> None:
+def test_drift_of_a_declared_field_is_detected_and_fixed(engine: dict[str, Any]) -> None:
     outputs = SETTINGS.create(settings()).outs or {}
     engine["actual"] = {"task_history": 9, "labels": {"by": "hand"}}
     result = SETTINGS.read("settings", outputs)
@@ -172,7 +172,7 @@ def test_drift_of_a_declared_field_shows_and_is_put_back(engine: dict[str, Any])
     assert not changes(updated, settings())
 
 
-def test_where_no_manager_answers_the_recorded_fields_stay(engine: dict[str, Any]) -> None:
+def test_read_keeps_the_recorded_fields_if_no_manager_responds(engine: dict[str, Any]) -> None:
     outputs = SETTINGS.create(settings()).outs or {}
     engine["actual"] = None
     result = SETTINGS.read("settings", outputs)
@@ -192,7 +192,7 @@ CHANGED: list[tuple[str, Any, str]] = [
 
 
 @pytest.mark.parametrize(("key", "value", "words"), CHANGED)
-def test_what_only_init_can_set_is_refused_in_preview_with_the_way_out(key: str, value: Any, words: list[str]) -> None:
+def test_changing_an_init_only_field_is_refused_in_preview_with_a_hint(key: str, value: Any, words: list[str]) -> None:
     news = settings(init={**settings()["init"], key: value})
     result = SETTINGS.check(settings(), news)
     (failure,) = result.failures
@@ -200,14 +200,14 @@ def test_what_only_init_can_set_is_refused_in_preview_with_the_way_out(key: str,
     golden.check(failure.reason, *words)
 
 
-def test_every_init_only_field_is_refused_at_once() -> None:
+def test_all_changed_init_only_fields_are_reported_together() -> None:
     news = settings(init={key: value for key, value, _ in CHANGED})
     reasons = [failure.reason for failure in SETTINGS.check(settings(), news).failures]
     assert [reason.split()[0] for reason in reasons] == [f"cluster.{name}" for name in INIT_ONLY.values()]
 
 
 def moved(*numbers: int) -> list[dict[str, Any]]:
-    """The managers, these at other addresses."""
+    """Return the managers, with new addresses for the given numbers."""
     return [{**m, "address": f"10.0.9.{i}"} if i in numbers else m for i, m in enumerate(MANAGERS, 1)]
 
 
@@ -219,7 +219,7 @@ def moved(*numbers: int) -> list[dict[str, Any]]:
     ],
 )
 @pytest.mark.parametrize("host_key", [KEY, UNKNOWN, Unknown()], ids=["known", "sentinel", "unknown"])
-def test_a_plan_that_would_cost_a_majority_is_refused_in_preview_with_the_steps(
+def test_a_plan_that_would_lose_quorum_is_refused_in_preview_with_a_hint(
     managers: list[dict[str, Any]], words: list[str], host_key: Any
 ) -> None:
     news = settings(managers=[{**manager, "host_key": host_key} for manager in managers])
@@ -238,11 +238,11 @@ def test_a_plan_that_would_cost_a_majority_is_refused_in_preview_with_the_steps(
     ],
     ids=["one fewer", "one moved", "meant", "unknown"],
 )
-def test_a_plan_that_keeps_a_majority_or_is_meant_goes_on(news: dict[str, Any]) -> None:
+def test_a_plan_that_keeps_quorum_or_allows_fewer_managers_is_accepted(news: dict[str, Any]) -> None:
     assert not SETTINGS.check(settings(), news).failures
 
 
-def test_the_managers_that_are_wanted_are_recorded_for_the_next_plan(engine: dict[str, Any]) -> None:
+def test_the_declared_managers_are_recorded_for_the_next_plan(engine: dict[str, Any]) -> None:
     outputs = SETTINGS.create(settings()).outs or {}
     news = settings(managers=MANAGERS[:2])
     assert changes(outputs, news)
@@ -277,7 +277,7 @@ def test_the_managers_that_are_wanted_are_recorded_for_the_next_plan(engine: dic
     ],
     ids=["new", "same", "numbers", "fields", "unknown", "sentinel", "unknown inside", "unknown in a list"],
 )
-def test_nothing_else_is_refused(olds: dict[str, Any], news: dict[str, Any]) -> None:
+def test_unchanged_or_unknown_init_fields_are_accepted(olds: dict[str, Any], news: dict[str, Any]) -> None:
     result = SETTINGS.check(olds, news)
     assert not result.failures
     assert result.inputs == news

@@ -1,4 +1,4 @@
-"""What the deletes of an existing host's resources do."""
+"""Deleting the resources of an existing host."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from proxmox_swarm.swarm.cluster import bootstrap
 from proxmox_swarm.swarm.membership import removal
 from tests.unit.providers import props
 
-AT = {"node": "ida", "address": "192.168.4.102", "user": "pi", "host_key": "ssh-ed25519 AAAA"}
-PROPS = {**AT, "managers": [AT], "cluster_id": "ours", "deadlines": {"drain": 1, "role": 1}}
+LOGIN = {"node": "ida", "address": "192.168.4.102", "user": "pi", "host_key": "ssh-ed25519 AAAA"}
+PROPS = {**LOGIN, "managers": [LOGIN], "cluster_id": "ours", "deadlines": {"drain": 1, "role": 1}}
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,7 @@ def test_a_host_leaves_by_force_only_in_a_destroy(monkeypatch, node_id, declared
     assert calls == expected
 
 
-def test_a_host_that_does_not_answer_is_released_with_the_command_to_clean_it(monkeypatch, capsys):
+def test_an_unreachable_host_is_released_with_a_cleanup_command(monkeypatch, capsys):
     def log_in(_):
         raise Unreachable("connecting")
 
@@ -54,6 +54,6 @@ def test_a_destroy_ends_a_swarm_that_a_failed_first_up_initialised_on_a_host(mon
     monkeypatch.setattr(bootstrap, "find_or_init", lambda *_, **__: bootstrap.ClusterFacts("ours", "", created, "ida"))
     monkeypatch.setattr(removal, "membership", lambda *_: "id")
     monkeypatch.setattr(removal, "abandon", lambda _, host, __: calls.append(host.node))
-    outputs = ClusterProvider().create(props.cluster(managers=[{**AT, "ssh_port": port}])).outs
+    outputs = ClusterProvider().create(props.cluster(managers=[{**LOGIN, "ssh_port": port}])).outs
     ClusterProvider().delete("ours", outputs)
     assert calls == left

@@ -30,16 +30,16 @@ PROVIDER = MemberProvider()
 
 
 class Domain:
-    """Stands for the domain: remembers each call, answers with ``state`` or raises ``error``."""
+    """A fake domain layer that records each call, and returns ``state`` or raises ``error``."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[str, tuple[Any, ...], dict[str, Any]]] = []
         self.state = OK
         self.error: Exception | None = None
 
-    def named(self, name: str) -> Callable[..., MemberState]:
-        def call(*args: Any, **more: Any) -> MemberState:
-            self.calls.append((name, args, more))
+    def recorder(self, name: str) -> Callable[..., MemberState]:
+        def call(*args: Any, **kwargs: Any) -> MemberState:
+            self.calls.append((name, args, kwargs))
             if self.error:
                 raise self.error
             return self.state
@@ -49,7 +49,7 @@ class Domain:
 
 @pytest.fixture(autouse=True)
 def nothing_declared(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What a run declares is kept for its process, which is this one."""
+    """A run's declarations are stored per process, which here is the test process."""
 
 
 MARKER = str(Marker("swarm", "prod", "app-2", "c0ffee"))
@@ -103,7 +103,7 @@ class Api:
         self.cycled.append((guest.vm_id, timeout))
 
 
-def use(monkeypatch: pytest.MonkeyPatch, api: Callable[..., Api]) -> None:
+def use_api(monkeypatch: pytest.MonkeyPatch, api: Callable[..., Api]) -> None:
     for module in (power, removal, vm_control):
         monkeypatch.setattr(module, "Client", api)
 
@@ -112,14 +112,14 @@ def use(monkeypatch: pytest.MonkeyPatch, api: Callable[..., Api]) -> None:
 def domain(monkeypatch: pytest.MonkeyPatch) -> Domain:
     fake = Domain()
     for name in ("reconcile", "observe", "remove"):
-        monkeypatch.setattr(lifecycle, name, fake.named(name))
-    monkeypatch.setattr(maintenance, "with_node_drained", fake.named("with_node_drained"))
-    use(monkeypatch, Api())
+        monkeypatch.setattr(lifecycle, name, fake.recorder(name))
+    monkeypatch.setattr(maintenance, "with_node_drained", fake.recorder("with_node_drained"))
+    use_api(monkeypatch, Api())
     return fake
 
 
 def created(domain: Domain) -> dict[str, Any]:
-    """A member's outputs once it has been made."""
+    """Create a member and return its outputs."""
     outputs = PROVIDER.create(member()).outs
     assert outputs is not None
     domain.calls.clear()
@@ -132,7 +132,7 @@ def needs_update(olds: dict[str, Any], news: dict[str, Any]) -> bool:
     return bool(result.changes)
 
 
-def test_create_joins_and_its_id_is_the_nodes_name(domain: Domain) -> None:
+def test_create_joins_the_swarm_and_uses_the_node_name_as_id(domain: Domain) -> None:
     result = PROVIDER.create(member())
     assert result.id == "app-2"
     assert domain.calls == [("reconcile", (SWARM, SPEC), {"join_timeout": 120.0, "role_timeout": 60.0})]
@@ -141,7 +141,7 @@ def test_create_joins_and_its_id_is_the_nodes_name(domain: Domain) -> None:
     assert not needs_update(outs, member())
 
 
-def test_outputs_hold_all_that_delete_needs(domain: Domain) -> None:
+def test_delete_needs_only_the_outputs(domain: Domain) -> None:
     outputs = created(domain)
     PROVIDER.delete("app-2", outputs)
     expected = {"drain_timeout": 600.0, "role_timeout": 60.0, "retiring": []}
@@ -153,22 +153,22 @@ def test_outputs_hold_all_that_delete_needs(domain: Domain) -> None:
     [
         (MANAGERS[:2], TARGETS[2:]),
         ([manager(9)], TARGETS),
-        # Somebody else's by now: what the leader does not reach there is not the one that goes.
+        # Another node now has this address, so an unreachable manager at it is not the retiring one.
         ([*MANAGERS[:2], {**MANAGERS[2], "node": "app-9"}], []),
     ],
 )
-def test_who_goes_and_who_is_demoted_knows_which_managers_this_run_does_not_declare(
+def test_removal_and_demotion_get_the_retiring_managers(
     domain: Domain, declared: list[dict[str, Any]], leaving: list[Target]
 ) -> None:
     outputs = created(domain)
     assert not ClusterSettingsProvider().check({}, settings(managers=declared)).failures
     PROVIDER.delete("app-2", outputs)
     PROVIDER.update("app-2", outputs, member(role="worker", managers=MANAGERS[:1]))
-    assert [more["retiring"] for _, _, more in domain.calls] == [leaving, leaving]
+    assert [kwargs["retiring"] for _, _, kwargs in domain.calls] == [leaving, leaving]
 
 
-def test_outputs_are_declared_on_the_class_and_in_the_inputs() -> None:
-    """Else Pulumi would not hand them to the program."""
+def test_outputs_are_declared_on_the_resource_class() -> None:
+    """Otherwise Pulumi would not pass them to the program."""
     assert {"node_id", "engine_id", "verdict", "detail", "role", "availability", "labels"} <= set(
         Member.__annotations__
     )
@@ -198,7 +198,7 @@ def test_read_finds_no_change(domain: Domain) -> None:
         {"verdict": "not_ready"},
     ],
 )
-def test_whatever_became_of_it_shows_and_is_put_right_in_place(domain: Domain, found: dict[str, Any]) -> None:
+def test_each_verdict_is_recorded_by_a_refresh_and_fixed_in_place(domain: Domain, found: dict[str, Any]) -> None:
     outputs = created(domain)
     domain.state = replace(OK, detail="in words", **found)
     result = PROVIDER.read("app-2", outputs)
@@ -221,7 +221,7 @@ def test_whatever_became_of_it_shows_and_is_put_right_in_place(domain: Domain, f
     assert updated == outputs
 
 
-def test_a_second_refresh_still_compares_with_what_is_declared(domain: Domain) -> None:
+def test_a_second_refresh_still_compares_with_the_declared_values(domain: Domain) -> None:
     outputs = created(domain)
     domain.state = replace(OK, verdict="drifted", role="worker", availability="drain", labels={})
     for _ in range(2):
@@ -231,13 +231,13 @@ def test_a_second_refresh_still_compares_with_what_is_declared(domain: Domain) -
     assert needs_update(outputs, member())
 
 
-def test_a_state_from_before_that_was_kept_is_read_as_it_is(domain: Domain) -> None:
+def test_older_state_without_the_declared_values_can_be_read(domain: Domain) -> None:
     outputs = created(domain)
     del outputs["declared"], outputs["engine_id"], outputs["detail"]
     PROVIDER.read("app-2", outputs)
-    ((_, args, more),) = domain.calls
+    ((_, args, kwargs),) = domain.calls
     assert args[1] == SPEC
-    assert more["last"].engine_id == ""
+    assert kwargs["last"].engine_id == ""
 
 
 @pytest.mark.parametrize(
@@ -260,7 +260,7 @@ def test_an_edit_converges_without_a_power_cycle(domain: Domain, change: dict[st
     assert updated["declared"] == {key: news[key] for key in ("role", "availability", "labels")}
 
 
-def test_other_managers_are_written_down_without_a_word_to_the_node(domain: Domain) -> None:
+def test_a_changed_manager_list_is_recorded_without_contacting_the_node(domain: Domain) -> None:
     outputs = created(domain)
     news = member(managers=MANAGERS[:2])
     assert needs_update(outputs, news)
@@ -271,7 +271,7 @@ def test_other_managers_are_written_down_without_a_word_to_the_node(domain: Doma
 
 
 @pytest.mark.parametrize("provider_call", ["create", "read", "update", "delete"])
-def test_errors_of_the_domain_come_through_as_they_are(domain: Domain, provider_call: str) -> None:
+def test_domain_errors_propagate_unchanged(domain: Domain, provider_call: str) -> None:
     outputs = created(domain)
     domain.error = QuorumAtRisk("demoting", target="app-2 (10.0.4.2)", cause="1 of 3 left", hint="Wait.")
     calls: dict[str, Callable[[], Any]] = {
@@ -285,22 +285,22 @@ def test_errors_of_the_domain_come_through_as_they_are(domain: Domain, provider_
     assert raised.value is domain.error
 
 
-def test_hardware_is_taken_over_by_a_power_cycle_with_the_node_drained(
+def test_a_hardware_change_is_applied_by_a_power_cycle_with_the_node_drained(
     domain: Domain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     outputs = created(domain)
     api = Api()
-    use(monkeypatch, api)
+    use_api(monkeypatch, api)
     steps: list[str] = []
 
-    def out(handle: Any, target: Target, action: Callable[[], None], **timeouts: float) -> None:
+    def with_node_drained(handle: Any, target: Target, action: Callable[[], None], **timeouts: float) -> None:
         assert (target, handle.managers, handle.id) == (SPEC.target, TARGETS, "c1")
         assert timeouts == {"drain_timeout": 600.0, "back_timeout": 300.0, "retiring": []}
         steps.append("out")
         action()
         steps.append("back")
 
-    monkeypatch.setattr(maintenance, "with_node_drained", out)
+    monkeypatch.setattr(maintenance, "with_node_drained", with_node_drained)
     news = member(hardware={"cpu": 8.0, "memory": 8.0})
     assert needs_update(outputs, news)
     updated = PROVIDER.update("app-2", outputs, news).outs or {}
@@ -313,13 +313,13 @@ def test_hardware_is_taken_over_by_a_power_cycle_with_the_node_drained(
 @pytest.mark.parametrize(
     ("change", "cycles"), [({"memory": 16.0}, False), ({"memory": 16.0, "boot": 40.0}, True), ({"gateways": []}, True)]
 )
-def test_without_pending_changes_only_what_the_guest_applies_at_boot_needs_a_power_cycle(
+def test_without_pending_changes_only_boot_time_settings_need_a_power_cycle(
     domain: Domain, monkeypatch: pytest.MonkeyPatch, change: dict[str, Any], cycles: bool
 ) -> None:
     outputs = created(domain)
     api = Api()
     del api.options[0]["pending"]
-    use(monkeypatch, api)
+    use_api(monkeypatch, api)
     PROVIDER.update("app-2", outputs, member(hardware={**outputs["hardware"], **change}))
     assert [name for name, _, _ in domain.calls] == ["with_node_drained"] * cycles + ["reconcile"]
 
@@ -333,7 +333,7 @@ def test_a_machine_that_has_just_been_started_gets_the_boot_deadline(
 
     outputs, api, waited = created(domain), Api(), []
     api.uptime = uptime
-    use(monkeypatch, api)
+    use_api(monkeypatch, api)
     monkeypatch.setattr(connection, "connect", no_route)
     monkeypatch.setattr(connection, "wait_for_ssh", lambda _, deadline: waited.append(deadline))
     PROVIDER.update("app-2", {**outputs, "verdict": "unreachable"}, member())
@@ -351,11 +351,11 @@ def test_a_machine_that_has_just_been_started_gets_the_boot_deadline(
         ),
     ],
 )
-def test_only_its_own_machine_is_power_cycled(
+def test_a_vm_that_the_node_does_not_own_is_not_power_cycled(
     domain: Domain, monkeypatch: pytest.MonkeyPatch, api: Api, words: list[str]
 ) -> None:
     outputs = created(domain)
-    use(monkeypatch, api)
+    use_api(monkeypatch, api)
     monkeypatch.setattr(maintenance, "with_node_drained", lambda *args, **_: args[2]())
     with golden.raises(ProxmoxError, *words):
         PROVIDER.update("app-2", outputs, member(hardware={"cpu": 8.0, "memory": 8.0}))
@@ -363,13 +363,13 @@ def test_only_its_own_machine_is_power_cycled(
     assert domain.calls == [], "and nothing else is done"
 
 
-def test_a_node_whose_machine_is_being_backed_up_is_not_taken_out(
+def test_a_node_is_not_drained_while_its_vm_is_being_backed_up(
     domain: Domain, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     outputs = created(domain)
     api = Api()
     api.lock = "backup"
-    use(monkeypatch, api)
+    use_api(monkeypatch, api)
     with pytest.raises(VmNotFree):
         PROVIDER.update("app-2", outputs, member(hardware={"cpu": 8.0, "memory": 8.0}))
     with pytest.raises(VmNotFree):
@@ -378,12 +378,14 @@ def test_a_node_whose_machine_is_being_backed_up_is_not_taken_out(
     assert capsys.readouterr().err.endswith("swarm: app-2 is waiting: locked\n" * 2)
 
 
-def test_a_machine_that_somebody_protects_keeps_its_node(domain: Domain, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Proxmox VE would refuse to remove it once it is off; a power cycle does no harm."""
+def test_a_protected_vm_blocks_the_node_removal_but_not_a_power_cycle(
+    domain: Domain, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Proxmox VE would refuse to delete the VM after it was stopped. A power cycle is safe."""
     outputs = created(domain)
     api = Api()
     api.protected = True
-    use(monkeypatch, api)
+    use_api(monkeypatch, api)
     with golden.raises(VmNotFree, "app-2", "qm set 4101 --protection 0"):
         PROVIDER.delete("app-2", outputs)
     assert domain.calls == []
@@ -391,14 +393,12 @@ def test_a_machine_that_somebody_protects_keeps_its_node(domain: Domain, monkeyp
     assert [name for name, _, _ in domain.calls] == ["with_node_drained", "reconcile"]
 
 
-def test_disks_that_somebody_added_are_not_lost_with_the_machine(
-    domain: Domain, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Proxmox VE removes them with it. Of an adopted machine the claim has asked about them already."""
+def test_manually_added_disks_block_the_node_removal(domain: Domain, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Proxmox VE deletes the disks with the VM. For an adopted machine, the claim has already checked them."""
     outputs = created(domain)
     api = Api()
     api.disks = {"scsi0": "tank:vm-4101-disk-0,size=50G", "scsi1": "tank:vm-4701-disk-0,size=9G"}
-    use(monkeypatch, api)
+    use_api(monkeypatch, api)
     PROVIDER.delete("app-2", outputs)
     api.disks |= {"scsi2": "tank:vm-4101-disk-1,size=200G", "unused0": "tank:vm-4101-disk-2"}
     domain.calls.clear()
@@ -409,26 +409,26 @@ def test_disks_that_somebody_added_are_not_lost_with_the_machine(
     assert [name for name, _, _ in domain.calls] == ["remove"]
 
 
-def test_a_node_stays_if_its_disks_cannot_be_checked(domain: Domain, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_node_is_not_removed_if_its_disks_cannot_be_checked(domain: Domain, monkeypatch: pytest.MonkeyPatch) -> None:
     outputs = created(domain)
 
-    def silent(*_: Any, **__: Any) -> Api:
+    def unreachable(*_: Any, **__: Any) -> Api:
         raise ProxmoxError("no Proxmox VE endpoint answered")
 
-    use(monkeypatch, silent)
+    use_api(monkeypatch, unreachable)
     with pytest.raises(VmNotFree, match="4101"):
         PROVIDER.delete("app-2", outputs)
     assert domain.calls == []
 
 
-def test_progress_names_the_node_and_holds_no_key(domain: Domain, capsys: pytest.CaptureFixture[str]) -> None:
+def test_progress_output_names_the_node_and_contains_no_key(domain: Domain, capsys: pytest.CaptureFixture[str]) -> None:
     PROVIDER.create(member())
-    said = capsys.readouterr()
-    assert said.out == ""
-    assert said.err == "app-2: manager active\n"
+    captured = capsys.readouterr()
+    assert captured.out == ""
+    assert captured.err == "app-2: manager active\n"
 
 
-def test_a_host_that_does_not_answer_fails_the_update(domain: Domain) -> None:
+def test_an_unreachable_host_fails_the_update(domain: Domain) -> None:
     outputs = created(domain)
     domain.error = Unreachable("connecting by SSH", target="app-2 (10.0.4.2)", cause="refused", hint="Check.")
     with pytest.raises(Unreachable, match=r"app-2 \(10.0.4.2\)"):
@@ -449,7 +449,7 @@ def test_a_host_that_does_not_answer_fails_the_update(domain: Domain) -> None:
 def test_a_vm_that_runs_with_other_hardware_than_declared_is_restarted(domain, monkeypatch, option, restarts):
     outputs, api = created(domain), Api()
     api.options = [option]
-    use(monkeypatch, api)
+    use_api(monkeypatch, api)
     refreshed = PROVIDER.read("app-2", outputs).outs
     assert needs_update(refreshed, member()) is restarts
     PROVIDER.update("app-2", refreshed, member())

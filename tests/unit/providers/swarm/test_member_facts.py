@@ -40,7 +40,7 @@ class Node:
         return MemberState("ok", "", "n2", spec.role, spec.availability, dict(spec.labels))
 
     def inputs(self, olds=None, rules=RULES, skipped=()):
-        """What the program gives the member."""
+        """Return the inputs that the program passes to the member."""
         settings = only_hosts(nodes={NAME: host("ida.lan", labelRules=rules)})
         state = state_of(*([record(Kind.MEMBER, NAME, olds)] if olds else []))
         found = fact_labels.find(settings, state, skipped).get(NAME, {})
@@ -71,7 +71,7 @@ def test_a_new_node_joins_with_its_labels_and_the_next_run_is_empty(node, joined
     assert not changes(joined, node.inputs(joined))
 
 
-def test_a_new_node_does_not_join_without_them(node):
+def test_a_new_node_does_not_join_if_its_facts_cannot_be_read(node):
     node.facts = None
     with pytest.raises(Unreachable):
         PROVIDER.create(node.inputs())
@@ -94,21 +94,21 @@ def test_a_removed_rule_removes_its_label(node, joined):
 
 
 @pytest.mark.parametrize("hung", [False, True], ids=["no answer or no key", "a hung mount"])
-def test_what_cannot_be_read_keeps_its_labels_with_a_warning(node, joined, hung):
+def test_unreadable_facts_keep_their_labels_with_a_warning(node, joined, hung):
     node.facts = replace(node.facts, data={"/db": "no answer"}) if hung else None
     assert not changes(joined, node.inputs(joined))
     assert [warning.partition(":")[0] for warning in node.warnings] == [NAME]
     assert changes(joined, node.inputs(joined, {**RULES, "NEW": {"fact": "cpus"}}))
 
 
-def test_a_node_that_is_skipped_or_known_to_be_down_is_not_asked(node, joined):
+def test_facts_are_not_read_from_a_skipped_or_unreachable_node(node, joined):
     node.reads = 0
     assert node.inputs(joined, skipped={NAME})["labels"] == joined["labels"]
     assert node.inputs({**joined, "verdict": "unreachable"})["labels"] == joined["labels"]
     assert node.reads == 0
 
 
-def test_a_preview_without_credentials_asks_no_node_and_shows_no_change(node, joined, monkeypatch):
+def test_a_preview_without_credentials_reads_no_facts_and_shows_no_change(node, joined, monkeypatch):
     monkeypatch.setattr(fact_labels.pulumi.runtime, "is_dry_run", lambda: True)
     monkeypatch.setattr(fact_labels, "has_credentials", lambda _: False)
     node.reads = 0
@@ -120,7 +120,7 @@ def test_a_program_that_reads_no_facts_shows_no_change(node, joined):
     assert not changes(joined, node.inputs())
 
 
-def test_without_rules_no_host_is_asked(node):
+def test_no_facts_are_read_without_rules(node):
     outputs = PROVIDER.create(node.inputs(rules={})).outs
     PROVIDER.update(NAME, outputs, {**node.inputs(outputs, {}), "availability": "pause"})
     assert node.reads == 0 and "description" not in outputs

@@ -25,7 +25,7 @@ from tests.unit.swarm.fake.lost import Disks
 from tests.unit.swarm.fake.world import World
 
 SAVED, RESTORED, MEMBER = SavedStateProvider(), RestoredStateProvider(), MemberProvider()
-AT = {"node": "a", "address": "10.0.0.1", "user": "ansible", "host_key": "ssh-ed25519 a"}
+LOGIN = {"node": "a", "address": "10.0.0.1", "user": "ansible", "host_key": "ssh-ed25519 a"}
 STEPS = ("saved", "stopped", "deleted", "created", "restored")
 
 
@@ -66,13 +66,13 @@ class Folders(Disks):
 
 
 class Stack:
-    """Pulumi's state for manager ``a``, and what `up` does with it."""
+    """Pulumi's state for manager ``a``, with a simulation of `up`."""
 
     def __init__(self, world: World) -> None:
         self.world, self.folders = world, Folders(world)
         self.swarm = world.build(["a"], ["d"])
         self.inputs = {
-            **AT,
+            **LOGIN,
             "data_path": "",
             "established": True,
             "rebuilt_for": {"generation": 1.0},
@@ -80,7 +80,7 @@ class Stack:
         }
         self.built_from = copy.deepcopy(self.inputs["rebuilt_for"])
         self.saved: dict[str, Any] | None = SAVED.create({**self.inputs, "established": False}).outs
-        self.member = member(**AT, managers=[AT], cluster_id=self.swarm.id, node_id=world["a"].certificate[1])
+        self.member = member(**LOGIN, managers=[LOGIN], cluster_id=self.swarm.id, node_id=world["a"].certificate[1])
         self.restored = self._restored_inputs()
         self.vm_exists, self.restore_pending = True, False
         self.power = "running"
@@ -88,7 +88,7 @@ class Stack:
 
     def _restored_inputs(self) -> dict[str, Any]:
         shared = {key: self.member[key] for key in ("machine", "deadlines", "proxmox", "verdict")}
-        return {**AT, **shared, "copy_id": self.saved["copy_id"]}
+        return {**LOGIN, **shared, "copy_id": self.saved["copy_id"]}
 
     def declare(self, generation: int, **inputs: Any) -> None:
         self.inputs = {**self.inputs, "rebuilt_for": {"generation": float(generation)}, **inputs}
@@ -101,7 +101,7 @@ class Stack:
         self.saved = SAVED.read("a", self.saved).outs
 
     def up(self, *, preview: bool = False, killed_after: str = "") -> bool:
-        """Whether anything changes."""
+        """Simulate `up` and return whether anything changes."""
 
         def done(step: str) -> None:
             self.after(step)
@@ -146,21 +146,21 @@ class Stack:
 @pytest.fixture
 def stack(monkeypatch: pytest.MonkeyPatch) -> Stack:
     world = World(["a", "b", "d"])
-    made = Stack(world)
+    fake = Stack(world)
     for name in ("save", "stop", "restore"):
-        monkeypatch.setattr(rebuild, name, partial(getattr(rebuild, name), access=world, files=made.folders))
+        monkeypatch.setattr(rebuild, name, partial(getattr(rebuild, name), access=world, files=fake.folders))
     for name in ("is_waiting", "is_finished"):
-        monkeypatch.setattr(rebuild, name, partial(getattr(rebuild, name), files=made.folders))
+        monkeypatch.setattr(rebuild, name, partial(getattr(rebuild, name), files=fake.folders))
     monkeypatch.setattr(rebuild, "await_workload", partial(rebuild.await_workload, access=world))
     for name in ("require_removable", "wait_until_free"):
         monkeypatch.setattr(member_module, name, lambda props: None)
-    monkeypatch.setattr(power, "power_of", lambda *_, **__: {"a": made.power if made.vm_exists else "absent"})
+    monkeypatch.setattr(power, "power_of", lambda *_, **__: {"a": fake.power if fake.vm_exists else "absent"})
     monkeypatch.setattr(power, "is_booting", lambda *_, **__: False)
-    return made
+    return fake
 
 
 def assert_refused(stack: Stack) -> RebuildRefused:
-    """In the preview and in `up`, with the machine and its engine as they were."""
+    """Assert that the preview and `up` both refuse, and change neither the machine nor its engine."""
     machine = stack.world["a"]
     before = copy.copy(machine)
     for preview in (True, False):
@@ -203,7 +203,7 @@ def test_a_preview_leaves_nothing_on_the_machine(stack: Stack) -> None:
     assert stack.world["a"].engine_up
 
 
-def test_a_machine_that_has_run_on_since_a_failed_up_is_saved_again(stack: Stack) -> None:
+def test_a_machine_that_kept_running_after_a_failed_up_is_saved_again(stack: Stack) -> None:
     stack.declare(2)
     with pytest.raises(Killed):
         stack.up(killed_after="saved")
@@ -224,7 +224,7 @@ def test_a_change_after_the_copy_stops_the_rebuild_until_it_is_saved_too(stack: 
     assert len(stack.folders.restored) == 1
 
 
-def test_a_rebuild_that_is_taken_back_starts_the_old_engine_again(stack: Stack) -> None:
+def test_reverting_a_rebuild_starts_the_old_engine_again(stack: Stack) -> None:
     identity, engine = stack.identity(), stack.world["a"].engine_id
     stack.declare(2)
     with pytest.raises(Killed):
@@ -255,7 +255,7 @@ def test_a_manager_whose_dockerd_is_broken_is_rebuilt(stack: Stack) -> None:
 
 
 @pytest.mark.parametrize("rebuilt_before", [False, True], ids=["no copy", "a used copy"])
-def test_a_manager_that_does_not_answer_is_refused_until_it_does(stack: Stack, rebuilt_before: bool) -> None:
+def test_a_rebuild_is_refused_while_the_manager_is_unreachable(stack: Stack, rebuilt_before: bool) -> None:
     if rebuilt_before:
         stack.declare(2)
         stack.up()
@@ -279,7 +279,7 @@ def test_a_used_copy_is_not_restored_after_the_vm_was_deleted(stack: Stack) -> N
 
 
 @pytest.mark.parametrize("key", ["address", "data_path"])
-def test_another_address_is_refused_and_can_be_taken_back(stack: Stack, key: str) -> None:
+def test_an_address_change_is_refused_and_can_be_reverted(stack: Stack, key: str) -> None:
     before = stack.inputs[key]
     stack.declare(2, **{key: "10.0.0.9"})
     assert "10.0.0.9" in assert_refused(stack).cause
@@ -288,7 +288,7 @@ def test_another_address_is_refused_and_can_be_taken_back(stack: Stack, key: str
     assert not stack.up(preview=True)
 
 
-def test_other_managers_in_the_swarm_are_refused(stack: Stack) -> None:
+def test_a_rebuild_is_refused_if_the_swarm_has_other_managers(stack: Stack) -> None:
     world = stack.world
     body = {
         "AdvertiseAddr": "10.0.0.2:2377",
@@ -333,7 +333,7 @@ def test_a_vm_that_is_off_is_refused_before_its_first_boot_file_is_replaced(stac
         SAVED.diff("a", stack.saved, stack.inputs)
 
 
-def test_a_replacement_that_no_setting_asks_for_is_refused(stack: Stack) -> None:
+def test_a_replacement_without_a_settings_change_is_refused(stack: Stack) -> None:
     stack.built_from = {}
     assert "generation" in assert_refused(stack).hint
 

@@ -1,4 +1,4 @@
-"""What rotates, as resources: numbers that go up, and the key that only state may hold."""
+"""Rotation resources: generations only increase, and the unlock key is stored only in the state."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ each_kind = pytest.mark.parametrize(("provider", "make", "setting"), KINDS, ids=
 
 
 @each_kind
-def test_a_lower_number_is_refused_in_preview_with_the_way_out(provider: Provider, make: Any, setting: str) -> None:
+def test_a_lower_generation_is_refused_in_preview_with_a_hint(provider: Provider, make: Any, setting: str) -> None:
     (failure,) = provider.check(make(generation=3.0), make(generation=2.0)).failures
     assert failure.property == "generation"
     golden.check(failure.reason, setting, "3", "2", "4")
@@ -40,14 +40,18 @@ def test_a_lower_number_is_refused_in_preview_with_the_way_out(provider: Provide
 @pytest.mark.parametrize(
     ("olds", "new"), [({}, 1.0), ({"generation": 2.0}, 2.0), ({"generation": 2.0}, 9.0), ({"generation": 2.0}, UNKNOWN)]
 )
-def test_other_numbers_are_not(provider: Provider, make: Any, setting: str, olds: dict[str, Any], new: Any) -> None:
+def test_a_new_equal_higher_or_unknown_generation_is_accepted(
+    provider: Provider, make: Any, setting: str, olds: dict[str, Any], new: Any
+) -> None:
     result = provider.check(olds, make(generation=new))
     assert not result.failures
     assert result.inputs == make(generation=new)
 
 
 @each_kind
-def test_a_higher_number_is_an_update_and_nothing_else_is(provider: Provider, make: Any, setting: str) -> None:
+def test_a_new_generation_or_cluster_id_is_an_update_and_a_new_timeout_is_not(
+    provider: Provider, make: Any, setting: str
+) -> None:
     def changes(news: dict[str, Any]) -> bool:
         result = provider.diff("id", {**make(), "key": "k", "ca_digest": "d"}, news)
         assert not result.replaces
@@ -60,7 +64,7 @@ def test_a_higher_number_is_an_update_and_nothing_else_is(provider: Provider, ma
     assert not changes(make(timeout=5.0))
 
 
-WORDS: list[tuple[Provider, Any, dict[str, Any], dict[str, Any], list[str] | None]] = [
+PREVIEW_CASES: list[tuple[Provider, Any, dict[str, Any], dict[str, Any], list[str] | None]] = [
     (TokenRotationProvider(), token, {}, {"generation": 2.0}, ["workers"]),
     (TokenRotationProvider(), token, {}, {"cluster_id": "other"}, None),
     (CaRotationProvider(), ca, {}, {"generation": 2.0}, ["CA"]),
@@ -73,16 +77,16 @@ WORDS: list[tuple[Provider, Any, dict[str, Any], dict[str, Any], list[str] | Non
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("provider", "make", "olds", "news", "names"), WORDS)
-def test_preview_says_what_a_change_means(
+@pytest.mark.parametrize(("provider", "make", "olds", "news", "names"), PREVIEW_CASES)
+def test_a_preview_describes_the_effect_of_a_change(
     provider: Provider, make: Any, olds: Any, news: Any, names: list[str] | None, capsys: pytest.CaptureFixture[str]
 ) -> None:
     provider.diff("id", make(**olds), make(**news))
-    said = capsys.readouterr().err
+    stderr = capsys.readouterr().err
     if names is None:
-        assert said == ""
+        assert stderr == ""
     else:
-        golden.check(said, "swarm:", *names)
+        golden.check(stderr, "swarm:", *names)
 
 
 # -- tokens and the CA -------------------------------------------------------------------------------------------------
@@ -90,7 +94,7 @@ def test_preview_says_what_a_change_means(
 
 @pytest.fixture
 def rotated(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, ...]]:
-    """What the domain was asked for; the CA's digest is how often it was rotated."""
+    """Record the rotation calls. The CA digest contains the number of rotations."""
     calls: list[tuple[Any, ...]] = []
 
     def rotate_token(handle: Any, role: str) -> None:
@@ -110,7 +114,7 @@ def rotated(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, ...]]:
     return calls
 
 
-def test_a_token_is_rotated_once_however_much_higher_the_number(rotated: list[Any]) -> None:
+def test_a_token_is_rotated_once_for_any_increase_of_the_generation(rotated: list[Any]) -> None:
     provider = TokenRotationProvider()
     created = provider.create(token(generation=7.0))
     assert (created.id, rotated) == ("worker", [])
@@ -119,7 +123,9 @@ def test_a_token_is_rotated_once_however_much_higher_the_number(rotated: list[An
     assert updated.outs == token(generation=12.0), "no token is kept"
 
 
-def test_the_ca_is_rotated_once_and_its_nodes_are_told(rotated: list[Any], capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_ca_is_rotated_once_with_progress_for_each_node(
+    rotated: list[Any], capsys: pytest.CaptureFixture[str]
+) -> None:
     provider = CaRotationProvider()
     created = provider.create(ca(generation=3.0)).outs or {}
     assert (created["ca_digest"], rotated) == ("digest 0", [])
@@ -130,31 +136,31 @@ def test_the_ca_is_rotated_once_and_its_nodes_are_told(rotated: list[Any], capsy
     assert provider.read("ca", updated).outs == updated
 
 
-def test_where_nobody_answers_the_recorded_digest_stays(monkeypatch: pytest.MonkeyPatch) -> None:
-    def silent(*_: Any, **__: Any) -> str:
+def test_read_keeps_the_recorded_ca_digest_if_no_manager_responds(monkeypatch: pytest.MonkeyPatch) -> None:
+    def unreachable(*_: Any, **__: Any) -> str:
         raise NoManager("looking", cause="nobody answers")
 
-    monkeypatch.setattr(rotation, "ca_digest", silent)
+    monkeypatch.setattr(rotation, "ca_digest", unreachable)
     outputs = {**ca(), "ca_digest": "digest"}
     assert CaRotationProvider().read("ca", outputs).outs == outputs
 
 
-# -- the lock ----------------------------------------------------------------------------------------------------------
+# -- autolock ----------------------------------------------------------------------------------------------------------
 
 LOCK = AutolockProvider()
 ON = lock(enabled=True)
 
 
 class Swarm:
-    """A swarm's lock as the domain tells of it."""
+    """A fake of the domain layer's autolock functions."""
 
     def __init__(self) -> None:
         self.lock = Lock(False)
         self.keys = iter(["SWMKEY-1-first", "SWMKEY-1-second", "SWMKEY-1-third"])
         self.locked: tuple[str, ...] = ()
-        self.answers = True
+        self.responds = True
         self.tried: list[list[str]] = []
-        self.refuses: SwarmError | None = None
+        self.unlock_error: SwarmError | None = None
 
     def apply(self, handle: Any, *, enabled: bool, rotate: bool = False, timeout: float) -> Lock:
         assert (handle.managers, handle.id, timeout, self.locked) == (TARGETS, "c1", 120.0, ())
@@ -165,7 +171,7 @@ class Swarm:
         return self.lock
 
     def observe(self, handle: Any) -> AutolockState:
-        return AutolockState(self.locked, self.lock if self.answers else None)
+        return AutolockState(self.locked, self.lock if self.responds else None)
 
     def require_off(self, handle: Any) -> None:
         if self.lock.enabled:
@@ -173,8 +179,8 @@ class Swarm:
 
     def unlock_until_quorum(self, handle: Any, keys: list[str], *, timeout: float) -> list[str]:
         self.tried.append(keys)
-        if self.refuses:
-            raise self.refuses
+        if self.unlock_error:
+            raise self.unlock_error
         names, self.locked = self.locked, ()
         return list(names)
 
@@ -191,11 +197,11 @@ def needs_update(olds: Any, news: dict[str, Any]) -> bool:
     return bool(LOCK.diff("autolock", olds, news).changes)
 
 
-def made(news: dict[str, Any]) -> dict[str, Any]:
+def created(news: dict[str, Any]) -> dict[str, Any]:
     return dict(LOCK.create(news).outs or {})
 
 
-def changed(olds: dict[str, Any], news: dict[str, Any]) -> dict[str, Any]:
+def after_update(olds: dict[str, Any], news: dict[str, Any]) -> dict[str, Any]:
     assert needs_update(olds, news)
     return dict(LOCK.update("autolock", olds, news).outs or {})
 
@@ -214,8 +220,8 @@ def test_keys_are_secrets_in_state() -> None:
     assert set(SECRET) == {"key", "previous_key"}
 
 
-def test_off_is_the_default_and_a_lock_that_is_there_is_refused(swarm: Swarm) -> None:
-    outputs = made(lock())
+def test_autolock_off_stores_no_key_and_refuses_a_swarm_that_has_autolock(swarm: Swarm) -> None:
+    outputs = created(lock())
     assert keys(outputs) == ("", "") and not needs_update(outputs, lock())
     assert refreshed(outputs) == outputs
     swarm.lock = Lock(True, "SWMKEY-1-theirs")
@@ -223,68 +229,68 @@ def test_off_is_the_default_and_a_lock_that_is_there_is_refused(swarm: Swarm) ->
         LOCK.create(lock())
 
 
-def test_on_another_key_and_off_again_with_the_key_before_kept(
+def test_rotating_or_disabling_autolock_keeps_the_previous_key(
     swarm: Swarm, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    outputs = made(ON)
+    outputs = created(ON)
     assert keys(outputs) == ("SWMKEY-1-first", "") and not needs_update(outputs, ON)
-    outputs = changed(outputs, lock(enabled=True, generation=2.0))
+    outputs = after_update(outputs, lock(enabled=True, generation=2.0))
     assert keys(outputs) == ("SWMKEY-1-second", "SWMKEY-1-first")
-    outputs = changed(outputs, lock(enabled=False, generation=2.0))
+    outputs = after_update(outputs, lock(enabled=False, generation=2.0))
     assert keys(outputs) == ("", "SWMKEY-1-second"), "a manager that is off now is still locked with it"
-    outputs = changed(outputs, lock(enabled=True, generation=3.0))
+    outputs = after_update(outputs, lock(enabled=True, generation=3.0))
     assert keys(outputs)[1] == "SWMKEY-1-second"
     assert refreshed(outputs) == outputs
-    said = capsys.readouterr().err.splitlines()
-    golden.check(said)
-    assert not any("SWMKEY" in line for line in said)
+    stderr = capsys.readouterr().err.splitlines()
+    golden.check(stderr)
+    assert not any("SWMKEY" in line for line in stderr)
 
 
-def test_a_key_rotated_by_hand_is_taken_over_by_a_refresh_and_is_no_change(swarm: Swarm) -> None:
-    outputs = made(ON)
+def test_a_manually_rotated_key_is_recorded_by_a_refresh_and_is_no_change(swarm: Swarm) -> None:
+    outputs = created(ON)
     swarm.lock = Lock(True, "SWMKEY-1-by-hand")
     outputs = refreshed(outputs)
     assert keys(outputs) == ("SWMKEY-1-by-hand", "SWMKEY-1-first")
     assert not needs_update(outputs, ON)
 
 
-def test_turned_off_by_hand_it_is_turned_on_again(swarm: Swarm) -> None:
-    outputs = made(ON)
+def test_manually_disabled_autolock_is_enabled_again(swarm: Swarm) -> None:
+    outputs = created(ON)
     swarm.lock = Lock(False)
     outputs = refreshed(outputs)
     assert outputs["enabled"] is False and keys(outputs) == ("", "SWMKEY-1-first")
-    assert keys(changed(outputs, ON)) == ("SWMKEY-1-second", "SWMKEY-1-first")
+    assert keys(after_update(outputs, ON)) == ("SWMKEY-1-second", "SWMKEY-1-first")
 
 
-@pytest.mark.parametrize("answers", [True, False], ids=["one of them", "all of them"])
-def test_locked_managers_are_a_verdict_and_up_unlocks_them(
-    swarm: Swarm, answers: bool, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize("responds", [True, False], ids=["one of them", "all of them"])
+def test_a_refresh_detects_locked_managers_and_up_unlocks_them(
+    swarm: Swarm, responds: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    outputs = changed(made(ON), lock(enabled=True, generation=2.0))
-    swarm.locked, swarm.answers = ("app-1", "app-2"), answers
+    outputs = after_update(created(ON), lock(enabled=True, generation=2.0))
+    swarm.locked, swarm.responds = ("app-1", "app-2"), responds
     found = refreshed(outputs)
     assert found == {**outputs, "verdict": "locked"}
     capsys.readouterr()
-    assert changed(found, lock(enabled=True, generation=2.0)) == outputs
+    assert after_update(found, lock(enabled=True, generation=2.0)) == outputs
     assert swarm.tried[-1] == ["SWMKEY-1-second", "SWMKEY-1-first"]
-    said = capsys.readouterr().err
-    golden.check(said.splitlines()[-1], "app-1, app-2")
+    stderr = capsys.readouterr().err
+    golden.check(stderr.splitlines()[-1], "app-1, app-2")
 
 
-def test_nothing_else_is_done_where_a_manager_stays_locked(swarm: Swarm) -> None:
-    outputs = made(ON)
-    swarm.locked, swarm.refuses = ("app-1",), SwarmLocked("unlocking", cause="no key fits")
+def test_the_key_is_not_rotated_if_a_manager_stays_locked(swarm: Swarm) -> None:
+    outputs = created(ON)
+    swarm.locked, swarm.unlock_error = ("app-1",), SwarmLocked("unlocking", cause="no key fits")
     with pytest.raises(SwarmLocked):
         LOCK.update("autolock", refreshed(outputs), lock(enabled=True, generation=2.0))
     assert swarm.lock.key == "SWMKEY-1-first", "not rotated"
 
 
-def test_who_the_managers_are_matters_while_there_is_a_lock(swarm: Swarm) -> None:
-    assert needs_update(made(ON), lock(enabled=True, managers=MANAGERS[:1]))
+def test_a_changed_manager_list_is_an_update_only_with_autolock(swarm: Swarm) -> None:
+    assert needs_update(created(ON), lock(enabled=True, managers=MANAGERS[:1]))
     swarm.lock = Lock(False)
-    assert not needs_update(made(lock()), lock(managers=MANAGERS[:1]))
+    assert not needs_update(created(lock()), lock(managers=MANAGERS[:1]))
 
 
-def test_a_key_is_in_no_input(swarm: Swarm) -> None:
-    result = LOCK.read("autolock", made(ON))
+def test_no_input_contains_the_unlock_key(swarm: Swarm) -> None:
+    result = LOCK.read("autolock", created(ON))
     assert "SWMKEY" not in json.dumps(result.inputs)

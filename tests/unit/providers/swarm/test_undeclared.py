@@ -10,7 +10,7 @@ from tests import golden
 from tests.unit.providers.props import DEADLINES, MANAGERS
 
 PROVIDER = UndeclaredProvider()
-STRANGER = {"id": "n9", "hostname": "stranger", "address": "10.0.4.9", "role": "manager"}
+UNDECLARED_NODE = {"id": "n9", "hostname": "stranger", "address": "10.0.4.9", "role": "manager"}
 
 
 def inputs(**changes: Any) -> dict[str, Any]:
@@ -28,18 +28,18 @@ def inputs(**changes: Any) -> dict[str, Any]:
 
 class Domain:
     def __init__(self) -> None:
-        self.there: list[dict[str, str]] | None = [STRANGER]
+        self.nodes: list[dict[str, str]] | None = [UNDECLARED_NODE]
         self.removed: list[str] = []
-        self.asked: list[str] = []
+        self.addresses: list[str] = []
 
     def find(self, handle: Any, addresses: Any, members: Any) -> list[dict[str, str]] | None:
         assert (handle.id, members) == ("c1", ["n1"])
-        self.asked = addresses
-        return self.there
+        self.addresses = addresses
+        return self.nodes
 
     def remove(self, handle: Any, ids: Any, addresses: Any, members: Any, **_: Any) -> list[str]:
         self.removed = list(ids)
-        self.there = []
+        self.nodes = []
         return ["stranger"]
 
 
@@ -57,60 +57,60 @@ def after_refresh(props: dict[str, Any]) -> dict[str, Any]:
     return dict(result.outs or {})
 
 
-def test_by_default_others_are_recorded_and_nothing_is_to_be_done(domain: Domain) -> None:
+def test_undeclared_nodes_are_recorded_but_not_removed_by_default(domain: Domain) -> None:
     created = PROVIDER.create(inputs()).outs or {}
-    assert created["nodes"] == [STRANGER]
+    assert created["nodes"] == [UNDECLARED_NODE]
     assert not PROVIDER.diff("undeclared", created, inputs()).changes
     assert not PROVIDER.diff("undeclared", after_refresh(created), inputs()).changes
     assert domain.removed == []
 
 
-def test_with_the_policy_they_are_named_in_preview_and_then_removed(
+def test_the_remove_policy_lists_nodes_in_preview_and_then_removes_them(
     domain: Domain, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    wanted = inputs(policy="remove")
-    created = PROVIDER.create(wanted).outs or {}
+    news = inputs(policy="remove")
+    created = PROVIDER.create(news).outs or {}
     assert domain.removed == [], "no preview has named them yet"
-    found = after_refresh(created)
-    assert PROVIDER.diff("undeclared", found, wanted).changes
+    refreshed = after_refresh(created)
+    assert PROVIDER.diff("undeclared", refreshed, news).changes
     golden.check(capsys.readouterr().err, "stranger", "10.0.4.9", "n9", "drain", "demote", "remove")
-    done = PROVIDER.update("undeclared", found, wanted).outs or {}
+    updated = PROVIDER.update("undeclared", refreshed, news).outs or {}
     assert domain.removed == ["n9"]
-    assert done["nodes"] == []
-    assert not PROVIDER.diff("undeclared", done, wanted).changes
+    assert updated["nodes"] == []
+    assert not PROVIDER.diff("undeclared", updated, news).changes
 
 
-def test_turning_the_policy_on_removes_what_is_recorded(domain: Domain) -> None:
+def test_enabling_the_remove_policy_removes_the_recorded_nodes(domain: Domain) -> None:
     created = PROVIDER.create(inputs()).outs or {}
-    wanted = inputs(policy="remove")
-    assert PROVIDER.diff("undeclared", created, wanted).changes
-    PROVIDER.update("undeclared", created, wanted)
+    news = inputs(policy="remove")
+    assert PROVIDER.diff("undeclared", created, news).changes
+    PROVIDER.update("undeclared", created, news)
     assert domain.removed == ["n9"]
 
 
-def test_turning_it_off_removes_nothing(domain: Domain) -> None:
-    found = after_refresh(PROVIDER.create(inputs(policy="remove")).outs or {})
-    PROVIDER.update("undeclared", found, inputs())
+def test_disabling_the_remove_policy_removes_nothing(domain: Domain) -> None:
+    refreshed = after_refresh(PROVIDER.create(inputs(policy="remove")).outs or {})
+    PROVIDER.update("undeclared", refreshed, inputs())
     assert domain.removed == []
 
 
-def test_a_node_that_leaves_by_the_same_plan_is_nobody_to_report(domain: Domain) -> None:
+def test_a_node_removed_by_the_same_plan_is_not_reported(domain: Domain) -> None:
     created = PROVIDER.create(inputs(addresses=["10.0.4.1", "10.0.4.5"])).outs or {}
     assert PROVIDER.diff("undeclared", created, inputs()).changes
-    done = PROVIDER.update("undeclared", created, inputs()).outs or {}
-    assert domain.asked == ["10.0.4.1", "10.0.4.5"]
-    assert done["addresses"] == ["10.0.4.1"]
+    updated = PROVIDER.update("undeclared", created, inputs()).outs or {}
+    assert domain.addresses == ["10.0.4.1", "10.0.4.5"]
+    assert updated["addresses"] == ["10.0.4.1"]
 
 
-def test_managers_that_do_not_answer_change_nothing(domain: Domain) -> None:
+def test_a_refresh_keeps_the_recorded_nodes_if_no_manager_responds(domain: Domain) -> None:
     created = PROVIDER.create(inputs()).outs or {}
-    domain.there = None
-    assert after_refresh(created)["nodes"] == [STRANGER]
+    domain.nodes = None
+    assert after_refresh(created)["nodes"] == [UNDECLARED_NODE]
 
 
 def test_the_policy_plans_nothing_for_an_enrolled_host(domain: Domain) -> None:
-    domain.there = [{**STRANGER, "enrolled": "true"}]
-    wanted = inputs(policy="remove")
-    found = after_refresh(PROVIDER.create(wanted).outs or {})
-    assert found["nodes"] == domain.there
-    assert not PROVIDER.diff("undeclared", found, wanted).changes
+    domain.nodes = [{**UNDECLARED_NODE, "enrolled": "true"}]
+    news = inputs(policy="remove")
+    refreshed = after_refresh(PROVIDER.create(news).outs or {})
+    assert refreshed["nodes"] == domain.nodes
+    assert not PROVIDER.diff("undeclared", refreshed, news).changes

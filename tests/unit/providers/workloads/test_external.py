@@ -1,4 +1,4 @@
-"""What others have put into the swarm, as Pulumi drives the look for it."""
+"""The resource that checks for the external networks and secrets of a stack."""
 
 from __future__ import annotations
 
@@ -55,36 +55,38 @@ def props(swarm: FakeSwarm, **used: Any) -> dict[str, Any]:
     return {"managers": managers, "cluster_id": swarm.id, "stack": "shop", "used": used or USED, "missing": []}
 
 
-def by_hand(world: World) -> Any:
-    """What a person does on a manager; the engine they did it on."""
+def create_manually(world: World) -> Any:
+    """Create the external objects directly on a manager, and return its engine."""
     engine = world.engine(world.target("app-1"))
     engine.make("networks", {"Name": "shared", "Driver": "overlay", "Ingress": False})
     engine.make("secrets", {"Name": "api_key", "Data": "YQ==", "Labels": {}})
     return engine
 
 
-def test_what_is_missing_is_told_with_who_uses_it_and_both_ways_to_have_it(swarm: FakeSwarm, world: World) -> None:
+def test_the_error_for_missing_objects_names_their_services_and_both_ways_to_create_them(
+    swarm: FakeSwarm, world: World
+) -> None:
     with pytest.raises(SwarmError) as raised:
         EXTERNAL.create(props(swarm))
-    said = str(raised.value)
-    golden.check(said, "shared", "shop_api, shop_web", "api_key")
-    commands = {*re.findall("`([^`]+)`", said)}
+    message = str(raised.value)
+    golden.check(message, "shared", "shop_api, shop_web", "api_key")
+    commands = {*re.findall("`([^`]+)`", message)}
     assert {
         "docker network create --driver overlay --attachable shared",
         "docker secret create api_key FILE",
     } < commands
     assert {"shared: {}", "proxmox-swarm secret set api_key"} < commands
-    by_hand(world)
+    create_manually(world)
     assert EXTERNAL.create(props(swarm)).id == "shop"
 
 
-def test_the_first_preview_says_what_it_takes_for_there_and_later_ones_nothing(
+def test_only_the_first_preview_lists_the_required_external_objects(
     swarm: FakeSwarm, capsys: pytest.CaptureFixture[str]
 ) -> None:
     declared = {**props(swarm), "cluster_id": UNKNOWN}
     assert EXTERNAL.check({}, declared).failures == []
-    said = capsys.readouterr().err
-    golden.check(said, "shop", "shared", "api_key")
+    message = capsys.readouterr().err
+    golden.check(message, "shop", "shared", "api_key")
     assert not EXTERNAL.diff("shop", props(swarm), props(swarm)).changes
     EXTERNAL.check(declared, declared)
     assert capsys.readouterr().err == ""
@@ -100,10 +102,10 @@ def test_a_secret_that_is_added_later_is_a_warning_of_the_plan(
     assert not plan.changes and "secret set token" in warning and "api_key" not in warning
 
 
-def test_what_is_removed_by_hand_shows_in_the_next_preview_until_it_is_back(
+def test_a_manually_removed_object_shows_in_the_preview_while_a_service_uses_it(
     swarm: FakeSwarm, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    engine, declared = by_hand(world), props(swarm)
+    engine, declared = create_manually(world), props(swarm)
     outs = EXTERNAL.create(declared).outs or {}
     assert EXTERNAL.read("shop", outs).outs == outs
     engine.remove("secrets", "api_key")
@@ -114,7 +116,7 @@ def test_what_is_removed_by_hand_shows_in_the_next_preview_until_it_is_back(
     with golden.raises(SwarmError, "api_key"):
         EXTERNAL.update("shop", read.outs or {}, declared)
     assert not EXTERNAL.diff("shop", outs, props(swarm, **USED | {"networks": {"shared": ["shop_new"]}})).changes
-    # Nobody asks for it any more.
+    # No service uses the secret any more.
     fewer = props(swarm, networks={"shared": ["shop_web"]})
     assert EXTERNAL.diff("shop", read.outs or {}, fewer).changes
     assert capsys.readouterr().err == ""
@@ -124,9 +126,9 @@ def test_what_is_removed_by_hand_shows_in_the_next_preview_until_it_is_back(
     assert EXTERNAL.read("shop", outs).outs == outs, "no answer is no news"
 
 
-def test_a_service_whose_network_was_made_anew_by_hand_is_told_in_place(swarm: FakeSwarm, world: World) -> None:
-    """The engine lets go of no network that a service is on: whoever makes it anew has taken the service off it."""
-    engine = by_hand(world)
+def test_a_service_is_updated_in_place_after_its_network_is_recreated_manually(swarm: FakeSwarm, world: World) -> None:
+    """The engine does not remove a network that is in use, so a user must detach the service to recreate it."""
+    engine = create_manually(world)
     inputs = service(swarm, networks={"shared": {"aliases": ["web"]}})
     outs = SERVICE.create(inputs).outs or {}
     (live,) = swarm.services.values()
@@ -135,23 +137,23 @@ def test_a_service_whose_network_was_made_anew_by_hand_is_told_in_place(swarm: F
     live["Spec"]["TaskTemplate"]["Networks"] = []
     engine.remove("networks", "shared")
     world.pass_time(2)
-    made = engine.make("networks", {"Name": "shared", "Driver": "overlay", "Ingress": False})
+    network_id = engine.make("networks", {"Name": "shared", "Driver": "overlay", "Ingress": False})
     found = SERVICE.read("lemp_web", outs).outs or {}
     diff = SERVICE.diff("lemp_web", found, inputs)
     assert (diff.changes, diff.replaces) == (True, [])
     SERVICE.update("lemp_web", found, inputs)
-    assert [one["Target"] for one in live["Spec"]["TaskTemplate"]["Networks"]] == [made]
+    assert [network["Target"] for network in live["Spec"]["TaskTemplate"]["Networks"]] == [network_id]
 
 
-def test_nothing_of_it_is_ever_removed(swarm: FakeSwarm, world: World) -> None:
-    by_hand(world)
+def test_delete_removes_no_external_object(swarm: FakeSwarm, world: World) -> None:
+    create_manually(world)
     outs = EXTERNAL.create(props(swarm)).outs or {}
     EXTERNAL.delete("shop", outs)
-    assert {one["Name"] for one in swarm.objects["networks"].values()} == {"ingress", "shared"}
+    assert {network["Name"] for network in swarm.objects["networks"].values()} == {"ingress", "shared"}
     assert len(swarm.objects["secrets"]) == 1
 
 
-def test_a_network_that_is_declared_no_more_stays_while_a_stack_calls_it_external(
+def test_an_undeclared_network_is_kept_while_a_stack_uses_it_as_external(
     swarm: FakeSwarm, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
     inputs = {key: value for key, value in props(swarm).items() if key in ("managers", "cluster_id")}

@@ -40,11 +40,11 @@ def network(swarm: FakeSwarm, name: str = "web", **body: Any) -> dict[str, Any]:
     }
 
 
-def test_a_network_from_its_making_to_its_end(swarm: FakeSwarm) -> None:
+def test_a_network_is_created_read_and_deleted(swarm: FakeSwarm) -> None:
     declared = network(swarm, mtu=1450, labels={"team": "a"})
-    made = NETWORK.create(declared)
-    outs = made.outs or {}
-    assert made.id == "web"
+    created = NETWORK.create(declared)
+    outs = created.outs or {}
+    assert created.id == "web"
     assert outs["network_id"] in swarm.objects["networks"]
     assert not NETWORK.diff("web", outs, declared).changes
     read = NETWORK.read("web", outs)
@@ -58,7 +58,7 @@ def test_a_network_from_its_making_to_its_end(swarm: FakeSwarm) -> None:
     ("change", "field"),
     [({"mtu": 1400}, "mtu"), ({"internal": True}, "internal"), ({"subnet": "10.9.0.0/24"}, "subnets")],
 )
-def test_another_option_is_another_network_in_place_of_the_old_one(
+def test_a_changed_option_replaces_the_network_and_deletes_it_first(
     swarm: FakeSwarm, change: dict[str, Any], field: str
 ) -> None:
     outs = NETWORK.create(network(swarm, mtu=1450)).outs or {}
@@ -66,22 +66,22 @@ def test_another_option_is_another_network_in_place_of_the_old_one(
     assert (diff.replaces, diff.delete_before_replace) == ([field], True)
 
 
-def test_an_ipam_driver_counts_from_the_first_version_that_recorded_it(swarm: FakeSwarm) -> None:
-    """One from before has the engine's own, whatever its file says: an upgrade restarts nothing."""
+def test_the_ipam_driver_is_compared_only_if_the_state_recorded_it(swarm: FakeSwarm) -> None:
+    """An older network uses the default driver regardless of its Compose file, so an upgrade restarts nothing."""
     outs = NETWORK.create(network(swarm)).outs or {}
     other = network(swarm, ipam_driver="infoblox")
     assert NETWORK.diff("web", outs, other).replaces == ["ipam_driver"]
     before = {key: value for key, value in outs.items() if key != "ipam_driver"}
     for olds in (before, NETWORK.read("web", before).outs or {}):
         assert not NETWORK.diff("web", olds, other).changes
-    made = NETWORK.create({**other, "network_name": "new"}).outs or {}
-    read = NETWORK.read("new", made)
-    assert read.outs == made
+    created = NETWORK.create({**other, "network_name": "new"}).outs or {}
+    read = NETWORK.read("new", created)
+    assert read.outs == created
     assert (read.inputs or {})["ipam_driver"] == "infoblox"
-    assert NETWORK.diff("new", made, network(swarm, "new")).replaces == ["ipam_driver"]
+    assert NETWORK.diff("new", created, network(swarm, "new")).replaces == ["ipam_driver"]
 
 
-def test_which_of_two_stacks_declares_a_network_is_no_change(swarm: FakeSwarm) -> None:
+def test_a_changed_stack_namespace_label_is_no_change(swarm: FakeSwarm) -> None:
     labels = {"team": "a", "com.docker.stack.namespace": "shop"}
     outs = NETWORK.create(network(swarm, labels=labels)).outs or {}
     other = {**labels, "com.docker.stack.namespace": "preview"}
@@ -89,19 +89,19 @@ def test_which_of_two_stacks_declares_a_network_is_no_change(swarm: FakeSwarm) -
     assert NETWORK.diff("web", outs, network(swarm, labels={**other, "team": "b"})).replaces == ["labels"]
 
 
-def test_one_made_anew_by_hand_shows_what_differs_and_its_new_id(swarm: FakeSwarm, world: World) -> None:
+def test_read_finds_the_new_id_and_the_drift_of_a_manually_recreated_network(swarm: FakeSwarm, world: World) -> None:
     outs = NETWORK.create(network(swarm, mtu=1450)).outs or {}
     engine = world.engine(world.target("app-1"))
     engine.remove("networks", outs["network_id"])
     world.pass_time(2)
-    by_hand = engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
+    new_id = engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
     read = NETWORK.read("web", outs)
-    assert (read.outs or {})["network_id"] == by_hand
+    assert (read.outs or {})["network_id"] == new_id
     assert "network_id" not in (read.inputs or {})
     assert NETWORK.diff("web", read.outs or {}, network(swarm, mtu=1450)).replaces == ["mtu"]
 
 
-def test_a_swarm_that_is_not_known_yet_is_a_change_and_another_one_gets_the_network(swarm: FakeSwarm) -> None:
+def test_an_unknown_cluster_id_is_a_change_and_a_new_swarm_gets_the_network(swarm: FakeSwarm) -> None:
     declared = network(swarm)
     outs = NETWORK.create(declared).outs or {}
     assert NETWORK.diff("web", outs, {**declared, "cluster_id": UNKNOWN}).changes
@@ -111,7 +111,7 @@ def test_a_swarm_that_is_not_known_yet_is_a_change_and_another_one_gets_the_netw
     assert (NETWORK.update("web", outs, declared).outs or {})["network_id"] in swarm.objects["networks"]
 
 
-def test_the_ingress_network_outlives_its_declaration(swarm: FakeSwarm, capsys: pytest.CaptureFixture[str]) -> None:
+def test_delete_keeps_the_ingress_network(swarm: FakeSwarm, capsys: pytest.CaptureFixture[str]) -> None:
     outs = NETWORK.create(network(swarm, "ingress", ingress=True, mtu=1450)).outs or {}
     NETWORK.delete("ingress", outs)
     assert list(swarm.objects["networks"]) == [outs["network_id"]]

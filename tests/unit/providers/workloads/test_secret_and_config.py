@@ -1,4 +1,4 @@
-"""Secrets and configs as Pulumi drives them: the new version first, the old one when the services have gone over."""
+"""Secret and config resources: the new version is created first, and the old one is deleted after services switch."""
 
 from __future__ import annotations
 
@@ -51,68 +51,70 @@ def secret(world: World, text: str, **change: Any) -> dict[str, Any]:
 
 
 def names(swarm: FakeSwarm) -> set[str]:
-    return {one["Spec"]["Name"] for one in swarm.objects["secrets"].values()}
+    return {stored["Spec"]["Name"] for stored in swarm.objects["secrets"].values()}
 
 
-def new_run(*wanted: dict[str, Any]) -> None:
-    """Another process: Pulumi checks all that the program declares before it deletes anything."""
+def new_run(*declared: dict[str, Any]) -> None:
+    """Start a new provider run. Pulumi checks every declared resource before it deletes any."""
     provider_run.current = provider_run.ProviderRun()
-    for props in wanted:
+    for props in declared:
         assert not SECRET.check({}, props).failures
 
 
-def test_a_change_replaces_the_new_one_first_and_no_output_holds_the_value(world: World, swarm: FakeSwarm) -> None:
+def test_a_change_creates_the_new_version_first_and_no_output_contains_the_value(
+    world: World, swarm: FakeSwarm
+) -> None:
     old, new = secret(world, "one"), secret(world, "two")
     new_run(old)
-    made = SECRET.create(old)
-    assert made.id == engine_name("password", secret_version("key", "one"))
-    assert made.outs is not None
-    assert "one" not in str(made.outs)
-    assert not SECRET.diff(made.id, made.outs, old).changes
-    diff = SECRET.diff(made.id, made.outs, new)
+    created = SECRET.create(old)
+    assert created.id == engine_name("password", secret_version("key", "one"))
+    assert created.outs is not None
+    assert "one" not in str(created.outs)
+    assert not SECRET.diff(created.id, created.outs, old).changes
+    diff = SECRET.diff(created.id, created.outs, new)
     assert (diff.changes, diff.replaces, diff.delete_before_replace) == (True, ["version"], False)
-    assert not SECRET.diff(made.id, made.outs, {**old, "managers": [], "labels": {"a": "b"}}).changes
+    assert not SECRET.diff(created.id, created.outs, {**old, "managers": [], "labels": {"a": "b"}}).changes
 
     new_run(new)
     second = SECRET.create(new)
-    assert names(swarm) == {made.id, second.id}
-    SECRET.delete(made.id, dict(made.outs))
+    assert names(swarm) == {created.id, second.id}
+    SECRET.delete(created.id, dict(created.outs))
     assert names(swarm) == {second.id}
 
 
-def test_an_unknown_version_is_a_replacement_since_its_value_is_made_anew(world: World, swarm: FakeSwarm) -> None:
-    made = SECRET.create(secret(world, "one"))
+def test_an_unknown_version_is_a_replacement(world: World, swarm: FakeSwarm) -> None:
+    created = SECRET.create(secret(world, "one"))
     news = secret(world, "one", version=UNKNOWN, value=UNKNOWN)
     assert SECRET.check({}, news).failures == []
-    assert SECRET.diff(made.id, made.outs or {}, news).replaces == ["version"]
+    assert SECRET.diff(created.id, created.outs or {}, news).replaces == ["version"]
 
 
-def test_the_newest_old_versions_are_kept_and_the_last_removal_takes_all(world: World, swarm: FakeSwarm) -> None:
+def test_the_newest_old_versions_are_kept_until_the_secret_is_removed(world: World, swarm: FakeSwarm) -> None:
     ids = []
     outs: dict[str, Any] = {}
     for value in ("one", "two", "three", "four"):
         props = secret(world, value, keep=2.0)
         new_run(props)
-        made = SECRET.create(props)
+        created = SECRET.create(props)
         if ids:
             SECRET.delete(ids[-1], outs)
-        ids.append(made.id)
-        outs = dict(made.outs or {})
+        ids.append(created.id)
+        outs = dict(created.outs or {})
     assert names(swarm) == set(ids[1:])
     new_run()
     SECRET.delete(ids[-1], outs)
     assert names(swarm) == set()
 
 
-def uses(swarm: FakeSwarm, service: dict[str, Any], name: str) -> None:
-    """The service goes over to a version, as an update has it."""
-    (id_,) = (id_ for id_, one in swarm.objects["secrets"].items() if one["Spec"]["Name"] == name)
+def switch_to_version(swarm: FakeSwarm, service: dict[str, Any], name: str) -> None:
+    """Switch the service to a secret version, as an update does."""
+    (id_,) = (id_ for id_, stored in swarm.objects["secrets"].items() if stored["Spec"]["Name"] == name)
     service["PreviousSpec"] = copy.deepcopy(service["Spec"])
     service["Spec"]["TaskTemplate"]["ContainerSpec"]["Secrets"] = [{"SecretID": id_}]
 
 
-def test_the_version_that_was_used_last_is_kept_whenever_it_was_made(world: World, swarm: FakeSwarm) -> None:
-    """To keep any is declared in the same run that changes the value; a failed run leaves its deletion to the next."""
+def test_the_most_recently_used_version_is_kept_regardless_of_its_age(world: World, swarm: FakeSwarm) -> None:
+    """``keep`` is set in the same run that changes the value. A failed run leaves its deletion to the next run."""
     service = world.add_service(swarm, "web", {"app-1": 1})
     outs: dict[str, Any] = {}
     ids = {}
@@ -124,28 +126,28 @@ def test_the_version_that_was_used_last_is_kept_whenever_it_was_made(world: Worl
         ("four", [], 1),
         ("five", ["four", "three"], 1),
     ]
-    for value, gone, keep in steps:
+    for value, deleted, keep in steps:
         props = secret(world, value, keep=float(keep))
         new_run(props)
-        made = SECRET.create(props)
-        ids[value], outs = made.id, dict(made.outs or {})
-        uses(swarm, service, made.id)
+        created = SECRET.create(props)
+        ids[value], outs = created.id, dict(created.outs or {})
+        switch_to_version(swarm, service, created.id)
         if value == "four":  # fails and is rolled back
             service["Spec"] = service.pop("PreviousSpec")
-        for former in gone:
+        for former in deleted:
             SECRET.delete(ids[former], outs)
         if value == "three":
             assert names(swarm) == {ids["one"], ids["three"]}
     assert names(swarm) == {ids["three"], ids["five"]}
 
 
-def test_to_keep_fewer_removes_the_others_at_once(world: World, swarm: FakeSwarm) -> None:
+def test_lowering_keep_removes_old_versions_immediately(world: World, swarm: FakeSwarm) -> None:
     old, new = secret(world, "one", keep=1.0), secret(world, "two", keep=1.0)
-    made = SECRET.create(old)
+    created = SECRET.create(old)
     new_run(new)
     second = SECRET.create(new)
-    SECRET.delete(made.id, dict(made.outs or {}))
-    assert names(swarm) == {made.id, second.id}
+    SECRET.delete(created.id, dict(created.outs or {}))
+    assert names(swarm) == {created.id, second.id}
     fewer = {**new, "keep": 0.0}
     new_run(fewer)
     assert SECRET.diff(second.id, dict(second.outs or {}), fewer).changes
@@ -153,29 +155,29 @@ def test_to_keep_fewer_removes_the_others_at_once(world: World, swarm: FakeSwarm
     assert names(swarm) == {second.id}
 
 
-def test_what_is_declared_again_or_under_another_resource_is_not_deleted(world: World, swarm: FakeSwarm) -> None:
+def test_a_version_that_is_still_declared_is_not_deleted(world: World, swarm: FakeSwarm) -> None:
     old = secret(world, "one")
-    made = SECRET.create(old)
+    created = SECRET.create(old)
     new_run(old)
-    assert SECRET.create(old).id == made.id
-    SECRET.delete(made.id, dict(made.outs or {}))
-    assert names(swarm) == {made.id}
+    assert SECRET.create(old).id == created.id
+    SECRET.delete(created.id, dict(created.outs or {}))
+    assert names(swarm) == {created.id}
 
 
-def test_a_version_in_use_is_left_with_a_line_and_goes_the_next_time(
+def test_a_version_in_use_is_kept_with_a_message_and_removed_by_a_later_run(
     world: World, swarm: FakeSwarm, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    made = SECRET.create(secret(world, "one"))
+    created = SECRET.create(secret(world, "one"))
     service = world.add_service(swarm, "web", {"app-1": 1})
     service["Spec"]["TaskTemplate"]["ContainerSpec"]["Secrets"] = [{"SecretID": next(iter(swarm.objects["secrets"]))}]
     two, three = secret(world, "two"), secret(world, "three")
     new_run(two)
     second = SECRET.create(two)
     capsys.readouterr()
-    SECRET.delete(made.id, dict(made.outs or {}))
-    said = capsys.readouterr().err
-    golden.check(said, "password", made.id, "web")
-    assert names(swarm) == {made.id, second.id}
+    SECRET.delete(created.id, dict(created.outs or {}))
+    stderr = capsys.readouterr().err
+    golden.check(stderr, "password", created.id, "web")
+    assert names(swarm) == {created.id, second.id}
     swarm.services.clear()
     new_run(three)
     third = SECRET.create(three)
@@ -183,26 +185,26 @@ def test_a_version_in_use_is_left_with_a_line_and_goes_the_next_time(
     assert names(swarm) == {third.id}
 
 
-def test_one_removed_by_hand_is_gone_and_one_that_nobody_answers_for_is_not(world: World, swarm: FakeSwarm) -> None:
-    made = SECRET.create(secret(world, "one"))
-    outs = made.outs or {}
-    assert (SECRET.read(made.id, outs).id, SECRET.read(made.id, outs).outs) == (made.id, outs)
+def test_read_detects_a_manually_removed_secret_only_if_a_manager_responds(world: World, swarm: FakeSwarm) -> None:
+    created = SECRET.create(secret(world, "one"))
+    outs = created.outs or {}
+    assert (SECRET.read(created.id, outs).id, SECRET.read(created.id, outs).outs) == (created.id, outs)
     swarm.objects["secrets"].clear()
-    assert not SECRET.read(made.id, outs).id
+    assert not SECRET.read(created.id, outs).id
     for name in ("app-1", "app-2", "app-3"):
         world[name].on = False
-    assert SECRET.read(made.id, outs).id == made.id
+    assert SECRET.read(created.id, outs).id == created.id
 
 
 def test_another_swarm_gets_the_same_version(world: World, swarm: FakeSwarm) -> None:
-    made = SECRET.create(secret(world, "one"))
+    created = SECRET.create(secret(world, "one"))
     swarm.objects.clear()
     news = secret(world, "one")
-    diff = SECRET.diff(made.id, {**(made.outs or {}), "cluster_id": "former"}, news)
+    diff = SECRET.diff(created.id, {**(created.outs or {}), "cluster_id": "former"}, news)
     assert (diff.changes, diff.replaces) == (True, [])
-    outs = SECRET.update(made.id, made.outs or {}, news).outs
-    assert names(swarm) == {made.id}
-    assert outs == made.outs
+    outs = SECRET.update(created.id, created.outs or {}, news).outs
+    assert names(swarm) == {created.id}
+    assert outs == created.outs
 
 
 @pytest.mark.parametrize(
@@ -210,7 +212,7 @@ def test_another_swarm_gets_the_same_version(world: World, swarm: FakeSwarm) -> 
     [(SECRET, "value", 512_000), (CONFIG, "data", 1_024_000)],
     ids=["secret", "config"],
 )
-def test_what_the_engine_would_refuse_is_refused_in_preview(
+def test_empty_or_oversized_content_is_refused_in_preview(
     provider: SecretOrConfigProvider, content: str, limit: int, world: World, swarm: FakeSwarm
 ) -> None:
     def refused(size: int) -> list[str]:
@@ -231,11 +233,11 @@ def test_a_config_keeps_its_bytes_and_templating(world: World, swarm: FakeSwarm)
     props = secret(
         world, "", config_name="site", version=version, data="e3sgLk5vZGUuSG9zdG5hbWUgfX0=", templating="golang"
     )
-    made = CONFIG.create(props)
+    created = CONFIG.create(props)
     (found,) = swarm.objects["configs"].values()
     assert found["Spec"]["Data"] == props["data"]
     assert found["Spec"]["Templating"] == {"Name": "golang"}
-    assert made.id == found["Spec"]["Name"] == f"site-{version}"
+    assert created.id == found["Spec"]["Name"] == f"site-{version}"
 
 
 @pytest.mark.parametrize("data", [b"text", bytes(range(256)), b"\0base64,", b"\0", "\u00e9".encode()])
@@ -249,14 +251,14 @@ def test_a_secret_keeps_its_bytes_and_templating(world: World, swarm: FakeSwarm,
     assert found["Spec"]["Templating"] == {"Name": "golang"}
 
 
-def test_a_secret_is_kept_as_it_always_was_where_it_is_text() -> None:
-    """Another form would be another version, and would restart the services that use it."""
+def test_the_encoding_and_version_of_a_text_secret_are_stable() -> None:
+    """Another encoding would change the version and restart the services that use the secret."""
     assert secret_text.of_bytes(b"hunter2\n\0") == "hunter2\n\0"
     assert secret_version("key", "hunter2") == secret_version("key", "hunter2", "") == "05d210d8af05"
     assert secret_version("key", "hunter2", "golang") != secret_version("key", "hunter2")
 
 
-def test_a_generated_value_stays_until_its_number_rises() -> None:
+def test_a_generated_value_is_kept_until_its_generation_increases() -> None:
     declared = {"length": 40.0, "generation": 1.0}
     first = GENERATED.create(declared).outs or {}
     assert len(first["value"]) == 40

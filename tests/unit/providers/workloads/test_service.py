@@ -1,4 +1,4 @@
-"""A service as a resource: what is a change of it, what a replacement, and what is recorded of one that does not stand."""
+"""The service resource: updates, replacements, and the state of a service that does not converge."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
         monkeypatch.setattr(deploy, name, in_world(getattr(deploy, name), world))
     monkeypatch.setattr(image_check, "check", in_world(image_check.check, world))
     monkeypatch.setattr(image_check, "require_login", in_world(image_check.require_login, world))
-    monkeypatch.setattr(managers, "REFRESH_AGE", 0)  # each read here stands for a refresh of its own
+    monkeypatch.setattr(managers, "REFRESH_AGE", 0)  # each read represents a separate refresh
     monkeypatch.setattr(watch, "_watches", {})
     clocked = type("Clocked", (), {"after": staticmethod(lambda seconds: Deadline.after(seconds, world.clock))})
     monkeypatch.setattr(provider_module, "Deadline", clocked)
@@ -48,25 +48,25 @@ def swarm(world: World) -> FakeSwarm:
 
 @pytest.fixture
 def reported(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, Any]]:
-    """What Pulumi would keep of services that do not stand."""
+    """The outputs that Pulumi would store for services that do not converge."""
     found: list[dict[str, Any]] = []
     monkeypatch.setattr(init_failed, "report", lambda _id, outputs, _why, **_: found.append(dict(outputs)))
     return found
 
 
-def wired(value: Any) -> Any:
-    """Numbers as they come over the wire."""
+def over_the_wire(value: Any) -> Any:
+    """Convert integers to floats, as Pulumi's wire format does."""
     if isinstance(value, dict):
-        return {key: wired(entry) for key, entry in value.items()}
+        return {key: over_the_wire(entry) for key, entry in value.items()}
     if isinstance(value, list):
-        return [wired(entry) for entry in value]
+        return [over_the_wire(entry) for entry in value]
     return float(value) if isinstance(value, int) and not isinstance(value, bool) else value
 
 
 def service(swarm: FakeSwarm, image: str = "web:1", **change: Any) -> dict[str, Any]:
     """A service's inputs."""
     return {
-        **wired(declared(image, ContainerSpec={"Env": ["__X=1", "TZ=UTC"]})),
+        **over_the_wire(declared(image, ContainerSpec={"Env": ["__X=1", "TZ=UTC"]})),
         "managers": [{**manager(n), "address": f"10.0.0.{n}"} for n in (1, 2, 3)],
         "cluster_id": swarm.id,
         "network_ids": [],
@@ -77,11 +77,11 @@ def service(swarm: FakeSwarm, image: str = "web:1", **change: Any) -> dict[str, 
     }
 
 
-def test_a_service_from_its_making_to_its_end(swarm: FakeSwarm) -> None:
+def test_a_service_is_created_read_updated_and_deleted(swarm: FakeSwarm) -> None:
     inputs = service(swarm)
-    made = SERVICE.create(inputs)
-    outs = made.outs or {}
-    assert made.id == "lemp_web"
+    created = SERVICE.create(inputs)
+    outs = created.outs or {}
+    assert created.id == "lemp_web"
     assert not SERVICE.diff("lemp_web", outs, inputs).changes
     read = SERVICE.read("lemp_web", outs)
     assert not SERVICE.diff("lemp_web", read.outs or {}, inputs).changes
@@ -98,7 +98,7 @@ def test_a_service_from_its_making_to_its_end(swarm: FakeSwarm) -> None:
     assert not SERVICE.read("lemp_web", after).id
 
 
-def test_each_update_gives_written_another_value_and_a_refresh_does_not(swarm: FakeSwarm) -> None:
+def test_an_update_changes_the_written_output_and_a_refresh_does_not(swarm: FakeSwarm) -> None:
     """`hooks.afterUp` runs again when it changes."""
     before = SERVICE.create(service(swarm)).outs
     assert SERVICE.read("lemp_web", before).outs["written"] == before["written"]
@@ -123,7 +123,7 @@ def test_each_update_gives_written_another_value_and_a_refresh_does_not(swarm: F
         ({"managers": [manager(7)]}, []),
     ],
 )
-def test_what_is_a_change_and_what_a_replacement(
+def test_a_changed_input_is_an_update_a_replacement_or_no_change(
     swarm: FakeSwarm, change: dict[str, Any], replaces: list[str] | None
 ) -> None:
     outs = {**service(swarm, auth="old"), "written": {}}
@@ -141,7 +141,7 @@ def test_what_is_a_change_and_what_a_replacement(
         ({"a": "1"}, {"b": "2"}, False),
     ],
 )
-def test_a_service_is_replaced_with_a_network_that_it_stays_on(
+def test_a_service_is_replaced_when_an_attached_network_is_replaced(
     swarm: FakeSwarm, old: dict[str, str], new: dict[str, str], replaced: bool
 ) -> None:
     olds, news = (
@@ -151,7 +151,7 @@ def test_a_service_is_replaced_with_a_network_that_it_stays_on(
     assert (SERVICE.diff("lemp_web", olds, news).replaces == ["network_ids"]) is replaced
 
 
-def test_one_that_does_not_stand_is_recorded_and_put_right_by_the_next_run(
+def test_a_service_that_does_not_converge_is_recorded_and_fixed_by_the_next_run(
     swarm: FakeSwarm, world: World, reported: list[dict[str, Any]]
 ) -> None:
     world.images = {"web:1": "missing"}
@@ -161,7 +161,7 @@ def test_one_that_does_not_stand_is_recorded_and_put_right_by_the_next_run(
     (kept,) = reported
     assert kept["image"] == "web:1"
     assert "No such image" in kept["trouble"]
-    # Its image is there now; and the file may go back to what it was before.
+    # The image now exists. The Compose file may also have been reverted.
     world.images = {}
     assert "trouble" not in (SERVICE.update("lemp_web", kept, inputs).outs or {})
     (live,) = swarm.services.values()
@@ -179,7 +179,9 @@ def test_the_output_of_a_service_is_shown_and_not_recorded(
     assert "non-zero exit" in reported[0]["trouble"]
 
 
-def test_a_refresh_tells_of_one_that_fell_over(swarm: FakeSwarm, world: World, reported: list[dict[str, Any]]) -> None:
+def test_a_refresh_reports_a_service_whose_tasks_failed(
+    swarm: FakeSwarm, world: World, reported: list[dict[str, Any]]
+) -> None:
     outs = SERVICE.create(service(swarm)).outs or {}
     for node in swarm.nodes.values():
         for task in node.tasks:
@@ -188,7 +190,7 @@ def test_a_refresh_tells_of_one_that_fell_over(swarm: FakeSwarm, world: World, r
     golden.check(reported[0]["trouble"], "0 of 2", "failed")
 
 
-def test_what_was_recorded_stays_where_no_manager_answers(swarm: FakeSwarm, world: World) -> None:
+def test_read_keeps_the_recorded_outputs_if_no_manager_responds(swarm: FakeSwarm, world: World) -> None:
     outs = SERVICE.create(service(swarm)).outs or {}
     for machine in world.machines.values():
         machine.on = False
@@ -211,17 +213,17 @@ def test_a_tag_updated_or_rolled_back_in_the_swarm_is_no_change(swarm: FakeSwarm
         assert live["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == f"web:1@sha256:{digest}"
 
 
-@pytest.mark.parametrize("why", ["node away", "rolled back", "crashes"])
+@pytest.mark.parametrize("cause", ["node away", "rolled back", "crashes"])
 def test_a_service_that_has_run_keeps_its_digest_in_a_repair(
-    swarm: FakeSwarm, world: World, reported, why: str
+    swarm: FakeSwarm, world: World, reported, cause: str
 ) -> None:
     inputs = service(swarm, mode="global", replicas=None)
     outs = SERVICE.create(inputs).outs or {}
     (live,) = swarm.services.values()
-    if why == "node away":
+    if cause == "node away":
         world["app-3"].on = False
         world.pass_time(60)
-    elif why == "rolled back":
+    elif cause == "rolled back":
         outs["image"] = "web:2"
         live["UpdateStatus"] = {"State": "rollback_completed"}
     else:
@@ -229,12 +231,12 @@ def test_a_service_that_has_run_keeps_its_digest_in_a_repair(
             for task in node.tasks:
                 task["Status"] = {"State": "failed", "Err": "task: non-zero exit (1)"}
     world.digests = {"web:1": "d2"}
-    with pytest.raises(ServiceNotConverged) if why == "crashes" else nullcontext():
+    with pytest.raises(ServiceNotConverged) if cause == "crashes" else nullcontext():
         SERVICE.update("lemp_web", {**outs, "trouble": "2 of 3 running"}, {**inputs, "labels": {"a": "b"}})
     assert live["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].endswith("d1")
 
 
-def test_replicas_that_others_scale_are_left_as_they_are(swarm: FakeSwarm) -> None:
+def test_externally_scaled_replicas_are_not_changed(swarm: FakeSwarm) -> None:
     scaled = {"proxmox-swarm.replicas": "external"}
     inputs = service(swarm, labels=scaled)
     outs = SERVICE.create(inputs).outs or {}
@@ -251,20 +253,20 @@ def test_replicas_that_others_scale_are_left_as_they_are(swarm: FakeSwarm) -> No
     ):
         outs = SERVICE.update("lemp_web", outs, {**inputs, **change}).outs or {}
         assert live["Spec"]["Mode"]["Replicated"]["Replicas"] == 5, change
-    alone = {**inputs, "labels": {}}
-    assert SERVICE.diff("lemp_web", outs, alone).changes
-    SERVICE.update("lemp_web", outs, alone)
+    without_label = {**inputs, "labels": {}}
+    assert SERVICE.diff("lemp_web", outs, without_label).changes
+    SERVICE.update("lemp_web", outs, without_label)
     assert live["Spec"]["Mode"]["Replicated"]["Replicas"] == 2
 
 
-def test_a_label_of_ours_with_a_word_that_means_nothing_is_refused(swarm: FakeSwarm) -> None:
+def test_an_invalid_value_of_a_proxmox_swarm_label_is_refused(swarm: FakeSwarm) -> None:
     for label in ("proxmox-swarm.replicas", "proxmox-swarm.auto-update", "proxmox-swarm.volumes"):
         (failure,) = SERVICE.check({}, service(swarm, labels={label: "yes"})).failures
         golden.check(failure.reason, f"{label}", "yes")
     assert SERVICE.check({}, service(swarm, labels=UNKNOWN)).failures == []
 
 
-def test_a_rotated_login_is_handed_over_and_no_task_restarts(swarm: FakeSwarm) -> None:
+def test_a_rotated_registry_login_is_applied_without_restarting_tasks(swarm: FakeSwarm) -> None:
     inputs = service(swarm, auth="old")
     outs = SERVICE.create(inputs).outs or {}
     before = [task["ID"] for node in swarm.nodes.values() for task in node.tasks]
@@ -287,7 +289,7 @@ def test_a_rotated_login_is_handed_over_and_no_task_restarts(swarm: FakeSwarm) -
         ({"preview": True}, NO_DNS, False),
         ({"mode": "global"}, UNKNOWN_TAG, True),
         ({"mode": "global"}, NO_DNS, True),
-        ({}, UNKNOWN_TAG, False),  # its update refuses, and other resources go on
+        ({}, UNKNOWN_TAG, False),  # the update fails instead, so other resources continue
     ],
 )
 def test_a_missing_image_is_refused_in_a_preview_and_before_a_replacement(swarm, world, change, answer, refused):
@@ -299,7 +301,7 @@ def test_a_missing_image_is_refused_in_a_preview_and_before_a_replacement(swarm,
     assert "preview" not in checked.inputs
 
 
-def test_a_preview_goes_on_where_no_manager_answers(swarm, world, monkeypatch):
+def test_a_preview_continues_if_no_manager_responds(swarm, world, monkeypatch):
     for machine in world.machines.values():
         machine.on = False
     assert not SERVICE.check(service(swarm), service(swarm, "web:2", preview=True)).failures

@@ -22,15 +22,15 @@ def disk(world, swarm, monkeypatch):  # noqa: F811
 
 @pytest.fixture
 def web(swarm):  # noqa: F811
-    """A service's inputs as a release recorded them under `removeVolumes`."""
+    """A service's inputs as an earlier release recorded them with `removeVolumes`."""
     inputs = service(swarm, mounts=MOUNTS, volumes="remove")
     return {**inputs, "nodes": inputs["managers"]}
 
 
 @pytest.fixture
 def record(web):
-    way = {key: web[key] for key in ("managers", "cluster_id", "nodes")}
-    return {**way, "stack": "lemp", "prefix": "lemp", "owned": {"lemp_data": "lemp"}, "kept": [], "remove": True}
+    connection = {key: web[key] for key in ("managers", "cluster_id", "nodes")}
+    return {**connection, "stack": "lemp", "prefix": "lemp", "owned": {"lemp_data": "lemp"}, "kept": [], "remove": True}
 
 
 def test_a_deleted_or_replaced_service_leaves_its_volumes(disk, web):
@@ -39,7 +39,7 @@ def test_a_deleted_or_replaced_service_leaves_its_volumes(disk, web):
 
 
 @pytest.mark.parametrize(("remove", "left"), [(True, {"other"}), (False, {"other", "lemp_data", "lemp_old"})])
-def test_the_last_setting_decides_about_every_volume_that_the_stack_had(disk, record, remove, left):
+def test_the_latest_remove_setting_applies_to_every_volume_that_the_stack_had(disk, record, remove, left):
     outs = VOLUMES.create({**record, "owned": {"lemp_old": "lemp"}, "remove": not remove}).outs
     inputs = {**record, "remove": remove}
     assert VOLUMES.diff("lemp", outs, inputs).changes
@@ -67,7 +67,7 @@ def test_a_volume_stays_for_a_running_service(disk, record, web):
     assert "lemp_data" in disk
 
 
-def test_a_stack_that_a_release_recorded_is_removed_with_its_volumes(disk, record, web, swarm):  # noqa: F811
+def test_a_stack_recorded_by_an_earlier_release_is_removed_with_its_volumes(disk, record, web, swarm):  # noqa: F811
     SERVICE.create(web)
     VOLUMES.create({**record, "remove": False, "removed_services": ["lemp_web"]})
     assert (swarm.services, set(disk)) == ({}, {"lemp_old", "other"})
