@@ -11,7 +11,7 @@ MARK = "<!-- proxmox-swarm plan prod -->\n"
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_it_is_written_once_and_then_updated(kind, tmp_path):
+def test_the_comment_is_created_once_and_then_updated(kind, tmp_path):
     with serve() as forge:
         forge.page = 2
         forge.comments = {1: "first!", 2: "looks good"}
@@ -24,7 +24,7 @@ def test_it_is_written_once_and_then_updated(kind, tmp_path):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_person_s_copy_of_the_comment_is_not_edited(kind, tmp_path):
+def test_a_copy_of_the_comment_by_another_user_is_not_edited(kind, tmp_path):
     with serve() as forge:
         forge.comments = {1: f"{MARK}mine"}
         for text in ("one node", "two nodes"):
@@ -32,14 +32,14 @@ def test_a_person_s_copy_of_the_comment_is_not_edited(kind, tmp_path):
         assert forge.comments == {1: f"{MARK}mine", 2: f"{MARK}two nodes"}
 
 
-def test_it_is_no_longer_than_a_comment_may_be(tmp_path):
+def test_the_comment_fits_the_length_limit(tmp_path):
     with serve() as forge:
         post_comment("prod", lambda limit: "x" * limit, forge.environment("github", tmp_path))
         assert len(forge.comments[1]) == 65_536
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_fork_s_job_succeeds_without_a_comment(kind, tmp_path):
+def test_a_job_from_a_fork_succeeds_without_a_comment(kind, tmp_path):
     with serve() as forge:
         forge.read_only = True
         golden.check(post_comment("prod", lambda _: "one node", forge.environment(kind, tmp_path, fork=True)), "403")
@@ -86,6 +86,6 @@ def test_the_token_does_not_follow_a_redirect(tmp_path):
             post_comment("prod", lambda _: "one node", forge.environment("gitlab", tmp_path))
 
 
-def test_outside_of_a_pull_request_it_names_the_option():
+def test_the_error_outside_a_pull_request_names_the_comment_option():
     with golden.raises(CommandError, "--comment"):
         post_comment("prod", lambda _: "", {})

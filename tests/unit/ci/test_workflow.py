@@ -24,7 +24,7 @@ def init(tmp_path, monkeypatch):
     for name in ("prod", "lab", "home"):
         Path(f"Pulumi.{name}.yaml").touch()
     Path("requirements.txt").write_text("proxmox-swarm @ git+https://example.org/swarm@1234\n")
-    return lambda *words: CliRunner().invoke(app, ["init-ci", *words])
+    return lambda *args: CliRunner().invoke(app, ["init-ci", *args])
 
 
 def file_of(forge):
@@ -51,10 +51,10 @@ def test_a_pull_request_gets_a_plan_of_each_stack_without_rights_on_the_cluster(
     assert (read(forge)["on"], list(read(forge)["jobs"])) == ({"pull_request": {}}, ["plan"])
     job = job_of(forge, "plan")
     assert job["strategy"]["matrix"] == {"stack": ["home", "prod"]}
-    given = job["steps"][-1]["env"]
-    assert not [name for name in given if name.startswith("PROXMOX")]
+    env = job["steps"][-1]["env"]
+    assert not [name for name in env if name.startswith("PROXMOX")]
     for name in ("AWS_SECRET_ACCESS_KEY", "PGPASSWORD", "PULUMI_ACCESS_TOKEN", "CA_CERTIFICATES"):
-        assert given[name] == f"${{{{ secrets.{name} }}}}"
+        assert env[name] == f"${{{{ secrets.{name} }}}}"
 
 
 @pytest.mark.parametrize("forge", KINDS)
@@ -86,7 +86,7 @@ def test_a_project_without_a_stack_is_refused(init):
     assert not file_of("github").exists()
 
 
-def test_each_stack_is_listed_once_by_its_whole_name(init):
+def test_each_stack_is_listed_once_by_its_full_name(init):
     for name in ("prod.local", "eu.west"):
         Path(f"Pulumi.{name}.yaml").touch()
     init("github")
@@ -106,7 +106,7 @@ def test_bad_options_write_nothing(init, words):
 @pytest.mark.parametrize(
     ("forge", "label"), [("github", "ubuntu-24.04"), ("forgejo", "docker"), ("gitea", "ubuntu-latest")]
 )
-def test_the_plan_runs_on_the_forge_s_usual_runner_or_the_named_one(init, forge, label):
+def test_the_plan_runs_on_the_default_runner_unless_plan_runner_is_set(init, forge, label):
     init(forge, "--runner", "swarm")
     job = job_of(forge, "plan")
     assert (job["runs-on"], "container" in job) == (label, forge != "github")
@@ -122,7 +122,7 @@ def test_one_runner_for_plans_and_deployments_is_a_warning(init):
 
 @pytest.mark.parametrize("forge", KINDS)
 @pytest.mark.parametrize("name", ["drift", "up"])
-def test_the_runner_s_jobs_need_no_container_root_cache_or_secret(init, forge, name):
+def test_the_drift_and_up_jobs_need_no_container_root_cache_or_secret(init, forge, name):
     init(forge, "--runner", "swarm")
     job = job_of(forge, name)
     assert job.get("runs-on", job.get("tags")) in ("swarm", ["swarm"])
@@ -133,12 +133,12 @@ def test_the_runner_s_jobs_need_no_container_root_cache_or_secret(init, forge, n
 
 @pytest.mark.parametrize("forge", ACTIONS)
 def test_a_merge_into_the_default_branch_deploys_the_stacks_in_order(init, forge):
-    done = init(forge, "--stack", "prod", "--stack", "home", "--runner", "swarm")
+    result = init(forge, "--stack", "prod", "--stack", "home", "--runner", "swarm")
     up = job_of(forge, "up")
     assert read(forge)["on"]["push"] == {"branches": ["**"]} and "repository.default_branch" in up["if"]
     assert "strategy" not in up and up["concurrency"]["cancel-in-progress"] is False
     assert [line.split()[3] for line in up["steps"][-1]["run"].splitlines()] == ["prod", "home"]
-    assert "--deploy manual" in done.stdout
+    assert "--deploy manual" in result.stdout
 
 
 @pytest.mark.parametrize("forge", ACTIONS)
@@ -150,14 +150,14 @@ def test_a_manual_deployment_does_not_start_at_a_push(init, forge):
     assert "repository.default_branch" in job_of(forge, "up")["if"]
 
 
-def test_gitlab_deploys_by_hand_unless_told_otherwise(init):
+def test_gitlab_deploys_manually_by_default(init):
     init("gitlab", "--runner", "swarm")
     assert (job_of("gitlab", "up")["when"], job_of("gitlab", "up")["resource_group"]) == ("manual", "swarm-$STACK")
     init("gitlab", "--runner", "swarm", "--deploy", "merge")
     assert not {"when", "parallel"} & set(job_of("gitlab", "up"))
 
 
-def test_gitlab_s_main_file_is_created_but_never_changed(init):
+def test_the_main_gitlab_file_is_created_but_never_changed(init):
     main = Path(".gitlab-ci.yml")
     init("gitlab")
     assert yaml.safe_load(main.read_text()) == {"include": [{"local": ".gitlab/swarm.yaml"}]}
@@ -166,7 +166,7 @@ def test_gitlab_s_main_file_is_created_but_never_changed(init):
     assert main.read_text() == "mine: {script: [ls]}\n"
 
 
-def test_a_project_in_a_subfolder_gets_its_workflow_at_the_top(init, monkeypatch):
+def test_a_project_in_a_subfolder_gets_its_workflow_at_the_repository_root(init, monkeypatch):
     Path("infra").mkdir()
     Path("infra/Pulumi.prod.yaml").touch()
     with monkeypatch.context() as inside:
@@ -177,7 +177,7 @@ def test_a_project_in_a_subfolder_gets_its_workflow_at_the_top(init, monkeypatch
     assert "cd ./infra" in job_of("gitlab", "plan")["before_script"] and Path(".gitlab-ci.yml").exists()
 
 
-def test_another_workflow_stays_and_its_own_is_updated(init):
+def test_a_generated_workflow_is_updated_and_a_custom_workflow_is_kept(init):
     file = file_of("github")
     assert init("github").exit_code == 0 and init("github", "--stack", "home").exit_code == 0
     assert job_of("github", "plan")["strategy"]["matrix"] == {"stack": ["home"]}

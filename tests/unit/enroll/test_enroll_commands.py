@@ -23,8 +23,8 @@ def root(tmp_path, monkeypatch) -> Path:
     return tmp_path / "image"
 
 
-def enroll(*words):
-    return CliRunner().invoke(app, ["enroll", *map(str, words)])
+def enroll(*args):
+    return CliRunner().invoke(app, ["enroll", *map(str, args)])
 
 
 def test_an_image_accepts_the_stick_of_the_same_workstation(root, tmp_path):
@@ -50,7 +50,7 @@ def test_installing_again_keeps_the_configuration(root):
     assert (config["CAN_BECOME_MANAGER"], config["ADDRESS"]) == ("false", "bat0")
 
 
-def test_a_value_cannot_add_a_line(root):
+def test_an_option_value_with_a_newline_is_refused(root):
     assert isinstance(enroll("install", "--root", root, "--address", "a\nSTICK=/dev/sda").exception, CommandError)
     assert not (root / "usr").exists()
 
@@ -76,15 +76,15 @@ def test_a_stick_that_holds_a_swarm_and_a_device_are_not_written(root):
 
 
 @pytest.mark.parametrize(("text", "mode"), [("short", 0o600), ("0" * 64, 0o644)])
-def test_a_wrong_or_public_key_is_refused(root, text, mode):
+def test_an_invalid_or_world_readable_key_is_refused(root, text, mode):
     (file := root / "key").write_text(text)
     file.chmod(mode)
     assert isinstance(enroll("stick", root, "--key", file).exception, CommandError)
 
 
-@pytest.mark.parametrize("words", ["install", "revoke", "revoke --stack a --manager b", "stick {} --managers 2"])
-def test_usage_errors(root, words):
-    assert enroll(*words.format(root).split()).exit_code == 2
+@pytest.mark.parametrize("args", ["install", "revoke", "revoke --stack a --manager b", "stick {} --managers 2"])
+def test_usage_errors(root, args):
+    assert enroll(*args.format(root).split()).exit_code == 2
 
 
 @pytest.mark.parametrize(("daemon", "data"), [(None, "/var/lib/docker"), ('{"data-root": "/srv/d"}', "/srv/d")])
@@ -105,12 +105,12 @@ def test_a_stick_whose_folder_is_a_link_is_refused(root, tmp_path):
 
 
 def test_a_stack_with_a_firewall_gets_no_stick_but_can_revoke_one(root, monkeypatch):
-    found = SimpleNamespace(settings=SimpleNamespace(os=SimpleNamespace(firewall={})), swarm="the swarm")
-    done = []
-    monkeypatch.setattr(access, "read_inventory", lambda *_: found)
+    inventory = SimpleNamespace(settings=SimpleNamespace(os=SimpleNamespace(firewall={})), swarm="the swarm")
+    calls = []
+    monkeypatch.setattr(access, "read_inventory", lambda *_: inventory)
     monkeypatch.setattr("proxmox_swarm.cli.commands.enroll.enter_stack", lambda _: None)
-    monkeypatch.setattr(prepare, "prepare_stick", lambda *_: done.append("stick"))
-    monkeypatch.setattr(prepare, "revoke", lambda swarm, _: done.append(swarm))
+    monkeypatch.setattr(prepare, "prepare_stick", lambda *_: calls.append("stick"))
+    monkeypatch.setattr(prepare, "revoke", lambda swarm, _: calls.append(swarm))
     error = enroll("stick", root, "--stack", "prod").exception
     assert isinstance(error, CommandError) and "os.firewall" in str(error)
-    assert enroll("revoke", "--stack", "prod").exit_code == 0 and done == ["the swarm"]
+    assert enroll("revoke", "--stack", "prod").exit_code == 0 and calls == ["the swarm"]

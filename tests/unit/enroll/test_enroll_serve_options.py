@@ -1,4 +1,4 @@
-"""What `enroll serve` refuses before it makes a code."""
+"""The checks that `enroll serve` runs before it creates a code."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def no_engine(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("words", "named"),
+    ("args", "option"),
     [
         ("", "--local"),
         ("--init", "--listen"),
@@ -31,12 +31,12 @@ def no_engine(tmp_path, monkeypatch):
         ("--local --minutes nan", "--minutes"),
     ],
 )
-def test_a_wrong_option_is_named(words, named):
-    result = CliRunner().invoke(app, ["enroll", "serve", *words.split()])
-    assert result.exit_code == 2 and named in result.output
+def test_a_usage_error_names_the_invalid_option(args, option):
+    result = CliRunner().invoke(app, ["enroll", "serve", *args.split()])
+    assert result.exit_code == 2 and option in result.output
 
 
-def test_a_missing_engine_is_named():
+def test_the_error_for_a_missing_engine_names_its_socket():
     with pytest.raises(Unreachable, match=r"none\.sock"):
         serve.own_swarm(print)
 
@@ -49,7 +49,7 @@ def test_a_swarm_is_started_only_on_request_and_only_once(world, monkeypatch):
     assert {serve.own_swarm(print, start_at=address).id for _ in range(2)} == {world.swarm_of(world["a"]).id}
 
 
-def test_a_worker_names_its_managers(world, monkeypatch):
+def test_serve_on_a_worker_fails_and_names_the_managers(world, monkeypatch):
     world.build(["a"], ["b"])
     monkeypatch.setattr(serve, "LocalEngine", lambda: world.engine(world.target("b")))
     with pytest.raises(CommandError, match=world.target("a").address):

@@ -17,7 +17,7 @@ from proxmox_swarm.swarm.cluster.tokens import ca_digest36
 
 KEY, CA = bytes(range(32)), "-----BEGIN CERTIFICATE-----\nroot\n"
 TOKENS = {role: f"SWMTKN-1-{ca_digest36(CA)}-{role.lower()}secret" for role in ("Worker", "Manager")}
-OWN_DAEMON = {"labels": ["rack=1"], "log-driver": "local"}
+EXISTING_DAEMON = {"labels": ["rack=1"], "log-driver": "local"}
 
 
 class Hosts:
@@ -32,8 +32,8 @@ class Hosts:
         self.links, self.routes = {}, []
 
     def boot(self, number: int, config: str = "") -> int:
-        self.address, self.labels = f"10.0.0.{number}", OWN_DAEMON["labels"]
-        script.DAEMON.write_text(json.dumps(OWN_DAEMON))
+        self.address, self.labels = f"10.0.0.{number}", EXISTING_DAEMON["labels"]
+        script.DAEMON.write_text(json.dumps(EXISTING_DAEMON))
         (self.folder / "config").write_text(config)
         (self.folder / "swarm/certificates/swarm-root-ca.crt").write_text(self.ca)
         return script.main([])
@@ -43,14 +43,14 @@ class Hosts:
         if argv[0] == "systemctl":
             self.labels = json.loads(script.DAEMON.read_text())["labels"]
         links = {"lo": "127.0.0.1", "docker0": "172.17.0.1", "eth0": self.address, **self.links}
-        shown = [
+        interfaces = [
             {
                 "ifname": name,
                 "addr_info": [{"family": "inet", "local": ip, "scope": "host" if name == "lo" else "global"}],
             }
             for name, ip in links.items()
         ]
-        return json.dumps(self.routes if "route" in argv else shown)
+        return json.dumps(self.routes if "route" in argv else interfaces)
 
     def engine(self, path: str, body: dict | None = None):
         role, managers = self.roles.get(self.address), [a for a, r in self.roles.items() if r == "manager"]
@@ -101,7 +101,7 @@ def hosts(tmp_path, monkeypatch) -> Hosts:
     return hosts
 
 
-def pulled_out(*_):
+def raise_io_error(*_):
     raise OSError(5, "Input/output error")
 
 
@@ -112,26 +112,26 @@ def test_the_script_needs_only_the_standard_library_of_python_3_9():
     assert {name.partition(".")[0] for name in imported} <= sys.stdlib_module_names
 
 
-@pytest.mark.parametrize("wanted", [1, 3])
-def test_managers_join_until_there_are_enough_and_then_their_token_is_gone(hosts, wanted, capsys):
-    sticks.for_new_swarm(hosts.stick, KEY, wanted)
+@pytest.mark.parametrize("managers", [1, 3])
+def test_the_manager_token_is_removed_when_enough_managers_have_joined(hosts, managers, capsys):
+    sticks.for_new_swarm(hosts.stick, KEY, managers)
     for number in range(1, 6):
         assert hosts.boot(number) == 0
-        assert ("manager" in hosts.on_stick()["tokens"]) == (number < wanted)
-    assert list(hosts.roles.values()) == ["manager"] * wanted + ["worker"] * (5 - wanted)
+        assert ("manager" in hosts.on_stick()["tokens"]) == (number < managers)
+    assert list(hosts.roles.values()) == ["manager"] * managers + ["worker"] * (5 - managers)
     files = [file.read_text() for file in hosts.folder.rglob("*") if file.is_file()]
     assert "SWMTKN" not in str([files, hosts.commands, capsys.readouterr()])
 
 
-def test_a_failed_join_uses_up_no_place_and_shows_no_token(hosts, capsys):
+def test_a_failed_join_changes_nothing_and_prints_no_token(hosts, capsys):
     hosts.boot(1)
     before, hosts.refusal = hosts.on_stick(), f"invalid {TOKENS['Manager']}"
     assert hosts.boot(2) == 1
-    assert hosts.on_stick() == before and json.loads(script.DAEMON.read_text()) == OWN_DAEMON
+    assert hosts.on_stick() == before and json.loads(script.DAEMON.read_text()) == EXISTING_DAEMON
     assert "managersecret" not in capsys.readouterr().err
 
 
-def test_a_worker_only_host_neither_starts_a_swarm_nor_takes_a_place(hosts):
+def test_a_worker_only_host_neither_starts_a_swarm_nor_becomes_a_manager(hosts):
     assert hosts.boot(1, "CAN_BECOME_MANAGER=false") == 1 and not hosts.requests
     hosts.boot(2)
     assert hosts.boot(1, 'CAN_BECOME_MANAGER="false"  # a small one') == 0
@@ -140,28 +140,28 @@ def test_a_worker_only_host_neither_starts_a_swarm_nor_takes_a_place(hosts):
 
 
 @pytest.mark.parametrize("line", ["CAN_BECOME_MANAGER=no", "CAN_BECOME_MANGER=false", "ADDRESS"])
-def test_a_mistake_in_the_configuration_stops_the_host(hosts, line, capsys):
+def test_an_invalid_configuration_fails_the_enrollment(hosts, line, capsys):
     assert hosts.boot(1, line) == 1 and not hosts.requests
     assert line in capsys.readouterr().err
 
 
-def test_a_member_is_left_alone(hosts):
+def test_a_swarm_member_is_not_changed(hosts):
     hosts.roles["10.0.0.1"] = "worker"
     assert hosts.boot(1) == 0
     assert (hosts.requests, hosts.commands, hosts.on_stick()) == ([], [], None)
 
 
 def test_the_first_host_leaves_again_if_it_cannot_write_the_stick(hosts, monkeypatch):
-    monkeypatch.setattr(script, "store", pulled_out)
+    monkeypatch.setattr(script, "store", raise_io_error)
     assert hosts.boot(1) == 1
     assert hosts.requests and not hosts.roles
 
 
-def test_a_manager_that_the_stick_missed_is_counted(hosts, monkeypatch):
+def test_a_manager_that_is_not_recorded_on_the_stick_is_counted(hosts, monkeypatch):
     hosts.boot(1)
     hosts.boot(2)
     with monkeypatch.context() as patch:
-        patch.setattr(script, "store", pulled_out)
+        patch.setattr(script, "store", raise_io_error)
         assert hosts.boot(3) == 1
     assert hosts.boot(4) == 0
     assert list(hosts.roles.values()) == ["manager", "manager", "manager", "worker"]
@@ -173,7 +173,7 @@ def test_an_interrupted_write_keeps_the_old_file(hosts, monkeypatch):
     hosts.boot(1)
     before = hosts.on_stick()
     with monkeypatch.context() as patch, pytest.raises(OSError):
-        patch.setattr(script.os, "fsync", pulled_out)
+        patch.setattr(script.os, "fsync", raise_io_error)
         script.store(hosts.stick, script.SWARM, KEY, {})
     assert hosts.on_stick() == before
     assert hosts.boot(2) == 0
@@ -194,12 +194,12 @@ def test_a_changed_field_is_refused(hosts, field):
 
 
 @pytest.mark.parametrize("text", ["", "[]", "7", "{}", '{"mac": 1, "tokens": ""}', "[" * 50000, None])
-def test_a_damaged_file_is_not_taken_for_an_empty_stick(hosts, text):
+def test_a_damaged_file_is_not_treated_as_an_empty_stick(hosts, text):
     (hosts.stick / script.SWARM).write_text((hosts.stick / script.PLAN).read_text() if text is None else text)
     assert hosts.boot(1) == 1 and not hosts.requests
 
 
-def test_links_on_the_stick_do_not_lead_to_the_host_s_files(hosts):
+def test_symlinks_on_the_stick_are_not_followed(hosts):
     (outside := hosts.folder / "outside").mkdir()
     (outside / "file").write_text("kept")
     folder = (hosts.stick / script.SWARM).parent
@@ -226,7 +226,7 @@ def test_a_host_that_got_another_ca_leaves(hosts):
     assert len(hosts.requests) == 2 and list(hosts.roles) == ["10.0.0.1"]
 
 
-def test_a_stick_for_a_running_swarm_starts_none(hosts):
+def test_a_stick_for_a_running_swarm_does_not_start_a_new_swarm(hosts):
     script.store(hosts.stick, script.PLAN, KEY, {"managers": 3, "start": False})
     assert hosts.boot(1) == 1 and not hosts.requests
 
@@ -235,14 +235,14 @@ def test_a_stick_for_a_running_swarm_starts_none(hosts):
     ("config", "default_route", "chosen"),
     [("", "bat0", "10.9.0.1"), ("ADDRESS=eth0", "bat0", "10.0.0.1"), ("ADDRESS=10.9.0.1", "", "10.9.0.1")],
 )
-def test_the_address_among_several(hosts, config, default_route, chosen):
+def test_the_advertise_address_comes_from_the_configuration_or_the_default_route(hosts, config, default_route, chosen):
     hosts.links, hosts.routes = {"bat0": "10.9.0.1"}, [{"dev": default_route}] if default_route else []
     assert hosts.boot(1, config) == 0
     assert hosts.requests[0]["AdvertiseAddr"] == chosen
 
 
 @pytest.mark.parametrize("config", ["", "ADDRESS=10.7.7.7"])
-def test_an_ambiguous_or_absent_address_is_waited_for(hosts, config):
+def test_an_ambiguous_or_missing_address_requests_a_retry(hosts, config):
     hosts.links = {"bat0": "10.9.0.1"}
     assert hosts.boot(1, config) == script.TryAgain.status and not hosts.requests
 
@@ -251,21 +251,21 @@ def test_daemon_json_is_restored_if_docker_does_not_load_it(hosts, monkeypatch):
     run = script.run
     monkeypatch.setattr(script, "run", lambda *argv: "" if argv[0] == "systemctl" else run(*argv))
     assert hosts.boot(1) == 1 and not hosts.requests
-    assert script.DAEMON.read_text() == json.dumps(OWN_DAEMON)
+    assert script.DAEMON.read_text() == json.dumps(EXISTING_DAEMON)
 
 
-@pytest.mark.parametrize(("status", "ended", "kept"), [(200, 0, False), (403, 1, False), (500, 75, True)])
-def test_a_code_file_is_deleted_once_it_is_spent(hosts, monkeypatch, status, ended, kept):
+@pytest.mark.parametrize(("status", "exit_code", "kept"), [(200, 0, False), (403, 1, False), (500, 75, True)])
+def test_a_code_file_is_deleted_once_the_code_is_used_or_rejected(hosts, monkeypatch, status, exit_code, kept):
     answer = {"role": "worker", "token": TOKENS["Worker"], "caDigest": ca_digest36(CA), "managers": ["10.0.0.9:2377"]}
     monkeypatch.setattr(script, "redeem", lambda *_: (status, answer))
     (hosts.folder / "code").write_text("a code")
-    assert hosts.boot(1) == ended
+    assert hosts.boot(1) == exit_code
     assert (hosts.folder / "code").exists() == kept
     assert (f"{script.LABEL_WAY}=https" in hosts.labels) == (status == 200)
 
 
 @pytest.mark.parametrize("confirmed", [True, False])
-def test_leaving_needs_the_host_s_name(hosts, monkeypatch, confirmed):
+def test_leaving_requires_the_hostname_as_confirmation(hosts, monkeypatch, confirmed):
     hosts.boot(1)
     monkeypatch.setattr("builtins.input", lambda _: script.socket.gethostname() if confirmed else "yes")
     assert script.main(["--leave"]) == (0 if confirmed else 1)
@@ -277,14 +277,14 @@ def test_fat_is_mounted_privately_and_unmounted_after_an_error(tmp_path, monkeyp
     monkeypatch.setattr(script, "run", lambda *argv: commands.append(argv))
     monkeypatch.setattr(script.tempfile, "mkdtemp", lambda **_: str(tmp_path))
     with pytest.raises(OSError), script.mounted("/dev/stick1", "vfat", "rw"):
-        pulled_out()
+        raise_io_error()
     assert {"umask=077", "noexec", "nosuid", "nodev"} < set(commands[0][4].split(","))
     assert commands[1] == ("umount", str(tmp_path))
 
 
 def test_the_tokens_are_encrypted_by_openssl_which_gets_no_secret_as_an_argument(hosts, monkeypatch):
     calls, run = [], subprocess.run
-    monkeypatch.setattr(subprocess, "run", lambda argv, **more: calls.append(argv) or run(argv, **more))
+    monkeypatch.setattr(subprocess, "run", lambda argv, **kwargs: calls.append(argv) or run(argv, **kwargs))
     hosts.boot(1)
     assert calls and KEY.hex() not in str(calls) and "SWMTKN" not in str(calls)
     encrypted = json.loads((hosts.stick / script.SWARM).read_text())["tokens"]
@@ -301,16 +301,16 @@ def test_a_changed_file_does_not_reach_openssl(hosts, monkeypatch):
     assert hosts.boot(2) == 1
 
 
-def test_a_host_without_openssl_names_it_and_stays_in_no_swarm(hosts, monkeypatch, capsys):
+def test_a_host_without_openssl_reports_it_and_joins_no_swarm(hosts, monkeypatch, capsys):
     monkeypatch.setenv("PATH", str(hosts.folder))
     assert hosts.boot(1) == 1 and not hosts.roles
     assert "openssl" in capsys.readouterr().err
 
 
 def test_a_file_beside_daemon_json_is_kept(hosts):
-    (own := hosts.folder / "daemon.new").write_text("a draft")
+    (draft := hosts.folder / "daemon.new").write_text("a draft")
     assert hosts.boot(1) == 0
-    assert own.read_text() == "a draft"
+    assert draft.read_text() == "a draft"
 
 
 def test_a_code_with_a_mistyped_port_is_refused(hosts):

@@ -29,7 +29,7 @@ def agent(tmp_path, monkeypatch):
         del sys.modules[name]
 
 
-def test_the_agent_has_the_same_model_of_storage(agent):
+def test_the_agent_and_the_cli_classify_mounts_identically(agent):
     assert (agent.sources.SYSTEM_PATHS, agent.sources.SYSTEM_TREES) == (mounts._SYSTEM_PATHS, mounts._SYSTEM_TREES)
     assert mounts._NETWORK_FILE_SYSTEMS | {"tmpfs", "ramfs"} == agent.sources.NOT_LOCAL
 
@@ -66,11 +66,11 @@ def test_a_dump_replaces_only_the_mount_of_the_database(agent, image, data, labe
         ({"last": HOUR, "error": "x", "tried": 25 * HOUR, "has_paused": True}, True),
     ],
 )
-def test_what_is_due_at_noon_of_the_second_day(agent, entry, is_due):
+def test_a_backup_is_due_according_to_the_schedule_and_the_last_attempt(agent, entry, is_due):
     assert agent.main.is_due(agent.report.Entry("", **{"first_seen": 0} | entry), 36 * HOUR) == is_due
 
 
-def test_retention_spares_the_backup_before_a_loss(agent):
+def test_retention_keeps_the_last_backup_before_a_data_loss(agent):
     series = [agent.repository.Snapshot(str(size), time.time(), "s", size, {}) for size in (1000, 900, 10, 11)]
     assert agent.repository.before_losses(series) == {"900"}
 
@@ -82,7 +82,7 @@ def test_status_and_prometheus_see_a_late_backup_even_if_the_agent_hangs(agent):
     ).save()
     report = json.loads(agent.report.FILE.read_text())
     late = {
-        hour: [one.key for one in backups._entries(report, "n", hour * HOUR) if backups._fault(one)]
+        hour: [backup.key for backup in backups._entries(report, "n", hour * HOUR) if backups._fault(backup)]
         for hour in (26, 28, 32)
     }
     assert late == {26: [], 28: ['/a"b'], 32: ['/a"b', "new"]}
@@ -90,5 +90,5 @@ def test_status_and_prometheus_see_a_late_backup_even_if_the_agent_hangs(agent):
 
 
 @pytest.mark.parametrize(("command", "code"), [("false | gzip", 1), ("false; echo", 1), ("echo | gzip", 0)])
-def test_a_failure_anywhere_in_a_dump_command_counts(command, code):
+def test_a_failure_anywhere_in_a_dump_command_fails_the_dump(command, code):
     assert subprocess.run(["sh", FOLDER / "dump.sh", command], capture_output=True, check=False).returncode == code

@@ -15,8 +15,8 @@ ROOT = Path(__file__).parents[3]
 DIGESTS = Path(__file__).with_name("shipped_files.json")
 
 
-def git(*words):
-    return subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=False).stdout
+def git(*args):
+    return subprocess.run(["git", *args], cwd=ROOT, capture_output=True, text=True, check=False).stdout
 
 
 def test_the_earlier_versions_were_recorded_after_the_last_change():

@@ -30,7 +30,7 @@ SOCKET_HOLDERS = {
 }
 #: Services published through the routing mesh; all others publish on the nodes that run them.
 IN_ROUTING_MESH = {"portainer_portainer", "swarmpit_app"}
-#: Their images have no program for a check; or they look themselves up in DNS, which has only healthy tasks.
+#: Services whose image has no program for a check, or that resolve their own name (DNS lists only healthy tasks).
 WITHOUT_HEALTHCHECK = {"swarmpit_agent", "portainer_agent"}
 #: Part of the released settings, whose preview has to stay empty (tests/unit/upgrade).
 WITHOUT_DELAY = {"edge_gateway"}
@@ -59,7 +59,7 @@ def services() -> list[Any]:
 
 
 def declared_nodes() -> list[DeclaredNode]:
-    """Those of Pulumi.prod.yaml, which are the lab's too."""
+    """Return the nodes of Pulumi.prod.yaml, which the lab also uses."""
     return [
         DeclaredNode(node.name, node.role, node.availability, node.labels, node.cpu, node.memory, node.adopted)
         for node in read_settings(ROOT, "prod").nodes.values()
@@ -94,12 +94,12 @@ each_stack = pytest.mark.parametrize("stack", STACKS, ids=lambda path: path.name
 each_service = pytest.mark.parametrize(("stack", "name", "service"), services())
 
 
-def test_there_are_stacks() -> None:
+def test_the_storage_core_and_edge_stacks_exist() -> None:
     assert {"storage", "core", "edge"} <= {stack.name for stack in STACKS}
 
 
 @each_stack
-def test_the_docker_cli_and_the_engine_accept_it(stack: Path) -> None:
+def test_the_docker_cli_and_the_engine_accept_each_stack(stack: Path) -> None:
     text = (stack / "compose.yaml").read_text()
     required = dict.fromkeys(re.findall(r"(?<!\$)\$\{(\w+):\?", text), "given")
     spec = read_stack(stack.name, stack / "compose.yaml", required, docker_cli.program())
@@ -110,7 +110,7 @@ def test_the_docker_cli_and_the_engine_accept_it(stack: Path) -> None:
 
 
 @each_stack
-def test_the_manual_names_what_it_needs_in_the_settings(stack: Path) -> None:
+def test_the_docs_name_the_variables_secrets_and_networks_that_a_stack_needs(stack: Path) -> None:
     manual = "\n".join(page.read_text() for page in (ROOT / "docs").rglob("*.md"))
     text = (stack / "compose.yaml").read_text()
     file = compose(stack)
@@ -142,16 +142,16 @@ def test_images_are_pinned(stack: str, name: str, service: dict[str, Any]) -> No
 
 
 @each_service
-def test_no_secret_is_in_the_file(stack: str, name: str, service: dict[str, Any]) -> None:
+def test_no_secret_is_in_an_environment_variable(stack: str, name: str, service: dict[str, Any]) -> None:
     for variable, value in environment_of(service).items():
         if SECRET_NAME.search(variable):
             assert variable.endswith("_FILE") or str(value).startswith("/run/secrets/"), variable
 
 
 @each_service
-def test_few_services_have_the_engines_socket(stack: str, name: str, service: dict[str, Any]) -> None:
-    holds = any(mount["source"].endswith(("docker.sock", "/")) for mount in volumes_of(service))
-    assert holds == (f"{stack}_{name}" in SOCKET_HOLDERS)
+def test_only_listed_services_mount_the_docker_socket(stack: str, name: str, service: dict[str, Any]) -> None:
+    has_socket = any(mount["source"].endswith(("docker.sock", "/")) for mount in volumes_of(service))
+    assert has_socket == (f"{stack}_{name}" in SOCKET_HOLDERS)
 
 
 @each_service
@@ -189,7 +189,7 @@ def test_resources_are_limited_and_a_failed_update_stops(stack: str, name: str, 
 
 
 @each_service
-def test_it_runs_without_virtual_addresses(stack: str, name: str, service: dict[str, Any]) -> None:
+def test_services_run_without_virtual_ips(stack: str, name: str, service: dict[str, Any]) -> None:
     """Names resolve to the containers, and ports are published on the node: neither routing mesh nor IPVS is needed."""
     if f"{stack}_{name}" in IN_ROUTING_MESH or is_job(service):
         return
@@ -200,8 +200,8 @@ def test_it_runs_without_virtual_addresses(stack: str, name: str, service: dict[
 
 
 @each_service
-def test_a_failed_update_stops_no_more_tasks_than_it_has_to(stack: str, name: str, service: dict[str, Any]) -> None:
-    """Without a delay swarmkit may stop the next task while it still judges the one that failed."""
+def test_stop_first_rolling_updates_have_a_delay(stack: str, name: str, service: dict[str, Any]) -> None:
+    """Without a delay, SwarmKit may stop the next task while it is still monitoring the failed one."""
     deploy = service["deploy"]
     update = deploy.get("update_config", {})
     several = deploy.get("mode") == "global" or int(deploy.get("replicas", 1)) > 1

@@ -1,4 +1,4 @@
-"""stacks/monitoring/swarm_exporter.py: what it makes of a manager's answers."""
+"""The metrics that stacks/monitoring/swarm_exporter.py derives from a manager's responses."""
 
 from __future__ import annotations
 
@@ -44,18 +44,18 @@ def serving(handler: type[BaseHTTPRequestHandler]) -> Iterator[str]:
         thread.join()
 
 
-def engine(answers: dict[str, Any]) -> type[BaseHTTPRequestHandler]:
+def engine(responses: dict[str, Any]) -> type[BaseHTTPRequestHandler]:
     class Engine(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            found = self.path in answers
+            found = self.path in responses
             self.send_response(200 if found else 503)
             self.end_headers()
             self.wfile.write(
-                json.dumps(answers.get(self.path, {"message": "The swarm does not have a leader"})).encode()
+                json.dumps(responses.get(self.path, {"message": "The swarm does not have a leader"})).encode()
             )
 
         def log_message(self, format: str, *args: Any) -> None:
-            """Quiet."""
+            """Suppress request logging."""
 
     return Engine
 
@@ -85,24 +85,24 @@ def task(service: str, node: str, state: str = "running") -> dict[str, Any]:
 
 @pytest.fixture
 def metrics(exporter: ModuleType, monkeypatch: pytest.MonkeyPatch) -> Callable[[dict[str, Any]], set[str]]:
-    def lines(answers: dict[str, Any]) -> set[str]:
-        with serving(engine(answers)) as address, serving(exporter.Handler) as own:
+    def lines(responses: dict[str, Any]) -> set[str]:
+        with serving(engine(responses)) as address, serving(exporter.Handler) as exporter_url:
             monkeypatch.setenv("ENGINE", address)
-            with urllib.request.urlopen(own + "/metrics") as answer:
-                return {line for line in answer.read().decode().splitlines() if not line.startswith("#")}
+            with urllib.request.urlopen(exporter_url + "/metrics") as response:
+                return {line for line in response.read().decode().splitlines() if not line.startswith("#")}
 
     return lines
 
 
-def test_a_worker_that_may_be_offline_has_the_label_that_the_alert_leaves_out(metrics) -> None:
-    robot = node("ida", "worker", "down")
-    robot["Spec"]["Labels"] = {offline_label.LABEL: "true"}
-    assert metrics({"/nodes": [robot], TASKS: [], "/services?status=true": []}) == {
+def test_a_worker_that_may_be_offline_has_the_label_that_the_alert_excludes(metrics) -> None:
+    worker = node("ida", "worker", "down")
+    worker["Spec"]["Labels"] = {offline_label.LABEL: "true"}
+    assert metrics({"/nodes": [worker], TASKS: [], "/services?status=true": []}) == {
         'swarm_node_ready{instance="ida",role="worker",availability="active",may_be_offline="true"} 0'
     }
 
 
-def test_nodes_and_managers(metrics: Callable[[dict[str, Any]], set[str]]) -> None:
+def test_node_readiness_and_manager_status_are_exported(metrics: Callable[[dict[str, Any]], set[str]]) -> None:
     nodes = [
         node("app-1", "manager", Leader=True, Reachability="reachable"),
         node("app-2", "manager", "down", Reachability="unreachable"),
@@ -119,7 +119,7 @@ def test_nodes_and_managers(metrics: Callable[[dict[str, Any]], set[str]]) -> No
     }
 
 
-def test_services_short_of_tasks_and_jobs_that_ended(metrics: Callable[[dict[str, Any]], set[str]]) -> None:
+def test_task_counts_are_exported_for_services_but_not_for_jobs(metrics: Callable[[dict[str, Any]], set[str]]) -> None:
     services = [
         service("core_php-fpm", "Replicated", 5, 6, "paused"),
         service("edge_gateway", "Global", 7, 7, "completed"),
@@ -141,9 +141,9 @@ def test_services_short_of_tasks_and_jobs_that_ended(metrics: Callable[[dict[str
     }
 
 
-def test_tasks_of_a_node_that_is_down_do_not_run(metrics: Callable[[dict[str, Any]], set[str]]) -> None:
-    """The engine's own count has them, and no alert would come."""
-    answers = {
+def test_tasks_on_a_down_node_do_not_count_as_running(metrics: Callable[[dict[str, Any]], set[str]]) -> None:
+    """The engine's count includes these tasks, so no alert would fire."""
+    responses = {
         "/nodes": [node("app-1"), node("app-2", state="down"), node("app-3", state="unknown")],
         TASKS: [task("core_php-fpm", f"app-{number}") for number in (1, 2, 3)],
         "/services?status=true": [service("core_php-fpm", "Replicated", 3, 3)],
@@ -151,10 +151,12 @@ def test_tasks_of_a_node_that_is_down_do_not_run(metrics: Callable[[dict[str, An
     assert {
         'swarm_service_tasks_desired{service="core_php-fpm"} 3',
         'swarm_service_tasks_running{service="core_php-fpm"} 2',
-    } <= metrics(answers)
+    } <= metrics(responses)
 
 
-def test_the_way_to_each_other_node(exporter: ModuleType, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_round_trip_time_and_loss_are_exported_for_each_other_node(
+    exporter: ModuleType, monkeypatch: pytest.MonkeyPatch
+) -> None:
     nodes = [
         node("app-1", "manager", Leader=True, Addr="10.0.0.1:2377"),
         node("app-2", "manager", Addr="[fd00::2]:2377"),
@@ -163,35 +165,35 @@ def test_the_way_to_each_other_node(exporter: ModuleType, monkeypatch: pytest.Mo
     ]
     nodes[0]["Status"]["Addr"] = "0.0.0.0"
     nodes[2]["Status"]["Addr"] = "10.0.0.3"
-    ways: dict[str, list[float | None]] = {
+    round_trips: dict[str, list[float | None]] = {
         "10.0.0.1": [0.003, None, 0.001, 0.002, 0.004],
         "fd00::2": [0.06] * 5,
         "10.0.0.3": [None] * 5,
     }
-    monkeypatch.setattr(exporter, "round_trip", lambda address, number: ways[address][number])
+    monkeypatch.setattr(exporter, "round_trip", lambda address, number: round_trips[address][number])
 
-    def told(here: str) -> list[tuple[str, str, str, float]]:
-        found = exporter.of_the_way(nodes, here)
+    def samples(hostname: str) -> list[tuple[str, str, str, float]]:
+        found = exporter.of_the_way(nodes, hostname)
         return [(name, labels["to"], labels["between"], round(value, 3)) for name, labels, value in found]
 
-    assert told("infra-1") == [
+    assert samples("infra-1") == [
         ("swarm_round_trip_lost_ratio", "app-1", "nodes", 0.2),
         ("swarm_round_trip_seconds", "app-1", "nodes", 0.001),
         ("swarm_round_trip_lost_ratio", "app-2", "nodes", 0.0),
         ("swarm_round_trip_seconds", "app-2", "nodes", 0.06),
     ]
-    assert told("app-1")[1:] == [
+    assert samples("app-1")[1:] == [
         ("swarm_round_trip_seconds", "app-2", "managers", 0.06),
         ("swarm_round_trip_lost_ratio", "infra-1", "nodes", 1.0),
     ]
-    assert told("unheard") == []
+    assert samples("unheard") == []
 
 
-def test_without_a_leader_it_says_so(exporter: ModuleType, monkeypatch: pytest.MonkeyPatch) -> None:
-    with serving(engine({})) as address, serving(exporter.Handler) as own:
+def test_metrics_return_502_without_a_leader(exporter: ModuleType, monkeypatch: pytest.MonkeyPatch) -> None:
+    with serving(engine({})) as address, serving(exporter.Handler) as exporter_url:
         monkeypatch.setenv("ENGINE", address)
         with pytest.raises(urllib.error.HTTPError) as refused:
-            urllib.request.urlopen(own + "/metrics")
+            urllib.request.urlopen(exporter_url + "/metrics")
         assert refused.value.code == 502
-        with urllib.request.urlopen(own + "/") as answer:
-            assert answer.status == 200
+        with urllib.request.urlopen(exporter_url + "/") as response:
+            assert response.status == 200

@@ -1,4 +1,4 @@
-"""A machine with nothing on it: empty home, empty store, no tools on PATH."""
+"""A clean machine: an empty home, an empty store and no tools on PATH."""
 
 from __future__ import annotations
 
@@ -25,9 +25,11 @@ def empty_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[P
     monkeypatch.delenv("PULUMI_HOME", raising=False)
     monkeypatch.delenv(docker_cli.VARIABLE, raising=False)
     monkeypatch.setattr(gobuild, "USUAL_PLACES", (str(home / "usual/go*/bin/go"),))
-    # This machine's own `docker` may be beside the shell.
-    found = docker_cli.candidates
-    monkeypatch.setattr(docker_cli, "candidates", lambda: (path for path in found() if path.is_relative_to(tmp_path)))
+    # The real `docker` may be in the same directory as the shell.
+    real_candidates = docker_cli.candidates
+    monkeypatch.setattr(
+        docker_cli, "candidates", lambda: (path for path in real_candidates() if path.is_relative_to(tmp_path))
+    )
     docker_cli.program.cache_clear()
     yield home
     docker_cli.program.cache_clear()
@@ -35,7 +37,7 @@ def empty_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[P
 
 @pytest.fixture
 def program() -> MakeProgram:
-    """Make an executable shell script: ``program(path, lines)``."""
+    """Create an executable shell script: ``program(path, lines)``."""
 
     def make(path: Path, body: str = "exit 0") -> Path:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -48,21 +50,21 @@ def program() -> MakeProgram:
 
 @pytest.fixture
 def compiled(monkeypatch: pytest.MonkeyPatch) -> MakeProgram:
-    """Make an executable that is no script: ``compiled(path, says)``. It is not run: ``says`` is taken for its output."""
-    answers: dict[Path, str] = {}
+    """Create a fake binary: ``compiled(path, stdout)``. It is never run; ``process.run`` returns ``stdout``."""
+    outputs: dict[Path, str] = {}
     run = process.run
 
-    def answer(command: list[str | Path], **options: object) -> str:
-        said = answers.get(Path(command[0]))
-        return run(command, **options) if said is None else said  # type: ignore[arg-type]
+    def fake_run(command: list[str | Path], **options: object) -> str:
+        output = outputs.get(Path(command[0]))
+        return run(command, **options) if output is None else output  # type: ignore[arg-type]
 
-    monkeypatch.setattr(process, "run", answer)
+    monkeypatch.setattr(process, "run", fake_run)
 
-    def make(path: Path, says: str) -> Path:
+    def make(path: Path, stdout: str) -> Path:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(b"\x7fELF")
         path.chmod(0o755)
-        answers[path] = f"{says}\n"
+        outputs[path] = f"{stdout}\n"
         return path
 
     return make

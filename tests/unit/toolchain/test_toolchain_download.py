@@ -1,4 +1,4 @@
-"""An archive is used only if its published checksum says so, and only for the programs wanted."""
+"""An archive is used only if its checksum matches, and only the requested programs are extracted."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from tests import golden
 
 
 class Site:
-    """A web site on loopback: ``files`` by path; a path in ``cut`` breaks off in the middle."""
+    """A web server on loopback that serves ``files`` by path. A path in ``truncated`` sends half of its body."""
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
-        self.cut: set[str] = set()
-        #: By path, the statuses of the first answers.
+        self.truncated: set[str] = set()
+        #: The error statuses of the first responses, by path.
         self.errors: dict[str, list[int]] = {}
         site = self
 
@@ -41,7 +41,7 @@ class Site:
                 self.send_response(200)
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
-                self.wfile.write(body[: len(body) // 2] if self.path in site.cut else body)
+                self.wfile.write(body[: len(body) // 2] if self.path in site.truncated else body)
 
             def log_message(self, format: str, *args: object) -> None:
                 pass
@@ -51,7 +51,7 @@ class Site:
         threading.Thread(target=self.server.serve_forever, args=(0.01,), daemon=True).start()
 
     def publish(self, members: dict[str, bytes], checksum: str | None = None) -> download.Release:
-        """Offer an archive of ``members`` and its checksum file."""
+        """Serve an archive of ``members`` and its checksum file."""
         buffer = io.BytesIO()
         with tarfile.open(fileobj=buffer, mode="w:gz") as tar:
             for name, content in members.items():
@@ -67,17 +67,17 @@ class Site:
 
 @pytest.fixture
 def site() -> Iterator[Site]:
-    made = Site()
-    yield made
-    made.server.shutdown()
-    made.server.server_close()
+    fake = Site()
+    yield fake
+    fake.server.shutdown()
+    fake.server.server_close()
 
 
 def fetch(release: download.Release, target: Path, *programs: str) -> None:
     download.fetch(release, programs, target, lambda line: None)
 
 
-def test_the_wanted_programs_are_taken(site: Site, tmp_path: Path) -> None:
+def test_only_the_requested_programs_are_extracted(site: Site, tmp_path: Path) -> None:
     release = site.publish({"pulumi/pulumi": b"cli", "pulumi/helper": b"host", "pulumi/other": b"not wanted"})
     target = tmp_path / "target"
     target.mkdir()
@@ -94,7 +94,7 @@ def test_nothing_is_written_outside_the_target(site: Site, tmp_path: Path) -> No
     assert [path.relative_to(tmp_path) for path in tmp_path.rglob("pulumi")] == [Path("a/b/pulumi")]
 
 
-def test_another_checksum_is_refused(site: Site, tmp_path: Path) -> None:
+def test_a_checksum_mismatch_is_refused(site: Site, tmp_path: Path) -> None:
     release = site.publish({"pulumi": b"cli"}, checksum="ab" * 32)
     with golden.raises(SourceFailed, "SHA-256", f"{site.url}/sums.txt", "ab" * 32, volatile=r"\b[0-9a-f]{64}\b"):
         fetch(release, tmp_path, "pulumi")
@@ -109,7 +109,7 @@ def test_an_archive_without_published_checksum_is_refused(site: Site, tmp_path: 
 
 
 @pytest.mark.parametrize("path", ["/tool.tar.gz", "/sums.txt"])
-def test_a_file_that_is_not_there(site: Site, tmp_path: Path, path: str) -> None:
+def test_a_missing_file_is_an_error(site: Site, tmp_path: Path, path: str) -> None:
     release = site.publish({"pulumi": b"cli"})
     del site.files[path]
     with golden.raises(SourceFailed, f"{site.url}{path}", "Not Found"):
@@ -117,28 +117,28 @@ def test_a_file_that_is_not_there(site: Site, tmp_path: Path, path: str) -> None
 
 
 @pytest.mark.parametrize("path", ["/tool.tar.gz", "/sums.txt"])
-def test_a_transfer_that_breaks_off(site: Site, tmp_path: Path, path: str) -> None:
+def test_a_truncated_download_is_an_error(site: Site, tmp_path: Path, path: str) -> None:
     release = site.publish({"pulumi": b"cli"})
-    site.cut.add(path)
+    site.truncated.add(path)
     with pytest.raises(SourceFailed, match=path):
         fetch(release, tmp_path, "pulumi")
     assert not (tmp_path / "pulumi").exists()
 
 
-def test_a_program_missing_from_the_archive(site: Site, tmp_path: Path) -> None:
+def test_a_program_missing_from_the_archive_is_an_error(site: Site, tmp_path: Path) -> None:
     release = site.publish({"pulumi": b"cli"})
     with golden.raises(SourceFailed, "tool.tar.gz", "helper", "host"):
         fetch(release, tmp_path, "pulumi", "host", "helper")
 
 
-def test_what_is_no_archive(site: Site, tmp_path: Path) -> None:
+def test_an_invalid_archive_is_an_error(site: Site, tmp_path: Path) -> None:
     release = site.publish({"pulumi": b"cli"}, checksum=hashlib.sha256(b"<html>").hexdigest())
     site.files["/tool.tar.gz"] = b"<html>"
     with golden.raises(SourceFailed, "tool.tar.gz"):
         fetch(release, tmp_path, "pulumi")
 
 
-def test_a_site_that_does_not_answer_costs_little_time(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_an_unresponsive_server_times_out_quickly(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(download, "CONNECT_TIMEOUT", 0.3)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
@@ -148,7 +148,7 @@ def test_a_site_that_does_not_answer_costs_little_time(monkeypatch: pytest.Monke
         assert time.monotonic() - started < 3
 
 
-def test_a_machine_type_without_release(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_architecture_without_a_release_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(download.platform, "machine", lambda: "riscv64")
     with golden.raises(SourceFailed, "riscv64"):
         download.machine({"x86_64": "x64"})
@@ -171,7 +171,7 @@ def test_a_temporary_failure_is_retried(site: Site, tmp_path: Path, path: str) -
     assert (tmp_path / "pulumi").read_bytes() == b"cli"
 
 
-def test_a_refusal_is_not_retried(site: Site, tmp_path: Path) -> None:
+def test_a_403_response_is_not_retried(site: Site, tmp_path: Path) -> None:
     release = site.publish({"pulumi": b"cli"})
     site.errors["/sums.txt"] = [403]
     with pytest.raises(SourceFailed, match="Forbidden"):

@@ -1,4 +1,4 @@
-"""A usable Go is found wherever it is, and is called so that it builds what is pinned."""
+"""Finding a usable Go, and building the pinned versions with it."""
 
 from __future__ import annotations
 
@@ -27,18 +27,20 @@ def go(version: str, rest: str = "") -> str:
     return f'if [ "$1" = version ]; then echo "go version go{version} linux/amd64"; exit 0; fi\n{rest}'
 
 
-def test_no_go_at_all() -> None:
+def test_a_missing_go_is_an_error() -> None:
     with golden.raises(SourceFailed, "PATH", "1.21"):
         gobuild.find_go()
 
 
-def test_a_go_that_is_too_old_is_named(first_on_path: Path, program: MakeProgram) -> None:
+def test_the_error_for_an_old_go_names_its_path_and_version(first_on_path: Path, program: MakeProgram) -> None:
     program(first_on_path / "go", go("1.19.8"))
     with golden.raises(SourceFailed, f"{first_on_path}/go", "1.19.8", "1.21"):
         gobuild.find_go()
 
 
-def test_the_newest_wins_even_off_path(first_on_path: Path, empty_machine: Path, program: MakeProgram) -> None:
+def test_the_newest_go_is_used_even_outside_path(
+    first_on_path: Path, empty_machine: Path, program: MakeProgram
+) -> None:
     program(first_on_path / "go", go("1.21.3"))
     program(empty_machine / "usual/go1.9/bin/go", go("1.9.7"))
     newest = program(empty_machine / "usual/go1.26/bin/go", go("1.26.8"))
@@ -78,7 +80,7 @@ if [ "$1" = list ]; then echo a; echo b; fi
 
 @pytest.mark.parametrize("terminal", [True, False])
 def test_progress_is_one_line(first_on_path, tmp_path, program, monkeypatch, capsys, terminal) -> None:
-    say = r"""
+    script = r"""
 if [ "$1" = list ]; then
     echo 'go: downloading example.invalid/a v1.0.0' >&2; echo 'go: downloading example.invalid/b v1.0.0' >&2
     sleep 0.8; printf 'a\nb\nc\n'
@@ -86,27 +88,27 @@ else
     echo example.invalid/a >&2; sleep 0.8
 fi
 """
-    program(first_on_path / "go", go("1.26.8", say))
+    program(first_on_path / "go", go("1.26.8", script))
     monkeypatch.setattr(gobuild, "REPORT_EVERY", 0.25)
     monkeypatch.setattr(sys.stderr, "isatty", lambda: terminal)
     lines: list[str] = []
     gobuild.build(PROGRAM, tmp_path, lines.append)
-    shown = capsys.readouterr().err
+    stderr = capsys.readouterr().err
     assert len(lines) == 1
-    assert "\n" not in shown
-    counts = [re.findall(r"\d+", status.rpartition("(")[0]) for status in shown.split("\r\033[K")]
+    assert "\n" not in stderr
+    counts = [re.findall(r"\d+", status.rpartition("(")[0]) for status in stderr.split("\r\033[K")]
     assert (["2"] in counts and ["1", "3"] in counts) == terminal
 
 
-def test_what_go_complains_about_is_quoted(first_on_path: Path, tmp_path: Path, program: MakeProgram) -> None:
-    complaint = "go: example.invalid/a@v1.0.0: verifying module: checksum mismatch"
-    program(first_on_path / "go", go("1.26.8", f"echo 'go: downloading x v1' >&2; echo '{complaint}' >&2; exit 1"))
+def test_a_build_failure_quotes_the_go_error(first_on_path: Path, tmp_path: Path, program: MakeProgram) -> None:
+    error = "go: example.invalid/a@v1.0.0: verifying module: checksum mismatch"
+    program(first_on_path / "go", go("1.26.8", f"echo 'go: downloading x v1' >&2; echo '{error}' >&2; exit 1"))
     with pytest.raises(SourceFailed) as caught:
         gobuild.build(PROGRAM, tmp_path, lambda line: None)
-    golden.check(caught.value, "go", "1", complaint)
+    golden.check(caught.value, "go", "1", error)
 
 
-def test_the_build_leaves_the_store_alone(first_on_path: Path, tmp_path: Path, program: MakeProgram) -> None:
+def test_the_build_does_not_write_to_the_store(first_on_path: Path, tmp_path: Path, program: MakeProgram) -> None:
     program(first_on_path / "go", go("1.26.8"))
     gobuild.build(PROGRAM, tmp_path, lambda line: None)
     assert not store.root().exists()

@@ -1,4 +1,4 @@
-"""Programs are run with a deadline and ended with everything they started."""
+"""Programs run with a deadline, at which they are killed with their child processes."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ def alive(pid: int) -> bool:
         return False
 
 
-def test_output_and_environment() -> None:
+def test_run_sets_the_environment_and_directory_and_returns_the_output() -> None:
     assert (
         process.run(["sh", "-c", "echo $ADDED in $PWD"], deadline=10, env={"ADDED": "x"}, cwd=Path("/")) == "x in /\n"
     )
 
 
-def test_a_failure_quotes_what_was_not_progress() -> None:
+def test_a_failure_quotes_stderr_without_progress_lines() -> None:
     with pytest.raises(SourceFailed) as caught:
         process.run(
             ["sh", "-c", "echo one >&2; echo progress >&2; echo two >&2; exit 3"],
@@ -35,12 +35,12 @@ def test_a_failure_quotes_what_was_not_progress() -> None:
     golden.check(caught.value, "sh", "3", "one", "two")
 
 
-def test_a_missing_program() -> None:
+def test_a_missing_program_is_an_error() -> None:
     with golden.raises(SourceFailed, "/nowhere/go", "No such file or directory"):
         process.run(["/nowhere/go"], deadline=10)
 
 
-def test_ticks_come_while_it_runs() -> None:
+def test_the_tick_callback_is_called_while_the_program_runs() -> None:
     ticks: list[float] = []
     process.run(["sleep", "0.5"], deadline=10, tick=ticks.append, every=0.1)
     assert 2 <= len(ticks) <= 6
@@ -48,7 +48,7 @@ def test_ticks_come_while_it_runs() -> None:
     assert ticks[0] >= 0.1
 
 
-def test_the_deadline_ends_children_too(tmp_path: Path) -> None:
+def test_the_deadline_also_kills_child_processes(tmp_path: Path) -> None:
     pid_file = tmp_path / "pid"
     started = time.monotonic()
     with golden.raises(SourceFailed, "sh", "1 s"):

@@ -22,7 +22,7 @@ from tests import golden
 MakeProgram = Callable[..., Path]
 
 CLI, PLUGIN, DOCKER = PulumiCli(), ProxmoxvePlugin(), DockerCli()
-SAYS = {
+VERSION_SCRIPTS = {
     "pulumi": f"echo v{CLI.version}",
     "pulumi-resource-proxmoxve": f"echo {PLUGIN.version}",
     "docker": f"echo Docker version {DOCKER.version}, build unknown-commit",
@@ -41,14 +41,14 @@ def quiet(line: str) -> None:
 
 @pytest.fixture
 def install(program: MakeProgram) -> Callable[[Path, str], Path]:
-    """Install a CLI that says it is of some version into a directory."""
+    """Install a fake CLI that prints the given version into a directory."""
 
-    def put(directory: Path, version: str) -> Path:
+    def install_cli(directory: Path, version: str) -> Path:
         for name in PROGRAMS:
             program(directory / name, f"echo {version}")
         return directory
 
-    return put
+    return install_cli
 
 
 Install = Callable[[Path, str], Path]
@@ -56,17 +56,17 @@ Install = Callable[[Path, str], Path]
 
 @pytest.fixture
 def sources(monkeypatch: pytest.MonkeyPatch, program: MakeProgram, tmp_path: Path) -> list[str]:
-    """Neither network nor Go, but both sources work; returns what was fetched and built, in order."""
+    """Fake downloads and builds, which need neither network nor Go. Returns the log of both, in order."""
     log: list[str] = []
 
     def fetch(release: download.Release, programs: list[str], target: Path, report: Report) -> None:
         log.append(f"downloaded {release.file_name}")
         for name in programs:
-            program(target / name, SAYS.get(name, "exit 0"))
+            program(target / name, VERSION_SCRIPTS.get(name, "exit 0"))
 
-    def build(made: GoProgram, target: Path, report: Report) -> None:
-        log.append(f"built {made.name}")
-        program(target / made.name, SAYS.get(made.name, "exit 0"))
+    def build(go_program: GoProgram, target: Path, report: Report) -> None:
+        log.append(f"built {go_program.name}")
+        program(target / go_program.name, VERSION_SCRIPTS.get(go_program.name, "exit 0"))
 
     sdk = tmp_path / "sdk"
     for path in SCRIPTS.values():
@@ -74,7 +74,7 @@ def sources(monkeypatch: pytest.MonkeyPatch, program: MakeProgram, tmp_path: Pat
     monkeypatch.setattr(download, "fetch", fetch)
     monkeypatch.setattr(download.platform, "machine", lambda: "x86_64")
     monkeypatch.setattr(gobuild, "build", build)
-    monkeypatch.setattr(gobuild, "module_directory", lambda made, module: sdk)
+    monkeypatch.setattr(gobuild, "module_directory", lambda go_program, module: sdk)
     return log
 
 
@@ -86,7 +86,7 @@ def no_go(*arguments: object) -> None:
     raise SourceFailed("Go is not installed")
 
 
-# The CLI that is installed already
+# An installed CLI
 
 
 @pytest.mark.parametrize("version", [f"v{CLI.version}", f"v{MAJOR}.{MINOR}.{PATCH + 1}", f"v{MAJOR}.{MINOR + 9}.0"])
@@ -96,39 +96,39 @@ def test_an_installed_cli_that_is_not_older_is_used(first_on_path: Path, install
 
 
 @pytest.mark.parametrize("version", [f"v{MAJOR}.{MINOR - 1}.9", f"v{MAJOR + 1}.0.0", "v2.30.0"])
-def test_an_installed_cli_of_another_time_is_not(first_on_path: Path, install: Install, version: str) -> None:
+def test_an_older_cli_or_another_major_version_is_rejected(first_on_path: Path, install: Install, version: str) -> None:
     install(first_on_path, version)
     with golden.raises(SourceFailed, version, f"v{CLI.version}", f"{MAJOR}.x", volatile=VERSION):
         CLI.installed()
 
 
-def test_an_installed_cli_without_python_host_is_not(first_on_path: Path, install: Install) -> None:
+def test_an_installed_cli_without_the_python_language_host_is_rejected(first_on_path: Path, install: Install) -> None:
     (install(first_on_path, f"v{CLI.version}") / "pulumi-language-python").unlink()
     with golden.raises(SourceFailed, f"{first_on_path}", "pulumi-language-python"):
         CLI.installed()
 
 
-def test_an_installed_cli_that_says_nonsense_is_not(first_on_path: Path, install: Install) -> None:
+def test_an_installed_cli_with_invalid_version_output_is_rejected(first_on_path: Path, install: Install) -> None:
     install(first_on_path, "help yourself")
     with golden.raises(SourceFailed, "help yourself"):
         CLI.installed()
 
 
-def test_the_place_of_the_official_installer_is_known(empty_machine: Path, install: Install) -> None:
-    place = install(empty_machine / ".pulumi/bin", f"v{CLI.version}")
-    assert CLI.installed() == place
+def test_a_cli_from_the_official_installer_is_found(empty_machine: Path, install: Install) -> None:
+    directory = install(empty_machine / ".pulumi/bin", f"v{CLI.version}")
+    assert CLI.installed() == directory
 
 
-def test_our_own_store_on_path_is_no_installation(install: Install, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_store_on_path_does_not_count_as_installed(install: Install, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", f"{install(store.root() / 'pulumi-old', f'v{CLI.version}')}:/usr/bin:/bin")
     with golden.raises(SourceFailed, "pulumi", "PATH", "~/.pulumi/bin"):
         CLI.installed()
 
 
-# The plugin that is installed already
+# An installed plugin
 
 
-def test_the_plugin_in_the_clis_home_is_used(
+def test_the_plugin_in_pulumi_home_is_used(
     empty_machine: Path, program: MakeProgram, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     program(empty_machine / ".pulumi/plugins" / PLUGIN.program)
@@ -140,13 +140,13 @@ def test_the_plugin_in_the_clis_home_is_used(
         PLUGIN.installed()
 
 
-def test_another_version_of_the_plugin_is_not(empty_machine: Path, program: MakeProgram) -> None:
+def test_another_plugin_version_is_rejected(empty_machine: Path, program: MakeProgram) -> None:
     program(empty_machine / ".pulumi/plugins/resource-proxmoxve-v99.0.0" / PLUGIN.program.name)
     with golden.raises(SourceFailed, volatile=VERSION):
         PLUGIN.installed()
 
 
-def test_an_unfinished_download_of_the_cli_is_not(empty_machine: Path, program: MakeProgram) -> None:
+def test_a_partially_downloaded_plugin_is_rejected(empty_machine: Path, program: MakeProgram) -> None:
     plugins = empty_machine / ".pulumi/plugins"
     program(plugins / PLUGIN.program)
     (plugins / f"resource-proxmoxve-v{PLUGIN.version}.partial").touch()
@@ -154,7 +154,7 @@ def test_an_unfinished_download_of_the_cli_is_not(empty_machine: Path, program: 
         PLUGIN.installed()
 
 
-def test_a_link_into_our_store_is_not(empty_machine: Path, sources: list[str]) -> None:
+def test_a_plugin_link_into_the_store_does_not_count_as_installed(empty_machine: Path, sources: list[str]) -> None:
     tools = toolchain.ensure(quiet)
     tools.link_plugins(empty_machine / ".pulumi")
     with golden.raises(SourceFailed, volatile=VERSION):
@@ -164,7 +164,7 @@ def test_a_link_into_our_store_is_not(empty_machine: Path, sources: list[str]) -
 # The order of the sources
 
 
-def test_what_is_installed_is_neither_downloaded_nor_built(
+def test_installed_tools_are_neither_downloaded_nor_built(
     first_on_path: Path,
     empty_machine: Path,
     install: Install,
@@ -181,14 +181,14 @@ def test_what_is_installed_is_neither_downloaded_nor_built(
     assert not store.root().exists()
 
 
-def test_the_plugin_is_left_out_until_it_is_wanted(sources: list[str]) -> None:
+def test_the_plugin_is_downloaded_only_when_requested(sources: list[str]) -> None:
     tools = toolchain.ensure(quiet, plugin=False)
     assert tools.pulumi_home_plugins is None and not [source for source in sources if "proxmoxve" in source]
     assert (toolchain.locate(plugin=False), toolchain.locate()) == (tools, None)
     assert (toolchain.ensure(quiet).pulumi_home_plugins / PLUGIN.program).is_file()
 
 
-def test_the_download_comes_before_the_build(sources: list[str]) -> None:
+def test_a_download_is_preferred_over_a_build(sources: list[str]) -> None:
     lines: list[str] = []
     tools = toolchain.ensure(lines.append)
     golden.check(
@@ -206,7 +206,7 @@ def test_the_download_comes_before_the_build(sources: list[str]) -> None:
     )
 
 
-def test_the_build_comes_when_the_download_fails(sources: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_download_falls_back_to_a_build(sources: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(download, "fetch", no_network)
     lines: list[str] = []
     tools = toolchain.ensure(lines.append)
@@ -221,7 +221,7 @@ def test_the_build_comes_when_the_download_fails(sources: list[str], monkeypatch
 
 
 def test_a_download_that_does_not_run_is_not_used(sources: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(SAYS, "pulumi", "exit 126")
+    monkeypatch.setitem(VERSION_SCRIPTS, "pulumi", "exit 126")
     with golden.raises(ToolchainError, "pulumi", "126", volatile=VERSION):
         toolchain.ensure(quiet)
     assert toolchain.locate() is None
@@ -241,7 +241,7 @@ def test_every_source_tried_is_in_the_error(sources: list[str], monkeypatch: pyt
 # The store
 
 
-def test_a_second_run_finds_what_the_first_made(sources: list[str]) -> None:
+def test_a_second_run_reuses_the_stored_tools(sources: list[str]) -> None:
     assert toolchain.locate() is None
     first = toolchain.ensure(quiet)
     sources.clear()
@@ -250,7 +250,7 @@ def test_a_second_run_finds_what_the_first_made(sources: list[str]) -> None:
     assert (sources, lines) == ([], [])
 
 
-def test_one_tool_that_is_missing_is_made_alone(sources: list[str]) -> None:
+def test_only_the_missing_tool_is_downloaded(sources: list[str]) -> None:
     tools = toolchain.ensure(quiet)
     shutil.rmtree(tools.pulumi_home_plugins)
     sources.clear()
@@ -258,7 +258,7 @@ def test_one_tool_that_is_missing_is_made_alone(sources: list[str]) -> None:
     golden.check(sources, f"pulumi-resource-proxmoxve-v{PLUGIN.version}-linux-amd64.tar.gz", volatile=VERSION)
 
 
-def test_other_build_inputs_are_another_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_changed_build_inputs_change_the_store_entry_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     copy = tmp_path / "toolchain"
     shutil.copytree(versions.FOLDER / "modules", copy / "modules")
     before = CLI.entry_name(), PLUGIN.entry_name()
@@ -295,12 +295,12 @@ def test_a_build_is_replaced_by_the_official_release_on_request(sources: list[st
 
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
 @pytest.mark.parametrize("tool", [DOCKER, DockerEngine()], ids=["cli", "engine"])
-def test_dockers_archives_have_pinned_sums(tool: Tool, machine: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[download.Release] = []
+def test_the_docker_archives_have_pinned_checksums(tool: Tool, machine: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    releases: list[download.Release] = []
     monkeypatch.setattr(download.platform, "machine", lambda: machine)
-    monkeypatch.setattr(download, "fetch", lambda release, *_: asked.append(release))
+    monkeypatch.setattr(download, "fetch", lambda release, *_: releases.append(release))
     tool.download(Path(), quiet)
-    assert len(bytes.fromhex(asked[0].sha256)) == 32
+    assert len(bytes.fromhex(releases[0].sha256)) == 32
 
 
 @pytest.mark.parametrize(
@@ -312,13 +312,13 @@ def test_dockers_archives_have_pinned_sums(tool: Tool, machine: str, monkeypatch
         ("Darwin", "arm64", ["-darwin-arm64.", "-darwin-arm64.", "/mac/static/stable/aarch64/"]),
     ],
 )
-def test_each_workstation_gets_its_own_builds(system, machine, parts, tmp_path, monkeypatch) -> None:
-    asked: list[download.Release] = []
+def test_downloads_match_the_operating_system_and_architecture(system, machine, parts, tmp_path, monkeypatch) -> None:
+    releases: list[download.Release] = []
     monkeypatch.setattr(download.platform, "system", lambda: system)
     monkeypatch.setattr(download.platform, "machine", lambda: machine)
-    monkeypatch.setattr(download, "fetch", lambda release, *_: asked.append(release))
+    monkeypatch.setattr(download, "fetch", lambda release, *_: releases.append(release))
     for tool in (CLI, ProxmoxvePlugin(), DOCKER):
         tool.download(tmp_path, quiet)
-    for release, part in zip(asked, parts, strict=True):
+    for release, part in zip(releases, parts, strict=True):
         assert part in release.archive
         assert release.checksums or len(bytes.fromhex(release.sha256)) == 32

@@ -1,4 +1,4 @@
-"""Entries are complete or absent, whatever happens meanwhile."""
+"""A store entry is either complete or absent, even after a failure or a kill."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from proxmox_swarm.toolchain import store
 from proxmox_swarm.toolchain.errors import ToolchainError
 from tests import golden
 
-HOLDER = """
+LOCK_HOLDER = """
 import sys, time
 from proxmox_swarm.toolchain import store
 with store.locked(print):
@@ -31,9 +31,9 @@ def quiet(line: str) -> None:
     del line
 
 
-def holder() -> subprocess.Popen[str]:
-    """Another run, in the middle of making an entry."""
-    process = subprocess.Popen([sys.executable, "-c", HOLDER], stdout=subprocess.PIPE, text=True)
+def start_lock_holder() -> subprocess.Popen[str]:
+    """Start another process that holds the lock while it creates an entry."""
+    process = subprocess.Popen([sys.executable, "-c", LOCK_HOLDER], stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     assert process.stdout.readline() == "holding\n"
     return process
@@ -45,13 +45,13 @@ def test_an_entry_appears_when_it_is_complete() -> None:
         assert store.entry("entry") is None
 
     with store.locked(quiet):
-        made = store.add("entry", fill)
-    assert made == store.entry("entry") == store.root() / "entry"
-    assert (made / "program").read_text() == "x"
+        entry = store.add("entry", fill)
+    assert entry == store.entry("entry") == store.root() / "entry"
+    assert (entry / "program").read_text() == "x"
     assert sorted(path.name for path in store.root().iterdir()) == ["entry", "lock"]
 
 
-def test_a_failure_leaves_nothing() -> None:
+def test_a_failure_leaves_no_partial_entry() -> None:
     def fill(target: Path) -> None:
         (target / "half").write_text("x")
         raise RuntimeError("broken")
@@ -62,38 +62,38 @@ def test_a_failure_leaves_nothing() -> None:
     assert [path.name for path in store.root().iterdir()] == ["lock"]
 
 
-def test_a_killed_run_leaves_nothing_that_counts() -> None:
-    other = holder()
+def test_the_partial_entry_of_a_killed_run_is_removed() -> None:
+    other = start_lock_holder()
     other.send_signal(signal.SIGKILL)
     other.wait(timeout=10)
-    assert len(list(store.root().iterdir())) == 2  # the lock, and what it was making
+    assert len(list(store.root().iterdir())) == 2  # the lock and the partial entry
     with store.locked(quiet):
         assert store.entry("entry") is None
         assert [path.name for path in store.root().iterdir()] == ["lock"]
 
 
-def test_a_second_run_waits_and_says_so() -> None:
-    other = holder()
+def test_a_second_run_reports_that_it_waits_for_the_lock() -> None:
+    other = start_lock_holder()
     lines: list[str] = []
-    got = threading.Event()
+    acquired = threading.Event()
 
     def second() -> None:
         with store.locked(lines.append):
-            got.set()
+            acquired.set()
 
     thread = threading.Thread(target=second)
     thread.start()
-    assert not got.wait(timeout=1)
+    assert not acquired.wait(timeout=1)
     os.kill(other.pid, signal.SIGKILL)
     other.wait(timeout=10)
-    assert got.wait(timeout=10)
+    assert acquired.wait(timeout=10)
     thread.join()
     golden.check(lines, "0 s")
 
 
-def test_waiting_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_waiting_for_the_lock_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store, "LOCK_DEADLINE", 0.5)
-    other = holder()
+    other = start_lock_holder()
     try:
         with (
             golden.raises(ToolchainError),
@@ -105,6 +105,6 @@ def test_waiting_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
         other.wait(timeout=10)
 
 
-def test_only_the_owner_may_look(empty_machine: Path) -> None:
+def test_only_the_owner_can_access_the_store(empty_machine: Path) -> None:
     with store.locked(quiet):
         assert store.root().stat().st_mode & 0o777 == 0o700

@@ -1,4 +1,4 @@
-"""What users of the package get: the environment, the links, the command."""
+"""The public interface of the toolchain package: the environment, the links and the command."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ def tools(tmp_path: Path, program: MakeProgram) -> Toolchain:
 
 @pytest.fixture
 def old_docker(tmp_path: Path, program: MakeProgram, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A directory on PATH, behind another one, that holds a `docker` which is not ours."""
+    """The second directory on PATH, with a `docker` that is not the toolchain's."""
     program(tmp_path / "old/docker", "echo old")
     monkeypatch.setenv("PATH", f"{tmp_path}/other:{tmp_path}/old")
     return tmp_path / "old"
 
 
-def test_the_environment_finds_python_then_our_tools_then_the_rest(
+def test_path_lists_python_then_the_toolchain_then_other_directories(
     tools: Toolchain, old_docker: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("GOGC", raising=False)
@@ -65,7 +65,7 @@ def test_the_environment_finds_python_then_our_tools_then_the_rest(
 
 
 @pytest.mark.parametrize("beside_pulumi", [False, True])
-def test_the_first_docker_on_path_is_ours(
+def test_the_toolchain_docker_is_first_on_path(
     tools: Toolchain, old_docker: Path, program: MakeProgram, beside_pulumi: bool
 ) -> None:
     if beside_pulumi:
@@ -75,7 +75,7 @@ def test_the_first_docker_on_path_is_ours(
 
 
 @pytest.mark.usefixtures("old_docker")
-def test_the_environment_inside_itself_is_the_same(tools: Toolchain, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_applying_the_environment_twice_changes_nothing(tools: Toolchain, monkeypatch: pytest.MonkeyPatch) -> None:
     first = tools.env()
     monkeypatch.setenv("PATH", first["PATH"])
     assert tools.env() == first
@@ -85,7 +85,7 @@ def run(home: Path) -> str:
     return subprocess.run([home / "plugins" / PROGRAM], capture_output=True, text=True, check=True).stdout
 
 
-def test_plugins_are_linked_as_the_cli_wants_them(tools: Toolchain, tmp_path: Path) -> None:
+def test_plugins_are_linked_in_the_layout_that_pulumi_expects(tools: Toolchain, tmp_path: Path) -> None:
     home = tmp_path / "pulumi-home"
     tools.link_plugins(home)
     tools.link_plugins(home)
@@ -108,12 +108,12 @@ def test_an_older_or_dead_link_is_replaced(tools: Toolchain, tmp_path: Path, pro
     assert run(home) == "first\n"
 
 
-def test_linking_into_the_home_that_has_them_changes_nothing(tools: Toolchain, tmp_path: Path) -> None:
+def test_linking_plugins_into_their_own_home_changes_nothing(tools: Toolchain, tmp_path: Path) -> None:
     tools.link_plugins(tmp_path / "made")
     assert not (tools.pulumi_home_plugins / PROGRAM).is_symlink()
 
 
-def test_docker_is_linked_in_place_of_another(tools: Toolchain, tmp_path: Path, program: MakeProgram) -> None:
+def test_link_docker_replaces_an_existing_docker(tools: Toolchain, tmp_path: Path, program: MakeProgram) -> None:
     link = program(tmp_path / "bin/docker", "echo old")
     tools.link_docker(link.parent)
     assert link.resolve() == tools.docker
@@ -121,7 +121,7 @@ def test_docker_is_linked_in_place_of_another(tools: Toolchain, tmp_path: Path, 
     assert link.resolve() == tools.docker
 
 
-def test_two_can_link_at_once(tools: Toolchain, tmp_path: Path) -> None:
+def test_plugins_can_be_linked_concurrently(tools: Toolchain, tmp_path: Path) -> None:
     home = tmp_path / "pulumi-home"
     failures: list[BaseException] = []
 
@@ -143,7 +143,7 @@ def test_two_can_link_at_once(tools: Toolchain, tmp_path: Path) -> None:
     assert run(home) == "first\n"
 
 
-def test_the_command_prints_the_places(
+def test_the_command_prints_the_tool_paths(
     tools: Toolchain, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(toolchain, "ensure", lambda report, **_: report("working") or tools)
@@ -155,7 +155,7 @@ def test_the_command_prints_the_places(
     )
 
 
-def test_the_command_says_what_to_do_when_nothing_is_there(
+def test_locate_fails_with_a_hint_if_no_tools_are_installed(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(sys, "argv", ["toolchain", "--locate"])
@@ -175,5 +175,5 @@ def test_the_command_needs_only_the_standard_library() -> None:
         text=True,
         check=True,
     ).stdout.split()
-    ours = {name.partition(".")[0] for name in loaded} - set(sys.stdlib_module_names)
-    assert ours <= {"proxmox_swarm", "__main__"}
+    non_stdlib = {name.partition(".")[0] for name in loaded} - set(sys.stdlib_module_names)
+    assert non_stdlib <= {"proxmox_swarm", "__main__"}

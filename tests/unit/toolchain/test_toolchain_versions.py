@@ -1,4 +1,4 @@
-"""The places that have to repeat a version agree with versions.toml."""
+"""Files that must repeat a version match versions.toml."""
 
 from __future__ import annotations
 
@@ -33,18 +33,18 @@ def required(module: str) -> dict[str, str]:
         ("docker-engine", "github.com/moby/moby/v2", PINS.docker_engine_module),
     ],
 )
-def test_go_modules_agree(module: str, dependency: str, version: str) -> None:
+def test_go_modules_match_the_pinned_versions(module: str, dependency: str, version: str) -> None:
     assert required(module)[dependency] == version
 
 
 @pytest.mark.parametrize(("package", "version"), [("pulumi", PINS.pulumi), ("pulumi-proxmoxve", PINS.proxmoxve)])
-def test_python_sdks_agree(package: str, version: str) -> None:
-    wanted = dict(re.findall(r"^([\w-]+)==(\S+)", (REPOSITORY / "requirements/run.in").read_text(), re.MULTILINE))
-    assert wanted[package] == version
+def test_python_sdks_match_the_pinned_versions(package: str, version: str) -> None:
+    requirements = dict(re.findall(r"^([\w-]+)==(\S+)", (REPOSITORY / "requirements/run.in").read_text(), re.MULTILINE))
+    assert requirements[package] == version
     assert importlib.metadata.version(package) == version
 
 
-def test_versions_stand_in_no_other_file_of_this_package() -> None:
+def test_pinned_versions_are_not_repeated_in_the_package_source() -> None:
     sources = [path for path in Path(versions.FOLDER).rglob("*") if path.suffix in (".py", ".go")]
     assert len(sources) > 8
     assert [path.name for path in sources if PINS.pulumi in path.read_text() and path.name != "versions.py"] == []
@@ -57,7 +57,7 @@ def test_versions_stand_in_no_other_file_of_this_package() -> None:
     ("text", "numbers"),
     [("v3.259.0", (3, 259, 0)), ("go version go1.26.8 linux/amd64", (1, 26, 8)), ("v3.260.0-alpha.1", (3, 260, 0))],
 )
-def test_versions_are_read_from_what_programs_say(text: str, numbers: tuple[int, ...]) -> None:
+def test_versions_are_parsed_from_program_output(text: str, numbers: tuple[int, ...]) -> None:
     assert versions.parse(text) == numbers
 
 
