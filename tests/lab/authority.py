@@ -11,7 +11,7 @@ from cryptography.x509.oid import NameOID
 
 
 class Authority:
-    """A root CA of our own, and certificates of it as swarmkit makes them."""
+    """A test root CA that issues certificates in swarmkit's format."""
 
     def __init__(self) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -38,11 +38,11 @@ class Authority:
         return self._certificate.public_bytes(serialization.Encoding.PEM).decode()
 
     def key_pem(self) -> str:
-        form = (serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        return self._key.private_bytes(serialization.Encoding.PEM, *form).decode()
+        key_format = (serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+        return self._key.private_bytes(serialization.Encoding.PEM, *key_format).decode()
 
     def expired(self, cluster_id: str, node_id: str, key_file: str) -> str:
-        """A worker's certificate for the key in its key file, over for a day."""
+        """Return a worker certificate for the key in ``key_file`` that expired a day ago."""
         subject = x509.Name(
             [
                 x509.NameAttribute(NameOID.ORGANIZATION_NAME, cluster_id),
@@ -54,5 +54,5 @@ class Authority:
         key = serialization.load_pem_private_key(body.encode(), password=None)
         assert isinstance(key, ec.EllipticCurvePrivateKey)
         now = datetime.now(UTC)
-        made = self._sign(subject, key.public_key(), now - timedelta(days=91), now - timedelta(days=1), ca=False)
-        return made.public_bytes(serialization.Encoding.PEM).decode()
+        certificate = self._sign(subject, key.public_key(), now - timedelta(days=91), now - timedelta(days=1), ca=False)
+        return certificate.public_bytes(serialization.Encoding.PEM).decode()

@@ -1,6 +1,6 @@
-"""A Ceph cluster in the lab's network: one monitor, one OSD that keeps all in memory, one CephFS.
+"""A Ceph cluster in the lab's network: one monitor, one in-memory OSD and one CephFS.
 
-Debian's own programs in a folder of their own, at this machine's speed however slow the nodes are.
+Debian's binaries run in a chroot, at this machine's speed even if the nodes are slow.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ run_dir = {DATA}
 log_to_file = false
 log_to_stderr = true
 """
-FIRST = f"""
+MONITOR_SETUP = f"""
 set -e
 mkdir -p {DATA}/mon {DATA}/osd {DATA}/mds
 keys=/etc/ceph/ceph.client.admin.keyring
@@ -46,7 +46,7 @@ ceph-authtool $keys --gen-key --name client.admin --cap mon 'allow *' --cap osd 
 monmaptool --create --fsid {FSID} --addv a '[v2:{MONITOR}:3300,v1:{MONITOR}:6789]' {DATA}/map
 ceph-mon --mkfs --id a --monmap {DATA}/map --keyring $keys
 """
-REST = f"""
+STORAGE_SETUP = f"""
 set -e
 ceph auth get-or-create osd.0 mon 'allow profile osd' osd 'allow *' --out-file {DATA}/osd/keyring
 ceph auth get-or-create mds.a mon 'allow profile mds' osd 'allow *' mds 'allow *' --out-file {DATA}/mds/keyring
@@ -59,7 +59,7 @@ ceph fs new cephfs meta data
 
 
 class Ceph:
-    """The cluster, from its programs' folder."""
+    """A Ceph cluster that runs in the chroot ``tree``."""
 
     def __init__(self, swarm: Project, tree: Path) -> None:
         self._swarm = swarm
@@ -67,29 +67,29 @@ class Ceph:
         self._servers: list[subprocess.Popen[str]] = []
 
     def script(self, text: str) -> str:
-        """What a shell script says that is run beside the servers."""
+        """Run a shell script in the chroot, and return its output."""
         return self._swarm.exec("chroot", self._tree, "sh", "-c", text).stdout
 
     def start(self, kind: str, name: str) -> None:
-        """Start a server; what it says is in a file of its kind."""
+        """Start a server, and log its output to the file ``/<kind>``."""
         command = f"exec ceph-{kind} --foreground --id {name} > /{kind} 2>&1"
         self._servers.append(self._swarm.open("chroot", self._tree, "sh", "-c", command))
 
     def stop(self) -> None:
-        """End all servers, at once as in a power cut: nobody needs their files any more."""
+        """Kill all servers. Their files are no longer needed, so a clean shutdown is unnecessary."""
         for server in self._servers:
             server.kill()
             server.wait()
 
     def user(self, name: str) -> str:
-        """The key of somebody who may read and write all files."""
+        """Create a user who can read and write all files, and return the user's key."""
         self.script(f"ceph fs authorize cephfs client.{name} / rw")
         return self.script(f"ceph auth get-key client.{name}").strip()
 
 
 @contextmanager
 def running(swarm: Project, folder: Path) -> Iterator[Ceph]:
-    """The cluster, up."""
+    """Run a Ceph cluster for the duration of the block."""
     tree = folder / "tree"
     for archive in Packages(folder, print).fetch(PACKAGES, (), {}):
         subprocess.run(["dpkg-deb", "--extract", archive, tree], check=True)
@@ -98,10 +98,10 @@ def running(swarm: Project, folder: Path) -> Iterator[Ceph]:
     for device, minor in (("null", 3), ("urandom", 9)):
         subprocess.run(["mknod", "-m", "666", tree / "dev" / device, "c", "1", str(minor)], check=True)
     ceph = Ceph(swarm, tree)
-    ceph.script(FIRST)
+    ceph.script(MONITOR_SETUP)
     ceph.start("mon", "a")
     try:
-        ceph.script(REST)
+        ceph.script(STORAGE_SETUP)
         ceph.start("osd", "0")
         ceph.start("mds", "a")
         until(lambda: "up:active" in ceph.script("ceph mds stat"), 60, "CephFS")

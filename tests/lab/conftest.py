@@ -24,7 +24,7 @@ TIMEOUT = 1800
 #: Without KVM a real VM's first boot takes many minutes.
 VM_TIMEOUT = 3 * 3600
 COSTS = Costs()
-#: Each lab's folder; after the prefix comes the process that it belongs to.
+#: The location of the lab folders. The prefix is followed by the id of the owning process.
 FOLDERS, PREFIX = Path("/var/tmp"), "proxmox-swarm-test-"
 
 
@@ -33,7 +33,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if "site" in item.fixturenames:  # the tests of a module share its lab, so each starts from what the last one left
+    if "site" in item.fixturenames:  # the tests of a module share a lab, so each depends on the previous one
         item.add_marker("scenario")
     if not item.get_closest_marker("timeout"):
         item.add_marker(pytest.mark.timeout(VM_TIMEOUT if item.get_closest_marker("vms") else TIMEOUT))
@@ -55,17 +55,17 @@ def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
     return report
 
 
-def _end_leftovers() -> None:
-    """End the labs of test runs that were killed: nobody else would."""
+def _remove_leftover_labs() -> None:
+    """Remove the labs of killed test runs, which nothing else cleans up."""
     for folder in FOLDERS.glob(f"{PREFIX}*"):
         if not Path("/proc", folder.name.removeprefix(PREFIX).partition("-")[0]).exists():
             Lab(folder).down()
-            _end_processes(f"PROXMOX_SWARM_LAB={folder}\0")
+            _kill_processes(f"PROXMOX_SWARM_LAB={folder}\0")
             shutil.rmtree(folder, ignore_errors=True)
 
 
-def _end_processes(variable: str) -> None:
-    """End what was started for a lab, outside of it: Pulumi's plugins outlive a CLI that was killed."""
+def _kill_processes(variable: str) -> None:
+    """Kill a lab's processes that run outside of it. Pulumi's plugins outlive a killed CLI."""
     for entry in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
             if variable.encode() in (entry / "environ").read_bytes():
@@ -74,37 +74,37 @@ def _end_processes(variable: str) -> None:
 
 @pytest.fixture(scope="module")
 def site() -> Iterator[Site]:
-    """A new lab for this module alone."""
-    _end_leftovers()
+    """A new lab that only this module uses."""
+    _remove_leftover_labs()
     folder = Path(tempfile.mkdtemp(prefix=f"{PREFIX}{os.getpid()}-", dir=FOLDERS))
     try:
         yield Site(folder)
     finally:
         COSTS.count(Lab(folder))
         logs.TRANSCRIPTS.pop(folder, None)
-        _end(folder)
+        _remove_lab(folder)
 
 
-def _end(folder: Path) -> None:
-    """Nothing of a lab is left."""
+def _remove_lab(folder: Path) -> None:
+    """Stop a lab and delete its folder."""
     lab, violations = Lab(folder), []
     try:
         if lab.running():
             violations = lab.stats()["violations"]
             for machine in lab.status()["machines"]:
                 if machine["status"] == "running":
-                    lab.faults.crash(machine["vmid"])  # a shutdown waits for containers, and the disks go anyway
+                    lab.faults.crash(machine["vmid"])  # a shutdown waits for containers; the disks are deleted anyway
             for host in lab.status().get("bareHosts", []):
                 lab.bare_hosts.stop(host["name"], cut=True)
     finally:
         lab.down()
         shutil.rmtree(folder)
-    assert violations == []  # every answer of the lab's API was as the official schema has it
+    assert violations == []  # every response of the lab's API matched the official schema
 
 
 @pytest.fixture(scope="module")
 def cluster(site: Site) -> Site:
-    """The seven nodes, up."""
+    """A running cluster of seven nodes."""
     site.make("up")
     return site
 
@@ -117,9 +117,9 @@ def fleet(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Fleet:
 
 @pytest.fixture(scope="module")
 def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Project:
-    """The module's ``NODES``, else all seven, up, from a project folder whose stack file the tests edit.
+    """A running swarm of the module's ``NODES`` (default: all seven), with a stack file that the tests can edit.
 
-    With ``KERNEL = "full"`` in the module they have a kernel of their own.
+    If the module sets ``KERNEL = "full"``, the nodes run on a separate kernel.
     """
     nodes = getattr(request.module, "NODES", SEVEN)
     kernel = [f"KERNEL={request.module.KERNEL}"] if hasattr(request.module, "KERNEL") else []

@@ -1,4 +1,4 @@
-"""What each test module costs: seconds, clusters that it had made, processor time. Told at the end, the dearest last."""
+"""Report the duration, created clusters and CPU time of each test module, with the slowest module last."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ from proxmox_swarm.lab import Lab
 from proxmox_swarm.lab.control import Client, NotRunningError
 from proxmox_swarm.lab.machines.cgroups import Cgroups, hierarchies
 
-#: What one test's phase adds, by what is counted. It travels with pytest's own reports, also from other processes.
+#: The cost of one test phase, by metric. It is attached to pytest's reports, so it also arrives from workers.
 Cost = dict[str, float]
-TICKS = 100  # a second, in /proc/PID/stat
+TICKS = 100  # per second, in /proc/PID/stat
 
 
 class Costs:
-    """A pytest plugin; with ``--numprocesses`` there is one in each process, and that of the first one tells."""
+    """A pytest plugin. With ``--numprocesses``, each process has an instance, and the controller's prints the table."""
 
     def __init__(self) -> None:
         self._labs: Cost = defaultdict(float)
         self._modules: dict[str, Cost] = defaultdict(lambda: defaultdict(float))
 
     def count(self, lab: Lab) -> None:
-        """Count what a lab has cost in the module that ends now."""
-        with suppress(OSError, ValueError):  # a line that broke off: the lab has to end all the same
+        """Add the cost of a lab to the module that is finishing."""
+        with suppress(OSError, ValueError):  # a truncated line must not prevent the lab's teardown
             self._labs["clusters"] += clusters(lab.record())
         if lab.running():
             self._labs["cpu"] += processor_time(lab)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Iterator[None]:
-        """Put what this process's children and its labs have used since the last report into this one."""
+        """Attach the usage of child processes and labs since the previous report to this report."""
         report: Any = yield
         used = resource.getrusage(resource.RUSAGE_CHILDREN)
         now = used.ru_utime + used.ru_stime
@@ -47,13 +47,13 @@ class Costs:
         return report
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Add a report, of whichever process."""
+        """Add a report from any process to its module's total."""
         module = self._modules[report.nodeid.partition("::")[0]]
         for name, value in getattr(report, "cost", {}).items():
             module[name] += value
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        """The table."""
+        """Print the cost table."""
         if not self._modules:
             return
         terminalreporter.section("what each module costs")
@@ -65,22 +65,22 @@ class Costs:
 
 
 def clusters(record: list[dict[str, Any]]) -> int:
-    """How many times a lab that had no machines got some."""
-    there: set[str] = set()
+    """Count how often a VM was created in a lab that had none."""
+    existing: set[str] = set()
     count = 0
     for entry in record:
         if entry.get("event") != "task-end" or entry.get("exitstatus") != "OK":
             continue
         if entry["type"] == "qmcreate":
-            count += not there
-            there.add(entry["id"])
+            count += not existing
+            existing.add(entry["id"])
         elif entry["type"] == "qmdestroy":
-            there.discard(entry["id"])
+            existing.discard(entry["id"])
     return count
 
 
 def processor_time(lab: Lab) -> float:
-    """Seconds that a running lab's machines and its daemon have computed."""
+    """Return the CPU seconds used by a running lab's machines and daemon."""
     total = 0.0
     with suppress(OSError, ValueError, NotRunningError):
         name = Cgroups(lab.paths.run)._name

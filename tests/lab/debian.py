@@ -1,4 +1,4 @@
-"""Packages of Debian's that nodes lack, inside the lab."""
+"""Provide the lab's nodes with Debian packages that their image lacks."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ PORT = 8099
 
 
 def archives(swarm: Project, folder: Path, *names: str) -> list[Path]:
-    """The .deb files of these packages and of what they need."""
+    """Download the .deb files of the packages and their dependencies."""
     listed = swarm.ssh(ADDRESS[swarm.names[0]], "grep -v ^Status: /var/lib/dpkg/status").split("\n\n")
     return Packages(folder, print).fetch(names, (), {text: text for text in listed if text.strip()})
 
 
 def unpack(swarm: Project, folder: Path, *names: str) -> None:
-    """The files of these packages on every node, for one whose emulated processor would take minutes to install them."""
-    spread(swarm, pack(swarm, folder, *names))
+    """Extract the packages on every node. Installing them would take minutes on an emulated CPU."""
+    extract_on_nodes(swarm, pack(swarm, folder, *names))
 
 
 def pack(swarm: Project, folder: Path, *names: str) -> Path:
-    """All files of these packages, and of what they need, in one archive."""
+    """Create one archive with the files of the packages and their dependencies."""
     tree = folder / "tree"
     for archive in archives(swarm, folder, *names):
         subprocess.run(["dpkg-deb", "--extract", archive, tree], check=True)
@@ -35,25 +35,25 @@ def pack(swarm: Project, folder: Path, *names: str) -> Path:
     return packed
 
 
-def spread(swarm: Project, packed: Path, addresses: Iterable[str] | None = None) -> None:
-    """Unpack them on every node, or on some."""
-    into = f"sudo tar -xz --keep-directory-symlink -C / < {packed}"
-    swarm.everywhere(lambda address: swarm.exec("sh", "-c", f"ssh ansible@{address} {into}"), addresses)
+def extract_on_nodes(swarm: Project, packed: Path, addresses: Iterable[str] | None = None) -> None:
+    """Extract an archive on the nodes at ``addresses`` (default: all nodes)."""
+    extract = f"sudo tar -xz --keep-directory-symlink -C / < {packed}"
+    swarm.everywhere(lambda address: swarm.exec("sh", "-c", f"ssh ansible@{address} {extract}"), addresses)
     swarm.everywhere(lambda address: swarm.ssh(address, "ldconfig; systemctl daemon-reload"), addresses)
 
 
 @contextmanager
-def offered(swarm: Project, folder: Path, *names: str) -> Iterator[None]:
-    """A repository with these packages and what they need, the only one that the nodes know meanwhile."""
+def serve_packages(swarm: Project, folder: Path, *names: str) -> Iterator[None]:
+    """Serve the packages and their dependencies as the nodes' only APT repository."""
     found = archives(swarm, folder, *names)
-    place = folder / "archives"
+    repository = folder / "archives"
     index = [
         f"{control([file]).popitem()[1].strip()}\nFilename: ./{file.name}\nSize: {file.stat().st_size}\n"
         f"SHA256: {subprocess.run(['sha256sum', file], capture_output=True, text=True, check=True).stdout.split()[0]}\n"
         for file in found
     ]
-    (place / "Packages").write_text("\n".join(index))
-    server = swarm.open("python3", "-m", "http.server", "--bind", GATEWAY, "--directory", str(place), str(PORT))
+    (repository / "Packages").write_text("\n".join(index))
+    server = swarm.open("python3", "-m", "http.server", "--bind", GATEWAY, "--directory", str(repository), str(PORT))
     source = f"deb [trusted=yes] http://{GATEWAY}:{PORT} ./"
     swarm.everywhere(
         lambda address: swarm.ssh(address, f"rm -f /etc/apt/sources.list.d/*; echo '{source}' > /etc/apt/sources.list")

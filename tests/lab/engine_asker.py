@@ -1,6 +1,6 @@
-"""Runs on a manager: asks its engine again and again, over its socket, and writes each answer as a line of JSON.
+"""Runs on a manager: polls the engine's socket, and prints each result as a line of JSON.
 
-Argument: seconds between questions. Ends when nobody reads any more. Standard library only, and little of it.
+Argument: the polling interval in seconds. Exits when its output is closed. Imports only a few standard modules.
 """
 
 import json
@@ -8,15 +8,15 @@ import socket
 import sys
 import time
 
-#: An engine that knows no leader may keep its answer back for 20 s.
-PATIENCE = 1.0
+#: An engine without a leader can delay its response for 20 s.
+TIMEOUT = 1.0
 
 
-def ask(path):
-    """Status, headers and body; None where nothing came in time."""
+def get(path):
+    """Return the status, headers and body of a GET request, or None if it fails or times out."""
     try:
         with socket.socket(socket.AF_UNIX) as engine:
-            engine.settimeout(PATIENCE)
+            engine.settimeout(TIMEOUT)
             engine.connect("/run/docker.sock")
             engine.sendall(f"GET {path} HTTP/1.0\r\nHost: engine\r\n\r\n".encode())
             head, _, body = b"".join(iter(lambda: engine.recv(65536), b"")).partition(b"\r\n\r\n")
@@ -26,26 +26,28 @@ def ask(path):
         return None
 
 
-def control():
-    """Whether the engine takes itself for an active manager. A ping tells, without a word to any other engine."""
-    said = ask("/_ping")
-    return said is not None and said[1].get("swarm") == "active/manager"
+def is_active_manager():
+    """Return whether the engine considers itself an active manager. A ping does not involve other engines."""
+    response = get("/_ping")
+    return response is not None and response[1].get("swarm") == "active/manager"
 
 
 def raft():
-    """The managers in raft by name: whether the leader reaches each. None where no leader is known."""
-    said = ask("/nodes")
-    if said is None or said[0] != 200:
+    """Return whether the leader can reach each Raft member, by name, or None if no leader is known."""
+    response = get("/nodes")
+    if response is None or response[0] != 200:
         return None
-    listed = [(n["Description"]["Hostname"], n["ManagerStatus"]) for n in json.loads(said[2]) if n.get("ManagerStatus")]
-    # Around an election lists come that name no leader, and empty ones: they know nothing.
+    listed = [
+        (n["Description"]["Hostname"], n["ManagerStatus"]) for n in json.loads(response[2]) if n.get("ManagerStatus")
+    ]
+    # During an election, the list can be empty or have no leader. Such a list is not reliable.
     if not any(status.get("Leader") for _, status in listed):
         return None
     return {name: status.get("Reachability") == "reachable" for name, status in listed}
 
 
 while True:
-    begun = time.monotonic()
-    is_manager = control()
+    start_time = time.monotonic()
+    is_manager = is_active_manager()
     print(json.dumps({"at": time.time(), "control": is_manager, "raft": raft() if is_manager else None}), flush=True)
-    time.sleep(max(0.0, float(sys.argv[1]) - (time.monotonic() - begun)))
+    time.sleep(max(0.0, float(sys.argv[1]) - (time.monotonic() - start_time)))

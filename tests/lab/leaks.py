@@ -1,4 +1,4 @@
-"""What looks like a secret: in any data, however it is packed, and on the command lines of this machine's processes."""
+"""Find secrets in data, including encoded data, and on the command lines of this machine's processes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BASE64 = re.compile(rb"[A-Za-z0-9+/_-]{40,}={0,2}")
 
 
 def layers(data: bytes, depth: int = 4) -> Iterator[bytes]:
-    """The data, and all that is packed in it: gzip, base64, JSON strings in JSON strings."""
+    """Yield the data and everything encoded in it: gzip, base64 and nested JSON strings."""
     yield data
     if depth == 0:
         return
@@ -51,7 +51,7 @@ def _strings(value: Any, depth: int) -> Iterator[bytes]:
 
 
 def leaks(data: bytes, known: bytes = b"no such text in any file of ours") -> list[bytes]:
-    """What looks like a secret, or is the ``known`` one."""
+    """Return the strings in the data that match a secret pattern or equal ``known``."""
     found: set[bytes] = set()
     for layer in layers(data):
         found |= {match[:40] for match in SECRET.findall(layer)} | ({known} if known in layer else set())
@@ -59,7 +59,7 @@ def leaks(data: bytes, known: bytes = b"no such text in any file of ours") -> li
 
 
 class Watch(threading.Thread):
-    """Reads every process's command line while something runs."""
+    """A thread that collects the command lines of all processes."""
 
     def __init__(self) -> None:
         super().__init__(daemon=True)
@@ -67,12 +67,12 @@ class Watch(threading.Thread):
         self.done = threading.Event()
 
     def run(self) -> None:
-        looks: dict[str, int] = {}
+        scan_counts: dict[str, int] = {}
         while not self.done.is_set():
-            there = filter(str.isdigit, os.listdir("/proc"))  # noqa: PTH208 - a hundred times a second
-            looks = {name: looks.get(name, 0) + 1 for name in there}
-            # A process becomes another program soon after it began, if at all: later a look now and then is enough.
-            for name in (name for name, looked in looks.items() if looked < 20 or looked % 50 == 0):
+            pids = filter(str.isdigit, os.listdir("/proc"))  # noqa: PTH208 - a hundred times a second
+            scan_counts = {name: scan_counts.get(name, 0) + 1 for name in pids}
+            # A process usually calls exec soon after it starts, so older processes are read only occasionally.
+            for name in (name for name, count in scan_counts.items() if count < 20 or count % 50 == 0):
                 with contextlib.suppress(OSError):
                     self.seen.add(Path("/proc", name, "cmdline").read_bytes())
             time.sleep(0.01)

@@ -14,7 +14,7 @@ from tests.tiers.results import FOLDER
 
 #: The commands that ran in each lab, with their output. Kept in memory: tests search the lab's folder for secrets.
 TRANSCRIPTS = defaultdict(list)
-#: What is asked in each running machine.
+#: The diagnostic commands to run in each running machine.
 DIAGNOSIS = "systemctl list-jobs --no-pager; systemctl --failed --no-pager; ps axf; journalctl --no-pager -n 5000"
 
 

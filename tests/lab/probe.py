@@ -1,4 +1,4 @@
-"""A replicated service that is written to all the time: what it acknowledged must be there at the end."""
+"""A replicated service under continuous writes, used to check that no acknowledged write is lost."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ PORT = 7007
 #: The nodes with a data disk; each holds at most one replica.
 DISKS = ("docker-infra-1", "docker-infra-2", "docker-infra-3")
 FOLDER = "/var/lib/data/probe"
-WRITTEN_EVERY = 0.2
-PATIENCE = 90
+WRITE_INTERVAL = 0.2
+TIMEOUT = 90
 
 
 @dataclass(frozen=True)
@@ -37,10 +37,10 @@ class Write:
 
 
 class Probe:
-    """A service with a replica on each node that has a data disk, and a client that writes to it from ``with`` to its end.
+    """A service with a replica on each node with a data disk, and a client that writes to it during a ``with`` block.
 
-    A replica appends the number it is given to a file on the node's data disk, brings that to the disk and answers.
-    The client takes whichever replica answers; a write is acknowledged or it is tried again, elsewhere.
+    A replica appends each number to a file on the node's data disk, syncs the file and responds. The client uses any
+    replica that responds, and retries an unacknowledged write on another replica.
     """
 
     def __init__(self, swarm: Project, disks: Iterable[str] = DISKS, manager: str = MANAGERS[0]) -> None:
@@ -49,8 +49,8 @@ class Probe:
         self._disks = tuple(disks)
         self._writes: deque[Write] = deque()
         self._client: Stream | None = None
-        self._begun = 0.0
-        self._ended = 0.0
+        self._start_time = 0.0
+        self._end_time = 0.0
 
     def __enter__(self) -> Self:
         self.deploy()
@@ -61,7 +61,7 @@ class Probe:
         self.stop()
 
     def deploy(self) -> None:
-        """The image into the lab's registry, folders on the disks, the service onto the swarm, unless they are there."""
+        """Push the image to the lab's registry, and create the folders and the service, unless they exist."""
         for node in self._disks:
             self._swarm.ssh(ADDRESS[node], f"mkdir -p {FOLDER}")
         first = self._manager
@@ -72,51 +72,61 @@ class Probe:
 
     def _start_client(self) -> None:
         addresses = [f"{node}={ADDRESS[node]}" for node in self._disks]
-        command = (sys.executable, "-S", "-u", str(HERE / "probe_client.py"), str(PORT), str(WRITTEN_EVERY), *addresses)
-        self._client = Stream(lambda: self._swarm.open(*command, str(self._next())), self._take, pause=0.1)
+        command = (
+            sys.executable,
+            "-S",
+            "-u",
+            str(HERE / "probe_client.py"),
+            str(PORT),
+            str(WRITE_INTERVAL),
+            *addresses,
+        )
+        self._client = Stream(
+            lambda: self._swarm.open(*command, str(self._next_number())), self._record_write, pause=0.1
+        )
         self.await_all()
-        self._begun = time.time()
+        self._start_time = time.time()
 
     def await_all(self) -> None:
-        """Return once every replica has acknowledged a write from now on."""
-        begun = len(self._writes)
-        limit = time.monotonic() + PATIENCE
-        while {write.node for write in list(self._writes)[begun:]} != set(self._disks):
+        """Wait until every replica has acknowledged a new write."""
+        write_count = len(self._writes)
+        limit = time.monotonic() + TIMEOUT
+        while {write.node for write in list(self._writes)[write_count:]} != set(self._disks):
             if time.monotonic() > limit:
                 self.stop()
                 tasks = self._swarm.ssh(self._manager, f"docker service ps --no-trunc {SERVICE}", check=False)
                 raise AssertionError(f"not every replica of the probe answers:\n{tasks}")
             time.sleep(0.1)
 
-    def _next(self) -> int:
+    def _next_number(self) -> int:
         return self._writes[-1].number + 1 if self._writes else 1
 
-    def _take(self, line: str) -> None:
+    def _record_write(self, line: str) -> None:
         with suppress(ValueError):
             number, node, at = line.split()
             self._writes.append(Write(int(number), node, float(at)))
 
     def stop(self) -> None:
-        """End the client; the service stays."""
+        """Stop the client, and leave the service running."""
         if self._client is not None:
             self._client.stop()
             self._client = None
-            self._ended = time.time()
+            self._end_time = time.time()
 
     def remove(self) -> None:
-        """Take the service away too, and what it wrote."""
+        """Stop the client, and remove the service and its data."""
         self.stop()
         self._swarm.ssh(self._manager, f"docker service rm {SERVICE}", check=False)
         for node in self._disks:
             self._swarm.ssh(ADDRESS[node], f"rm -rf {FOLDER}", check=False)
 
     def acknowledged(self, since: float = 0.0) -> list[Write]:
-        """Every acknowledged write from a time on."""
+        """Return the writes acknowledged at or after ``since``."""
         return [write for write in tuple(self._writes) if write.at >= since]
 
     def lost(self) -> list[Write]:
-        """Acknowledged writes that are not on the disk of the node that acknowledged them. Every node must be there."""
-        acknowledged = self.acknowledged()  # before the disks are read: the client goes on
+        """Return the acknowledged writes that are missing from their node's disk. All nodes must be online."""
+        acknowledged = self.acknowledged()  # before reading the disks, because the client is still writing
         on_disk = {
             node: {int(line) for line in self._swarm.ssh(ADDRESS[node], f"cat {FOLDER}/writes").split()}
             for node in self._disks
@@ -125,18 +135,18 @@ class Probe:
 
     def gaps(self, since: float = 0.0, until: float | None = None) -> float:
         """The longest time, in seconds, in which no replica acknowledged a write."""
-        since = max(since, self._begun)
-        until = until or self._ended or time.time()
+        since = max(since, self._start_time)
+        until = until or self._end_time or time.time()
         times = [since, *(w.at for w in tuple(self._writes) if since <= w.at <= until), until]
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
-    def told(self, since: float = 0.0) -> str:
-        """All of it in a line, for messages."""
+    def summary(self, since: float = 0.0) -> str:
+        """Return a one-line summary for assertion messages."""
         by_node = {node: sum(w.node == node for w in self.acknowledged(since)) for node in self._disks}
         return f"{sum(by_node.values())} writes acknowledged {by_node}, longest time without {self.gaps(since):.1f} s"
 
 
-#: An image with nothing in it but the links to the node's own /usr, which is bound in: nothing to build, 10 KB to fetch.
+#: The image has only links into the node's bind-mounted /usr, so it needs no build and is 10 KB to pull.
 _IMAGE_SCRIPT = f"""
 set -e
 ! docker manifest inspect --insecure {IMAGE} >/dev/null 2>&1 || exit 0
@@ -164,5 +174,5 @@ def _service(replicas: int) -> str:
         f"type=volume,source={SERVICE},target=/data,volume-driver=local,volume-opt=type=none,volume-opt=o=bind,"
         f"volume-opt=device={FOLDER}",
     )
-    words = [f"--{key}={value}" for key, value in options.items()] + [f"--mount={mount}" for mount in mounts]
-    return " ".join(["docker service create --quiet --detach --no-resolve-image", *words])
+    flags = [f"--{key}={value}" for key, value in options.items()] + [f"--mount={mount}" for mount in mounts]
+    return " ".join(["docker service create --quiet --detach --no-resolve-image", *flags])

@@ -1,4 +1,4 @@
-"""The client of the probe: writes numbers, one after the other, to whichever replica answers, and says who did and when.
+"""The probe's client: writes consecutive numbers to any replica that responds, and prints the node and the time.
 
 Arguments: port, seconds between writes, ``node=address`` of each replica, the first number. Runs until it is killed.
 """
@@ -7,15 +7,15 @@ import socket
 import sys
 import time
 
-PATIENCE = 1.0
-#: A replica that did not answer is left alone for so long, unless no other answers.
-AWAY = 2.0
+TIMEOUT = 1.0
+#: Seconds to avoid a replica that did not respond, unless no other replica responds.
+BACKOFF = 2.0
 
 
 def write(address, port, number):
-    """Whether a replica acknowledged this number."""
+    """Send a number, and return whether the replica acknowledged it."""
     try:
-        with socket.create_connection((address, port), PATIENCE) as replica:
+        with socket.create_connection((address, port), TIMEOUT) as replica:
             replica.sendall(b"%d\n" % number)
             return int(replica.recv(64)) == number
     except (OSError, ValueError):
@@ -29,7 +29,7 @@ failed = dict.fromkeys((name for name, _ in replicas), 0.0)
 while True:
     replicas.append(replicas.pop(0))
     now = time.monotonic()
-    for name, address in sorted(replicas, key=lambda replica: now - failed[replica[0]] < AWAY):
+    for name, address in sorted(replicas, key=lambda replica: now - failed[replica[0]] < BACKOFF):
         if write(address, port, number):
             failed[name] = 0.0
             print(number, name, time.time(), flush=True)

@@ -1,4 +1,4 @@
-"""A replica of the probe: appends the number it is given to a file, brings it to the disk, answers with it."""
+"""A probe replica: appends each received number to a file, syncs the file, and echoes the number."""
 
 import os
 import signal
@@ -7,7 +7,7 @@ import sys
 
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 file = os.open("/data/writes", os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
-# A crash may have left half a line: the next number must not be glued to it.
+# A crash may have left a partial line, so start a new one.
 os.write(file, b"\n")
 with socket.create_server(("0.0.0.0", int(sys.argv[1]))) as server:
     while True:

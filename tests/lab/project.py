@@ -1,4 +1,4 @@
-"""A project folder of a test's own: its stack file is edited as a person edits it, and `make up` does the rest."""
+"""A project folder for a test, which edits the stack file as a user would and runs `make up`."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ STACK_FILE = "Pulumi.lab.yaml"
 MANAGERS = SEVEN[:3]
 ADDRESS = dict(zip(SEVEN, [f"192.168.4.{last}" for last in (30, 31, 32, 40, 41, 42, 50)], strict=True))
 VM_ID = dict(zip(SEVEN, (4100, 4101, 4102, 4200, 4201, 4202, 4300), strict=True))
-OF_THE_SWARM = ("Cluster", "ClusterSettings", "Autolock", "TokenRotation", "CaRotation", "Member", "Undeclared")
+SWARM_RESOURCE_TYPES = ("Cluster", "ClusterSettings", "Autolock", "TokenRotation", "CaRotation", "Member", "Undeclared")
 
 
 class Project(Site):
-    """The project's own files, by links, beside a stack file that the test writes; and ways to look at its swarm."""
+    """A folder with links to the project's files and a writable stack file, with helpers to inspect the swarm."""
 
     def __init__(self, lab: Path, project: Path, nodes: Iterable[str] = SEVEN) -> None:
-        Site(lab).make("venv")  # the links would not do for making it
+        Site(lab).make("venv")  # it cannot be created through the links
         super().__init__(lab, project)
         self.names = [name for name in SEVEN if name in set(nodes)]
         self._lab = Lab(lab)
@@ -41,26 +41,26 @@ class Project(Site):
         self.declare()
 
     def declare(self, **change: Any) -> None:
-        """Write the stack file: the lab's, with these top-level keys changed (deep-merged; None takes a key out)."""
+        """Write the lab's stack file with these top-level keys deep-merged into it. None removes a key."""
         others = dict.fromkeys(name for name in SEVEN if name not in self.names)
         stack_file({**change, "nodes": {**others, **(change.get("nodes") or {})}}, self.project / STACK_FILE)
 
     def up(self, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-        """Plain ``pulumi up``."""
+        """Run plain ``pulumi up``."""
         return self.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", *words, check=check)
 
     def preview(self) -> tuple[str, dict[str, str]]:
-        """What a preview says, and the steps in it: operation by ``<type's last part> <name>``."""
+        """Return a preview's output and its operations, keyed by ``<type's last part> <name>``."""
         shown = self.pulumi("preview", "--stack", "lab").stdout
         listed = re.findall(r"^ +[~+-]+ .*:(\w+) (\S+) (create|update|replace|delete)\b", shown, re.MULTILINE)
         return shown, {f"{kind} {name}": operation for kind, name, operation in listed}
 
     def refresh(self) -> str:
-        """Plain ``pulumi refresh``, which must not fail; what it said."""
+        """Run plain ``pulumi refresh``, which must succeed, and return its output."""
         return self.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab").stdout
 
     def refused(self, *words: str) -> str:
-        """What a ``pulumi up`` that must fail gives as its reason: the first line of its error."""
+        """Run a ``pulumi up`` that must fail, and return the first line of its error."""
         done = self.up(*words, check=False)
         assert done.returncode != 0, done.stdout
         found = errors(done.stdout + done.stderr)
@@ -68,7 +68,7 @@ class Project(Site):
         return found[0]
 
     def members(self) -> dict[str, dict[str, Any]]:
-        """What state holds of each member, by name."""
+        """Return each member's outputs from the state, by node name."""
         resources = self.state()["resources"]
         return {r["outputs"]["node"]: r["outputs"] for r in resources if r["type"].endswith("swarm:Member")}
 
@@ -77,20 +77,20 @@ class Project(Site):
         return {name: found["verdict"] for name, found in self.members().items() if found["verdict"] != "ok"}
 
     def forget_swarm(self) -> None:
-        """Take the swarm and its members out of state, as ``pulumi state delete`` does one by one."""
-        self._forget(lambda kind, _: kind in OF_THE_SWARM)
+        """Remove the swarm and its members from the state, like ``pulumi state delete`` for each resource."""
+        self._forget(lambda kind, _: kind in SWARM_RESOURCE_TYPES)
 
     def forget(self, kind: str, names: Iterable[str]) -> None:
-        """Take resources of one type out of state."""
+        """Remove the named resources of one type from the state."""
         listed = set(names)
         self._forget(lambda found, name: found == kind and name in listed)
 
     def forget_node(self, name: str) -> None:
-        """Take all that belongs to one node out of state; its machine runs on."""
+        """Remove a node's resources from the state. Its VM keeps running."""
         self._forget(lambda _, found: found in (name, f"{name}-data"))
 
     def protect(self, name: str) -> None:
-        """Protect what belongs to one node, as in production."""
+        """Protect a node's resources, as in production."""
 
         def change(deployment: dict[str, Any]) -> None:
             for resource in deployment["resources"]:
@@ -101,16 +101,16 @@ class Project(Site):
 
     def _forget(self, wanted: Callable[[str, str], bool]) -> None:
         def change(deployment: dict[str, Any]) -> None:
-            gone = {
+            removed = {
                 r["urn"]
                 for r in deployment["resources"]
                 if wanted(r["type"].rpartition(":")[2], r["urn"].rpartition("::")[2])
             }
-            kept = [r for r in deployment["resources"] if r["urn"] not in gone]
+            kept = [r for r in deployment["resources"] if r["urn"] not in removed]
             for resource in kept:
-                resource["dependencies"] = [urn for urn in resource.get("dependencies", []) if urn not in gone]
+                resource["dependencies"] = [urn for urn in resource.get("dependencies", []) if urn not in removed]
                 for key, urns in (resource.get("propertyDependencies") or {}).items():
-                    resource["propertyDependencies"][key] = [urn for urn in urns or [] if urn not in gone]
+                    resource["propertyDependencies"][key] = [urn for urn in urns or [] if urn not in removed]
             deployment["resources"] = kept
 
         self._edit_state(change)
@@ -124,69 +124,73 @@ class Project(Site):
         file.unlink()
 
     def engine(self, address: str) -> dict[str, Any]:
-        """What an engine says about its own place in a swarm."""
+        """Return the ``Swarm`` section of an engine's ``docker info``."""
         found: dict[str, Any] = json.loads(self.ssh(address, "docker info --format '{{json .Swarm}}'"))
         return found
 
     def sharing(self) -> dict[str, list[str]]:
-        """Machines that hold a certificate of the same node, by the node's id: docs/troubleshooting.md."""
+        """Return the addresses of machines with certificates for the same node id. See docs/troubleshooting.md."""
         script = (
             "openssl x509 -noout -subject -in /var/lib/docker/swarm/certificates/swarm-node.crt 2>/dev/null || true"
         )
-        held: dict[str, list[str]] = {}
+        addresses_by_id: dict[str, list[str]] = {}
 
         def read(address: str) -> None:
             node_id = self.ssh(address, script, check=False).rpartition("CN")[2].strip(" =\n")
-            held.setdefault(node_id, []).append(address)
+            addresses_by_id.setdefault(node_id, []).append(address)
 
         self.everywhere(read)
-        return {node_id: sorted(those) for node_id, those in held.items() if node_id and len(those) > 1}
+        return {
+            node_id: sorted(addresses)
+            for node_id, addresses in addresses_by_id.items()
+            if node_id and len(addresses) > 1
+        }
 
     def mend(self) -> bool:
-        """Do what the runbook says where engines have made one node of two. Around a change of leader that may happen."""
-        held = self.sharing()
-        if held:
-            warnings.warn(f"docs/troubleshooting.md was followed: {held}", stacklevel=2)
+        """Follow the runbook if two engines share a node id, which can happen during a leader change."""
+        addresses_by_id = self.sharing()
+        if addresses_by_id:
+            warnings.warn(f"docs/troubleshooting.md was followed: {addresses_by_id}", stacklevel=2)
             self.make("up")
-        return bool(held)
+        return bool(addresses_by_id)
 
     def machines(self) -> dict[str, str]:
-        """The machines that Proxmox VE has, by name: running or stopped."""
+        """Return the status of each VM in Proxmox VE (running or stopped), by name."""
         return {machine["name"]: machine["status"] for machine in self._lab.status()["machines"]}
 
     def power_on(self, vm_id: int) -> None:
-        """Start a machine by hand, as on Proxmox VE's own console."""
+        """Start a VM directly in Proxmox VE."""
         machine = next(m for m in self._lab.status()["machines"] if m["vmid"] == vm_id)
         self.api("POST", f"nodes/{machine['host']}/qemu/{vm_id}/status/start")
 
     def power_off(self, vm_id: int) -> None:
-        """Shut a machine down by hand."""
+        """Shut down a VM directly in Proxmox VE."""
         machine = next(m for m in self._lab.status()["machines"] if m["vmid"] == vm_id)
         self.api("POST", f"nodes/{machine['host']}/qemu/{vm_id}/status/shutdown")
 
     def configuration(self, vm_id: int) -> dict[str, Any]:
-        """What Proxmox VE has of a machine, with what waits for its next start."""
+        """Return a VM's configuration in Proxmox VE, including pending changes."""
         machine = next(m for m in self._lab.status()["machines"] if m["vmid"] == vm_id)
         found: dict[str, Any] = json.loads(self.api("GET", f"nodes/{machine['host']}/qemu/{vm_id}/config"))["data"]
         return found
 
-    def places(self) -> dict[str, str]:
-        """The host of each machine that runs."""
+    def vm_hosts(self) -> dict[str, str]:
+        """Return the host of each running VM."""
         machines = self._lab.status()["machines"]
         return {machine["name"]: machine["host"] for machine in machines if machine["status"] == "running"}
 
-    def under_ha(self) -> dict[str, str]:
-        """The machines that high availability starts, each with the hosts that a rule has it prefer."""
+    def ha_resources(self) -> dict[str, str]:
+        """Return the VMs that HA manages, each with the preferred hosts from its rule."""
         started = {found["sid"] for found in json.loads(self.api("GET", "cluster/ha/resources"))["data"]}
         rules = json.loads(self.api("GET", "cluster/ha/rules"))["data"]
         return {sid: rule["nodes"] for rule in rules for sid in rule["resources"].split(",") if sid in started}
 
     def add_file_server(self, storage: str) -> None:
-        """A storage for disks and first-boot files that all hosts see."""
+        """Add a shared storage for disks and first-boot files."""
         self.api("POST", f"storage?storage={storage}&type=nfs&server=192.168.2.3&export=/srv&content=images,snippets")
 
-    def recorded_host(self, host: str, name: str) -> None:
-        """Have the state know a host by another name."""
+    def rename_host_in_state(self, host: str, name: str) -> None:
+        """Rename a Proxmox VE host in the state only."""
 
         def change(deployment: dict[str, Any]) -> None:
             text = json.dumps(deployment).replace(host, name)
@@ -196,23 +200,23 @@ class Project(Site):
         self._edit_state(change)
 
     def allow(self, storage: str, *contents: str) -> None:
-        """Say what a storage may hold."""
+        """Set the content types of a storage."""
         self.api("PUT", f"storage/{storage}?content={','.join(contents)}")
 
     def migrate(self, vm_id: int, target: str) -> None:
-        """Move a running machine to another host, as by hand."""
+        """Migrate a running VM to another host, directly in Proxmox VE."""
         machine = next(m for m in self._lab.status()["machines"] if m["vmid"] == vm_id)
         self.api("POST", f"nodes/{machine['host']}/qemu/{vm_id}/migrate?target={target}&online=1&with-local-disks=1")
         until(lambda: any(m["vmid"] == vm_id and m["node"] == target for m in self.resources()), 10, f"VM on {target}")
 
     def move_disk(self, vm_id: int, disk: str, storage: str) -> None:
-        """Move a disk to another storage, as by hand, the original deleted."""
+        """Move a disk to another storage and delete the source, directly in Proxmox VE."""
         machine = next(m for m in self._lab.status()["machines"] if m["vmid"] == vm_id)
         self.api("POST", f"nodes/{machine['host']}/qemu/{vm_id}/move_disk?disk={disk}&storage={storage}&delete=1")
         until(lambda: self.configuration(vm_id)[disk].startswith(f"{storage}:"), 10, f"{disk} on {storage}")
 
     def destroy_machine(self, vm_id: int) -> None:
-        """Remove a machine for good, behind the program's back."""
+        """Delete a VM directly in Proxmox VE, without updating the state."""
         machine = next(m for m in self._lab.status()["machines"] if m["vmid"] == vm_id)
         at = f"nodes/{machine['host']}/qemu/{vm_id}"
         if machine["status"] == "running":
@@ -222,7 +226,7 @@ class Project(Site):
         until(lambda: machine["name"] not in self.machines(), 30, "gone")
 
     def resources(self) -> list[dict[str, Any]]:
-        """The machines as Proxmox VE lists them, with the sizes that are in force."""
+        """Return the VMs as Proxmox VE lists them, with their current sizes."""
         found: list[dict[str, Any]] = json.loads(self.api("GET", "cluster/resources?type=vm"))["data"]
         return found
 
@@ -242,13 +246,13 @@ class Project(Site):
         ]
 
     def orphans(self) -> list[str]:
-        """Disks that belong to no machine any more."""
+        """Return the disks whose VM no longer exists."""
         owners = {machine["vmid"] for machine in self.resources()}
         disks = [volume for volume in self.stored() if volume["content"] == "images"]
         return [f"{disk['volid']} on {disk['host']}" for disk in disks if disk["vmid"] not in owners]
 
     def api(self, method: str, path: str) -> str:
-        """One request to the lab's Proxmox VE, with the stack's token."""
+        """Send a request to the lab's Proxmox VE API with the stack's token."""
         return self.exec(
             "sh",
             "-c",
@@ -257,28 +261,28 @@ class Project(Site):
         ).stdout
 
     def restart_engines(self, *names: str, script: str = "systemctl restart docker") -> None:
-        """dockerd alone, by hand, on these nodes; the leader's as docs/troubleshooting.md says.
+        """Restart dockerd manually on these nodes. For the leader, follow docs/troubleshooting.md.
 
-        systemd refuses a fourth start within a minute; a test is no loop that has to be stopped.
+        systemd refuses a fourth start within a minute, so its start counter is reset first.
         """
-        leader = next((row[0] for row in self.summary(self._manager_beside(names)) if row[3] == "Leader"), "")
+        leader = next((row[0] for row in self.summary(self._other_manager(names)) if row[3] == "Leader"), "")
         script = f"systemctl reset-failed docker; {script}"
         self.everywhere(lambda address: self.ssh(address, script), [ADDRESS[name] for name in names if name != leader])
         if leader in names:
             self.ssh(ADDRESS[leader], "systemctl stop docker.socket docker")
             other = next(name for name in MANAGERS if name != leader)
-            until(lambda: self._leads(other, leader), 60, f"another leader than {leader}")
+            until(lambda: self._has_new_leader(other, leader), 60, f"another leader than {leader}")
             self.ssh(ADDRESS[leader], script)
 
-    def _manager_beside(self, names: Iterable[str]) -> str:
+    def _other_manager(self, names: Iterable[str]) -> str:
         return ADDRESS[next((name for name in MANAGERS if name not in names), MANAGERS[0])]
 
-    def _leads(self, asked: str, former: str) -> bool:
-        listed = self.ssh(ADDRESS[asked], "docker node ls --format '{{.Hostname}} {{.ManagerStatus}}'", check=False)
+    def _has_new_leader(self, manager: str, former: str) -> bool:
+        listed = self.ssh(ADDRESS[manager], "docker node ls --format '{{.Hostname}} {{.ManagerStatus}}'", check=False)
         return any(line.endswith(" Leader") and not line.startswith(former) for line in listed.splitlines())
 
     def add_image(self, addresses: Iterable[str] | None = None) -> None:
-        """Image ``sleeper`` on these nodes, out of the node's own files: there is no registry to pull from."""
+        """Create the image ``sleeper`` on these nodes from their own files, because no registry has it."""
         script = (
             "tar -C / -ch usr/bin/sleep lib64/ld-linux-x86-64.so.2 lib/x86_64-linux-gnu/libc.so.6"
             ' | docker import --change \'CMD ["/usr/bin/sleep", "infinity"]\' - sleeper'
@@ -287,7 +291,7 @@ class Project(Site):
 
     @contextmanager
     def rules(self, rules: dict[str, list[str]]) -> Iterator[None]:
-        """Packet filter rules inside machines, by address."""
+        """Apply iptables rules, keyed by machine address, for the duration of the block."""
         for address, lines in rules.items():
             self.ssh(address, " && ".join(f"iptables -I {line}" for line in lines))
         try:
@@ -297,18 +301,18 @@ class Project(Site):
                 self.ssh(address, " && ".join(f"iptables -D {line}" for line in lines))
 
     def everywhere(self, action: Callable[[str], object], addresses: Iterable[str] | None = None) -> None:
-        """Do something to each of the declared nodes, or of others, given its address, at the same time."""
+        """Call ``action`` concurrently for each address (default: the declared nodes)."""
         with ThreadPoolExecutor(len(SEVEN)) as threads:
             declared = [ADDRESS[name] for name in self.names]
             list(threads.map(action, declared if addresses is None else addresses))
 
     def tasks(self, service: str, address: str) -> dict[str, str]:
         """The running tasks of a service: node by task id."""
-        form = "{{.ID}} {{.Node}} {{.CurrentState}}"
-        listed = self.ssh(address, f"docker service ps --no-trunc --format '{form}' {service}").splitlines()
+        template = "{{.ID}} {{.Node}} {{.CurrentState}}"
+        listed = self.ssh(address, f"docker service ps --no-trunc --format '{template}' {service}").splitlines()
         rows = [line.split() for line in listed]
         return {row[0]: row[1] for row in rows if row[2] == "Running"}
 
     def placed(self, service: str, address: str) -> set[str]:
-        """The nodes that have ever had a task of a service, whatever became of it: the swarm remembers five a node."""
+        """Return the nodes in a service's task history, in any task state. The swarm keeps five tasks per node."""
         return set(self.ssh(address, f"docker service ps --format '{{{{.Node}}}}' {service}").split())

@@ -1,4 +1,4 @@
-"""A lab of the tests' own, and the ways tests look at it: the real commands, the engines themselves."""
+"""A lab for tests, with helpers that run the real commands and query the engines directly."""
 
 from __future__ import annotations
 
@@ -25,26 +25,26 @@ ROOT = Path(__file__).parents[2]
 BIN = ROOT / ".venv" / "bin"
 #: An election ends within a few ticks of a second each; on a loaded machine it may take several rounds.
 ELECTION = 45
-#: On a machine that has never had them, `make up` builds the images of its stacks first.
+#: Timeout for `make up`, which first builds the images of its stacks on a new machine.
 IMAGES = 1800
-#: Nodes that an election made unknown are down after 33 s at most, and ready again with their next heartbeat.
+#: Nodes that are unknown after an election are down within 33 s, and ready again after their next heartbeat.
 SETTLE = 45
-#: What an engine answers meanwhile.
+#: The errors that an engine returns during an election.
 IN_AN_ELECTION = ("does not have a leader", "DeadlineExceeded", "context deadline exceeded")
-#: One to a machine that died is given up as soon as a new one would be; ssh then connects anew.
+#: A connection to a dead machine times out as quickly as a new connection would. ssh then reconnects.
 SHARED_CONNECTION = ("ControlMaster=auto", "ControlPersist=5", "ServerAliveInterval=2", "ServerAliveCountMax=5")
 
 
 class Site:
-    """A lab in a folder of its own, driven by the commands people type."""
+    """A lab in a separate folder, operated with the same commands that users run."""
 
     def __init__(self, folder: Path, project: Path = ROOT) -> None:
         self.folder = folder
         self.project = project
-        #: The nodes that are declared.
+        #: The declared nodes.
         self.names = SEVEN
         self._inside: dict[str, str] | None = None
-        self._asking = threading.Lock()
+        self._environment_lock = threading.Lock()
         self.environment = {
             **{
                 k: v
@@ -63,7 +63,7 @@ class Site:
             self.environment["PROXMOX_SWARM_STACKS"] = ""
 
     def with_stacks(self) -> Site:
-        """Have what the lab's stack file declares run, too. Most tests are about nodes, and soon done without it."""
+        """Also deploy the Docker stacks in the lab's stack file. Most tests cover nodes and are faster without them."""
         self.environment.pop("PROXMOX_SWARM_STACKS", None)
         self._inside = None
         return self
@@ -71,7 +71,7 @@ class Site:
     def run(
         self, *argv: str, check: bool = True, timeout: float = 600, environment: dict[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
-        """A command in the project's folder, as a person would type it."""
+        """Run a command in the project folder."""
         try:
             done = subprocess.run(
                 argv,
@@ -95,7 +95,7 @@ class Site:
         return done
 
     def start(self, *argv: str, log: Path) -> subprocess.Popen[bytes]:
-        """A command that goes on while the test does something to it."""
+        """Start a command in the background, and write its output to ``log``."""
         with log.open("wb") as sink:
             return subprocess.Popen(
                 argv,
@@ -108,19 +108,19 @@ class Site:
             )
 
     def make(self, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-        """``make`` with these words."""
-        return _shown(self.run("make", "--silent", *words, check=check, timeout=IMAGES))
+        """Run ``make`` with these arguments."""
+        return _print_output(self.run("make", "--silent", *words, check=check, timeout=IMAGES))
 
     def exec(self, *argv: str, check: bool = True, timeout: float = 600) -> subprocess.CompletedProcess[str]:
-        """A command inside the lab's network, without `lab exec` in front: this is asked for hundreds of times."""
+        """Run a command in the lab's network. Avoids the cost of `lab exec`, because it is called hundreds of times."""
         return self.run(
             *Lab(self.folder).command(argv), check=check, timeout=timeout, environment=self.environment_inside()
         )
 
     def open(self, *argv: str, terminal: int | None = None) -> subprocess.Popen[str]:
-        """A command inside the lab's network that goes on meanwhile; what it writes is read as it comes.
+        """Start a background command in the lab's network, with a pipe for its output.
 
-        ``terminal`` is the descriptor of one for all that it reads and writes.
+        ``terminal`` is the file descriptor of a terminal to use for all input and output instead.
         """
         return subprocess.Popen(
             Lab(self.folder).command(argv),
@@ -134,31 +134,31 @@ class Site:
 
     def environment_inside(self) -> dict[str, str]:
         """The environment that `lab exec` gives to a command."""
-        with self._asking:
+        with self._environment_lock:
             if self._inside is None:
-                told = self.run("lab", "exec", "--", "env", "-0").stdout
-                self._inside = dict(entry.split("=", 1) for entry in told.split("\0") if entry)
+                output = self.run("lab", "exec", "--", "env", "-0").stdout
+                self._inside = dict(entry.split("=", 1) for entry in output.split("\0") if entry)
         return self._inside
 
     def pulumi(self, *words: str, check: bool = True, timeout: float = 900) -> subprocess.CompletedProcess[str]:
-        """The CLI inside the lab."""
+        """Run the Pulumi CLI in the lab."""
         done = self.exec("pulumi", *words, "--non-interactive", check=check, timeout=timeout)
-        return _shown(done) if words[0] in ("up", "refresh") else done
+        return _print_output(done) if words[0] in ("up", "refresh") else done
 
     def outputs(self, stack: str = "lab") -> dict[str, Any]:
-        """The stack's outputs, as `pulumi stack output --json` tells them."""
+        """Return the stack's outputs in the format of `pulumi stack output --json`."""
         stacks = (r["outputs"] for r in self.state(stack)["resources"] if r["type"] == "pulumi:pulumi:Stack")
-        return {name: _told(value) for name, value in next(stacks).items()}
+        return {name: _mask_secrets(value) for name, value in next(stacks).items()}
 
     def state(self, stack: str = "lab") -> dict[str, Any]:
-        """The stack's state as it is in its file, secrets encrypted."""
+        """Return the stack's state from its file, with secrets encrypted."""
         name = yaml.safe_load((self.project / "Pulumi.yaml").read_text())["name"]
         file = self.folder / "state" / ".pulumi" / "stacks" / name / f"{stack}.json"
         found: dict[str, Any] = json.loads(file.read_text())["checkpoint"]["latest"]
         return found
 
     def steps(self, *words: str, stack: str = "lab") -> dict[str, str]:
-        """What a preview would do to what is not the same: operation by ``<type's last part> <name>``."""
+        """Return the changes in a preview: operations keyed by ``<type's last part> <name>``."""
         shown = json.loads(self.pulumi("preview", "--json", "--stack", stack, *words).stdout)
         return {
             f"{step['urn'].split('::')[2].split(':')[-1]} {step['urn'].split('::')[-1]}": step["op"]
@@ -167,24 +167,24 @@ class Site:
         }
 
     def ssh(self, address: str, script: str, check: bool = True) -> str:
-        """A root shell script on a node, over SSH as an operator has it.
+        """Run a shell script as root on a node, with an operator's SSH login.
 
-        Questions in a row share a connection: a login costs about as much as a question.
+        Consecutive calls share a connection, because a login takes about as long as a command.
         """
         options = (f"-o{option}" for option in (*SHARED_CONNECTION, f"ControlPath={self.folder}/run/%h"))
         return self.exec("ssh", *options, f"ansible@{address}", f"sudo -n sh -c {_quoted(script)}", check=check).stdout
 
     def nodes(self, address: str = "192.168.4.30") -> dict[str, dict[str, Any]]:
-        """``docker node inspect`` of every node, by host name, as the engine at ``address`` tells it."""
-        listed = self._asked(address, "ids=$(docker node ls -q) && docker node inspect $ids")
+        """Return ``docker node inspect`` of every node, by host name, from the engine at ``address``."""
+        listed = self._query_manager(address, "ids=$(docker node ls -q) && docker node inspect $ids")
         return {node["Description"]["Hostname"]: node for node in json.loads(listed)}
 
     def mend(self) -> bool:
-        """Put right what the engine is known to do wrong by itself; whether there was any."""
+        """Repair known engine faults, and return whether there were any."""
         return False
 
-    def _asked(self, address: str, script: str) -> str:
-        """What a manager answers. Two labs on two cores make heartbeats late: an election is waited out, nothing else."""
+    def _query_manager(self, address: str, script: str) -> str:
+        """Run a script on a manager, retrying only during an election. Two labs on two cores delay heartbeats."""
         limit = time.monotonic() + ELECTION
         while True:
             try:
@@ -196,26 +196,26 @@ class Site:
 
     def summary(self, address: str = "192.168.4.30") -> list[tuple[str, str, str, str]]:
         """``docker node ls``: name, status, availability, manager status."""
-        form = "{{.Hostname}}|{{.Status}}|{{.Availability}}|{{.ManagerStatus}}"
-        listed = self._asked(address, f"docker node ls --format '{form}'").split("\n")
+        template = "{{.Hostname}}|{{.Status}}|{{.Availability}}|{{.ManagerStatus}}"
+        listed = self._query_manager(address, f"docker node ls --format '{template}'").split("\n")
         return sorted(tuple(line.split("|")) for line in listed if line)  # type: ignore[misc]
 
 
-#: How `pulumi up` tells of a step that is done, and how a preview names it.
-DONE = {"created": "create", "updated": "update", "deleted": "delete", "replaced": "replace"}
+#: Maps the word for a completed step in `pulumi up` to the operation's name in a preview.
+OPERATIONS = {"created": "create", "updated": "update", "deleted": "delete", "replaced": "replace"}
 
 
-def taken(said: str) -> dict[str, str]:
-    """The steps that an `up` took, as `Site.steps` has those of a preview: one run tells both what changes and that it does.
+def taken(output: str) -> dict[str, str]:
+    """Parse the steps of an `up` into the format of `Site.steps`, so one run both lists and applies the changes.
 
-    That previews say the same is what test_preview_equals_up.py is for.
+    test_preview_equals_up.py checks that previews list the same steps.
     """
     listed = re.findall(
         r"^ +[~+-]+ +\S*:(\w+) (\S+) (created|updated|deleted|replaced)\b(?! (?:replacement|original))",
-        said,
+        output,
         re.MULTILINE,
     )
-    return {f"{kind} {name}": DONE[done] for kind, name, done in listed}
+    return {f"{kind} {name}": OPERATIONS[done] for kind, name, done in listed}
 
 
 def user_labels(spec: dict[str, Any]) -> dict[str, str]:
@@ -224,21 +224,21 @@ def user_labels(spec: dict[str, Any]) -> dict[str, str]:
     return {key: value for key, value in (spec.get("Labels") or {}).items() if not key.startswith(own)}
 
 
-def errors(said: str) -> list[str]:
-    """The first line of each error of plain Pulumi, but for those that our own commands keep to themselves."""
-    found = re.findall(r"^ *error:(.*(?:\n +(?!error:)\S.*)*)", said, re.MULTILINE)
+def errors(output: str) -> list[str]:
+    """Return the first line of each error in plain Pulumi's output, except errors that proxmox-swarm hides."""
+    found = re.findall(r"^ *error:(.*(?:\n +(?!error:)\S.*)*)", output, re.MULTILINE)
     return [f"error:{text}".splitlines()[0].rstrip() for text in found if not is_noise(text)]
 
 
-def _told(value: Any) -> Any:
-    """A value out of the state, with what is secret hidden."""
+def _mask_secrets(value: Any) -> Any:
+    """Return a value from the state with its secrets masked."""
     if isinstance(value, dict):
-        return "[secret]" if "ciphertext" in value else {name: _told(inner) for name, inner in value.items()}
-    return [_told(inner) for inner in value] if isinstance(value, list) else value
+        return "[secret]" if "ciphertext" in value else {name: _mask_secrets(inner) for name, inner in value.items()}
+    return [_mask_secrets(inner) for inner in value] if isinstance(value, list) else value
 
 
-def _shown(done: subprocess.CompletedProcess[str]) -> subprocess.CompletedProcess[str]:
-    """Where a test fails pytest shows what was printed in it; elsewhere nobody has asked for it."""
+def _print_output(done: subprocess.CompletedProcess[str]) -> subprocess.CompletedProcess[str]:
+    """Print a command's output under pytest, which shows it if the test fails. Print nothing outside of pytest."""
     if "PYTEST_CURRENT_TEST" in os.environ:
         print(time.strftime("%H:%M:%S"), *done.args[-6:], done.stdout, done.stderr)
     return done
@@ -248,13 +248,13 @@ T = TypeVar("T")
 
 
 def until(check: Callable[[], T], seconds: float, what: str) -> T:
-    """What ``check`` gives once it gives something true; ``what`` says in words what is waited for."""
-    limit = (asked := time.monotonic()) + seconds
+    """Poll ``check`` and return its first truthy result. ``what`` describes the condition in the timeout message."""
+    limit = (check_time := time.monotonic()) + seconds
     while not (found := check()):
         assert time.monotonic() < limit, f"{what}: not within {seconds:.0f} s"
-        # A dear question is asked less often: other labs need the processors.
-        time.sleep(min(0.3 + time.monotonic() - asked, 3))
-        asked = time.monotonic()
+        # Run slow checks less often, because other labs need the CPUs.
+        time.sleep(min(0.3 + time.monotonic() - check_time, 3))
+        check_time = time.monotonic()
     return found
 
 
@@ -266,9 +266,9 @@ WORKLOADS = ("overlays", "secrets", "stacks")
 
 
 def stack_file(change: dict[str, Any], target: Path, source: str = "lab", *, workloads: bool = False) -> Path:
-    """A copy of a stack's file with some top-level keys changed (deep-merged), for ``--config-file``.
+    """Copy a stack file for ``--config-file``, with ``change`` deep-merged into its top-level keys.
 
-    What runs in the swarm is left out but for what ``change`` has: most tests are about nodes, and soon done without it.
+    By default, only the workloads in ``change`` are included. Most tests cover nodes and are faster without workloads.
     """
     content = yaml.safe_load((ROOT / f"Pulumi.{source}.yaml").read_text())
     if not workloads:
@@ -299,32 +299,32 @@ SEVEN = [
 ]
 
 
-def assert_whole(
+def assert_healthy(
     site: Site, names: Iterable[str] | None = None, managers: int = 3, address: str = "192.168.4.30"
 ) -> None:
-    """The engines themselves agree: these nodes and no others, all ready and active, one leader, the rest reachable.
+    """Assert that the swarm has exactly these nodes, all ready and active, with one leader and reachable managers.
 
-    After a change of leader that takes until every node has registered with the new one.
+    After a leader change, this waits until every node has registered with the new leader.
     """
     roles = ["Leader", *["Reachable"] * (managers - 1)]
     wanted = (sorted(names or site.names), {("Ready", "Active")}, roles)
-    limit, mended = time.monotonic() + SETTLE, False
+    limit, repaired = time.monotonic() + SETTLE, False
     while True:
         rows = site.summary(address)
         found = ([row[0] for row in rows], {row[1:3] for row in rows}, sorted(row[3] for row in rows if row[3]))
         if found == wanted:
             return
         if time.monotonic() > limit:
-            assert not mended and site.mend(), rows
-            limit, mended = time.monotonic() + SETTLE, True
+            assert not repaired and site.mend(), rows
+            limit, repaired = time.monotonic() + SETTLE, True
         time.sleep(1)
 
 
 def pending(site: Site, kind: str, name: str, operation: str = "creating") -> bool:
-    """Whether the stack's own state says that this is being done to a resource right now."""
+    """Return whether the stack's state lists this operation as pending for a resource."""
     file = site.folder / "state" / ".pulumi" / "stacks" / "swarm" / "lab.json"
     try:
-        # They come last. The rest is not parsed: this is asked many times a second.
+        # Pending operations come last. Skip parsing the rest, because this is called many times a second.
         listed = file.read_bytes().rpartition(b'"pending_operations":')
         operations = json.JSONDecoder().raw_decode(listed[2].decode().lstrip())[0] if listed[1] else []
     except (OSError, ValueError):
@@ -333,21 +333,21 @@ def pending(site: Site, kind: str, name: str, operation: str = "creating") -> bo
 
 
 def task_runs(site: Site, kind: str) -> bool:
-    """Whether the Proxmox VE API runs such a task right now, by its own record."""
-    begun: set[str] = set()
+    """Return whether the record of the Proxmox VE API shows a running task of this type."""
+    running: set[str] = set()
     for entry in Lab(site.folder).record():
         if entry.get("event") == "task-start" and entry["type"] == kind:
-            begun.add(entry["upid"])
+            running.add(entry["upid"])
         elif entry.get("event") == "task-end":
-            begun.discard(entry["upid"])
-    return bool(begun)
+            running.discard(entry["upid"])
+    return bool(running)
 
 
 def kill(site: Site, up: int, whole_group: bool) -> None:
-    """Kill the Pulumi of a running ``make up`` (process ``up``): the CLI alone, or everything that belongs to it."""
+    """Kill the Pulumi CLI of a running ``make up`` (process ``up``), or all its processes if ``whole_group`` is set."""
     session = int((site.folder / "run" / "session").read_text().split()[0])
     if whole_group:
-        os.killpg(up, signal.SIGKILL)  # make, our command, and what runs in the lab
+        os.killpg(up, signal.SIGKILL)  # make, proxmox-swarm and the processes in the lab
         for entry in Path("/proc").glob("[0-9]*/stat"):
             try:
                 fields = entry.read_text().rpartition(")")[2].split()

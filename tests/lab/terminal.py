@@ -1,4 +1,4 @@
-"""A command inside the lab as a person meets it: on a terminal, where it may ask."""
+"""Run an interactive command in the lab on a terminal."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from tests.lab.support import Site
 
 
 class Terminal:
-    """A command on a pseudo-terminal from ``with`` to its end, at which it is killed if it still runs."""
+    """Runs a command on a pseudo-terminal during a ``with`` block, and kills it at the end if it is still running."""
 
     def __init__(self, swarm: Site, *argv: str) -> None:
-        self._end, theirs = pty.openpty()
+        self._parent_fd, child_fd = pty.openpty()
         try:
-            self._process = swarm.open(*argv, terminal=theirs)
+            self._process = swarm.open(*argv, terminal=child_fd)
         finally:
-            os.close(theirs)
-        self._seen = b""
+            os.close(child_fd)
+        self._buffer = b""
 
     def __enter__(self) -> Self:
         return self
@@ -30,12 +30,12 @@ class Terminal:
     def __exit__(self, *_: object) -> None:
         self._process.kill()
         self._process.wait()
-        os.close(self._end)
+        os.close(self._parent_fd)
 
     @property
     def said(self) -> str:
-        """All that was seen so far: what it said, and what was typed."""
-        return self._seen.decode(errors="replace").replace("\r\n", "\n")
+        """The output so far, including echoed input."""
+        return self._buffer.decode(errors="replace").replace("\r\n", "\n")
 
     @property
     def screen(self) -> str:
@@ -68,35 +68,35 @@ class Terminal:
                 answered = len(screen) + 1  # a hidden prompt adds only a newline
                 self.type(answers[key])
             elif screen.endswith(": "):
-                assert select.select([self._end], [], [], 10)[0], f"unexpected prompt:\n{screen}"
+                assert select.select([self._parent_fd], [], [], 10)[0], f"unexpected prompt:\n{screen}"
         return self.ends(1)
 
     def shows(self, pattern: str, seconds: float = 90) -> re.Match[str]:
-        """The first match of a regular expression in what it says, once it is there."""
+        """Wait until the output matches a regular expression, and return the first match."""
         limit = time.monotonic() + seconds
         while (found := re.search(pattern, self.said)) is None:
             assert self._read(limit), f"it never said {pattern}:\n{self.said}"
         return found
 
     def type(self, line: str) -> None:
-        """What a person types, and Enter."""
-        os.write(self._end, f"{line}\n".encode())
+        """Type a line and press Enter."""
+        os.write(self._parent_fd, f"{line}\n".encode())
 
     def ends(self, seconds: float = 90) -> int:
-        """Its exit status, once it has ended by itself."""
+        """Wait for the command to exit, and return its exit status."""
         limit = time.monotonic() + seconds
         while self._read(limit):
             pass
         return self._process.wait(max(1.0, limit - time.monotonic()))
 
     def _read(self, limit: float) -> bool:
-        """Take what comes next; False when the command has ended, or the time is over."""
-        ready, _, _ = select.select([self._end], [], [], max(0.0, limit - time.monotonic()))
+        """Read more output. Return False if the command has exited or the deadline has passed."""
+        ready, _, _ = select.select([self._parent_fd], [], [], max(0.0, limit - time.monotonic()))
         if not ready:
             return False
         try:
-            more = os.read(self._end, 65536)
-        except OSError:  # nobody has the other end any more
+            chunk = os.read(self._parent_fd, 65536)
+        except OSError:  # all processes have closed the terminal
             return False
-        self._seen += more
-        return bool(more)
+        self._buffer += chunk
+        return bool(chunk)

@@ -1,6 +1,6 @@
-"""Witnesses of what a cluster goes through while something is done to it: they ask engines and disks, never our own code.
+"""Monitors that observe a cluster during a change. They query engines and disks, never the code under test.
 
-`QuorumWatch` asks every manager's engine twice a second; `Probe` writes to a replicated service all the time.
+`QuorumWatch` polls every manager's engine twice a second. `Probe` writes continuously to a replicated service.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from tests.lab.stream import Stream
 __all__ = ["Answer", "Moment", "Probe", "QuorumWatch", "moments"]
 
 HERE = Path(__file__).parent
-ASKED_EVERY = 0.5
-#: An answer older than this says nothing about now. An engine without a leader takes a second for one, see engine_asker.py.
-FRESH = 2.0
-#: Its own connection to each machine, given up soon when the machine is gone.
+POLL_INTERVAL = 0.5
+#: Seconds until an answer is stale. An engine without a leader takes a second per answer; see engine_asker.py.
+MAX_AGE = 2.0
+#: A separate connection to each machine, which times out quickly if the machine goes offline.
 SSH = (
     "ssh", "-o", "ConnectTimeout=5", "-o", "ServerAliveInterval=1", "-o", "ServerAliveCountMax=3", "-o", "LogLevel=ERROR",
 )  # fmt: skip
@@ -33,35 +33,35 @@ SSH = (
 
 @dataclass(frozen=True)
 class Answer:
-    """What one manager's engine said at one time (``time.time()``, which machines and tests share)."""
+    """One response of a manager's engine. ``at`` is ``time.time()``; machines and tests share a clock."""
 
     at: float
     manager: str
-    #: whether it takes itself for an active manager
+    #: whether the engine considers itself an active manager
     control: bool
-    #: the managers in raft, by name: whether the leader reaches each; None where it knows of no leader
+    #: whether the leader can reach each Raft member, by name; None if the engine knows no leader
     raft: dict[str, bool] | None
 
 
 @dataclass(frozen=True)
 class Moment:
-    """The managers at one time."""
+    """The state of the managers at one point in time."""
 
     at: float
-    #: the managers that are up: listed as reachable where an engine knows a leader, else those that answer as managers
+    #: the managers listed as reachable; without a leader, the engines that respond as managers
     reachable: frozenset[str]
-    #: the size of raft; None without a leader
+    #: the number of Raft members; None without a leader
     in_raft: int | None
     leader_known: bool
 
 
 def moments(answers: Iterable[Answer]) -> list[Moment]:
-    """What was so at each answer, from the newest of every manager that is not older than `FRESH`."""
+    """Return the state at the time of each answer, based on every manager's latest answer within `MAX_AGE`."""
     newest: dict[str, Answer] = {}
     found: list[Moment] = []
     for answer in sorted(answers, key=lambda a: a.at):
         newest[answer.manager] = answer
-        fresh = [a for a in newest.values() if answer.at - a.at <= FRESH]
+        fresh = [a for a in newest.values() if answer.at - a.at <= MAX_AGE]
         listing = max((a for a in fresh if a.raft is not None), key=lambda a: a.at, default=None)
         if listing is not None and listing.raft is not None:
             reachable = frozenset(name for name, reached in listing.raft.items() if reached)
@@ -73,10 +73,10 @@ def moments(answers: Iterable[Answer]) -> list[Moment]:
 
 
 class QuorumWatch:
-    """Asks every manager's engine twice a second from ``with`` to its end.
+    """Polls every manager's engine twice a second during a ``with`` block.
 
-    One process a manager stays on its machine and asks its engine there, over the engine's own socket: a ping for its
-    own place, the nodes for what the leader sees. A manager that is away answers nothing and is waited for.
+    A process on each manager queries the local engine socket: a ping for the engine's role, and the node list for the
+    leader's view. An offline manager yields no answers, and polling resumes when it returns.
     """
 
     def __init__(self, swarm: Project, managers: Iterable[str] = MANAGERS) -> None:
@@ -86,13 +86,17 @@ class QuorumWatch:
         self._streams: list[Stream] = []
 
     def __enter__(self) -> Self:
-        asker = (HERE / "engine_asker.py").read_text()
+        script = (HERE / "engine_asker.py").read_text()
         for name in self._managers:
-            command = (*SSH, f"ansible@{ADDRESS[name]}", f"sudo -n python3 -S -u - {ASKED_EVERY} <<'END'\n{asker}\nEND")
+            command = (
+                *SSH,
+                f"ansible@{ADDRESS[name]}",
+                f"sudo -n python3 -S -u - {POLL_INTERVAL} <<'END'\n{script}\nEND",
+            )
             self._streams.append(
                 Stream(
                     lambda command=command: self._swarm.open(*command),  # type: ignore[misc]
-                    lambda line, name=name: self._take(name, line),  # type: ignore[misc]
+                    lambda line, name=name: self._record_answer(name, line),  # type: ignore[misc]
                     pause=0.3,
                 )
             )
@@ -105,49 +109,49 @@ class QuorumWatch:
         self._streams.clear()
 
     def _await_all(self) -> None:
-        """Return when all have answered, so that nothing begins unseen; managers that are away may stay so."""
+        """Wait for an answer from every manager, so that no event is missed. Offline managers are not an error."""
         limit = time.monotonic() + 30
         while {a.manager for a in tuple(self._answers)} != set(self._managers) and time.monotonic() < limit:
             time.sleep(0.05)
 
-    def _take(self, manager: str, line: str) -> None:
-        with suppress(ValueError, KeyError):  # a line that broke off
-            said = json.loads(line)
-            self._answers.append(Answer(said["at"], manager, said["control"], said["raft"]))
+    def _record_answer(self, manager: str, line: str) -> None:
+        with suppress(ValueError, KeyError):  # a truncated line
+            result = json.loads(line)
+            self._answers.append(Answer(result["at"], manager, result["control"], result["raft"]))
 
     def moments(self, since: float = 0.0) -> list[Moment]:
-        """What was seen from a time on (``time.time()``)."""
+        """Return the observations at or after ``since`` (``time.time()``)."""
         return [moment for moment in moments(tuple(self._answers)) if moment.at >= since]
 
     def fewest(self, since: float = 0.0) -> Moment:
-        """The moment with the fewest reachable managers; the first of them where there are several."""
+        """Return the first moment with the fewest reachable managers."""
         return min(self.moments(since), key=lambda moment: len(moment.reachable))
 
-    def most_away(self, since: float = 0.0) -> frozenset[str]:
-        """The most managers that were away at once."""
+    def most_offline(self, since: float = 0.0) -> frozenset[str]:
+        """Return the largest set of managers that were offline at the same time."""
         return max((frozenset(self._managers) - m.reachable for m in self.moments(since)), key=len)
 
     def leaderless(self, since: float = 0.0) -> float:
-        """The longest time, in seconds, in which no engine knew a leader: an election, or worse."""
-        longest, begun = 0.0, None
+        """Return the longest time, in seconds, without a known leader: an election or a lost quorum."""
+        longest, start_time = 0.0, None
         for moment in self.moments(since):
             if moment.leader_known:
-                begun = None
+                start_time = None
             else:
-                begun = moment.at if begun is None else begun
-                longest = max(longest, moment.at - begun)
+                start_time = moment.at if start_time is None else start_time
+                longest = max(longest, moment.at - start_time)
         return longest
 
-    def unseen(self, since: float = 0.0) -> float:
-        """The longest time, in seconds, in which nobody answered at all: how far the rest can be trusted."""
+    def longest_poll_gap(self, since: float = 0.0) -> float:
+        """Return the longest gap between answers, in seconds. It limits how reliable the other results are."""
         times = [moment.at for moment in self.moments(since)]
         return max((later - earlier for earlier, later in itertools.pairwise(times)), default=float("inf"))
 
-    def told(self, since: float = 0.0) -> str:
-        """All of it in a line, for messages."""
+    def summary(self, since: float = 0.0) -> str:
+        """Return a one-line summary for assertion messages."""
         fewest = self.fewest(since)
         return (
             f"fewest reachable {len(fewest.reachable)} ({', '.join(sorted(fewest.reachable))}) at {fewest.at:.1f}, "
-            f"no leader for {self.leaderless(since):.1f} s, nobody asked for {self.unseen(since):.1f} s, "
+            f"no leader for {self.leaderless(since):.1f} s, nobody asked for {self.longest_poll_gap(since):.1f} s, "
             f"{len(self.moments(since))} answers"
         )

@@ -12,20 +12,20 @@ from tests.lab.support import Site
 
 
 class Workstation(Site):
-    """A machine in the hosts' network that has the package, no clone of the project, and has never heard of the lab."""
+    """A machine in the hosts' network with the installed package, but no project clone and no lab settings."""
 
     def __init__(self, lab: Site, folder: Path) -> None:
         super().__init__(lab.folder, folder / "project")
         inside = lab.environment_inside()
-        own = ("PULUMI", "PROXMOX", "DOCKER", "SSL_", "REQUESTS_", "CURL_", "SSH_")
+        excluded_prefixes = ("PULUMI", "PROXMOX", "DOCKER", "SSL_", "REQUESTS_", "CURL_", "SSH_")
         self.home = folder / "home"
         installed = folder / "installed"
         wheel.install(wheel.build(folder), installed)
         self._inside = {
-            **{name: value for name, value in inside.items() if not name.startswith(own)},
+            **{name: value for name, value in inside.items() if not name.startswith(excluded_prefixes)},
             "HOME": str(self.home),
             "PYTHONPATH": str(installed),
-            "PULUMI_HOME": str(self.home / ".pulumi"),  # the CLI takes the account's home, whatever HOME says
+            "PULUMI_HOME": str(self.home / ".pulumi"),  # the CLI ignores HOME and uses the account's home
             "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache")),
         }
         self.project.mkdir()

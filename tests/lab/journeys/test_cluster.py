@@ -7,12 +7,12 @@ import pytest
 
 from tests.lab.leaks import leaks
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import assert_whole, kill, pending, taken, until, user_labels
+from tests.lab.support import assert_healthy, kill, pending, taken, until, user_labels
 from tests.lab.watch import QuorumWatch
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.scenario]
 
-#: FIRST founds the swarm. DATA is the node with a data disk; it is on the same host, so the two can swap roles.
+#: FIRST initializes the swarm. DATA has a data disk and is on the same host, so the two can swap roles.
 FIRST, SECOND, SURVIVOR = MANAGERS
 DATA, ADDED = "docker-infra-1", "swarmpit-mgmt"
 MANAGER = ADDRESS[SURVIVOR]
@@ -20,7 +20,7 @@ FILE = "$(docker volume inspect -f '{{.Mountpoint}}' kept)/file"
 
 
 class Cluster(Project):
-    """A project whose changes add up from step to step."""
+    """A project whose changes accumulate from step to step."""
 
     def __init__(self, lab, project):
         super().__init__(lab, project, [*MANAGERS, DATA])
@@ -31,18 +31,18 @@ class Cluster(Project):
         (self.settings["nodes"].setdefault(node, {}) if node else self.settings).update(keys)
         self.declare(**self.settings)
 
-    def ask(self, script):
+    def on_manager(self, script):
         return self.ssh(MANAGER, script).strip()
 
     def node_ids(self):
         return {name: node["ID"] for name, node in self.nodes(MANAGER).items()}
 
-    def assert_whole(self):
-        assert_whole(self, address=MANAGER)
+    def assert_healthy(self):
+        assert_healthy(self, address=MANAGER)
 
     def drained_since(self, start):
         """The nodes that the engine saw set to drain."""
-        events = self.ask(f"docker events --since {start:.0f} --until 0s --filter type=node --format json")
+        events = self.on_manager(f"docker events --since {start:.0f} --until 0s --filter type=node --format json")
         changes = [json.loads(line)["Actor"]["Attributes"] for line in events.splitlines()]
         return {change["name"] for change in changes if change.get("availability.new") == "drain"}
 
@@ -55,7 +55,7 @@ def cluster(site, tmp_path_factory):
 def test_first_up(cluster):
     cluster.make("up")
 
-    cluster.assert_whole()
+    cluster.assert_healthy()
     outputs = cluster.outputs()
     assert outputs["clusterId"] == cluster.engine(MANAGER)["Cluster"]["ID"]
     assert {node["name"]: node["id"] for node in outputs["nodes"]} == cluster.node_ids()
@@ -64,7 +64,7 @@ def test_first_up(cluster):
     cluster.run("proxmox-swarm", "status")
 
     cluster.add_image()
-    cluster.ask(
+    cluster.on_manager(
         "docker service create --quiet --detach --no-resolve-image --mode global --stop-signal KILL --name web sleeper"
     )
     until(lambda: len(cluster.tasks("web", MANAGER)) == len(cluster.names), 60, "a task on every node")
@@ -77,7 +77,7 @@ def test_second_up_is_empty(cluster):
 
 
 def test_label_and_token_rotation_by_plain_pulumi(cluster):
-    tokens = {role: cluster.ask(f"docker swarm join-token -q {role}") for role in ("worker", "manager")}
+    tokens = {role: cluster.on_manager(f"docker swarm join-token -q {role}") for role in ("worker", "manager")}
     cluster.change(DATA, labels={"rack": "2"})
     cluster.change(cluster={"rotate": {"worker": 2}})
 
@@ -87,20 +87,20 @@ def test_label_and_token_rotation_by_plain_pulumi(cluster):
     assert set(previewed.values()) == {"update"}
 
     assert user_labels(cluster.nodes()[DATA]["Spec"]) == {"storage": "ssd", "rack": "2"}
-    assert cluster.ask("docker swarm join-token -q worker") != tokens["worker"]
-    assert cluster.ask("docker swarm join-token -q manager") == tokens["manager"]
+    assert cluster.on_manager("docker swarm join-token -q worker") != tokens["worker"]
+    assert cluster.on_manager("docker swarm join-token -q manager") == tokens["manager"]
 
 
 def test_drift_is_repaired(cluster):
     daemon = cluster.ssh(ADDRESS[DATA], "cat /etc/docker/daemon.json")
     cluster.ssh(ADDRESS[DATA], "echo '{}' > /etc/docker/daemon.json")
-    cluster.ask(f"docker node update --label-add rack=9 --availability pause {DATA}")
+    cluster.on_manager(f"docker node update --label-add rack=9 --availability pause {DATA}")
 
     cluster.make("up")
 
     assert cluster.ssh(ADDRESS[DATA], "cat /etc/docker/daemon.json") == daemon
     assert cluster.nodes()[DATA]["Spec"]["Labels"]["rack"] == "2"
-    cluster.assert_whole()
+    cluster.assert_healthy()
 
 
 def test_a_manager_and_a_worker_swap_roles(cluster):
@@ -112,7 +112,7 @@ def test_a_manager_and_a_worker_swap_roles(cluster):
         cluster.up()
     assert min(moment.in_raft for moment in watch.moments() if moment.in_raft) == 3, "promote first, then demote"
 
-    cluster.assert_whole()
+    cluster.assert_healthy()
     assert [cluster.engine(ADDRESS[name])["ControlAvailable"] for name in (FIRST, DATA)] == [False, True]
     assert cluster.node_ids() == ids
 
@@ -124,7 +124,7 @@ def test_a_rebuild_keeps_the_data_disk(cluster):
 
     cluster.make("up")
 
-    cluster.assert_whole()
+    cluster.assert_healthy()
     assert cluster.drained_since(start) == {DATA}
     assert {name for name, found in cluster.node_ids().items() if found != ids[name]} == {DATA}
     assert cluster.ssh(ADDRESS[DATA], f"test ! -e /root/old && cat {FILE}") == "data\n"
@@ -143,7 +143,7 @@ def test_a_killed_up_is_resumed(cluster, tmp_path):
 
     cluster.make("up")
 
-    cluster.assert_whole()
+    cluster.assert_healthy()
     assert {node["name"]: node["id"] for node in cluster.outputs()["nodes"]} == cluster.node_ids()
 
 
@@ -157,12 +157,12 @@ def test_a_protected_node_is_removed_only_by_name(cluster):
     assert refused.returncode != 0 and f"--remove {ADDED}" in refused.stderr, refused.stderr
     assert cluster.nodes(MANAGER)[ADDED]["Status"]["State"] == "ready"
 
-    said = cluster.run("proxmox-swarm", "up", "--remove", ADDED).stdout
+    output = cluster.run("proxmox-swarm", "up", "--remove", ADDED).stdout
 
-    removed = [line.split()[1:3] for line in said.splitlines() if line.startswith("removed")]
-    assert {kind for kind, name in removed if name.rstrip(":") == ADDED} == {"node", "VM"}, said
+    removed = [line.split()[1:3] for line in output.splitlines() if line.startswith("removed")]
+    assert {kind for kind, name in removed if name.rstrip(":") == ADDED} == {"node", "VM"}, output
     assert ADDRESS[ADDED] not in (cluster.folder / "known_hosts").read_text().split()
-    cluster.assert_whole()
+    cluster.assert_healthy()
     assert cluster.drained_since(start) == {ADDED}
     assert ADDED not in cluster.machines()
 
@@ -174,12 +174,12 @@ def test_backup(cluster, tmp_path):
     manifest = json.loads(cluster.run("tar", "-xOf", str(file), "manifest.json").stdout)
     assert manifest["cluster_id"] == cluster.engine(MANAGER)["Cluster"]["ID"]
     assert file.stat().st_mode & 0o777 == 0o600
-    cluster.assert_whole()
+    cluster.assert_healthy()
 
 
 def test_recover_after_losing_two_managers(cluster, tmp_path):
     identity = "docker info --format '{{.Swarm.Cluster.ID}}' && docker service ls -q"
-    before = cluster.ask(identity)
+    before = cluster.on_manager(identity)
     recover = ("proxmox-swarm", "recover", "--yes", "--to", str(tmp_path / "survivor.backup"))
     cluster.destroy_machine(VM_ID[SECOND])
     assert cluster.exec(*recover, check=False).returncode != 0, "two of three managers are a quorum"
@@ -190,12 +190,12 @@ def test_recover_after_losing_two_managers(cluster, tmp_path):
     assert cluster.engine(MANAGER)["Managers"] == 1
     cluster.make("up")
 
-    cluster.assert_whole()
-    assert cluster.ask(identity) == before
+    cluster.assert_healthy()
+    assert cluster.on_manager(identity) == before
     assert cluster.ssh(ADDRESS[DATA], f"cat {FILE}") == "data\n"
 
 
-def test_the_state_holds_no_secret_in_clear(cluster):
+def test_the_state_holds_no_plaintext_secret(cluster):
     files = [file for file in (cluster.folder / "state").rglob("*") if file.is_file()]
     newest = sorted(files, key=lambda file: file.stat().st_mtime)[-10:]
     assert len(newest) == 10
@@ -206,7 +206,7 @@ def test_the_state_holds_no_secret_in_clear(cluster):
 
 def test_destroy_leaves_nothing(cluster):
     assert cluster.exec("proxmox-swarm", "destroy", "--yes", check=False).returncode != 0, "the stack is protected"
-    cluster.assert_whole()
+    cluster.assert_healthy()
 
     cluster.exec("proxmox-swarm", "destroy", "--confirm", "lab")
 

@@ -7,7 +7,7 @@ import pytest
 from tests.lab.leaks import leaks
 from tests.lab.project import ADDRESS, Project
 from tests.lab.stacks.shop import MANAGER, TOKEN, Shop, fields_in
-from tests.lab.support import assert_whole, until
+from tests.lab.support import assert_healthy, until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.scenario]
 
@@ -39,7 +39,7 @@ def status(shop):
     return done.returncode
 
 
-def test_a_stack_with_a_secret_a_config_and_a_network_answers(shop):
+def test_a_stack_with_a_secret_a_config_and_a_network_serves_its_page(shop):
     shop.swarm.make("up")
 
     assert shop.replicas() == "3/3"
@@ -59,18 +59,18 @@ def test_a_one_line_change_updates_one_field(shop):
     assert fields_in(shop.swarm.up().stdout) == {"shop_web": "~env"}
 
     assert "COLOUR=green" in shop.container()["Env"]
-    assert shop.ask("docker service inspect -f '{{.UpdateStatus.State}}' shop_web").strip() == "completed"
+    assert shop.on_manager("docker service inspect -f '{{.UpdateStatus.State}}' shop_web").strip() == "completed"
     assert tasks(shop, "shop_helper") == helper
 
 
 def test_a_secret_is_rotated(shop):
-    before = shop.ask("docker secret ls -q").split()
+    before = shop.on_manager("docker secret ls -q").split()
     shop.set_secret(TOKEN)
 
     output = shop.swarm.up("--diff").stdout
 
     assert secrets_in_containers(shop) == {TOKEN}
-    after = shop.ask("docker secret ls -q").split()
+    after = shop.on_manager("docker secret ls -q").split()
     assert len(after) == 1 and after != before
     assert leaks(output.encode() + json.dumps(shop.swarm.state()).encode(), TOKEN.encode()) == []
 
@@ -112,11 +112,11 @@ def test_up_works_while_a_host_is_offline(shop):
     swarm.faults.host_up(WORKERS_HOST)
     until(lambda: swarm.nodes()[WORKER]["Status"]["State"] == "ready", 120, "the worker is back")
     swarm.make("up")
-    assert_whole(swarm, managers=1)
+    assert_healthy(swarm, managers=1)
     assert swarm.nodes()[WORKER]["ID"] == worker
 
 
-def test_a_host_that_is_lost_for_good_is_forgotten(shop):
+def test_forget_host_removes_a_permanently_lost_host(shop):
     swarm = shop.swarm
     swarm.faults.add("host-lost", host=WORKERS_HOST)
     until(lambda: swarm.nodes()[WORKER]["Status"]["State"] == "down", 120, "the worker is down")
@@ -126,5 +126,5 @@ def test_a_host_that_is_lost_for_good_is_forgotten(shop):
     swarm.run("proxmox-swarm", "forget-host", WORKERS_HOST, "--yes")
     swarm.make("up")
 
-    assert_whole(swarm, managers=1)
+    assert_healthy(swarm, managers=1)
     until(lambda: list(tasks(shop).values()) == [MANAGER] * 3, 60, "all tasks on the manager")

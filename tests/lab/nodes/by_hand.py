@@ -1,6 +1,6 @@
-"""A cluster as people built them before: machines by plain API calls, the swarm by commands over SSH.
+"""Build a cluster manually: the VMs with plain API calls, and the swarm with commands over SSH.
 
-``python -m tests.lab.nodes.by_hand <JSON>`` runs inside the lab and makes the machines; the rest is typed by the tests.
+``python -m tests.lab.nodes.by_hand <JSON>`` runs in the lab and creates the VMs. The tests run the other commands.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ IMAGE = "debian-by-hand.raw"
 
 @dataclass(frozen=True)
 class Machine:
-    """One machine as somebody clicked it together."""
+    """A manually configured VM."""
 
     name: str
     host: str
@@ -37,36 +37,36 @@ class Machine:
 
 
 def create(project: Any, machines: list[Machine]) -> None:
-    """Make and start machines from inside the lab, by the API alone; log in to each once, as people do."""
-    words = json.dumps([asdict(machine) for machine in machines])
-    project.exec("python", "-m", "tests.lab.nodes.by_hand", words)
+    """Create and start VMs from inside the lab using only the API, and log in to each once, as a user would."""
+    argument = json.dumps([asdict(machine) for machine in machines])
+    project.exec("python", "-m", "tests.lab.nodes.by_hand", argument)
     with ThreadPoolExecutor(len(machines)) as threads:
         list(threads.map(lambda machine: _first_login(project, machine.address), machines))
 
 
 def _first_login(project: Any, address: str) -> None:
     limit = time.monotonic() + 120
-    trusting = ("ssh", "-o", "StrictHostKeyChecking=accept-new", f"debian@{address}")
-    # The account that Ansible uses, as a first playbook makes it.
+    ssh = ("ssh", "-o", "StrictHostKeyChecking=accept-new", f"debian@{address}")
+    # Create the account for Ansible, as a bootstrap playbook would.
     script = (
         "sudo useradd -m -s /bin/bash ansible && sudo cp -r .ssh /home/ansible/ && sudo chown -R ansible: /home/ansible"
         " && echo 'ansible ALL=(ALL) NOPASSWD:ALL' | sudo tee /etc/sudoers.d/ansible >/dev/null"
     )
-    while project.exec(*trusting, script, check=False).returncode != 0:
+    while project.exec(*ssh, script, check=False).returncode != 0:
         assert time.monotonic() < limit, f"{address} does not let us in"
         time.sleep(0.5)
 
 
 def main() -> None:
-    """Make the machines that the first argument describes, side by side."""
+    """Create the VMs that the first argument describes, in parallel."""
     machines = [Machine(**entry) for entry in json.loads(sys.argv[1])]
-    written = yaml.safe_load((Path(os.environ["PROXMOX_SWARM_LAB"]) / "settings.yaml").read_text())
+    settings = yaml.safe_load((Path(os.environ["PROXMOX_SWARM_LAB"]) / "settings.yaml").read_text())
     user, _, rest = os.environ["PROXMOX_VE_API_TOKEN"].partition("!")
     name, _, secret = rest.partition("=")
     api = ProxmoxAPI(
         "192.168.2.11", user=user, token_name=name, token_value=secret, verify_ssl=os.environ["SSL_CERT_FILE"]
     )
-    image = written["proxmox"]["image"]
+    image = settings["proxmox"]["image"]
     for host in {machine.host for machine in machines}:
         node = api.nodes(host)
         _wait(
@@ -80,10 +80,10 @@ def main() -> None:
             ),
         )
     with ThreadPoolExecutor(len(machines)) as threads:
-        list(threads.map(lambda machine: _make(api, machine, written["access"]["keys"][0]), machines))
+        list(threads.map(lambda machine: _create_vm(api, machine, settings["access"]["keys"][0]), machines))
 
 
-def _make(api: Any, machine: Machine, key: str) -> None:
+def _create_vm(api: Any, machine: Machine, key: str) -> None:
     node = api.nodes(machine.host)
     last = machine.address.rpartition(".")[2]
     values: dict[str, Any] = {

@@ -9,7 +9,7 @@ from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.support import until
 
 NODE = "docker-app-1"
-AT = ADDRESS[NODE]
+NODE_ADDRESS = ADDRESS[NODE]
 UNIT = "/etc/systemd/system/var-lib-data.mount"
 BY_ID = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_"
 FILE = "$(docker volume inspect kept --format '{{.Mountpoint}}')/file"
@@ -21,7 +21,7 @@ def swarm(site, tmp_path_factory):
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [NODE])
     project.declare(nodes={NODE: {"data": 1}})
     project.make("up")
-    project.ssh(AT, f"docker volume create kept && echo rows > {FILE}")
+    project.ssh(NODE_ADDRESS, f"docker volume create kept && echo rows > {FILE}")
     return project
 
 
@@ -36,8 +36,8 @@ def cold_start(swarm, version, nodes=(NODE,)):
         until(lambda at=at: swarm.ssh(at, "systemctl is-system-running --wait", check=False).strip(), 120, "booted")
 
 
-def as_released(swarm, nodes=(NODE,)):
-    """Put units and state back to what earlier versions wrote."""
+def revert_to_earlier_release(swarm, nodes=(NODE,)):
+    """Revert the mount units and the state to the format of earlier versions."""
     for node in nodes:
         name = f"{BY_ID}data-{VM_ID[node] + 500}"
         swarm.ssh(ADDRESS[node], f"sed -i 's|^What=.*|What={name}|' {UNIT} && systemctl daemon-reload")
@@ -51,29 +51,29 @@ def as_released(swarm, nodes=(NODE,)):
 
 
 def test_a_new_node_finds_its_disk_under_version_9(swarm):
-    assert swarm.ssh(AT, "ls /dev/disk/by-id/*").split() == [f"{BY_ID}drive-scsi1"]
-    serial, uuid = swarm.ssh(AT, "lsblk -dno SERIAL,UUID $(findmnt -no SOURCE /var/lib/data)").split()
+    assert swarm.ssh(NODE_ADDRESS, "ls /dev/disk/by-id/*").split() == [f"{BY_ID}drive-scsi1"]
+    serial, uuid = swarm.ssh(NODE_ADDRESS, "lsblk -dno SERIAL,UUID $(findmnt -no SOURCE /var/lib/data)").split()
     assert serial == "data-4600"
-    assert f"What=/dev/disk/by-uuid/{uuid}\n" in swarm.ssh(AT, f"cat {UNIT}")
+    assert f"What=/dev/disk/by-uuid/{uuid}\n" in swarm.ssh(NODE_ADDRESS, f"cat {UNIT}")
 
 
 def test_plain_pulumi_up_converts_a_running_node_without_a_restart(swarm):
     cold_start(swarm, "8.4")
-    assert swarm.ssh(AT, "ls /dev/disk/by-id/*").split() == [f"{BY_ID}data-4600"]
-    as_released(swarm)
-    before = swarm.ssh(AT, STARTED)
+    assert swarm.ssh(NODE_ADDRESS, "ls /dev/disk/by-id/*").split() == [f"{BY_ID}data-4600"]
+    revert_to_earlier_release(swarm)
+    before = swarm.ssh(NODE_ADDRESS, STARTED)
     swarm.up()
-    assert "What=/dev/disk/by-uuid/" in swarm.ssh(AT, f"cat {UNIT}")
-    assert swarm.ssh(AT, STARTED) == before
+    assert "What=/dev/disk/by-uuid/" in swarm.ssh(NODE_ADDRESS, f"cat {UNIT}")
+    assert swarm.ssh(NODE_ADDRESS, STARTED) == before
     assert swarm.steps() == {}
 
 
 def test_up_repairs_a_node_whose_host_was_upgraded_first(swarm):
-    as_released(swarm)
+    revert_to_earlier_release(swarm)
     cold_start(swarm, "9")
-    assert swarm.ssh(AT, "systemctl is-active docker", check=False).strip() == "inactive"
+    assert swarm.ssh(NODE_ADDRESS, "systemctl is-active docker", check=False).strip() == "inactive"
     swarm.make("up")
-    assert swarm.ssh(AT, f"cat {FILE}") == "rows\n"
+    assert swarm.ssh(NODE_ADDRESS, f"cat {FILE}") == "rows\n"
     assert [row[1:3] for row in swarm.summary()] == [("Ready", "Active")]
 
 
@@ -82,9 +82,9 @@ def test_up_repairs_a_majority_of_the_managers(swarm):
     swarm.names = list(MANAGERS)
     swarm.declare(nodes={node: {"data": 1} for node in majority})
     swarm.make("up")
-    as_released(swarm, majority)
+    revert_to_earlier_release(swarm, majority)
     cold_start(swarm, "9", majority)
-    assert swarm.ssh(AT, "systemctl is-active docker", check=False).strip() == "inactive"
+    assert swarm.ssh(NODE_ADDRESS, "systemctl is-active docker", check=False).strip() == "inactive"
     swarm.make("up")
-    assert swarm.ssh(AT, f"cat {FILE}") == "rows\n"
+    assert swarm.ssh(NODE_ADDRESS, f"cat {FILE}") == "rows\n"
     assert [row[1:3] for row in swarm.summary()] == [("Ready", "Active")] * 3

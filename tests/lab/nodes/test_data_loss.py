@@ -89,13 +89,13 @@ def test_a_rebuild_is_refused_before_any_node_changes(swarm):
     assert marked(swarm) == FOLDERS
 
 
-def test_a_replacement_that_pulumi_is_asked_for_is_refused_too(swarm):
+def test_pulumi_up_replace_is_refused_if_it_would_lose_data(swarm):
     declare(swarm, {})
     assert f"--allow-data-loss {WORKER}" in swarm.refused("--replace", f"**VmLegacy::{WORKER}")
     assert marked(swarm) == FOLDERS
 
 
-def test_the_setting_guards_the_volumes_on_a_deleted_data_disk(swarm):
+def test_the_volume_loss_guard_protects_the_volumes_on_a_deleted_data_disk(swarm):
     declare(swarm, {"data": 0}, guards={"volumeLoss": False})
     assert "app_data" in swarm.refused()
 
@@ -105,7 +105,7 @@ def test_a_power_cycle_names_the_anonymous_volume(swarm):
     assert plan(swarm).keys() == {"app_db:/anonymous"}
 
 
-def test_an_allowed_rebuild_deletes_what_the_plan_names(swarm):
+def test_an_allowed_rebuild_deletes_the_data_listed_in_the_plan(swarm):
     declare(swarm, {"generation": 2})
     assert plan(swarm, "--allow-data-loss", WORKER).keys() == {"/srv/db", "/opt", "app_db:/anonymous"}
     assert "/srv/db" in swarm.run("proxmox-swarm", "up", "-s", "lab", "--allow-data-loss", WORKER).stdout

@@ -1,4 +1,4 @@
-"""What a VM keeps in Proxmox VE across a rebuild: its PCI and USB devices, and its place in backup jobs."""
+"""A VM keeps its PCI and USB devices and its membership in Proxmox VE backup jobs across a rebuild."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def declare(swarm, worker, **other):
     swarm.declare(proxmox={"protect": True}, nodes={WORKER: worker}, **other)
 
 
-def boot(swarm):
+def boot_time(swarm):
     return swarm.ssh(ADDRESS[WORKER], 'cut -d" " -f22 /proc/1/stat')
 
 
@@ -38,8 +38,8 @@ def engine_id(swarm):
     return swarm.ssh(ADDRESS[WORKER], "docker info --format {{.ID}}")
 
 
-def in_force(swarm):
-    """The mappings of the running VM, without changes that wait for its next start."""
+def active_mappings(swarm):
+    """Return the mappings of the running VM, without pending changes."""
     config = json.loads(swarm.api("GET", f"nodes/pve01/qemu/{VM_ID[WORKER]}/config?current=1"))["data"]
     return {key: found[1] for key, value in config.items() if (found := re.search(r"mapping=(\w+)", str(value)))}
 
@@ -49,28 +49,28 @@ def backed_up(swarm):
 
 
 def test_a_mapping_that_does_not_exist_is_refused_before_the_node_is_stopped(swarm):
-    before = boot(swarm)
+    before = boot_time(swarm)
     declare(swarm, DEVICES)
     done = swarm.up(check=False)
     assert done.returncode != 0 and "/mapping/pci/gpu" in done.stdout and "/mapping/usb/zigbee" in done.stdout
-    assert (boot(swarm), in_force(swarm)) == (before, {})
+    assert (boot_time(swarm), active_mappings(swarm)) == (before, {})
 
 
 def test_usb_is_plugged_in_without_a_restart(swarm):
     swarm.api("POST", "cluster/mapping/usb?id=zigbee&map=node=pve01,id=10c4:ea60")
-    before = boot(swarm)
+    before = boot_time(swarm)
     declare(swarm, {"usb": ["zigbee"]})
     assert "zigbee" in swarm.exec(".venv/bin/proxmox-swarm", "plan", "--stack", "lab").stdout
     swarm.up()
-    assert (boot(swarm), in_force(swarm)) == (before, {"usb0": "zigbee"})
+    assert (boot_time(swarm), active_mappings(swarm)) == (before, {"usb0": "zigbee"})
 
 
 def test_pci_is_attached_by_a_restart(swarm):
     swarm.api("POST", "cluster/mapping/pci?id=gpu&map=node=pve01,path=0000:00:02.0,id=8086:4680")
-    before = boot(swarm)
+    before = boot_time(swarm)
     declare(swarm, DEVICES)
     swarm.up()
-    assert boot(swarm) != before and in_force(swarm) == {"hostpci0": "gpu", "usb0": "zigbee"}
+    assert boot_time(swarm) != before and active_mappings(swarm) == {"hostpci0": "gpu", "usb0": "zigbee"}
     swarm.refresh()
     assert swarm.steps() == {}
 
@@ -98,11 +98,11 @@ def test_the_service_in_the_manual_can_open_a_device(swarm):
 def test_a_replicated_vm_is_refused_before_it_leaves_the_swarm(swarm):
     job = f"{VM_ID[WORKER]}-0"
     swarm.api("POST", f"cluster/replication?id={job}&target=pve03&type=local")
-    before = boot(swarm)
+    before = boot_time(swarm)
     declare(swarm, {**DEVICES, "generation": 2})
     done = swarm.up(check=False)
     assert done.returncode != 0 and f"pvesr delete {job}" in done.stdout
-    assert boot(swarm) == before and [row[1:3] for row in swarm.summary()] == [("Ready", "Active")] * 2
+    assert boot_time(swarm) == before and [row[1:3] for row in swarm.summary()] == [("Ready", "Active")] * 2
     swarm.api("DELETE", f"cluster/replication/{job}")
     until(lambda: job not in swarm.api("GET", "cluster/replication"), 30, "the removal of the job")
 
@@ -111,19 +111,19 @@ def test_a_rebuilt_vm_has_its_devices_and_is_still_backed_up(swarm):
     before = engine_id(swarm)
     done = swarm.up()
     assert engine_id(swarm) != before
-    assert in_force(swarm) == {"hostpci0": "gpu", "usb0": "zigbee"} and "qm set" not in done.stdout
+    assert active_mappings(swarm) == {"hostpci0": "gpu", "usb0": "zigbee"} and "qm set" not in done.stdout
     assert backed_up(swarm) == [f"{VM_ID[MANAGER]},{VM_ID[WORKER]}"]
 
 
 def test_devices_that_are_no_longer_declared_are_detached(swarm):
     declare(swarm, {"generation": 2})
     swarm.up()
-    assert in_force(swarm) == {}
+    assert active_mappings(swarm) == {}
     swarm.refresh()
     assert swarm.steps() == {}
 
 
-def test_a_vm_that_is_gone_for_good_leaves_the_job(swarm):
+def test_a_removed_vm_is_removed_from_the_backup_job(swarm):
     declare(swarm, None)
     swarm.exec(".venv/bin/proxmox-swarm", "up", "--stack", "lab", "--remove", WORKER)
     assert backed_up(swarm) == [str(VM_ID[MANAGER])]

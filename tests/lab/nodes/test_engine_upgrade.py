@@ -1,4 +1,4 @@
-"""Another ``docker.version`` on a running swarm: its engines are replaced in turn, and a service goes on meanwhile."""
+"""Changing ``docker.version`` upgrades the engines of a swarm one at a time, while a service keeps running."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, Project
 from tests.lab.stream import Stream
-from tests.lab.support import assert_whole, kill, pending, until
+from tests.lab.support import assert_healthy, kill, pending, until
 
 pytestmark = pytest.mark.long
 
@@ -22,19 +22,19 @@ NODES = (*MANAGERS, WORKER)
 #: The versions of the packages that this module builds. The third does not start.
 FIRST, SECOND, BROKEN, THIRD = "29.8.1", "29.9.0", "29.9.1", "29.9.2"
 PACKAGES = (Path(__file__).parent / "docker_packages.py").read_text()
-FULL = "5:{}-1~debian.13~trixie"
-#: Docker's own packages in the place of the distribution's, as on a node that was made from an image without Docker.
+PACKAGE_VERSION = "5:{}-1~debian.13~trixie"
+#: Replaces the distribution's packages with Docker's, as on a node created from an image without Docker.
 INSTALL = f"""
 export DEBIAN_FRONTEND=noninteractive
 rm -f /etc/apt/sources.list /etc/apt/sources.list.d/*
 echo "deb [trusted=yes] http://{ADDRESS[WORKER]}:8099 ./" > /etc/apt/sources.list.d/docker.list
 echo 'Acquire::http::Proxy::{ADDRESS[WORKER]} "DIRECT";' > /etc/apt/apt.conf.d/99-direct
 apt-get -q update
-apt-get -q -y install docker-ce={FULL.format(FIRST)} docker-ce-cli={FULL.format(FIRST)} containerd.io
+apt-get -q -y install docker-ce={PACKAGE_VERSION.format(FIRST)} docker-ce-cli={PACKAGE_VERSION.format(FIRST)} containerd.io
 apt-mark hold docker-ce docker-ce-cli containerd.io
 """
 REPLICAS = 3
-#: On a node: how many processes of the service it has, a line each time. Its engine is away for a while.
+#: Runs on a node and repeatedly prints the number of the service's processes. It works while the engine is down.
 COUNT = r"""
 import glob, time
 def command(path):
@@ -49,20 +49,20 @@ while True:
 
 
 def versions(swarm: Project) -> dict[str, str]:
-    """What each engine itself tells of its version; the distribution's addition is of the binary that stands in."""
+    """Return each engine's version, without the distribution suffix of the repackaged binary."""
     found: dict[str, str] = {}
-    ask = "docker version --format '{{.Server.Version}}'"
+    command = "docker version --format '{{.Server.Version}}'"
     swarm.everywhere(
-        lambda address: found.update({address: swarm.ssh(address, ask, check=False).partition("+")[0].strip()})
+        lambda address: found.update({address: swarm.ssh(address, command, check=False).partition("+")[0].strip()})
     )
     return {name: found[ADDRESS[name]] for name in NODES}
 
 
-def order(swarm: Project) -> list[str]:
+def start_order(swarm: Project) -> list[str]:
     """The nodes in the order in which their engines were started."""
     found: dict[str, int] = {}
-    ask = "systemctl show --value --property=ActiveEnterTimestampMonotonic docker"
-    swarm.everywhere(lambda address: found.update({address: int(swarm.ssh(address, ask))}))
+    command = "systemctl show --value --property=ActiveEnterTimestampMonotonic docker"
+    swarm.everywhere(lambda address: found.update({address: int(swarm.ssh(address, command))}))
     return sorted(NODES, key=lambda name: found[ADDRESS[name]])
 
 
@@ -71,10 +71,10 @@ def leader(swarm: Project) -> str:
 
 
 @contextmanager
-def watched(swarm: Project) -> Iterator[list[int]]:
-    """How many tasks of the service run, by their processes, again and again until the end."""
-    seen: list[int] = []
-    over = threading.Event()
+def watch_task_count(swarm: Project) -> Iterator[list[int]]:
+    """Sample the number of running tasks, by counting their processes, for the duration of the block."""
+    samples: list[int] = []
+    stopped = threading.Event()
     counts: dict[str, int] = {}
 
     def count_on(name: str) -> Stream:
@@ -82,24 +82,24 @@ def watched(swarm: Project) -> Iterator[list[int]]:
 
         def connect() -> subprocess.Popen[str]:
             if name in counts:
-                counts[name] = 0  # it was lost: what it said last holds no more
+                counts[name] = 0  # the connection was lost, so the last count is stale
             return swarm.open(*command)
 
         return Stream(connect, lambda line: counts.update({name: int(line)}), pause=0.3)
 
-    def look() -> None:
-        while not over.wait(0.3):
+    def sample() -> None:
+        while not stopped.wait(0.3):
             if len(counts) == len(NODES):
-                seen.append(sum(counts.values()))
+                samples.append(sum(counts.values()))
 
     streams = [count_on(name) for name in NODES]
-    thread = threading.Thread(target=look)
+    thread = threading.Thread(target=sample)
     thread.start()
     try:
-        until(lambda: seen, 60, "a count of each node")
-        yield seen
+        until(lambda: samples, 60, "a count of each node")
+        yield samples
     finally:
-        over.set()
+        stopped.set()
         thread.join()
         for stream in streams:
             stream.stop()
@@ -109,26 +109,26 @@ def declare(swarm: Project, version: str) -> None:
     swarm.declare(docker={"version": version}, deadlines={"boot": "60s"})
 
 
-def test_an_engine_of_the_distribution_stays_and_the_way_out_is_told(swarm: Project) -> None:
-    before, installed = order(swarm), versions(swarm)
+def test_a_distribution_engine_is_not_upgraded_and_a_warning_suggests_a_rebuild(swarm: Project) -> None:
+    before, installed = start_order(swarm), versions(swarm)
     declare(swarm, SECOND)
-    said = swarm.make("up").stdout
-    told = re.findall(
-        rf"warning: (.*): engine {installed[WORKER]} is from docker\.io .* rebuild .* without Docker", said
+    output = swarm.make("up").stdout
+    warnings = re.findall(
+        rf"warning: (.*): engine {installed[WORKER]} is from docker\.io .* rebuild .* without Docker", output
     )
-    assert [sorted(names.split(", ")) for names in told] == [sorted(NODES)], said
-    assert versions(swarm) == installed and order(swarm) == before
+    assert [sorted(names.split(", ")) for names in warnings] == [sorted(NODES)], output
+    assert versions(swarm) == installed and start_order(swarm) == before
     swarm.up("--expect-no-changes")
 
 
 @pytest.fixture(scope="module")
-def dockers(swarm: Project) -> Project:
-    """The swarm with engines from a repository that has what Docker's has."""
+def docker_ce_swarm(swarm: Project) -> Project:
+    """The swarm with engines installed from an imitation of Docker's repository."""
     offered = f"{FIRST} {SECOND} '!{BROKEN}' {THIRD}"
     swarm.ssh(ADDRESS[WORKER], f"python3 -S - /srv/offered {offered} <<'END'\n{PACKAGES}\nEND")
     for name in NODES:
         swarm.restart_engines(name, script=INSTALL)
-        assert_whole(swarm)
+        assert_healthy(swarm)
     swarm.add_image()
     swarm.ssh(
         ADDRESS[MANAGERS[0]],
@@ -139,64 +139,66 @@ def dockers(swarm: Project) -> Project:
     return swarm
 
 
-def test_what_cannot_be_done_is_refused_before_anything_is(dockers: Project) -> None:
-    before = order(dockers)
-    declare(dockers, "29.9.9")
-    said = dockers.refused()
-    assert "29.9.9" in said and f"it has {THIRD}, {BROKEN}, {SECOND}, {FIRST}" in said
-    declare(dockers, "29.8.0")
-    shown = dockers.pulumi("preview", "--stack", "lab", check=False)
+def test_an_unknown_version_and_a_downgrade_are_refused_before_any_restart(docker_ce_swarm: Project) -> None:
+    before = start_order(docker_ce_swarm)
+    declare(docker_ce_swarm, "29.9.9")
+    output = docker_ce_swarm.refused()
+    assert "29.9.9" in output and f"it has {THIRD}, {BROKEN}, {SECOND}, {FIRST}" in output
+    declare(docker_ce_swarm, "29.8.0")
+    shown = docker_ce_swarm.pulumi("preview", "--stack", "lab", check=False)
     assert shown.returncode != 0
     assert f"{FIRST} on {MANAGERS[0]}" in shown.stdout and "Downgrades are refused" in shown.stdout
-    assert order(dockers) == before
+    assert start_order(docker_ce_swarm) == before
 
 
-def test_workers_then_managers_then_the_leader_and_the_service_goes_on(dockers: Project) -> None:
-    dockers.ssh(ADDRESS[WORKER], "echo '# by hand' >> /etc/default/docker")
-    declare(dockers, SECOND)
-    shown, steps = dockers.preview()
+def test_an_upgrade_starts_with_workers_ends_with_the_leader_and_keeps_the_service_running(
+    docker_ce_swarm: Project,
+) -> None:
+    docker_ce_swarm.ssh(ADDRESS[WORKER], "echo '# by hand' >> /etc/default/docker")
+    declare(docker_ce_swarm, SECOND)
+    shown, steps = docker_ce_swarm.preview()
     assert steps == {f"HostState {name}": "update" for name in NODES}
     for name in NODES:
         assert re.search(f"{name}: .*{FIRST} -> {SECOND}.*drain", shown)
-    last = leader(dockers)
+    last = leader(docker_ce_swarm)
 
-    with watched(dockers) as seen:
-        said = dockers.make("up").stdout
+    with watch_task_count(docker_ce_swarm) as samples:
+        output = docker_ce_swarm.make("up").stdout
 
-    assert versions(dockers) == dict.fromkeys(NODES, SECOND), said
-    turns = order(dockers)
-    assert (turns[0], turns[-1]) == (WORKER, last)
-    assert len(seen) > 20 and min(seen) >= REPLICAS - 1, seen
-    assert_whole(dockers)
-    dockers.up("--expect-no-changes")
-    held = dockers.ssh(ADDRESS[last], "apt-mark showhold").split()
+    assert versions(docker_ce_swarm) == dict.fromkeys(NODES, SECOND), output
+    upgrade_order = start_order(docker_ce_swarm)
+    assert (upgrade_order[0], upgrade_order[-1]) == (WORKER, last)
+    assert len(samples) > 20 and min(samples) >= REPLICAS - 1, samples
+    assert_healthy(docker_ce_swarm)
+    docker_ce_swarm.up("--expect-no-changes")
+    held = docker_ce_swarm.ssh(ADDRESS[last], "apt-mark showhold").split()
     assert held == ["containerd.io", "docker-ce", "docker-ce-cli"]
 
 
-def test_an_engine_that_does_not_start_stops_the_rest(dockers: Project) -> None:
-    declare(dockers, BROKEN)
-    done = dockers.make("up", check=False)
+def test_an_engine_that_does_not_start_stops_the_upgrade(docker_ce_swarm: Project) -> None:
+    declare(docker_ce_swarm, BROKEN)
+    done = docker_ce_swarm.make("up", check=False)
     assert done.returncode != 0
-    told = done.stdout + done.stderr
-    assert re.search(f"{re.escape(BROKEN)} .*{WORKER}", told) and "this is no engine" in told, told
-    assert "The remaining nodes were not upgraded" in told
-    assert versions(dockers) == {**dict.fromkeys(MANAGERS, SECOND), WORKER: ""}
-    assert {row[0] for row in dockers.summary() if row[1] == "Ready"} == set(MANAGERS)
+    output = done.stdout + done.stderr
+    assert re.search(f"{re.escape(BROKEN)} .*{WORKER}", output) and "this is no engine" in output, output
+    assert "The remaining nodes were not upgraded" in output
+    assert versions(docker_ce_swarm) == {**dict.fromkeys(MANAGERS, SECOND), WORKER: ""}
+    assert {row[0] for row in docker_ce_swarm.summary() if row[1] == "Ready"} == set(MANAGERS)
 
 
-def test_a_run_that_was_killed_goes_on_from_there(dockers: Project, tmp_path: Path) -> None:
-    """And what the broken one left is put right by the next version."""
-    declare(dockers, THIRD)
-    running: subprocess.Popen[bytes] = dockers.start("make", "up", log=tmp_path / "log")
-    second = next(name for name in MANAGERS if name != leader(dockers))
-    until(lambda: pending(dockers, "HostState", second, "updating"), 300, f"{second} in its turn")
-    kill(dockers, running.pid, whole_group=True)
+def test_a_killed_upgrade_is_resumed(docker_ce_swarm: Project, tmp_path: Path) -> None:
+    """The next version also repairs the node that the broken version left without an engine."""
+    declare(docker_ce_swarm, THIRD)
+    running: subprocess.Popen[bytes] = docker_ce_swarm.start("make", "up", log=tmp_path / "log")
+    second = next(name for name in MANAGERS if name != leader(docker_ce_swarm))
+    until(lambda: pending(docker_ce_swarm, "HostState", second, "updating"), 300, f"{second} in its turn")
+    kill(docker_ce_swarm, running.pid, whole_group=True)
     running.wait()
 
-    with watched(dockers) as seen:
-        dockers.make("up")
+    with watch_task_count(docker_ce_swarm) as samples:
+        docker_ce_swarm.make("up")
 
-    assert versions(dockers) == dict.fromkeys(NODES, THIRD)
-    assert min(seen) >= REPLICAS - 1, seen
-    assert_whole(dockers)
-    dockers.up("--expect-no-changes")
+    assert versions(docker_ce_swarm) == dict.fromkeys(NODES, THIRD)
+    assert min(samples) >= REPLICAS - 1, samples
+    assert_healthy(docker_ce_swarm)
+    docker_ce_swarm.up("--expect-no-changes")

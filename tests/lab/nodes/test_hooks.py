@@ -1,4 +1,4 @@
-"""Commands of one's own on a node: in their place around its join, and a join that waits until they succeed."""
+"""Hooks run at the right points before and after a node joins, and the join waits until they succeed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.long
 MANAGER, WORKER = NODES = ("docker-app-1", "swarmpit-mgmt")
 STATE = "docker info --format '{{.Swarm.LocalNodeState}}'"
 KEY = "tskey-of-the-lab"
-#: A manager writes down what a node that leaves has to say.
+#: Runs on the manager, and records the message of a leaving node.
 LISTEN = """
 cat > /root/listen.py <<END
 import socket
@@ -25,13 +25,13 @@ with socket.create_server(("", 7777)) as server:
 END
 systemd-run --quiet python3 /root/listen.py
 """
-TELL = f"""
+SEND_STATE = f"""
 python3 -c "import socket; socket.create_connection(('{ADDRESS[MANAGER]}', 7777)).sendall(b'$({STATE})')"
 """
 
-LAST = {"hooks": {"afterUp": "docker node ls --format '{{.Hostname}}' | wc -l >> /root/up"}}
-#: The cluster's own, in the project's folder.
-HERE = {
+AFTER_UP = {"hooks": {"afterUp": "docker node ls --format '{{.Hostname}}' | wc -l >> /root/up"}}
+#: Cluster-wide hooks that run locally in the project folder.
+LOCAL_HOOKS = {
     "hooks": {
         "local": True,
         "env": {"ZONE": "example.org"},
@@ -46,64 +46,64 @@ def records(swarm: Project) -> dict[str, str]:
     return {file.name.partition(".")[0]: file.read_text().strip() for file in swarm.project.glob("*.example.org")}
 
 
-def ups(swarm: Project) -> int:
-    """How often the last hook has run."""
+def after_up_runs(swarm: Project) -> int:
+    """Return how often the afterUp hook has run."""
     return len(swarm.ssh(ADDRESS[MANAGER], "cat /root/up 2>/dev/null || true").split())
 
 
 @pytest.fixture(scope="module")
-def hooked(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
-    """Declared, and not up yet."""
+def project(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+    """A project whose nodes are declared but not yet created."""
     return Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
 
 
-def test_a_join_waits_for_what_comes_before_it(hooked: Project) -> None:
+def test_hooks_run_in_order_and_a_failed_before_join_hook_blocks_the_join(project: Project) -> None:
     def declare(before: str) -> None:
-        hooks = {"beforeJoin": before, "afterJoin": f"{STATE} > /root/after", "beforeLeave": TELL}
-        nodes = {WORKER: {"hooks": {**hooks, "secrets": {"VPN": "vpn_key"}}}, MANAGER: LAST}
-        hooked.declare(nodes=nodes, cluster=HERE, secrets={"vpn_key": KEY})
+        hooks = {"beforeJoin": before, "afterJoin": f"{STATE} > /root/after", "beforeLeave": SEND_STATE}
+        nodes = {WORKER: {"hooks": {**hooks, "secrets": {"VPN": "vpn_key"}}}, MANAGER: AFTER_UP}
+        project.declare(nodes=nodes, cluster=LOCAL_HOOKS, secrets={"vpn_key": KEY})
 
     declare("echo out of paper, $VPN >&2; exit 3")
-    failed = hooked.make("up", check=False)
-    said = failed.stdout + failed.stderr
+    failed = project.make("up", check=False)
+    output = failed.stdout + failed.stderr
     assert (
-        failed.returncode != 0 and f"running hooks.beforeJoin on {WORKER}" in said and "out of paper, (VPN)" in said
-    ), said
-    assert [*hooked.members()] == [MANAGER] and ups(hooked) == 0
+        failed.returncode != 0 and f"running hooks.beforeJoin on {WORKER}" in output and "out of paper, (VPN)" in output
+    ), output
+    assert [*project.members()] == [MANAGER] and after_up_runs(project) == 0
 
     declare(f"{STATE} > /root/before; echo $VPN >> /root/before")
-    assert hooked.make("up").stdout.count("smoke test passed") == 1
-    assert records(hooked) == {name: ADDRESS[name] for name in NODES}
-    assert hooked.ssh(ADDRESS[WORKER], "cat /root/before /root/after").split() == ["inactive", KEY, "active"]
-    kept = [r for r in hooked.state()["resources"] if r["type"].endswith(("BeforeJoin", "InSwarm"))]
-    assert len(kept) == 4 and KEY not in json.dumps(kept)
-    assert ups(hooked) == 1, "when both were there"
-    assert hooked.steps() == {}
+    assert project.make("up").stdout.count("smoke test passed") == 1
+    assert records(project) == {name: ADDRESS[name] for name in NODES}
+    assert project.ssh(ADDRESS[WORKER], "cat /root/before /root/after").split() == ["inactive", KEY, "active"]
+    hook_resources = [r for r in project.state()["resources"] if r["type"].endswith(("BeforeJoin", "InSwarm"))]
+    assert len(hook_resources) == 4 and KEY not in json.dumps(hook_resources)
+    assert after_up_runs(project) == 1, "when both were there"
+    assert project.steps() == {}
 
-    hooked.ssh(ADDRESS[MANAGER], LISTEN)
-    hooked.declare(nodes={WORKER: None, MANAGER: LAST}, cluster=HERE)
-    hooked.make("up")
-    assert ups(hooked) == 2 and [*records(hooked)] == [MANAGER]
-    assert hooked.ssh(ADDRESS[MANAGER], "cat /root/told") == "active", "still in the swarm when it told"
+    project.ssh(ADDRESS[MANAGER], LISTEN)
+    project.declare(nodes={WORKER: None, MANAGER: AFTER_UP}, cluster=LOCAL_HOOKS)
+    project.make("up")
+    assert after_up_runs(project) == 2 and [*records(project)] == [MANAGER]
+    assert project.ssh(ADDRESS[MANAGER], "cat /root/told") == "active", "still in the swarm when it told"
 
 
-def test_a_hook_of_a_run_that_was_killed_is_ended_and_runs_again(hooked: Project) -> None:
-    begun = hooked.project / "begun"
+def test_the_hook_of_a_killed_run_is_stopped_and_runs_again(project: Project) -> None:
+    pid_file = project.project / "begun"
     slow = {"hooks": {"local": True, "beforeJoin": "[ -e begun ] || { echo $$ > begun; sleep 600; }; touch ended"}}
-    hooked.declare(nodes={WORKER: slow}, cluster=HERE, os={"firewall": {"proxmox": True}})
-    up = hooked.start("make", "--silent", "up", log=hooked.folder / "killed.log")
-    shell = until(lambda: begun.exists() and begun.read_text().strip(), 300, "the hook")
-    kill(hooked, up.pid, whole_group=False)
+    project.declare(nodes={WORKER: slow}, cluster=LOCAL_HOOKS, os={"firewall": {"proxmox": True}})
+    up = project.start("make", "--silent", "up", log=project.folder / "killed.log")
+    shell = until(lambda: pid_file.exists() and pid_file.read_text().strip(), 300, "the hook")
+    kill(project, up.pid, whole_group=False)
     assert up.wait(60) != 0
-    hooked.make("up")
-    assert (hooked.project / "ended").exists() and not Path("/proc", shell).exists()
-    assert [row[:2] for row in hooked.summary()] == [(name, "Ready") for name in NODES]
+    project.make("up")
+    assert (project.project / "ended").exists() and not Path("/proc", shell).exists()
+    assert [row[:2] for row in project.summary()] == [(name, "Ready") for name in NODES]
 
 
-def test_a_rebuild_is_a_leave_and_the_end_of_a_hook_is_none(hooked: Project) -> None:
+def test_before_leave_runs_for_a_rebuild_but_not_when_the_hook_is_removed(project: Project) -> None:
     rebuilt = {WORKER: {"generation": 2}}
-    hooked.declare(nodes=rebuilt, cluster=HERE)
-    assert re.findall(r"(\S+) runs hooks.beforeLeave", hooked.make("up").stdout) == [WORKER]
-    hooked.declare(nodes=rebuilt)
-    hooked.up()
-    assert set(records(hooked)) == set(NODES)
+    project.declare(nodes=rebuilt, cluster=LOCAL_HOOKS)
+    assert re.findall(r"(\S+) runs hooks.beforeLeave", project.make("up").stdout) == [WORKER]
+    project.declare(nodes=rebuilt)
+    project.up()
+    assert set(records(project)) == set(NODES)

@@ -1,4 +1,4 @@
-"""A cluster that people built by hand is taken over as it runs; later its nodes are rebuilt, one by one, from the image."""
+"""A manually built cluster is adopted while it runs. Its nodes are later rebuilt from the image, one at a time."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ import yaml
 from tests.lab.nodes import by_hand
 from tests.lab.nodes.by_hand import Machine
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, Site, assert_whole, errors, kill, user_labels
+from tests.lab.support import ROOT, Site, assert_healthy, errors, kill, user_labels
 
 pytestmark = pytest.mark.long
 
 FIRST = ADDRESS["docker-app-1"]
-#: What the lab's stack file declares, and keys that it leaves to whoever made the machines.
+#: The daemon settings of the lab's stack file, plus keys that it does not manage.
 DAEMON = {
     **yaml.safe_load((ROOT / "Pulumi.lab.yaml").read_text())["config"]["swarm:docker"]["daemon"],
     "log-driver": "json-file",
     "log-opts": {"max-size": "50m", "max-file": "3"},
 }
-#: A machine that differs from the provider's defaults, and from what we would make, wherever it may.
+#: VM options that differ from the defaults of the provider and of proxmox-swarm wherever possible.
 UNUSUAL = {
     "sockets": 2,
     "onboot": 0,
@@ -64,25 +64,25 @@ MACHINES = [
 ]
 NAMES = [machine.name for machine in MACHINES]
 MANAGERS, WORKERS = NAMES[:3], NAMES[3:]
-BY_HAND = {"rack": "a1", "storage": "hdd"}
+MANUAL_LABELS = {"rack": "a1", "storage": "hdd"}
 REBUILT = ["docker-app-3", "docker-infra-1"]
-#: What the adoption writes into a machine's configuration.
-NOTED = ("description", "tags")
-ALIVE = (
+#: The keys of a VM's configuration that the adoption changes.
+ADOPTION_KEYS = ("description", "tags")
+START_TIMES = (
     "systemctl show --property=ActiveEnterTimestampMonotonic docker containerd;"
     " docker ps --no-trunc --format '{{.ID}} {{.CreatedAt}}' | sort"
 )
 
 
-class Found(Project):
-    """A cluster built by hand, and a project that shall take it over."""
+class ExistingCluster(Project):
+    """A manually built cluster, and the project that adopts it."""
 
     def __init__(self, lab: Path, project: Path) -> None:
         super().__init__(lab, project, NAMES)
         self.nodes_declared: dict[str, Any] = {}
 
     def build(self) -> None:
-        """Machines, a swarm, labels and a service: all by the commands people use for it."""
+        """Create VMs, a swarm, labels and a service with the usual manual commands."""
         self.run("lab", "up")
         by_hand.create(self, MACHINES)
         self.add_image()
@@ -95,7 +95,7 @@ class Found(Project):
             role = "manager" if machine.name in MANAGERS else "worker"
             token = self.ssh(FIRST, f"docker swarm join-token -q {role}").strip()
             self.ssh(machine.address, f"docker swarm join --token {token} {FIRST}:2377")
-        labels = " ".join(f"--label-add {key}={value}" for key, value in BY_HAND.items())
+        labels = " ".join(f"--label-add {key}={value}" for key, value in MANUAL_LABELS.items())
         self.ssh(FIRST, f"docker node update {labels} docker-infra-1")
         self.ssh(
             FIRST,
@@ -106,52 +106,52 @@ class Found(Project):
             assert time.monotonic() < limit, self.ssh(FIRST, "docker service ps web")
             time.sleep(0.2)
 
-    def look(self) -> None:
-        """Have the settings of the nodes told by the command that looks at what is there."""
-        told = self.run("proxmox-swarm", "adoption", FIRST)
-        written = yaml.safe_load(told.stdout)
-        assert "#" not in told.stdout.partition("\n")[2], told.stdout  # nothing to see to
+    def discover_settings(self) -> None:
+        """Read the settings of the existing nodes with `proxmox-swarm adoption`."""
+        discovered = self.run("proxmox-swarm", "adoption", FIRST)
+        written = yaml.safe_load(discovered.stdout)
+        assert "#" not in discovered.stdout.partition("\n")[2], discovered.stdout  # no comment asks for a manual fix
         self.nodes_declared = written.pop("swarm:nodes")
         assert sorted(self.nodes_declared) == sorted(NAMES)
-        assert self.nodes_declared["docker-infra-1"].pop("labels") == BY_HAND  # what the stack declares shall count
+        assert self.nodes_declared["docker-infra-1"].pop("labels") == MANUAL_LABELS  # use the declared labels instead
         assert self.nodes_declared["swarmpit-mgmt"]["memory"] == 0.75
         assert written == {"swarm:cluster": {"addressPool": ["10.201.0.0/16"]}, "swarm:docker": {"daemon": DAEMON}}
 
     def declare(self, **change: Any) -> None:
-        """The stack file with the nodes that were found, and these changes to single nodes."""
+        """Write the stack file with the discovered nodes and these per-node changes."""
         nodes = {name: dict(keys) for name, keys in getattr(self, "nodes_declared", {}).items()}
         for name, keys in change.pop("nodes", {}).items():
             nodes[name] = {key: v for key, v in {**nodes.get(name, {}), **keys}.items() if v is not None}
         super().declare(nodes=nodes, **change)
 
     def pending(self) -> dict[str, set[str]]:
-        """What waits for the next power cycle of each machine."""
+        """Return the options of each VM that are pending until its next power cycle."""
         shown = {m.name: self.api(f"nodes/{m.host}/qemu/{m.vm_id}/pending") for m in MACHINES}
-        return {name: {e["key"] for e in all_ if "pending" in e or "delete" in e} for name, all_ in shown.items()}
+        return {name: {e["key"] for e in entries if "pending" in e or "delete" in e} for name, entries in shown.items()}
 
     def record(self) -> list[dict[str, Any]]:
         """The lab's record of requests and tasks."""
         return self._lab.record()
 
-    def up_cut_short(self) -> None:
-        """``make up``, killed with all its processes when the first machine has just been marked."""
-        begun = len(self.record())
+    def interrupt_up(self) -> None:
+        """Run ``make up``, and kill all its processes as soon as the first VM is marked."""
+        record_length = len(self.record())
         running = self.start("make", "--silent", "up", log=self.folder / "up.log")
         try:
             limit = time.monotonic() + 120
-            while not any(entry.get("method") == "PUT" for entry in self.record()[begun:]):
+            while not any(entry.get("method") == "PUT" for entry in self.record()[record_length:]):
                 assert time.monotonic() < limit and running.poll() is None, (self.folder / "up.log").read_text()
                 time.sleep(0.05)
         finally:
             kill(self, running.pid, whole_group=True)
             running.wait()
 
-    def tasks_begun(self, since: int) -> list[str]:
-        """The tasks that Proxmox VE began after the record had this many entries."""
+    def tasks_started(self, since: int) -> list[str]:
+        """Return the types of the Proxmox VE tasks that started after the first ``since`` entries of the record."""
         return [entry["type"] for entry in self.record()[since:] if entry.get("event") == "task-start"]
 
     def api(self, path: str) -> Any:
-        """An answer of Proxmox VE's API."""
+        """Return the data of a GET request to the Proxmox VE API."""
         answer = self.exec(
             "sh",
             "-c",
@@ -161,16 +161,16 @@ class Found(Project):
         return json.loads(answer.stdout)["data"]
 
     def configurations(self) -> dict[str, dict[str, Any]]:
-        """Each machine's configuration on Proxmox VE, without what changes with every write."""
+        """Return each VM's configuration without its digest, which changes with every write."""
         found = {m.name: self.api(f"nodes/{m.host}/qemu/{m.vm_id}/config?current=1") for m in MACHINES}
         return {name: {k: v for k, v in config.items() if k != "digest"} for name, config in found.items()}
 
-    def alive(self) -> dict[str, str]:
-        """When each machine's engine and containers started, and which containers they are."""
-        return {machine.name: self.ssh(machine.address, ALIVE) for machine in MACHINES}
+    def start_times(self) -> dict[str, str]:
+        """Return the container ids and the start times of the engine and containers, by node."""
+        return {machine.name: self.ssh(machine.address, START_TIMES) for machine in MACHINES}
 
     def operations(self, *words: str) -> list[tuple[str, str]]:
-        """Every step of a preview that does something: operation and resource."""
+        """Return the operation and resource of every change in a preview."""
         shown = json.loads(self.pulumi("preview", "--json", "--stack", "lab", *words).stdout)
         return sorted(
             (step["op"], f"{step['urn'].split('$')[-1].split('::')[0].split(':')[-1]} {step['urn'].split('::')[-1]}")
@@ -180,50 +180,52 @@ class Found(Project):
 
 
 @pytest.fixture(scope="module")
-def found(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Found]:
-    """The cluster as it was found, and a stack that has nothing in it yet."""
-    cluster = Found(site.folder, tmp_path_factory.mktemp("found") / "project")
+def found(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExistingCluster]:
+    """The existing cluster and an empty stack."""
+    cluster = ExistingCluster(site.folder, tmp_path_factory.mktemp("found") / "project")
     cluster.build()
-    cluster.look()
+    cluster.discover_settings()
     cluster.declare()
-    make = "from pathlib import Path as P; from proxmox_swarm.runner.stack import Stack; import os"
-    make += "; Stack('lab', P.cwd(), os.environ).create()"
-    cluster.exec("python", "-c", make)
+    script = "from pathlib import Path as P; from proxmox_swarm.runner.stack import Stack; import os"
+    script += "; Stack('lab', P.cwd(), os.environ).create()"
+    cluster.exec("python", "-c", script)
     yield cluster
 
 
 @pytest.fixture(scope="module")
-def adopted(found: Found) -> Found:
-    """The same cluster, taken over; what must hold is asserted here, for it happens once."""
-    before = {"alive": found.alive(), "machines": found.configurations(), "nodes": _nodes(found)}
+def adopted(found: ExistingCluster) -> ExistingCluster:
+    """The cluster after its adoption. The assertions are in this fixture because the adoption happens only once."""
+    before = {"alive": found.start_times(), "machines": found.configurations(), "nodes": _nodes(found)}
     steps = found.operations()
     assert {op for op, _ in steps} == {"create", "import", "update"}
     for op in ("import", "update"):
-        assert [what for this, what in steps if this == op] == [f"VmLegacy {name}" for name in NAMES]
-    assert not [what for _, what in steps if what.split()[0] in ("FirstBoot", "FileLegacy", "File")]
-    begun = len(found.record())
+        assert [resource for step_op, resource in steps if step_op == op] == [f"VmLegacy {name}" for name in NAMES]
+    assert not [resource for _, resource in steps if resource.split()[0] in ("FirstBoot", "FileLegacy", "File")]
+    record_length = len(found.record())
 
-    found.up_cut_short()
-    told = found.make("up").stdout
-    assert "docker-infra-1, swarmpit-mgmt adopted" in told, told
+    found.interrupt_up()
+    output = found.make("up").stdout
+    assert "docker-infra-1, swarmpit-mgmt adopted" in output, output
 
-    assert found.alive() == before["alive"]
-    assert found.tasks_begun(begun) == []  # no power cycle, no disk, no machine: Proxmox VE had no task at all
-    # The agent's line is written in full, which says the same; see docs/import.md.
+    assert found.start_times() == before["alive"]
+    assert found.tasks_started(record_length) == []  # no Proxmox VE task: no power cycle, new disk or new VM
+    # The agent option is rewritten in its equivalent long form; see docs/import.md.
     assert found.pending() == {name: {"agent"} for name in NAMES}
     for name, config in found.configurations().items():
         old = before["machines"][name]
         assert config["description"].splitlines()[:-1] == old["description"].splitlines()
         assert config["tags"] == "prod;swarm-lab;terraform"
-        assert {k: v for k, v in config.items() if k not in NOTED} == {k: v for k, v in old.items() if k not in NOTED}
+        assert {k: v for k, v in config.items() if k not in ADOPTION_KEYS} == {
+            k: v for k, v in old.items() if k not in ADOPTION_KEYS
+        }
     assert {name: node[0] for name, node in _nodes(found).items()} == {
         name: node[0] for name, node in before["nodes"].items()
     }
-    assert_whole(found)
+    assert_healthy(found)
     return found
 
 
-def test_what_is_adopted_goes_on_as_it_was_and_the_next_run_changes_nothing(adopted: Found) -> None:
+def test_an_adopted_cluster_keeps_running_and_the_next_up_changes_nothing(adopted: ExistingCluster) -> None:
     assert adopted.outputs()["sshHostKeys"]["docker-infra-1"] == adopted.nodes_declared["docker-infra-1"]["hostKey"]
     adopted.up("--expect-no-changes")
     adopted.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab", "--expect-no-changes")
@@ -231,9 +233,11 @@ def test_what_is_adopted_goes_on_as_it_was_and_the_next_run_changes_nothing(adop
     adopted.run("proxmox-swarm", "status")  # exits with 0: healthy
 
 
-def test_labels_and_keys_of_daemon_json_that_were_found_are_kept_and_those_once_declared_go(adopted: Found) -> None:
-    alive = adopted.alive()
-    assert _nodes(adopted)["docker-infra-1"][1] == {"rack": "a1", "storage": "ssd"}  # declared otherwise than hdd
+def test_adopted_labels_and_daemon_json_keys_are_kept_and_a_formerly_declared_label_is_removed(
+    adopted: ExistingCluster,
+) -> None:
+    start_times = adopted.start_times()
+    assert _nodes(adopted)["docker-infra-1"][1] == {"rack": "a1", "storage": "ssd"}  # the declared ssd replaces hdd
     changed = [("update", f"HostState {name}") for name in NAMES] + [("update", "Member docker-infra-1")]
     adopted.declare(
         nodes={"docker-infra-1": {"labels": {"zone": "b"}}},
@@ -251,12 +255,12 @@ def test_labels_and_keys_of_daemon_json_that_were_found_are_kept_and_those_once_
     assert adopted.operations() == changed
     adopted.up()
     assert _nodes(adopted)["docker-infra-1"][1] == {"rack": "a1", "storage": "ssd", "by": "hand"}
-    assert adopted.alive() == alive
+    assert adopted.start_times() == start_times
 
 
-def test_cores_are_changed_by_a_power_cycle_and_everything_else_stays_as_found(adopted: Found) -> None:
+def test_changing_the_cores_power_cycles_an_adopted_vm_and_keeps_its_other_options(adopted: ExistingCluster) -> None:
     name = "swarmpit-mgmt"
-    before, alive = adopted.configurations()[name], adopted.alive()
+    before, start_times = adopted.configurations()[name], adopted.start_times()
     adopted.declare(nodes={name: {"cpu": 2}})
     assert adopted.operations() == [("update", f"Member {name}"), ("update", f"VmLegacy {name}")]
     adopted.up()
@@ -264,7 +268,7 @@ def test_cores_are_changed_by_a_power_cycle_and_everything_else_stays_as_found(a
     assert (after.pop("cores"), before.pop("cores")) == (2, 1)
     assert after.pop("agent") == f"{before.pop('agent')},type=virtio"
     assert after == before
-    assert {one for one, told in adopted.alive().items() if told != alive[one]} == {name}
+    assert {one for one, times in adopted.start_times().items() if times != start_times[one]} == {name}
     adopted.nodes_declared[name]["cpu"] = 2
     assert adopted.operations() == []
 
@@ -278,7 +282,9 @@ def test_cores_are_changed_by_a_power_cycle_and_everything_else_stays_as_found(a
         ({"generation": 2}, "scsi1 (local-lvm:vm-4200-disk-1)"),
     ],
 )
-def test_preview_refuses_what_would_cost_an_adopted_machine(adopted: Found, change: dict[str, Any], words: str) -> None:
+def test_preview_refuses_changes_that_would_destroy_an_adopted_vm(
+    adopted: ExistingCluster, change: dict[str, Any], words: str
+) -> None:
     adopted.declare(nodes={"docker-infra-1": change})
     shown = adopted.pulumi("preview", "--stack", "lab", check=False)
     assert shown.returncode != 0
@@ -286,11 +292,13 @@ def test_preview_refuses_what_would_cost_an_adopted_machine(adopted: Found, chan
     assert words in found[0] and "docker-infra-1" in found[0], found
 
 
-def test_a_higher_generation_rebuilds_adopted_nodes_from_the_image_one_after_the_other(adopted: Found) -> None:
+def test_a_higher_generation_rebuilds_adopted_nodes_from_the_image_one_after_the_other(
+    adopted: ExistingCluster,
+) -> None:
     adopted.declare()
-    assert adopted.operations() == []  # what was refused has left no trace
+    assert adopted.operations() == []  # the refused changes left no trace
     before, keys = _nodes(adopted), adopted.outputs()["sshHostKeys"]
-    others = {name: alive for name, alive in adopted.alive().items() if name not in REBUILT}
+    others = {name: start_times for name, start_times in adopted.start_times().items() if name not in REBUILT}
     adopted.declare(
         nodes={
             "docker-app-3": {"generation": 2},
@@ -298,24 +306,24 @@ def test_a_higher_generation_rebuilds_adopted_nodes_from_the_image_one_after_the
         }
     )
     steps = adopted.operations()
-    assert sorted(what for op, what in steps if op == "replace") == sorted(
+    assert sorted(resource for op, resource in steps if op == "replace") == sorted(
         f"{kind} {name}" for kind in ("HostState", "Member", "VmLegacy") for name in REBUILT
     )
-    assert not [what for _, what in steps if what.split()[1] in set(NAMES) - set(REBUILT)]
+    assert not [resource for _, resource in steps if resource.split()[1] in set(NAMES) - set(REBUILT)]
 
     adopted.up()
 
-    assert_whole(adopted)
+    assert_healthy(adopted)
     after = _nodes(adopted)
     assert {name for name in NAMES if after[name][0] != before[name][0]} == set(REBUILT)
-    assert after["docker-infra-1"][1] == {"storage": "ssd"}  # as declared, and no more
+    assert after["docker-infra-1"][1] == {"storage": "ssd"}  # only the declared labels
     assert adopted.outputs()["sshHostKeys"] == keys
     assert "data-4700" in adopted.ssh(
         ADDRESS["docker-infra-1"], "lsblk -dno SERIAL $(findmnt -no SOURCE /var/lib/data)"
     )
-    assert {name: alive for name, alive in adopted.alive().items() if name not in REBUILT} == others
+    assert {name: start_times for name, start_times in adopted.start_times().items() if name not in REBUILT} == others
     assert adopted.operations() == []
-    # From here on they are nodes like any other: the host key in the settings has done its part.
+    # The rebuilt nodes are ordinary nodes, so the host key is no longer needed in the settings.
     adopted.declare(
         nodes={
             "docker-app-3": {"generation": 2, "hostKey": None},
@@ -326,28 +334,28 @@ def test_a_higher_generation_rebuilds_adopted_nodes_from_the_image_one_after_the
     adopted.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab", "--expect-no-changes")
 
 
-def test_machines_whose_state_is_lost_are_taken_over_as_they_run(adopted: Found) -> None:
-    """Those that were built by hand and those that this program made, one of them with a data disk."""
-    alive, nodes, keys = adopted.alive(), _nodes(adopted), adopted.outputs()["sshHostKeys"]
+def test_running_vms_are_adopted_after_the_state_is_lost(adopted: ExistingCluster) -> None:
+    """Covers both manually created and rebuilt VMs, one of them with a data disk."""
+    start_times, nodes, keys = adopted.start_times(), _nodes(adopted), adopted.outputs()["sshHostKeys"]
     (adopted.folder / "state" / ".pulumi" / "stacks" / "swarm" / "lab.json").unlink()
-    told = yaml.safe_load(adopted.run("proxmox-swarm", "adoption", FIRST).stdout)["swarm:nodes"]
-    assert {name: node["hostKey"] for name, node in told.items()} == keys
-    adopted.nodes_declared = told
+    discovered = yaml.safe_load(adopted.run("proxmox-swarm", "adoption", FIRST).stdout)["swarm:nodes"]
+    assert {name: node["hostKey"] for name, node in discovered.items()} == keys
+    adopted.nodes_declared = discovered
     adopted.declare()
-    begun = len(adopted.record())
+    record_length = len(adopted.record())
 
     adopted.make("up")
 
-    assert adopted.alive() == alive
-    assert adopted.tasks_begun(begun) == []
+    assert adopted.start_times() == start_times
+    assert adopted.tasks_started(record_length) == []
     assert _nodes(adopted) == nodes
-    assert_whole(adopted)
+    assert_healthy(adopted)
     assert "data-4700" in adopted.ssh(
         ADDRESS["docker-infra-1"], "lsblk -dno SERIAL $(findmnt -no SOURCE /var/lib/data)"
     )
     assert adopted.operations() == []
 
 
-def _nodes(cluster: Found) -> dict[str, tuple[str, dict[str, str]]]:
-    """Each node's id and labels, as the engines tell them."""
+def _nodes(cluster: ExistingCluster) -> dict[str, tuple[str, dict[str, str]]]:
+    """Return each node's id and labels, as the engine reports them."""
     return {name: (node["ID"], user_labels(node["Spec"])) for name, node in cluster.nodes().items()}

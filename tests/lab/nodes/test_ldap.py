@@ -1,4 +1,4 @@
-"""People from a directory log in: a real OpenLDAP with TLS on one of the nodes, asked by the SSSD of both."""
+"""LDAP logins: one node runs OpenLDAP with TLS, and SSSD on both nodes queries it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.lab.support import taken
 pytestmark = pytest.mark.long
 
 MANAGER, WORKER = NODES = ("docker-app-1", "swarmpit-mgmt")
-#: The bind password, which must not be found anywhere else; and that of the people.
+#: The bind password, which must not leak, and the users' password.
 CANARY, PASSWORD = "hidden-canary-7", "alice knows"
 SERVER = f"ldaps://{WORKER}.lab"
 BASE = "dc=example,dc=org"
@@ -31,8 +31,8 @@ LDAP: dict[str, Any] = {
     "sudo": ["admins"],
     "ssh": ["publickey"],
 }
-#: slapd as Debian has it, with our certificate and nothing to be had in plain text.
-DIRECTORY = f"""
+#: Debian's slapd with a test certificate. It refuses unencrypted access.
+INSTALL_SLAPD = f"""
 set -e
 export DEBIAN_FRONTEND=noninteractive
 apt-get -q update > /dev/null
@@ -70,8 +70,8 @@ systemd-run --quiet --unit=directory slapd -d 0 -f /srv/ldap/slapd.conf -h "ldap
 """
 
 
-def people(key: str) -> str:
-    """alice is one of the admins; bob is nobody in particular."""
+def users_ldif(key: str) -> str:
+    """Return the directory entries. alice is in the group admins, and bob is not."""
 
     def person(name: str, number: int) -> str:
         return f"""
@@ -119,12 +119,12 @@ def people(key: str) -> str:
 @pytest.fixture(scope="module")
 def repository(swarm: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     names = ("sssd-ldap", "libnss-sss", "libpam-sss", "slapd", "psmisc")
-    with debian.offered(swarm, tmp_path_factory.mktemp("packages"), *names):
+    with debian.serve_packages(swarm, tmp_path_factory.mktemp("packages"), *names):
         yield
 
 
-def declared(swarm: Project, ldap: dict[str, Any] | None, password: str = CANARY) -> None:
-    """Write the settings as a person does, the password encrypted by the CLI."""
+def declare(swarm: Project, ldap: dict[str, Any] | None, password: str = CANARY) -> None:
+    """Write the settings as a user would, with the password encrypted by the Pulumi CLI."""
     swarm.declare(os={"aptCache": None}, **({"access": {"ldap": ldap}} if ldap else {}))
     if ldap:
         secret = ("--secret", "--path", "swarm:secrets.ldap_reader", password)
@@ -133,32 +133,32 @@ def declared(swarm: Project, ldap: dict[str, Any] | None, password: str = CANARY
 
 @pytest.fixture(scope="module")
 def directory(swarm: Project, repository: None) -> Project:
-    """The directory, up, and not declared yet."""
-    declared(swarm, None)
+    """A swarm with a running LDAP server that is not yet in the settings."""
+    declare(swarm, None)
     swarm.make("up")
     key = yaml.safe_load((swarm.folder / "settings.yaml").read_text())["access"]["keys"][0]
-    swarm.ssh(ADDRESS[WORKER], DIRECTORY.replace("{people}", people(key)))
+    swarm.ssh(ADDRESS[WORKER], INSTALL_SLAPD.replace("{people}", users_ldif(key)))
     (swarm.project / "ldap-ca.pem").write_text(swarm.ssh(ADDRESS[WORKER], "cat /srv/ldap/ca.pem"))
     return swarm
 
 
-def login(swarm: Project, who: str, command: str, address: str = ADDRESS[MANAGER]) -> str:
-    """What a person gets who logs in by SSH; "" for one who is not let in."""
-    return swarm.exec("ssh", "-o", "BatchMode=yes", f"{who}@{address}", command, check=False).stdout
+def login(swarm: Project, user: str, command: str, address: str = ADDRESS[MANAGER]) -> str:
+    """Run a command over SSH as a user. Return its output, or "" if the login is refused."""
+    return swarm.exec("ssh", "-o", "BatchMode=yes", f"{user}@{address}", command, check=False).stdout
 
 
-def test_a_directory_that_cannot_be_used_is_told_before_anything_relies_on_it(directory: Project) -> None:
+def test_invalid_ldap_settings_are_reported_before_sssd_is_installed(directory: Project) -> None:
     def refused(password: str = CANARY, **wrong: Any) -> str:
-        declared(directory, {key: value for key, value in {**LDAP, **wrong}.items() if value}, password)
-        said = directory.refused()
-        assert NODES[0] in said or NODES[1] in said
-        assert re.search(r"`[^`]*\bup\b[^`]*` again", said)
-        assert CANARY not in said and "canary" not in said
-        return said
+        declare(directory, {key: value for key, value in {**LDAP, **wrong}.items() if value}, password)
+        output = directory.refused()
+        assert NODES[0] in output or NODES[1] in output
+        assert re.search(r"`[^`]*\bup\b[^`]*` again", output)
+        assert CANARY not in output and "canary" not in output
+        return output
 
     assert "wrong name or password" in refused("another-canary")
     assert "no such entry" in refused(base="dc=example,dc=com")
-    assert "certificate" in (said := refused(ca=None)) and "Set access.ldap.ca" in said
+    assert "certificate" in (output := refused(ca=None)) and "Set access.ldap.ca" in output
     assert "Connection refused" in refused(uris=[f"{SERVER}:637"])
     assert "no group wheel" in refused(login=["wheel"], sudo=[])
     assert "schema to rfc2307," in refused(schema="rfc2307bis")
@@ -166,9 +166,9 @@ def test_a_directory_that_cannot_be_used_is_told_before_anything_relies_on_it(di
         assert directory.ssh(ADDRESS[name], "ls -d /etc/sssd 2> /dev/null; true") == "", "not even installed"
 
 
-def test_people_log_in_with_what_their_groups_allow(directory: Project) -> None:
+def test_ldap_users_get_login_and_sudo_rights_from_their_groups(directory: Project) -> None:
     engines = {name: directory.ssh(ADDRESS[name], "systemctl show -P MainPID docker") for name in NODES}
-    declared(directory, LDAP)
+    declare(directory, LDAP)
     directory.make("up")
     assert directory.steps() == {}
     for name, address in ADDRESS.items():
@@ -181,52 +181,52 @@ def test_people_log_in_with_what_their_groups_allow(directory: Project) -> None:
                 "/home/alice",
             ]
             assert directory.ssh(address, "systemctl --failed --plain --no-legend | grep sss || true") == ""
-    may = login(directory, "alice", f"echo {PASSWORD} | sudo -S -l")
-    assert "(ALL : ALL) ALL" in may
+    sudo_rules = login(directory, "alice", f"echo {PASSWORD} | sudo -S -l")
+    assert "(ALL : ALL) ALL" in sudo_rules
     assert login(directory, "bob", "id") == "", "he is in no group that may"
     assert login(directory, "ansible", "sudo -n id -un") == "root\n"
 
 
-def test_the_password_is_only_where_sssd_has_it(directory: Project) -> None:
-    # Sudo logs what is looked for: that must not be found for it.
+def test_the_bind_password_is_stored_in_plaintext_only_by_sssd(directory: Project) -> None:
+    # sudo logs the command, so the pattern must not match itself.
     search = f"grep -rl --exclude-dir=docker [{CANARY[0]}]{CANARY[1:]} /etc /home /root /run /tmp /var; true"
-    holding = directory.ssh(ADDRESS[MANAGER], search).split()
+    matches = directory.ssh(ADDRESS[MANAGER], search).split()
     # The second is SSSD's own copy of the first.
-    assert sorted(holding) == ["/etc/sssd/sssd.conf", "/var/lib/sss/db/config.ldb"]
-    assert directory.ssh(ADDRESS[MANAGER], f"stat -c %a:%U {' '.join(holding)}") == "600:root\n" * 2
+    assert sorted(matches) == ["/etc/sssd/sssd.conf", "/var/lib/sss/db/config.ldb"]
+    assert directory.ssh(ADDRESS[MANAGER], f"stat -c %a:%U {' '.join(matches)}") == "600:root\n" * 2
     directory.refresh()
     files = [path for path in (directory.folder / "state").rglob("*") if path.is_file()]
     assert files and [path for path in files if CANARY in path.read_text(errors="replace")] == []
 
 
-def test_a_change_is_made_in_place_here_to_starttls_and_passwords_over_ssh(directory: Project) -> None:
-    """By key it was until now, and by key it is for the local admin."""
+def test_switching_to_starttls_and_ssh_passwords_is_an_in_place_update(directory: Project) -> None:
+    """Directory users switch from keys to passwords. The local admin still uses a key."""
 
-    def offered(who: str) -> str:
-        ssh = ("ssh", "-o", "PreferredAuthentications=none", f"{who}@{ADDRESS[MANAGER]}")
+    def auth_methods(user: str) -> str:
+        ssh = ("ssh", "-o", "PreferredAuthentications=none", f"{user}@{ADDRESS[MANAGER]}")
         return directory.exec(*ssh, check=False).stderr.strip().rpartition(" ")[2]
 
-    assert offered("alice") == "(publickey)."
-    declared(directory, {**LDAP, "uris": [SERVER.replace("ldaps", "ldap")], "startTls": True, "ssh": ["password"]})
+    assert auth_methods("alice") == "(publickey)."
+    declare(directory, {**LDAP, "uris": [SERVER.replace("ldaps", "ldap")], "startTls": True, "ssh": ["password"]})
     assert taken(directory.up().stdout) == {f"Ldap {name}": "update" for name in NODES}
-    assert (offered("alice"), offered("ansible")) == ("(publickey,password).", "(publickey).")
+    assert (auth_methods("alice"), auth_methods("ansible")) == ("(publickey,password).", "(publickey).")
     assert login(directory, "alice", "id") == "", "her key in the directory is not asked for any more"
-    ask = directory.folder / "ask"
-    ask.write_text(f"#!/bin/sh\necho {PASSWORD}\n")
-    ask.chmod(0o700)
-    by_password = f"SSH_ASKPASS={ask} SSH_ASKPASS_REQUIRE=force ssh alice@{ADDRESS[MANAGER]} id -un"
+    askpass = directory.folder / "ask"
+    askpass.write_text(f"#!/bin/sh\necho {PASSWORD}\n")
+    askpass.chmod(0o700)
+    by_password = f"SSH_ASKPASS={askpass} SSH_ASKPASS_REQUIRE=force ssh alice@{ADDRESS[MANAGER]} id -un"
     assert directory.exec("sh", "-c", by_password).stdout == "alice\n"
-    declared(directory, LDAP)
+    declare(directory, LDAP)
     directory.make("up")
     assert login(directory, "alice", "id -un") == "alice\n"
 
 
-def test_what_was_changed_by_hand_is_seen_and_put_right(directory: Project) -> None:
+def test_manual_changes_are_detected_and_reverted(directory: Project) -> None:
     assert directory.steps() == {}, "a refresh alone changes nothing"
-    by_hand = (
+    manual_edits = (
         "sed -i 's/^simple_allow.*//' /etc/sssd/sssd.conf; sed -i 's/^passwd:.*/passwd: sss files/' /etc/nsswitch.conf"
     )
-    directory.ssh(ADDRESS[MANAGER], f"{by_hand}; pam-auth-update --disable proxmox-swarm-home")
+    directory.ssh(ADDRESS[MANAGER], f"{manual_edits}; pam-auth-update --disable proxmox-swarm-home")
     directory.ssh(ADDRESS[WORKER], "systemctl stop sssd; rm /etc/ssh/sshd_config.d/50-proxmox-swarm-ldap.conf")
     directory.refresh()
     assert directory.steps() == {f"Ldap {name}": "update" for name in NODES}
@@ -239,31 +239,31 @@ def test_what_was_changed_by_hand_is_seen_and_put_right(directory: Project) -> N
 
 
 @pytest.mark.parametrize("signal", ["STOP", "KILL"])
-def test_without_the_directory_the_local_admin_waits_for_nothing(directory: Project, signal: str) -> None:
-    """A server that takes connections and never answers, then none at all; SSSD remembers nobody but alice."""
+def test_an_ldap_outage_does_not_delay_the_local_admin(directory: Project, signal: str) -> None:
+    """The server first accepts connections without responding, and is then killed. SSSD has cached only alice."""
     address = ADDRESS[MANAGER]
     assert login(directory, "alice", f"echo {PASSWORD} | sudo -S id -un") == "root\n"
     directory.ssh(ADDRESS[WORKER], f"systemctl kill --signal={signal} directory")
     try:
         directory.ssh(address, "systemctl reset-failed sssd; systemctl restart sssd")  # systemd limits starts
-        begun = time.monotonic()
+        start_time = time.monotonic()
         assert (
             login(directory, "ansible", "sudo -n id -un; sudo -n -l > /dev/null; getent group docker > /dev/null")
             == "root\n"
         )
-        assert time.monotonic() - begun < 3
+        assert time.monotonic() - start_time < 3
         assert login(directory, "alice", f"echo {PASSWORD} | sudo -S id -un") == "root\n", "SSSD remembers her"
-        begun = time.monotonic()
+        start_time = time.monotonic()
         assert login(directory, "nobody-at-all", "id") == ""
-        assert time.monotonic() - begun < 15
+        assert time.monotonic() - start_time < 15
     finally:
         if signal == "STOP":
             directory.ssh(ADDRESS[WORKER], "systemctl kill --signal=CONT directory")
 
 
-def test_nothing_is_left_without_the_key(directory: Project) -> None:
-    """The directory is gone by now, which is no reason to keep anybody."""
-    declared(directory, None)
+def test_removing_the_setting_removes_sssd_and_ldap_logins(directory: Project) -> None:
+    """The LDAP server is down by now, which must not prevent the removal of its users."""
+    declare(directory, None)
     directory.make("up")
     assert directory.steps() == {}
     for name in NODES:

@@ -25,7 +25,7 @@ def test_a_task_that_was_never_assigned_does_not_block_a_drain(swarm):
     until(lambda: states(swarm) == ["Shutdown", "Pending"], 30, "the task that the swarm keeps")
 
 
-def test_nor_the_removal_of_the_node(swarm):
+def test_a_task_that_was_never_assigned_does_not_block_a_node_removal(swarm):
     swarm.declare(deadlines={"drain": "20s"}, nodes={WORKER: None})
 
     swarm.run("proxmox-swarm", "up", "--remove", WORKER)

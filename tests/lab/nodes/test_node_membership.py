@@ -1,4 +1,4 @@
-"""What can happen to a member, and what the program makes of it: found, refused, told, put right."""
+"""Membership faults, and how proxmox-swarm detects, reports, refuses or repairs them."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from collections.abc import Iterator
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import ELECTION, assert_whole, taken, until, user_labels
+from tests.lab.support import ELECTION, assert_healthy, taken, until, user_labels
 
 WORKER, OTHER = "docker-infra-1", "swarmpit-mgmt"
 NODES = [*MANAGERS, WORKER, OTHER]
 LABELS = {name: {} for name in MANAGERS} | {WORKER: {"storage": "ssd"}, OTHER: {"portainer.data": "true"}}
-#: What a machine that was made anew behind our back looks like to the swarm: the same address, an engine never seen before.
+#: Simulates a VM that was rebuilt outside of Pulumi: the swarm sees an unknown engine at the same address.
 EMPTY_ENGINE = (
     "systemctl stop docker.socket docker && find /var/lib/docker -mindepth 1 -maxdepth 1 ! -name volumes -exec rm -rf {} +"
     " && rm -f /etc/docker/key.json && systemctl start docker"
@@ -23,20 +23,20 @@ EMPTY_ENGINE = (
 
 
 @pytest.fixture(autouse=True)
-def declared_as_before(swarm: Project) -> Iterator[None]:
-    """Each test starts from, and leaves, the stack file as it is in the repository."""
+def restore_stack_file(swarm: Project) -> Iterator[None]:
+    """Restore the default stack file after each test."""
     yield
     swarm.declare()
 
 
 def assert_as_declared(swarm: Project) -> None:
-    """The engines agree with the stack file, and so does state."""
-    assert_whole(swarm)
+    """Assert that the engines and the state match the stack file."""
+    assert_healthy(swarm)
     assert {name: user_labels(node["Spec"]) for name, node in swarm.nodes().items()} == LABELS
     assert swarm.verdicts() == {}
 
 
-def test_a_swarm_that_state_has_forgotten_is_adopted(swarm: Project) -> None:
+def test_a_swarm_that_is_missing_from_the_state_is_adopted(swarm: Project) -> None:
     swarm.add_image()
     swarm.ssh(
         ADDRESS["docker-app-1"],
@@ -66,7 +66,7 @@ def test_a_swarm_that_state_has_forgotten_is_adopted(swarm: Project) -> None:
     swarm.ssh(ADDRESS["docker-app-1"], "docker service rm web")
 
 
-def test_a_member_that_left_and_one_that_was_removed_are_told_apart_and_repaired(swarm: Project) -> None:
+def test_members_that_left_or_were_removed_get_different_verdicts_and_are_repaired(swarm: Project) -> None:
     ids = _ids(swarm)
     swarm.ssh(ADDRESS[WORKER], "docker swarm leave")
     swarm.ssh(ADDRESS["docker-app-3"], "docker swarm leave --force")
@@ -82,12 +82,12 @@ def test_a_member_that_left_and_one_that_was_removed_are_told_apart_and_repaired
     assert changed == {WORKER, "docker-app-3", OTHER}
 
 
-def test_rebuilt_machines_are_told_and_repaired_and_no_ghost_stays(swarm: Project) -> None:
-    """A worker and a manager that came back empty, and a worker that somebody joined again by hand."""
+def test_rebuilt_machines_are_reported_and_repaired_without_stale_nodes(swarm: Project) -> None:
+    """A worker and a manager return with empty engines, and another worker is joined again manually."""
     ids = _ids(swarm)
     rebuilt, joined, manager = WORKER, OTHER, "docker-app-2"
     swarm.ssh(ADDRESS[manager], EMPTY_ENGINE)
-    # It may have led: who joins during an election may get another's name, docs/troubleshooting.md.
+    # It may have been the leader. A node that joins in an election can get another's name: docs/troubleshooting.md.
     until(lambda: any(row[3] == "Leader" and row[0] != manager for row in swarm.summary()), ELECTION, "another leader")
     for name in (rebuilt, joined):
         swarm.ssh(ADDRESS[name], EMPTY_ENGINE)
@@ -95,7 +95,7 @@ def test_rebuilt_machines_are_told_and_repaired_and_no_ghost_stays(swarm: Projec
     swarm.ssh(ADDRESS[joined], f"docker swarm join --token {token} {ADDRESS['docker-app-1']}:2377")
 
     expected = {rebuilt: "rebuilt", joined: "drifted", manager: "rebuilt"}
-    for _ in range(2):  # a second look says the same
+    for _ in range(2):  # a second refresh gives the same verdicts
         swarm.refresh()
         assert swarm.verdicts() == expected
     shown, steps = swarm.preview()
@@ -117,13 +117,13 @@ def test_each_closed_port_is_named_with_its_direction_before_a_join_that_would_h
     at_managers = f"INPUT -s {address} -p tcp --dport 2377 -j DROP"
     at_joiner = [f"INPUT -p {kind} -j DROP" for kind in ("tcp --dport 7946", "udp --dport 7946", "udp --dport 4789")]
     with swarm.rules({**{ADDRESS[name]: [at_managers] for name in MANAGERS}, address: at_joiner}):
-        begun = time.monotonic()
-        said = swarm.refused("--refresh")
-        assert time.monotonic() - begun < 60, said  # a join that hangs is given up after twice that
-        through = next(name for name in MANAGERS if f"2377/tcp {joiner} → {name}" in said)
+        start_time = time.monotonic()
+        output = swarm.refused("--refresh")
+        assert time.monotonic() - start_time < 60, output  # a hanging join times out after twice as long
+        through = next(name for name in MANAGERS if f"2377/tcp {joiner} → {name}" in output)
         for port in ("7946/tcp", "7946/udp", "4789/udp"):
-            assert f"{port} {through} → {joiner}" in said, said
-        assert f"{joiner} ({address})" in said or address in said, said
+            assert f"{port} {through} → {joiner}" in output, output
+        assert f"{joiner} ({address})" in output or address in output, output
         assert swarm.engine(address)["LocalNodeState"] == "inactive"
     swarm.up("--refresh")
     assert_as_declared(swarm)
@@ -133,8 +133,8 @@ def test_a_manager_that_others_cannot_reach_does_not_join(swarm: Project) -> Non
     joiner, address = "docker-app-3", ADDRESS["docker-app-3"]
     swarm.ssh(address, "docker swarm leave --force")
     with swarm.rules({address: ["INPUT -p tcp --dport 2377 -j DROP"]}):
-        said = swarm.refused("--refresh")
-        assert any(f"2377/tcp {name} → {joiner}: no answer" in said for name in MANAGERS[:2]), said
+        output = swarm.refused("--refresh")
+        assert any(f"2377/tcp {name} → {joiner}: no answer" in output for name in MANAGERS[:2]), output
         assert swarm.engine(address)["LocalNodeState"] == "inactive"
     swarm.up("--refresh")
     assert_as_declared(swarm)
@@ -145,20 +145,20 @@ def test_members_of_another_swarm_are_refused_with_its_id_and_left_alone(swarm: 
     swarm.ssh(manager, f"docker swarm leave && docker swarm init --advertise-addr {manager}")
     token = swarm.ssh(manager, "docker swarm join-token -q worker").strip()
     swarm.ssh(worker, f"docker swarm leave && docker swarm join --token {token} {manager}:2377")
-    theirs = swarm.engine(manager)["Cluster"]["ID"]
+    other_cluster_id = swarm.engine(manager)["Cluster"]["ID"]
     other = swarm.nodes(manager)
     assert sorted(other) == [WORKER, OTHER]
 
-    said = swarm.refused("--refresh")
+    output = swarm.refused("--refresh")
     assert swarm.verdicts() == {WORKER: "foreign", OTHER: "foreign"}
-    assert re.search(f"worker .*{theirs}", said) and manager in said, said
-    assert WORKER in said and worker in said, said
+    assert re.search(f"worker .*{other_cluster_id}", output) and manager in output, output
+    assert WORKER in output and worker in output, output
     assert _specs(swarm.nodes(manager)) == _specs(other)
 
     swarm.ssh(worker, "docker swarm leave")
-    said = swarm.refused("--refresh")
-    assert re.search(f"manager .*{theirs}", said), said
-    assert OTHER in said and manager in said, said
+    output = swarm.refused("--refresh")
+    assert re.search(f"manager .*{other_cluster_id}", output), output
+    assert OTHER in output and manager in output, output
     assert _specs(swarm.nodes(manager)) == _specs(other)
     assert WORKER in swarm.nodes()
 
@@ -167,7 +167,7 @@ def test_members_of_another_swarm_are_refused_with_its_id_and_left_alone(swarm: 
     assert_as_declared(swarm)
 
 
-def test_no_swarm_is_made_while_a_declared_manager_does_not_answer(swarm: Project) -> None:
+def test_no_swarm_is_initialized_while_a_declared_manager_is_unreachable(swarm: Project) -> None:
     former = swarm.outputs()["clusterId"]
     missing, address = "docker-app-2", ADDRESS["docker-app-2"]
     swarm.everywhere(lambda node: swarm.ssh(node, "docker swarm leave --force"))
@@ -175,11 +175,11 @@ def test_no_swarm_is_made_while_a_declared_manager_does_not_answer(swarm: Projec
     swarm.declare(deadlines={"join": "5s"})
     swarm.faults.crash(VM_ID[missing])
 
-    begun = time.monotonic()
-    said = swarm.refused()
-    assert time.monotonic() - begun < 30
-    assert "initialising the swarm" in said, said
-    assert f"{missing} ({address})" in said, said
+    start_time = time.monotonic()
+    output = swarm.refused()
+    assert time.monotonic() - start_time < 30
+    assert "initialising the swarm" in output, output
+    assert f"{missing} ({address})" in output, output
     states = {name: swarm.engine(ADDRESS[name])["LocalNodeState"] for name in NODES if name != missing}
     assert set(states.values()) == {"inactive"}, states
 
@@ -192,40 +192,40 @@ def test_no_swarm_is_made_while_a_declared_manager_does_not_answer(swarm: Projec
     assert_as_declared(swarm)
 
 
-def test_a_member_nobody_declared_is_told_and_removed_by_policy_only(swarm: Project) -> None:
-    """A manager and a worker: the fourth in raft is demoted under the guard before it is removed."""
-    strangers = manager, worker = WORKER, OTHER
-    rest = [name for name in NODES if name not in strangers]
+def test_an_undeclared_member_is_reported_and_removed_only_by_policy(swarm: Project) -> None:
+    """Covers a manager and a worker. The fourth manager is demoted under the quorum guard before its removal."""
+    undeclared_nodes = manager, worker = WORKER, OTHER
+    rest = [name for name in NODES if name not in undeclared_nodes]
     swarm.ssh(ADDRESS["docker-app-1"], f"docker node promote {manager}")
-    assert_whole(swarm, managers=4)
-    for stranger in strangers:
-        swarm.forget_node(stranger)
-    swarm.declare(nodes=dict.fromkeys(strangers))
+    assert_healthy(swarm, managers=4)
+    for undeclared in undeclared_nodes:
+        swarm.forget_node(undeclared)
+    swarm.declare(nodes=dict.fromkeys(undeclared_nodes))
     swarm.up()
-    swarm.up("--refresh")  # what leaves by a plan is no stranger yet; what is still there at the next look is one
-    told = {node["hostname"]: node["role"] for node in swarm.outputs()["undeclared"]}
-    assert told == {manager: "manager", worker: "worker"}
+    swarm.up("--refresh")  # a node that the plan removes counts as undeclared only at the next refresh
+    roles = {node["hostname"]: node["role"] for node in swarm.outputs()["undeclared"]}
+    assert roles == {manager: "manager", worker: "worker"}
     shown, steps = swarm.preview()
-    assert all(f"{stranger} ({ADDRESS[stranger]}, id " in shown for stranger in strangers), shown
+    assert all(f"{undeclared} ({ADDRESS[undeclared]}, id " in shown for undeclared in undeclared_nodes), shown
     assert steps == {}
-    assert_whole(swarm, managers=4)
+    assert_healthy(swarm, managers=4)
     assert " -- docker node " in _next_step(swarm)
 
-    swarm.declare(nodes=dict.fromkeys(strangers), cluster={"undeclared": "remove"})
+    swarm.declare(nodes=dict.fromkeys(undeclared_nodes), cluster={"undeclared": "remove"})
     assert _next_step(swarm).startswith("proxmox-swarm up    ")
     shown, planned = swarm.preview()
-    for stranger, steps in ((manager, "drain, demote, remove"), (worker, "drain, remove")):
-        assert re.search(rf"{stranger}: {ADDRESS[stranger]}, id \w+.*: {steps}", shown), shown
+    for undeclared, steps in ((manager, "drain, demote, remove"), (worker, "drain, remove")):
+        assert re.search(rf"{undeclared}: {ADDRESS[undeclared]}, id \w+.*: {steps}", shown), shown
     assert planned == {"Undeclared undeclared": "update"}
     swarm.up()
-    assert_whole(swarm, rest)
+    assert_healthy(swarm, rest)
     engine = swarm.engine(ADDRESS["docker-app-1"])
     assert (engine["Nodes"], engine["Managers"]) == (len(rest), 3)
     assert swarm.steps() == {}
 
 
 def _next_step(swarm: Project) -> str:
-    """What `status` says to do."""
+    """Return the next step that `status` suggests."""
     found = json.loads(swarm.run("proxmox-swarm", "status", "--json", check=False).stdout)
     assert {problem["kind"] for problem in found["problems"]} == {"undeclared"}, found["problems"]
     return str(found["next"])

@@ -1,4 +1,4 @@
-"""A worker that is cut off, powered off, on another host or not to be trusted: it is kept and told, and quiet when back."""
+"""A disconnected, stopped, migrated or untrusted worker is kept and reported, and causes no change once it is back."""
 
 from __future__ import annotations
 
@@ -6,20 +6,20 @@ import json
 import re
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import assert_whole, user_labels
+from tests.lab.support import assert_healthy, user_labels
 
 MANAGER, WORKER = NODES = ("docker-app-1", "swarmpit-mgmt")
 LABELS = {"portainer.data": "true"}
 
 
 def assert_as_declared(swarm: Project) -> None:
-    """The engines agree with the stack file, and so does state."""
-    assert_whole(swarm, managers=1)
+    """Assert that the engines and the state match the stack file."""
+    assert_healthy(swarm, managers=1)
     assert user_labels(swarm.nodes()[WORKER]["Spec"]) == LABELS
     assert swarm.verdicts() == {}
 
 
-def test_a_host_that_is_cut_off_is_kept_and_told_and_quiet_when_it_is_back(swarm: Project) -> None:
+def test_a_disconnected_node_is_kept_and_reported_and_needs_no_change_when_it_reconnects(swarm: Project) -> None:
     node_id = swarm.members()[WORKER]["node_id"]
     swarm.faults.cut(VM_ID[WORKER])
     try:
@@ -36,7 +36,7 @@ def test_a_host_that_is_cut_off_is_kept_and_told_and_quiet_when_it_is_back(swarm
     assert_as_declared(swarm)
 
 
-def test_preview_says_what_becomes_of_a_machine_that_is_off(swarm: Project) -> None:
+def test_plan_drift_and_preview_report_a_stopped_vm(swarm: Project) -> None:
     swarm.faults.crash(VM_ID[WORKER])
     changes = json.loads(swarm.run("proxmox-swarm", "plan", "--format", "json").stdout)["changes"]
     assert [change["impact"] for change in changes if change["names"] == [WORKER]] == ["change"]
@@ -48,15 +48,15 @@ def test_preview_says_what_becomes_of_a_machine_that_is_off(swarm: Project) -> N
     assert_as_declared(swarm)
 
 
-def test_a_machine_that_was_migrated_stays_where_it_is(swarm: Project) -> None:
-    """Declared on pve01. To the provider it would have to be made anew there."""
+def test_a_migrated_vm_stays_on_its_new_host(swarm: Project) -> None:
+    """The VM is declared on pve01, so the provider alone would recreate it there."""
     before = _ids(swarm)
     swarm.migrate(VM_ID[WORKER], "pve03")
     try:
         drift = swarm.run("proxmox-swarm", "drift", check=False)
         assert drift.returncode == 0 and re.search(f"{WORKER} .*pve03", drift.stdout), drift.stdout + drift.stderr
-        said = swarm.make("up").stdout
-        assert "no change" in said and re.search(rf"{WORKER} .*pve03\b.*pve01", said), said
+        output = swarm.make("up").stdout
+        assert "no change" in output and re.search(rf"{WORKER} .*pve03\b.*pve01", output), output
         assert _ids(swarm) == before
     finally:
         swarm.migrate(VM_ID[WORKER], "pve01")
@@ -66,7 +66,7 @@ def test_a_machine_that_was_migrated_stays_where_it_is(swarm: Project) -> None:
 
 def test_a_host_key_that_changed_on_the_machine_is_refused(swarm: Project) -> None:
     address = ADDRESS[WORKER]
-    careless = ("-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null")
+    skip_host_key_check = ("-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null")
     before = _ids(swarm)
     swarm.ssh(
         address,
@@ -77,12 +77,12 @@ def test_a_host_key_that_changed_on_the_machine_is_refused(swarm: Project) -> No
         swarm.refresh()
         assert swarm.verdicts() == {WORKER: "unreachable"}
         assert "pinned" in swarm.members()[WORKER]["detail"]
-        said = swarm.refused()
-        assert WORKER in said and address in said, said
-        assert "host key" in said and "pinned" in said, said
+        output = swarm.refused()
+        assert WORKER in output and address in output, output
+        assert "host key" in output and "pinned" in output, output
     finally:
         script = "cd /etc/ssh && mv -f kept/* . && rmdir kept && systemctl restart ssh"
-        swarm.exec("ssh", *careless, f"ansible@{address}", "sudo", "-n", "sh", "-c", f"'{script}'")
+        swarm.exec("ssh", *skip_host_key_check, f"ansible@{address}", "sudo", "-n", "sh", "-c", f"'{script}'")
     swarm.up("--refresh")
     assert _ids(swarm) == before
     assert_as_declared(swarm)

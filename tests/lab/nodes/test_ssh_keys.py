@@ -37,7 +37,7 @@ class Swarm(Project):
         variable = f"PROXMOX_SWARM_SSH_KEY={self.files[key]}"
         return self.exec("env", variable, "pulumi", *words, "--stack", "lab", "--non-interactive", check=check)
 
-    def admitted(self, node):
+    def accepted_keys(self, node):
         options = ("IdentitiesOnly=yes", "BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null")
         ssh = ("ssh", "-F", "/dev/null", *(f"-o{option}" for option in options), f"ansible@{ADDRESS[node]}")
         return {
@@ -61,14 +61,14 @@ def swarm(site, tmp_path_factory):
 
 
 def test_the_state_of_an_earlier_version_shows_no_change(swarm):
-    def as_released(deployment):
+    def revert_to_earlier_release(deployment):
         for resource in deployment["resources"]:
             if resource["type"].endswith(":HostState"):
                 for side in ("inputs", "outputs"):
                     for name in ("keys", "first_keys", "authorized"):
                         resource[side].pop(name, None)
 
-    swarm._edit_state(as_released)
+    swarm._edit_state(revert_to_earlier_release)
     swarm.pulumi_with("old", "preview", "--refresh", "--expect-no-changes")
 
 
@@ -77,7 +77,7 @@ def test_revoking_the_key_in_use_is_refused(swarm):
     for words in (["preview"], ["up", "--yes", "--skip-preview"]):
         done = swarm.pulumi_with("old", *words, check=False)
         assert done.returncode != 0 and fingerprint(swarm.public["old"]) in done.stdout + done.stderr
-    assert swarm.admitted(MANAGER) == {"old"}
+    assert swarm.accepted_keys(MANAGER) == {"old"}
 
 
 def test_plain_pulumi_adds_a_key(swarm):
@@ -87,7 +87,7 @@ def test_plain_pulumi_adds_a_key(swarm):
         **{f"HostState {node}": "update" for node in NODES},
         **{f"FileLegacy {node}:keys": "create" for node in NODES},
     }
-    assert [swarm.admitted(node) for node in NODES] == [{"old", "lab"}] * 2
+    assert [swarm.accepted_keys(node) for node in NODES] == [{"old", "lab"}] * 2
 
 
 def test_a_key_is_revoked_and_an_excluded_node_is_reported(swarm):
@@ -96,17 +96,17 @@ def test_a_key_is_revoked_and_an_excluded_node_is_reported(swarm):
     swarm.ssh(ADDRESS[MANAGER], f"echo '{swarm.public['hand']}' >> {FILE}")
     swarm.allow_keys("lab")
     assert old in swarm.exec("proxmox-swarm", "plan").stdout
-    said = swarm.exec("proxmox-swarm", "up", "--yes", "--exclude", WORKER).stdout
-    print(said)
-    assert all(any(node in line and old in line for line in said.splitlines()) for node in NODES)
-    assert [swarm.admitted(node) for node in NODES] == [{"lab", "hand"}, {"old", "lab"}]
+    output = swarm.exec("proxmox-swarm", "up", "--yes", "--exclude", WORKER).stdout
+    print(output)
+    assert all(any(node in line and old in line for line in output.splitlines()) for node in NODES)
+    assert [swarm.accepted_keys(node) for node in NODES] == [{"lab", "hand"}, {"old", "lab"}]
     assert swarm.ssh(ADDRESS[MANAGER], f"stat -c '%a %U' {FILE}").split() == ["600", "ansible"]
 
 
 def test_the_next_up_reaches_the_excluded_node_and_repairs_drift(swarm):
     swarm.ssh(ADDRESS[MANAGER], f"echo '{swarm.public['old']}' >> {FILE}")
     swarm.up("--refresh")
-    assert [swarm.admitted(node) for node in NODES] == [{"lab", "hand"}, {"lab"}]
+    assert [swarm.accepted_keys(node) for node in NODES] == [{"lab", "hand"}, {"lab"}]
     assert swarm.steps("--refresh") == {}
 
 
@@ -116,18 +116,18 @@ def test_a_new_cloud_init_instance_does_not_bring_the_key_back(swarm):
     swarm.power_on(VM_ID[WORKER])
     until(lambda: swarm.ssh(ADDRESS[WORKER], "systemctl is-system-running --wait", check=False).strip(), 120, "booted")
     assert len(swarm.ssh(ADDRESS[WORKER], "ls /var/lib/cloud/instances").split()) == 2
-    assert swarm.admitted(WORKER) == {"lab"}
+    assert swarm.accepted_keys(WORKER) == {"lab"}
 
 
-def test_a_rebuild_with_the_same_generation_never_sees_the_first_key(swarm):
+def test_a_rebuild_with_the_same_generation_does_not_install_the_revoked_key(swarm):
     swarm.destroy_machine(VM_ID[WORKER])
     swarm.make("up")
-    assert swarm.admitted(WORKER) == {"lab"}
+    assert swarm.accepted_keys(WORKER) == {"lab"}
     assert swarm.public["old"].split()[1] not in swarm.ssh(ADDRESS[WORKER], "cat /var/lib/cloud/instance/user-data.txt")
 
 
-def test_nor_does_a_rebuild_on_another_host(swarm):
+def test_a_rebuild_on_another_host_does_not_install_the_revoked_key(swarm):
     swarm.allow_keys("lab", nodes={WORKER: {"host": "pve02"}})
     swarm.up()
-    assert swarm.places()[WORKER] == "pve02" and swarm.admitted(WORKER) == {"lab"}
+    assert swarm.vm_hosts()[WORKER] == "pve02" and swarm.accepted_keys(WORKER) == {"lab"}
     assert swarm.public["old"].split()[1] not in swarm.ssh(ADDRESS[WORKER], "cat /var/lib/cloud/instance/user-data.txt")

@@ -1,4 +1,4 @@
-"""A node gets its system's newer packages, and a reboot where one asks for it; the engine stays as it is."""
+"""`update` upgrades a node's system packages and reboots it if required, but does not upgrade the engine."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from tests.lab.project import ADDRESS, Project
 
 MANAGER, WORKER = NODES = ("docker-app-1", "swarmpit-mgmt")
-#: A repository on the node: a package that is there in an older version and asks for a reboot, and a newer engine.
-OFFERED = """
+#: A local repository with a newer engine, and an update of an installed package that requires a reboot.
+CREATE_REPOSITORY = """
 mkdir -p /srv/offered; cd /srv/offered
 package() {
   mkdir -p tree/DEBIAN
@@ -34,18 +34,18 @@ def test_packages_are_updated_and_the_node_is_rebooted(swarm: Project) -> None:
     versions = 'dpkg-query --show --showformat "\\${Version} " docker.io tiny'
     started = 'cut -d" " -f22 /proc/1/stat'
     address = ADDRESS[WORKER]
-    swarm.ssh(address, OFFERED)
+    swarm.ssh(address, CREATE_REPOSITORY)
     engine, tiny = swarm.ssh(address, versions).split()
     before = swarm.ssh(address, started)
 
-    said = swarm.exec("proxmox-swarm", "update", WORKER, "--dry-run").stdout
-    assert said == f"{WORKER}: would update tiny 2.0\n"
+    output = swarm.exec("proxmox-swarm", "update", WORKER, "--dry-run").stdout
+    assert output == f"{WORKER}: would update tiny 2.0\n"
     swarm.declare(os={"updateWindow": f"{datetime.now(UTC) + timedelta(days=3):%a} 02:00-05:00 UTC"})
     assert "is closed" in swarm.exec("proxmox-swarm", "update").stdout
     assert swarm.ssh(address, versions).split() == [engine, tiny]
 
-    said = swarm.exec("proxmox-swarm", "update", WORKER, "--now").stdout
-    assert said == f"{WORKER}: updated tiny 2.0; needs a reboot\n{WORKER}: rebooted, ready\n"
+    output = swarm.exec("proxmox-swarm", "update", WORKER, "--now").stdout
+    assert output == f"{WORKER}: updated tiny 2.0; needs a reboot\n{WORKER}: rebooted, ready\n"
     assert swarm.ssh(address, versions).split() == [engine, "2.0"]
     assert swarm.ssh(address, started) != before
     assert [row[1:3] for row in swarm.summary()] == [("Ready", "Active")] * 2

@@ -1,4 +1,4 @@
-"""One address for everybody outside: asked for its page while the manager that holds it loses its power, and its engine."""
+"""The virtual IP keeps serving a page when the manager that holds it loses power or its engine stops."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.support import until
 
 NODES = MANAGERS
-VIRTUAL = "192.168.4.20"
+VIRTUAL_IP = "192.168.4.20"
 PAGE = {
     "services": {
         "page": {
@@ -21,35 +21,38 @@ PAGE = {
 }
 
 
-def answers(swarm: Project) -> bool:
-    got = swarm.exec("curl", "--silent", "--fail", "--max-time", "1", f"http://{VIRTUAL}:8080/", check=False)
+def responds(swarm: Project) -> bool:
+    got = swarm.exec("curl", "--silent", "--fail", "--max-time", "1", f"http://{VIRTUAL_IP}:8080/", check=False)
     return got.returncode == 0
 
 
 def holders(swarm: Project, names: list[str]) -> list[str]:
-    return [name for name in names if f" {VIRTUAL}/24 " in swarm.ssh(ADDRESS[name], "ip -4 -o address show")]
+    return [name for name in names if f" {VIRTUAL_IP}/24 " in swarm.ssh(ADDRESS[name], "ip -4 -o address show")]
 
 
-def test_the_address_answers_whichever_manager_fails(swarm: Project) -> None:
+def test_the_virtual_ip_fails_over_when_a_manager_or_its_engine_stops(swarm: Project) -> None:
     (swarm.project / "page.json").write_text(json.dumps(PAGE))
-    shared = {"cluster": {"virtualIp": {"address": VIRTUAL, "port": 8080}}, "stacks": {"page": {"file": "page.json"}}}
+    shared = {
+        "cluster": {"virtualIp": {"address": VIRTUAL_IP, "port": 8080}},
+        "stacks": {"page": {"file": "page.json"}},
+    }
     swarm.declare(**shared)
     swarm.make("up")
-    until(lambda: answers(swarm), 20, "a page")
+    until(lambda: responds(swarm), 20, "a page")
     [first] = holders(swarm, [*MANAGERS])
     others = [name for name in MANAGERS if name != first]
 
     swarm.faults.crash(VM_ID[first])
-    begun = time.monotonic()
-    until(lambda: answers(swarm), 10, "a page from another manager")
-    assert time.monotonic() - begun < 5
+    start_time = time.monotonic()
+    until(lambda: responds(swarm), 10, "a page from another manager")
+    assert time.monotonic() - start_time < 5
     [second] = holders(swarm, others)
 
     swarm.make("up")
     assert holders(swarm, [*MANAGERS]) == [second], "it stays where it is when the first one is back"
 
     swarm.ssh(ADDRESS[second], "systemctl stop docker.socket docker")
-    until(lambda: answers(swarm), 15, "a page from one whose engine runs")
+    until(lambda: responds(swarm), 15, "a page from one whose engine runs")
     swarm.ssh(ADDRESS[second], "systemctl start docker.socket docker")
 
     swarm.declare(stacks=shared["stacks"])

@@ -1,4 +1,4 @@
-"""Several writers, elections and deaths in the middle of what we do, on real engines."""
+"""Concurrent writers, elections and crashes during `up`, on real engines."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import SETTLE, assert_whole, pending, until, user_labels
+from tests.lab.support import SETTLE, assert_healthy, pending, until, user_labels
 from tests.lab.watch import QuorumWatch
 
 pytestmark = pytest.mark.long
 
 NODES = [*MANAGERS, "docker-infra-1", "docker-infra-2"]
-PATIENCE = 180
+TIMEOUT = 180
 
-#: Writes on and on as long as a file is there, and keeps what it last wrote with success: a person's own loop.
+#: Simulates a user's script: writes in a loop while a file exists, and records its last successful writes.
 WRITER = """
 touch /run/writing
 while [ -e /run/writing ]; do
@@ -31,7 +31,7 @@ while [ -e /run/writing ]; do
 done
 """
 
-#: A process of its own that takes one manager after the other out for a restart of its engine, and says when.
+#: A separate process that restarts the managers' engines one at a time, and prints the time of each restart.
 RESTARTS = """
 import json, sys, time
 from proxmox_swarm.host.ssh.connection import connect
@@ -52,8 +52,8 @@ for target in targets:
 
 
 @pytest.fixture(autouse=True)
-def declared_as_before(swarm: Project) -> Iterator[None]:
-    """Each test starts from, and leaves, the stack file as it is in the repository."""
+def restore_stack_file(swarm: Project) -> Iterator[None]:
+    """Restore the default stack file after each test."""
     yield
     swarm.declare()
 
@@ -66,8 +66,8 @@ def leader(swarm: Project) -> str:
     return next(row[0] for row in swarm.summary() if row[3] == "Leader")
 
 
-class Up:
-    """`pulumi up` that goes on while the test does something; it must end well by itself."""
+class BackgroundUp:
+    """A `pulumi up` that runs in the background and must succeed without intervention."""
 
     def __init__(self, swarm: Project, *words: str) -> None:
         self._swarm = swarm
@@ -75,25 +75,25 @@ class Up:
             "pulumi", "up", "--yes", "--skip-preview", "--stack", "lab", "--non-interactive", *words
         )
 
-    def when(self, name: str, kind: str = "swarm:Member", operation: str = "updating") -> None:
-        """Wait until this is being done to a node."""
-        limit = time.monotonic() + PATIENCE
+    def wait_for_operation(self, name: str, kind: str = "swarm:Member", operation: str = "updating") -> None:
+        """Wait until the operation is pending for a node."""
+        limit = time.monotonic() + TIMEOUT
         while not pending(self._swarm, kind, name, operation):
-            assert self._process.poll() is None, f"`up` ended before {name} was {operation}: {self._said()}"
+            assert self._process.poll() is None, f"`up` ended before {name} was {operation}: {self._output()}"
             assert time.monotonic() < limit
             time.sleep(0.05)
 
-    def ends_well(self) -> None:
-        said = self._said()
-        assert self._process.returncode == 0 or self._swarm.mend(), said
+    def assert_succeeds(self) -> None:
+        output = self._output()
+        assert self._process.returncode == 0 or self._swarm.mend(), output
 
-    def _said(self) -> str:
+    def _output(self) -> str:
         return self._process.communicate(timeout=600)[0]
 
 
 @contextmanager
-def writing(swarm: Project) -> Iterator[dict[str, int]]:
-    """Somebody else writes to docker-infra-2 and to the swarm's settings all the time; what they wrote last, at the end."""
+def concurrent_writer(swarm: Project) -> Iterator[dict[str, int]]:
+    """Continuously update docker-infra-2 and the swarm settings. On exit, the yielded dict holds the last values."""
     address = ADDRESS["docker-app-3"]
     last: dict[str, int] = {}
     process = swarm.open("ssh", f"ansible@{address}", f"sudo -n sh -c '{WRITER}'")
@@ -109,41 +109,44 @@ def writing(swarm: Project) -> Iterator[dict[str, int]]:
             last[name] = int(swarm.ssh(address, f"cat /run/{name}; rm /run/{name}"))
 
 
-def test_two_writers_to_a_node_and_to_the_swarm_lose_nothing_of_each_other(swarm: Project) -> None:
-    with writing(swarm) as theirs:
+def test_concurrent_writers_to_a_node_and_the_swarm_lose_no_updates(swarm: Project) -> None:
+    with concurrent_writer(swarm) as last_written:
         for snapshots in (5000, 6000):
             swarm.exec("proxmox-swarm", "drain", "docker-infra-2", "--reason", "new fan")
             assert swarm.nodes()["docker-infra-2"]["Spec"]["Availability"] == "drain"
             swarm.declare(cluster={"snapshotInterval": snapshots})
             swarm.up()
             swarm.exec("proxmox-swarm", "undrain", "docker-infra-2")
-    assert theirs["label"] > 10, "the other writer was at work"
+    assert last_written["label"] > 10, "the other writer was at work"
     node = swarm.nodes()["docker-infra-2"]["Spec"]
-    assert (node["Availability"], user_labels(node)) == ("active", {"storage": "ssd", "hand": str(theirs["label"])})
+    assert (node["Availability"], user_labels(node)) == (
+        "active",
+        {"storage": "ssd", "hand": str(last_written["label"])},
+    )
     spec = json.loads(swarm.ssh(ADDRESS["docker-app-1"], "docker info --format '{{json .Swarm.Cluster.Spec}}'"))
     assert spec["Raft"]["SnapshotInterval"] == 6000
-    assert spec["Orchestration"]["TaskHistoryRetentionLimit"] == theirs["limit"]
+    assert spec["Orchestration"]["TaskHistoryRetentionLimit"] == last_written["limit"]
     swarm.declare()
     swarm.up("--refresh")
     assert user_labels(swarm.nodes()["docker-infra-2"]["Spec"]) == {"storage": "ssd"}
 
 
-def test_the_leader_restarts_and_all_is_as_before(swarm: Project) -> None:
+def test_a_leader_restart_keeps_the_quorum_and_causes_no_change(swarm: Project) -> None:
     former = leader(swarm)
     with QuorumWatch(swarm) as watch:
-        begun = time.time()
+        start_time = time.time()
         swarm.restart_engines(former)
         limit = time.monotonic() + 60
-        while (now := _leader_elsewhere(swarm, former)) is None and time.monotonic() < limit:
+        while (now := _leader_after_restart(swarm, former)) is None and time.monotonic() < limit:
             time.sleep(0.5)
         assert now is not None
         assert "no change" in swarm.make("up").stdout
-        assert len(watch.fewest(begun).reachable) >= 2, watch.told(begun)
-    assert_whole(swarm)
+        assert len(watch.fewest(start_time).reachable) >= 2, watch.summary(start_time)
+    assert_healthy(swarm)
 
 
-def _leader_elsewhere(swarm: Project, former: str) -> str | None:
-    """The leader, asked of another manager than the former one, once all managers are reachable again."""
+def _leader_after_restart(swarm: Project, former: str) -> str | None:
+    """Return the leader as seen by a manager other than ``former``, or None until all managers are reachable."""
     other = next(name for name in MANAGERS if name != former)
     rows = swarm.summary(ADDRESS[other])
     if sorted(row[3] for row in rows if row[3]) != ["Leader", "Reachable", "Reachable"]:
@@ -151,30 +154,30 @@ def _leader_elsewhere(swarm: Project, former: str) -> str | None:
     return next(row[0] for row in rows if row[3] == "Leader")
 
 
-def test_promotions_and_demotions_outlive_the_leader_s_restart(swarm: Project) -> None:
+def test_promotions_and_demotions_survive_a_leader_restart(swarm: Project) -> None:
     ids = {name: node["ID"] for name, node in swarm.nodes().items()}
     for managers in (NODES, MANAGERS):
         declare_managers(swarm, managers)
-        at_work = leader(swarm)
-        up = Up(swarm)
-        up.when("docker-infra-1")
-        swarm.restart_engines(at_work)
-        up.ends_well()
-        assert_whole(swarm, managers=len(managers))
+        current_leader = leader(swarm)
+        up = BackgroundUp(swarm)
+        up.wait_for_operation("docker-infra-1")
+        swarm.restart_engines(current_leader)
+        up.assert_succeeds()
+        assert_healthy(swarm, managers=len(managers))
     assert {name: node["ID"] for name, node in swarm.nodes().items()} == ids
     swarm.declare()
     swarm.up("--refresh")
     assert swarm.steps() == {}
 
 
-def test_a_drain_and_a_join_outlive_the_leader_s_restart(swarm: Project) -> None:
+def test_a_drain_and_a_join_survive_a_leader_restart(swarm: Project) -> None:
     swarm.ssh(ADDRESS["docker-infra-2"], "docker swarm leave")
     swarm.declare(nodes={"docker-infra-1": {"availability": "drain"}})
-    up = Up(swarm, "--refresh")
-    up.when("docker-infra-1")
+    up = BackgroundUp(swarm, "--refresh")
+    up.wait_for_operation("docker-infra-1")
     swarm.restart_engines(leader(swarm))
-    up.ends_well()
-    # All are unknown to a new leader until they have registered with it.
+    up.assert_succeeds()
+    # Nodes are unknown to a new leader until they register with it.
     until(lambda: {row[1] for row in swarm.summary()} == {"Ready"}, SETTLE, "all ready")
     rows = {row[0]: row[1:] for row in swarm.summary()}
     assert rows["docker-infra-1"] == ("Ready", "Drain", "")
@@ -182,29 +185,29 @@ def test_a_drain_and_a_join_outlive_the_leader_s_restart(swarm: Project) -> None
     assert len(rows) == len(NODES)
     swarm.declare()
     swarm.up()
-    assert_whole(swarm)
+    assert_healthy(swarm)
 
 
-def test_a_manager_dies_while_another_joins(swarm: Project) -> None:
+def test_a_manager_joins_although_another_crashes(swarm: Project) -> None:
     declare_managers(swarm, NODES)
     swarm.make("up")
     swarm.ssh(ADDRESS["docker-app-3"], "docker swarm leave --force")
-    up = Up(swarm, "--refresh")
-    up.when("docker-app-3")
+    up = BackgroundUp(swarm, "--refresh")
+    up.wait_for_operation("docker-app-3")
     swarm.faults.crash(VM_ID["docker-app-2"])
-    up.ends_well()
+    up.assert_succeeds()
     rows = {row[0]: row[3] for row in swarm.summary()}
     assert rows["docker-app-3"] == "Reachable" and len(rows) == len(NODES), rows
     swarm.power_on(VM_ID["docker-app-2"])
     swarm.make("up")
-    assert_whole(swarm, managers=5)
+    assert_healthy(swarm, managers=5)
     swarm.declare()
     swarm.make("up")
-    assert_whole(swarm)
+    assert_healthy(swarm)
 
 
-def test_a_join_that_hangs_is_left_and_done_again(swarm: Project) -> None:
-    """The port answers and nothing else gets through: the handshake's small packets pass, what follows does not."""
+def test_a_hanging_join_is_aborted_and_retried_by_the_next_up(swarm: Project) -> None:
+    """The port accepts connections, but only the small handshake packets get through."""
     name = "docker-infra-2"
     address = ADDRESS[name]
     token = swarm.ssh(ADDRESS["docker-app-1"], "docker swarm join-token -q worker").strip()
@@ -212,25 +215,25 @@ def test_a_join_that_hangs_is_left_and_done_again(swarm: Project) -> None:
     dropped = f"INPUT -s {address} -p tcp --dport 2377 -m length --length 100:65535 -j DROP"
     swarm.declare(deadlines={"join": "25s"})
     with swarm.rules({ADDRESS[manager]: [dropped] for manager in MANAGERS}):
-        by_hand = swarm.ssh(
+        manual_join = swarm.ssh(
             address, f"docker swarm join --token {token} {ADDRESS['docker-app-1']}:2377 2>&1", check=False
         )
-        assert "Timeout was reached" in by_hand
+        assert "Timeout was reached" in manual_join
         assert swarm.engine(address)["LocalNodeState"] == "pending"
-        said = swarm.refused("--refresh")
-        assert name in said and " 25 s" in said, said
-        assert token not in said
+        output = swarm.refused("--refresh")
+        assert name in output and " 25 s" in output, output
+        assert token not in output
         assert swarm.engine(address)["LocalNodeState"] == "inactive", "left: it would go on trying"
     swarm.up("--refresh")
-    assert_whole(swarm)
+    assert_healthy(swarm)
     swarm.declare()
     swarm.make("up")
 
 
-def test_two_processes_take_turns_with_one_cluster(swarm: Project) -> None:
-    """An `up` restarts every engine while another process takes the managers out one by one: never two at once."""
+def test_two_processes_never_restart_two_managers_at_the_same_time(swarm: Project) -> None:
+    """`up` restarts every engine while another process restarts the managers. At most one is down at a time."""
     outputs = swarm.outputs()
-    given = {
+    inputs = {
         "managers": [
             {"node": name, "address": ADDRESS[name], "user": "ansible", "host_key": outputs["sshHostKeys"][name]}
             for name in MANAGERS
@@ -238,17 +241,17 @@ def test_two_processes_take_turns_with_one_cluster(swarm: Project) -> None:
     }
     swarm.declare(docker={"daemon": {"default-shm-size": "96M"}})
     with QuorumWatch(swarm) as watch:
-        begun = time.time()
+        start_time = time.time()
         other = swarm.open(
-            sys.executable, "-c", f"import io, sys; sys.stdin = io.StringIO({json.dumps(given)!r}){RESTARTS}"
+            sys.executable, "-c", f"import io, sys; sys.stdin = io.StringIO({json.dumps(inputs)!r}){RESTARTS}"
         )
-        up = Up(swarm)
-        up.ends_well()
-        said = other.communicate(timeout=600)[0]
-        assert other.returncode == 0, said
-        assert len(watch.fewest(begun).reachable) >= 2, watch.told(begun)
-    assert [json.loads(line)[0] for line in said.splitlines()] == MANAGERS
-    assert_whole(swarm)
+        up = BackgroundUp(swarm)
+        up.assert_succeeds()
+        output = other.communicate(timeout=600)[0]
+        assert other.returncode == 0, output
+        assert len(watch.fewest(start_time).reachable) >= 2, watch.summary(start_time)
+    assert [json.loads(line)[0] for line in output.splitlines()] == MANAGERS
+    assert_healthy(swarm)
     swarm.declare()
     swarm.make("up")
-    assert_whole(swarm)
+    assert_healthy(swarm)

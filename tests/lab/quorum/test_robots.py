@@ -1,8 +1,8 @@
-"""The three tests that the robots' authors wrote down (requirement C2), with the results they expect.
+"""The three tests specified by the robots' authors (requirement C2), with their expected results.
 
-Three nodes; what people do to them is done by hand, what they want of the service is declared. Roles that change by
-declaration are in test_promotion_demotion.py, tokens that are refused after a rotation in test_token_and_ca_rotation.py, a
-quorum that is got back in test_disaster_recovery.py.
+There are three nodes. Operator actions are manual commands, and the service is declared. See test_promotion_demotion.py
+for declared role changes, test_token_and_ca_rotation.py for tokens that are refused after a rotation, and
+test_disaster_recovery.py for quorum recovery.
 """
 
 from __future__ import annotations
@@ -17,18 +17,20 @@ from tests.lab.project import ADDRESS, Project
 from tests.lab.support import IN_AN_ELECTION, SEVEN, Site, until
 
 FIRST, SECOND, THIRD = "docker-app-1", "docker-infra-1", "docker-infra-2"
-ONE_EACH = {"max_replicas_per_node": 1}
+ONE_PER_NODE = {"max_replicas_per_node": 1}
 
 
 class Robots(Project):
-    """Three robots, the first a manager without tasks of its own, and one service."""
+    """Three robots and one service. The first robot is a drained manager."""
 
     def __init__(self, lab: Path, project: Path) -> None:
         super().__init__(lab, project)
         self._nodes: dict[str, Any] = dict.fromkeys(name for name in SEVEN if name not in (FIRST, SECOND, THIRD))
-        self.want("jazzy", nodes={FIRST: {"availability": "drain"}})
+        self.declare_service("jazzy", nodes={FIRST: {"availability": "drain"}})
 
-    def want(self, service: str, nodes: dict[str, Any] | None = None, accept: int | None = None, **deploy: Any) -> None:
+    def declare_service(
+        self, service: str, nodes: dict[str, Any] | None = None, accept: int | None = None, **deploy: Any
+    ) -> None:
         """Declare changes of nodes, and the service with its ``deploy`` part."""
         self._nodes |= nodes or {}
         if accept is not None:
@@ -43,16 +45,16 @@ class Robots(Project):
         guards = {"evenManagers": True, "fewerManagers": True}
         self.declare(nodes=self._nodes, stacks={"robots": {"file": "robots.yaml"}}, guards=guards)
 
-    def where(self, service: str, manager: str = FIRST) -> dict[str, str]:
-        """Which robot each running task is on."""
+    def task_nodes(self, service: str, manager: str = FIRST) -> dict[str, str]:
+        """Return the node of each running task."""
         return self.tasks(f"robots_{service}", ADDRESS[manager])
 
     def containers(self, name: str) -> list[str]:
-        """What runs on a robot, as its own engine has it."""
+        """Return the ids of the running containers on a robot."""
         return self.ssh(ADDRESS[name], "docker ps -q").split()
 
     def docker(self, name: str, words: str) -> str:
-        """A docker command on a robot, and all it says, well or not."""
+        """Run a docker command on a robot, and return its combined output even if it fails."""
         return self.ssh(ADDRESS[name], f"docker {words} 2>&1", check=False)
 
 
@@ -63,51 +65,57 @@ def robots(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Robots:
     return robots
 
 
-def test_1_a_pause_starts_nothing_new_and_stops_nothing_and_then_the_load_is_spread(robots: Robots) -> None:
-    ((task, paused),) = robots.where("jazzy").items()
+def test_1_a_paused_node_keeps_its_task_and_gets_no_new_ones_and_a_replica_limit_spreads_the_load(
+    robots: Robots,
+) -> None:
+    ((task, paused),) = robots.task_nodes("jazzy").items()
     assert paused != FIRST, "the manager is drained"
     other = SECOND if paused == THIRD else THIRD
-    robots.want("jazzy", nodes={paused: {"availability": "pause"}}, replicas=3)
+    robots.declare_service("jazzy", nodes={paused: {"availability": "pause"}}, replicas=3)
     robots.up()
-    crowded = robots.where("jazzy")
+    crowded = robots.task_nodes("jazzy")
     assert crowded[task] == paused
     assert sorted(crowded.values()) == sorted([paused, other, other])
 
-    robots.want("jazzy", replicas=3, placement=ONE_EACH, accept=2)
+    robots.declare_service("jazzy", replicas=3, placement=ONE_PER_NODE, accept=2)
     robots.up()
-    spread = robots.where("jazzy")
+    spread = robots.task_nodes("jazzy")
     assert sorted(spread.values()) == sorted([paused, other])
     assert spread.items() < crowded.items(), "those that may stay go on"
 
 
 def test_3_a_second_manager_takes_over_and_the_first_one_leaves_and_comes_back(robots: Robots) -> None:
     token = robots.ssh(ADDRESS[FIRST], "docker swarm join-token -q manager").strip()
-    robots.want("jazzy", nodes={SECOND: {"role": "manager"}, THIRD: {}})
+    robots.declare_service("jazzy", nodes={SECOND: {"role": "manager"}, THIRD: {}})
     robots.up()
-    # Demoted first, by declaration: the quorum is never in danger.
-    robots.want(
-        "lyrical", nodes={FIRST: {"availability": "drain", "role": "worker"}}, accept=2, replicas=3, placement=ONE_EACH
+    # The first manager is demoted in the settings before it leaves, so the quorum is never at risk.
+    robots.declare_service(
+        "lyrical",
+        nodes={FIRST: {"availability": "drain", "role": "worker"}},
+        accept=2,
+        replicas=3,
+        placement=ONE_PER_NODE,
     )
     assert "robots_lyrical: 2 of 3 running" in robots.up().stdout
     assert "Node left the swarm" in robots.docker(FIRST, "swarm leave")
-    assert sorted(robots.where("lyrical", SECOND).values()) == [SECOND, THIRD]
+    assert sorted(robots.task_nodes("lyrical", SECOND).values()) == [SECOND, THIRD]
 
-    # What the first one remembers is the swarm's token, not its own.
+    # The token read from the first manager is still valid, because it belongs to the swarm.
     assert "joined a swarm as a manager" in robots.docker(FIRST, f"swarm join --token {token} {ADDRESS[SECOND]}:2377")
-    until(lambda: sorted(robots.where("lyrical", SECOND).values()) == [FIRST, SECOND, THIRD], 60, "3 of 3")
+    until(lambda: sorted(robots.task_nodes("lyrical", SECOND).values()) == [FIRST, SECOND, THIRD], 60, "3 of 3")
 
-    # Now two manage, and one that leaves undemoted takes the quorum with it. The engine says so first.
+    # With two managers, one that leaves without a demotion breaks the quorum. The engine warns about that first.
     assert "Without a Raft quorum your swarm will be inaccessible" in robots.docker(SECOND, "swarm leave")
     robots.docker(SECOND, "swarm leave --force")
-    said = robots.docker(FIRST, "node ls")
-    assert any(words in said for words in IN_AN_ELECTION), said
+    output = robots.docker(FIRST, "node ls")
+    assert any(words in output for words in IN_AN_ELECTION), output
     assert robots.containers(FIRST) and robots.containers(THIRD)
 
 
-def test_2_the_only_manager_leaves_and_the_others_work_on_unmanaged(robots: Robots) -> None:
-    """Last: nothing is left to manage afterwards."""
+def test_2_containers_keep_running_after_the_only_manager_leaves(robots: Robots) -> None:
+    """Runs last, because it leaves the swarm without a manager."""
     robots.docker(FIRST, f"swarm init --force-new-cluster --advertise-addr {ADDRESS[FIRST]}")
-    until(lambda: THIRD in robots.where("lyrical").values(), 60, "a swarm with one manager")
+    until(lambda: THIRD in robots.task_nodes("lyrical").values(), 60, "a swarm with one manager")
     running = robots.containers(THIRD)
 
     assert "Removing the last manager erases all current state" in robots.docker(FIRST, "swarm leave")

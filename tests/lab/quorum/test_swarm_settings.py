@@ -1,4 +1,4 @@
-"""What the swarm as a whole is set to, as its engines have it; and what can be set once only."""
+"""Swarm-wide settings as the engines report them, including settings that cannot be changed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LEADER, MANAGER = ADDRESS["docker-app-1"], ADDRESS["docker-app-2"]
 SECOND = 10**9
 NODES = [*MANAGERS, "docker-infra-1", "docker-infra-2"]
 #: Overlay traffic has a network of its own here.
-FIXED = {"dataPath": "storage", "dataPathPort": 7789, "subnetSize": 25}
+IMMUTABLE = {"dataPath": "storage", "dataPathPort": 7789, "subnetSize": 25}
 DECLARED = {
     "electionTick": 20,
     "heartbeatTick": 2,
@@ -28,8 +28,8 @@ DECLARED = {
     "dispatcherHeartbeat": "4s",
     "labels": {"environment": "lab"},
 }
-#: Set by hand, through the engine's API, as nobody declares it.
-BY_HAND = """
+#: Changes undeclared settings manually through the Engine API.
+UPDATE_SPEC = """
 import http.client, json, socket, sys
 class Engine(http.client.HTTPConnection):
     def connect(self):
@@ -64,23 +64,25 @@ def swarm(site: Any, tmp_path_factory: pytest.TempPathFactory) -> Project:
 
 
 @pytest.fixture(autouse=True)
-def declared_as_before(swarm: Project) -> Iterator[None]:
-    """Each test starts from, and leaves, the same stack file."""
+def restore_stack_file(swarm: Project) -> Iterator[None]:
+    """Restore the module's stack file after each test."""
     yield
     declare(swarm)
 
 
 def declare(swarm: Project, **cluster: Any) -> None:
-    """The lab's stack file, with managers that are drained and these settings of the swarm."""
-    swarm.declare(pools={"app": {"availability": "drain"}}, cluster={**FIXED, **cluster})
+    """Write the lab's stack file with drained managers and these swarm settings."""
+    swarm.declare(pools={"app": {"availability": "drain"}}, cluster={**IMMUTABLE, **cluster})
 
 
 def test_every_node_listens_advertises_and_sends_overlay_traffic_as_declared(swarm: Project) -> None:
     for name in NODES:
         address = ADDRESS[name]
-        kept = json.loads(swarm.ssh(address, "cat /var/lib/docker/swarm/docker-state.json"))
-        assert kept["DataPathAddr"] == address.replace("192.168.4.", "192.168.12."), name
-        assert kept["AdvertiseAddr"].partition(":")[0] == kept["ListenAddr"].partition(":")[0] == address, name
+        docker_state = json.loads(swarm.ssh(address, "cat /var/lib/docker/swarm/docker-state.json"))
+        assert docker_state["DataPathAddr"] == address.replace("192.168.4.", "192.168.12."), name
+        assert (
+            docker_state["AdvertiseAddr"].partition(":")[0] == docker_state["ListenAddr"].partition(":")[0] == address
+        ), name
     cluster = swarm.engine(LEADER)["Cluster"]
     assert (cluster["DefaultAddrPool"], cluster["SubnetSize"], cluster["DataPathPort"]) == (["10.201.0.0/16"], 25, 7789)
 
@@ -98,9 +100,9 @@ def test_packets_between_containers_go_over_the_network_that_is_declared(swarm: 
         for network in ("192.168.12", "192.168.4"):
             swarm.ssh(other, f"iptables -I INPUT -d {network}.0/24 -p udp --dport 7789")
         ping = "nsenter -n -t $(docker inspect -f '{{.State.Pid}}' talker) "
-        knock = f"python3 -c 'import socket; s = socket.create_connection((\"{target}\", 9), 5)'"
-        said = swarm.ssh(one, f"{ping} {knock} 2>&1 || true")
-        assert "Connection refused" in said, said  # an answer of the other container's own
+        connect = f"python3 -c 'import socket; s = socket.create_connection((\"{target}\", 9), 5)'"
+        output = swarm.ssh(one, f"{ping} {connect} 2>&1 || true")
+        assert "Connection refused" in output, output  # the refusal comes from the other container
         counted = swarm.ssh(other, "iptables -nvxL INPUT")
         packets = dict(re.findall(r"^\s*(\d+) .* (192\.168\.\d+)\.0/24", counted, re.MULTILINE))
         by_network = {network: int(count) for count, network in packets.items()}
@@ -120,12 +122,12 @@ def test_managers_may_be_drained(swarm: Project) -> None:
     assert swarm.steps() == {}
 
 
-def test_what_is_declared_reaches_the_engine_and_what_others_set_stays(swarm: Project) -> None:
+def test_declared_settings_are_applied_and_undeclared_settings_are_kept(swarm: Project) -> None:
     foreign = {
         "Labels": {"somebody": "else"},
         "CAConfig": {"ExternalCAs": [{"Protocol": "cfssl", "URL": "https://ca.example.org"}]},
         "EncryptionConfig": {"AutoLockManagers": True},
-    }  # a default log driver is neither taken nor given by the engine's API (moby daemon/cluster/convert/swarm.go)
+    }  # the Engine API neither accepts nor returns a default log driver (moby daemon/cluster/convert/swarm.go)
     before = _swarm(swarm, foreign)
     try:
         declare(swarm, **{key: value for key, value in DECLARED.items() if key != "labels"})
@@ -140,8 +142,11 @@ def test_what_is_declared_reaches_the_engine_and_what_others_set_stays(swarm: Pr
         assert spec["Labels"] == before["Spec"]["Labels"] == foreign["Labels"]
         assert spec["EncryptionConfig"] == foreign["EncryptionConfig"]
         assert spec["CAConfig"]["ExternalCAs"][0]["URL"] == "https://ca.example.org"
-        told = swarm.engine(MANAGER)["Cluster"]["Spec"]
-        assert (told["Raft"]["SnapshotInterval"], told["Orchestration"]["TaskHistoryRetentionLimit"]) == (5000, 3)
+        manager_spec = swarm.engine(MANAGER)["Cluster"]["Spec"]
+        assert (
+            manager_spec["Raft"]["SnapshotInterval"],
+            manager_spec["Orchestration"]["TaskHistoryRetentionLimit"],
+        ) == (5000, 3)
 
         declare(swarm, **DECLARED)
         swarm.up()
@@ -153,7 +158,7 @@ def test_what_is_declared_reaches_the_engine_and_what_others_set_stays(swarm: Pr
         _swarm(swarm, {"CAConfig": {"ExternalCAs": []}, "EncryptionConfig": {"AutoLockManagers": False}})
 
 
-def test_edits_by_hand_of_what_is_declared_are_seen_and_put_back_and_others_are_nobodys_business(
+def test_manual_edits_are_reverted_only_for_declared_settings(
     swarm: Project,
 ) -> None:
     declare(swarm, **DECLARED)
@@ -167,38 +172,38 @@ def test_edits_by_hand_of_what_is_declared_are_seen_and_put_back_and_others_are_
     swarm.refresh()
     assert swarm.steps() == {}
 
-    # What is declared no longer stays as it is.
+    # Settings that are no longer declared keep their values.
     declare(swarm)
     swarm.up()
     assert _swarm(swarm)["Spec"] == spec
 
 
-def test_what_is_fixed_is_refused_in_preview_with_what_it_would_take_and_nothing_is_done(swarm: Project) -> None:
-    before = _swarm(swarm)["Version"], _versions(swarm)
+def test_changes_to_immutable_settings_are_refused_with_instructions_and_not_applied(swarm: Project) -> None:
+    before = _swarm(swarm)["Version"], _node_specs(swarm)
     declare(swarm, addressPool="10.99.0.0/16", subnetSize=24, dataPathPort=4789, dataPath="main", taskHistory=7)
     done = swarm.pulumi("preview", "--stack", "lab", check=False)
     assert done.returncode != 0
-    said = done.stdout + done.stderr
-    for words in (
+    output = done.stdout + done.stderr
+    for text in (
         "cluster.addressPool is ['10.201.0.0/16'] and cannot become ['10.99.0.0/16']: ",
         "cluster.subnetSize is 25 and cannot become 24: ",
         "cluster.dataPathPort is 7789 and cannot become 4789: ",
         "cluster.dataPath is storage and cannot become main: ",
     ):
-        lines = [line for line in said.splitlines() if words in line]
-        assert lines, said
+        lines = [line for line in output.splitlines() if text in line]
+        assert lines, output
         assert all("build a new cluster" in line for line in lines)
     assert "has a problem: cluster.addressPool" in swarm.refused()
-    time.sleep(1)  # a heartbeat or a certificate may move a version, nothing else does
-    assert (_swarm(swarm)["Version"], _versions(swarm)) == before
+    time.sleep(1)  # only a heartbeat or a certificate can change a version
+    assert (_swarm(swarm)["Version"], _node_specs(swarm)) == before
 
 
 def _swarm(swarm: Project, change: dict[str, Any] | None = None) -> dict[str, Any]:
-    """``GET /swarm`` of a manager, after this change of its spec by hand."""
-    words = json.dumps(change or {}).replace('"', '\\"')
-    found: dict[str, Any] = json.loads(swarm.ssh(MANAGER, f"python3 - \"{words}\" <<'END'\n{BY_HAND}\nEND"))
+    """Apply a manual change to the swarm's spec, and return ``GET /swarm`` from a manager."""
+    text = json.dumps(change or {}).replace('"', '\\"')
+    found: dict[str, Any] = json.loads(swarm.ssh(MANAGER, f"python3 - \"{text}\" <<'END'\n{UPDATE_SPEC}\nEND"))
     return found
 
 
-def _versions(swarm: Project) -> dict[str, object]:
+def _node_specs(swarm: Project) -> dict[str, object]:
     return {name: node["Spec"] for name, node in swarm.nodes().items()}

@@ -1,20 +1,22 @@
-"""A VM that somebody has deleted comes back under its former id, and yet it is a new machine."""
+"""A manually deleted VM is recreated with the same id, and must be configured as a new machine."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import Site, assert_whole
+from tests.lab.support import Site, assert_healthy
 
 MANAGER, WORKER = NODES = ("docker-app-1", "docker-infra-1")
-LOOK = """
+INSPECT_NODE = """
 cat /var/lib/data/kept /root/before /root/after /proc/sys/net/core/somaxconn
 iptables-save | grep -o -m 1 PROXMOX-SWARM
 """
 
 
-def test_one_up_gives_it_its_data_disk_settings_firewall_and_hooks(site: Site, tmp_path: Path) -> None:
+def test_one_up_recreates_a_deleted_vm_with_its_data_disk_settings_firewall_and_hooks(
+    site: Site, tmp_path: Path
+) -> None:
     swarm = Project(site.folder, tmp_path / "project", NODES)
     swarm.declare(
         nodes={
@@ -28,7 +30,7 @@ def test_one_up_gives_it_its_data_disk_settings_firewall_and_hooks(site: Site, t
 
     swarm.up("--refresh")
 
-    found = swarm.ssh(ADDRESS[WORKER], LOOK, check=False).split()
+    found = swarm.ssh(ADDRESS[WORKER], INSPECT_NODE, check=False).split()
     assert found == ["kept", "before", "after", "8192", "PROXMOX-SWARM"]
-    assert_whole(swarm, managers=1)
+    assert_healthy(swarm, managers=1)
     assert swarm.steps("--refresh") == {}

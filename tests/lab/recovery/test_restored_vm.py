@@ -9,7 +9,7 @@ from urllib.parse import quote
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import assert_whole, until
+from tests.lab.support import assert_healthy, until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
@@ -109,7 +109,7 @@ def test_a_restored_manager_returns_with_its_restored_data(swarm):
     assert "swarm.before-" in output
     assert read(swarm) == "backed up"
     assert swarm.configuration(HOLDER)["unused0"] == f"tank:vm-{HOLDER}-disk-0"
-    assert_whole(swarm, MANAGERS)
+    assert_healthy(swarm, MANAGERS)
     run(swarm, "drift")
 
 
@@ -167,7 +167,7 @@ def test_a_deleted_disk_returns_from_a_backup_of_an_earlier_vm_on_another_storag
     follow(swarm, refusal)
     assert read(swarm) == "backed up"
     assert swarm.configuration(VM)["scsi0"].startswith("local-lvm:"), "the restored VM was not replaced"
-    assert_whole(swarm, MANAGERS)
+    assert_healthy(swarm, MANAGERS)
     run(swarm, "drift")
 
 

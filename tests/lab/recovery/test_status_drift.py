@@ -1,4 +1,4 @@
-"""`status` after changes by hand, and one `up` that repairs them; on the only manager and a worker."""
+"""`status` reports manual changes, and one `up` repairs them. The swarm has one manager and one worker."""
 
 import json
 
@@ -10,7 +10,7 @@ from tests.lab.support import until
 pytestmark = pytest.mark.scenario
 
 MANAGER, WORKER = "docker-app-1", "swarmpit-mgmt"
-AT = ADDRESS[MANAGER]
+NODE_ADDRESS = ADDRESS[MANAGER]
 
 
 def service(node, script="trap 'exit 0' TERM; sleep 100000 & wait", **deploy):
@@ -54,12 +54,13 @@ def test_one_shots_and_scheduled_services_are_healthy_between_runs(swarm):
     assert {s["name"] for s in found["services"] if s["running"] == 0} == {"app_once", "app_hourly"}
 
 
-def test_changes_by_hand_are_named_even_without_readable_settings(swarm):
+def test_manual_changes_are_reported_even_without_readable_settings(swarm):
     swarm.ssh(ADDRESS[WORKER], "hostnamectl set-hostname db-old")
     swarm.ssh(
-        AT, "docker service rm app_gone; docker service scale -d app_two=1; docker stop $(docker ps -qf name=app_db)"
+        NODE_ADDRESS,
+        "docker service rm app_gone; docker service scale -d app_two=1; docker stop $(docker ps -qf name=app_db)",
     )
-    until(lambda: "db-old" in swarm.ssh(AT, "docker node ls"), 90, "the new host name in the swarm")
+    until(lambda: "db-old" in swarm.ssh(NODE_ADDRESS, "docker node ls"), 90, "the new host name in the swarm")
     assert subjects(swarm) >= {WORKER, "app_gone", "app_two", "app_db"}
     file = swarm.project / "Pulumi.lab.yaml"
     text = file.read_text()
@@ -72,24 +73,28 @@ def test_changes_by_hand_are_named_even_without_readable_settings(swarm):
     assert {problem["subject"] for problem in found["problems"]} >= {WORKER, "app_gone", "app_two", "app_db"}
 
 
-def test_up_repairs_them(swarm):
-    said = swarm.make("up").stdout
-    assert "HEALTHY" in said, said
-    assert set(swarm.ssh(AT, "docker node ls --format '{{.Hostname}}'").split()) == {MANAGER, WORKER}
-    assert [len(swarm.tasks(f"app_{name}", AT)) for name in ("gone", "two", "db", "pinned")] == [1, 2, 1, 1]
+def test_up_repairs_the_manual_changes(swarm):
+    output = swarm.make("up").stdout
+    assert "HEALTHY" in output, output
+    assert set(swarm.ssh(NODE_ADDRESS, "docker node ls --format '{{.Hostname}}'").split()) == {MANAGER, WORKER}
+    assert [len(swarm.tasks(f"app_{name}", NODE_ADDRESS)) for name in ("gone", "two", "db", "pinned")] == [1, 2, 1, 1]
 
 
-def test_up_puts_back_the_daemon_json_of_the_only_manager(swarm):
-    swarm.ssh(AT, "echo '{}' >> /etc/docker/daemon.json; systemctl restart docker", check=False)
+def test_up_restores_the_daemon_json_of_the_only_manager(swarm):
+    swarm.ssh(NODE_ADDRESS, "echo '{}' >> /etc/docker/daemon.json; systemctl restart docker", check=False)
     found = status(swarm)
     assert found["exit"] == 2
     assert any(p["subject"] == MANAGER and "daemon.json" in p["text"] for p in found["problems"])
     done = swarm.make("up", check=False)
     print(done.stdout, done.stderr)
     assert done.returncode == 0 and "--exclude" not in done.stdout and "EXCLUDE" not in done.stdout
-    assert swarm.engine(AT)["ControlAvailable"]
-    # The refresh could not ask a manager, so this `up` does not know whether the restart has stopped app_db for good.
-    until(lambda: subjects(swarm) == (set() if swarm.tasks("app_db", AT) else {"app_db"}), 120, "status as the engine")
+    assert swarm.engine(NODE_ADDRESS)["ControlAvailable"]
+    # The refresh could not reach a manager, so this `up` does not know whether app_db stays stopped after the restart.
+    until(
+        lambda: subjects(swarm) == (set() if swarm.tasks("app_db", NODE_ADDRESS) else {"app_db"}),
+        120,
+        "status as the engine",
+    )
 
 
 def test_a_stack_that_is_down_is_healthy(swarm):

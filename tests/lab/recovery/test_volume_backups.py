@@ -111,7 +111,7 @@ def test_one_setting_backs_up_databases_volumes_and_a_bind_mount(swarm):
     assert status(swarm)["health"] == "healthy"
 
 
-def test_the_repository_is_the_evidence_and_a_verification_disturbs_nothing(swarm):
+def test_a_verification_restarts_nothing_and_the_last_backups_are_listed(swarm):
     containers = docker(swarm, "ps -q", WORKER)
     assert cli(swarm, "volumes backup --verify").stdout.count(": verified ") == 5
     assert (docker(swarm, "ps -q", WORKER), leftovers(swarm)) == (containers, "")
@@ -199,7 +199,7 @@ def test_the_schedule_needs_no_workstation(swarm):
     until(has_one_new_backup_of_each, 400, "the backups, and the removal of the earlier ones")
 
 
-def test_one_command_brings_everything_back_after_the_node_is_lost(swarm):
+def test_one_command_restores_all_data_after_the_node_is_lost(swarm):
     swarm.faults.crash(VM_ID[WORKER])
     until(lambda: "Down" in docker(swarm, "node ls"), 90, "the managers miss the node")
     found = status(swarm)

@@ -46,7 +46,7 @@ PRIVATE = "192.168.2.20:5001"
 
 
 class Shop:
-    """A stack of two services, and what the engine says about it."""
+    """A stack of two services, with helpers to inspect it in the engine."""
 
     def __init__(self, swarm: Project, **settings: Any) -> None:
         self.swarm = swarm
@@ -74,7 +74,7 @@ class Shop:
         )
 
     def set_secret(self, value: str) -> None:
-        """As a person does it: encrypted, by the CLI."""
+        """Set the secret as a user would: encrypted with the Pulumi CLI."""
         words = ("pulumi", "config", "set", "--secret", "--path", "swarm:secrets.shop_token", value, "--stack", "lab")
         self.swarm.exec(*words)
         written = yaml.safe_load((self.swarm.project / STACK_FILE).read_text())
@@ -82,18 +82,18 @@ class Shop:
         assert list(self.secret) == ["secure"]
         self.declare()
 
-    def ask(self, command: str) -> str:
+    def on_manager(self, command: str) -> str:
         return self.swarm.ssh(ADDRESS[MANAGER], command)
 
     def container(self, key: str = "Spec") -> dict[str, Any]:
-        """What the engine has for the containers of the web service; with ``PreviousSpec`` what it would roll back to."""
-        found: dict[str, Any] = json.loads(self.ask("docker service inspect shop_web"))[0][key]["TaskTemplate"][
+        """Return the container spec of the web service. ``PreviousSpec`` selects the spec for a rollback."""
+        found: dict[str, Any] = json.loads(self.on_manager("docker service inspect shop_web"))[0][key]["TaskTemplate"][
             "ContainerSpec"
         ]
         return found
 
     def replicas(self) -> str:
-        return self.ask("docker service ls --filter name=shop_web --format '{{.Replicas}}'").strip()
+        return self.on_manager("docker service ls --filter name=shop_web --format '{{.Replicas}}'").strip()
 
     def page(self, path: str = "") -> str:
         script = f"docker exec $(docker ps -qf name=shop_helper) wget -qO- -T 3 http://web/{path}"
@@ -102,6 +102,6 @@ class Shop:
 
 
 def fields_in(shown: str) -> dict[str, str]:
-    """What a preview or an `up` shows for each changed resource: the fields of an update, else the operation."""
+    """Parse the output of a preview or `up`: for each changed resource, the updated fields or else the operation."""
     pattern = r"^ +[~+-]+ .*swarm:\w+ (\S+) (\w+)(?: \([\d.a-z]+\))?(?: \[diff: (.*?)\])?"
     return {name: fields or operation for name, operation, fields in re.findall(pattern, shown, re.MULTILINE)}

@@ -46,22 +46,22 @@ class App:
         print(done.stdout, done.stderr)
         return done.returncode, done.stdout + done.stderr
 
-    def ask(self, command):
+    def on_manager(self, command):
         return self.swarm.ssh(ADDRESS[MANAGER], command).strip()
 
     def containers(self, name):
-        return self.ask(f"docker ps -qf name=app_{name}").split()
+        return self.on_manager(f"docker ps -qf name=app_{name}").split()
 
     def spec(self, name):
-        return json.loads(self.ask(f"docker service inspect app_{name}"))[0]["Spec"]
+        return json.loads(self.on_manager(f"docker service inspect app_{name}"))[0]["Spec"]
 
 
 @pytest.fixture(scope="module")
 def app(site, tmp_path_factory):
     app = App(Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER]))
     app.declare()
-    said = app.swarm.make("up").stdout
-    assert "hourly scheduled" in said and "nightly without tasks" in said, said
+    output = app.swarm.make("up").stdout
+    assert "hourly scheduled" in output and "nightly without tasks" in output, output
     return app
 
 
@@ -81,37 +81,37 @@ def test_a_missing_image_is_refused_in_the_preview_and_before_a_replacement(app)
     app.services["web"] = web
 
 
-def test_up_starts_an_ended_server_leaves_schedules_alone_and_takes_a_local_image(app):
-    app.ask(f"docker stop {app.containers('db')[0]}; docker service scale -d app_nightly=1")
-    until(lambda: "Failed" in app.ask("docker service ps app_nightly"), 60, "the failed run")
-    until(lambda: "Complete" in app.ask("docker service ps app_db"), 60, "the ended task")
-    app.ask(f"docker tag $(docker inspect -f '{{{{.Image}}}}' {app.containers('web')[0]}) only-here:1")
+def test_up_restarts_an_exited_server_skips_scheduled_services_and_accepts_a_local_image(app):
+    app.on_manager(f"docker stop {app.containers('db')[0]}; docker service scale -d app_nightly=1")
+    until(lambda: "Failed" in app.on_manager("docker service ps app_nightly"), 60, "the failed run")
+    until(lambda: "Complete" in app.on_manager("docker service ps app_db"), 60, "the ended task")
+    app.on_manager(f"docker tag $(docker inspect -f '{{{{.Image}}}}' {app.containers('web')[0]}) only-here:1")
     app.services["web"]["image"] = "only-here:1"
     app.services["hourly"]["command"][-1] = "echo second"
 
-    code, said = app.up()
+    code, output = app.up()
 
-    assert code == 0, said
+    assert code == 0, output
     assert len(app.containers("db")) == 1
-    assert app.ask("docker ps -f name=app_web --format '{{.Image}}'") == "only-here:1"
-    assert "app_nightly: warning" in said and "exit (3)" in said
-    assert len(app.ask("docker service ps -q app_nightly").split()) == 1
-    assert "second" in app.ask("docker service logs app_hourly")
+    assert app.on_manager("docker ps -f name=app_web --format '{{.Image}}'") == "only-here:1"
+    assert "app_nightly: warning" in output and "exit (3)" in output
+    assert len(app.on_manager("docker service ps -q app_nightly").split()) == 1
+    assert "second" in app.on_manager("docker service logs app_hourly")
 
 
 def test_a_crashing_update_is_rolled_back_and_a_task_without_an_address_is_explained(app):
-    app.ask("docker network create -d overlay --subnet 10.78.0.0/16 wide")
-    app.ask("docker network create -d overlay --subnet 10.78.1.0/24 inside")
+    app.on_manager("docker network create -d overlay --subnet 10.78.0.0/16 wide")
+    app.on_manager("docker network create -d overlay --subnet 10.78.1.0/24 inside")
     app.networks["inside"] = {"external": True}
     app.services["lost"] = {**service(SERVER), "networks": ["inside"]}
     before = app.spec("web")
     # A long monitor time, so that a busy machine cannot make the update succeed.
     app.services["web"] = service("echo no `expr 40 + 2` here; exit 1", update_config={"monitor": "60s"})
-    begun = time.monotonic()
+    start_time = time.monotonic()
 
-    code, said = app.up("--", "--continue-on-error")
+    code, output = app.up("--", "--continue-on-error")
 
-    assert code != 0 and time.monotonic() - begun < 400, "the deadline is 600 s"
-    assert "no 42 here" in said and IMAGE in said and f"on {MANAGER}" in said
-    assert "network inside" in said and "wide (10.78.0.0/16)" in said
+    assert code != 0 and time.monotonic() - start_time < 400, "the deadline is 600 s"
+    assert "no 42 here" in output and IMAGE in output and f"on {MANAGER}" in output
+    assert "network inside" in output and "wide (10.78.0.0/16)" in output
     assert app.spec("web") == before and len(app.containers("web")) == 1

@@ -50,7 +50,7 @@ def inside(swarm, name, command):
     """Run a command in the service's containers, and return the output by node."""
     label = f"label=com.docker.swarm.service.name={name}"
     script = f"for c in $(docker ps -qf {label}); do docker exec $c sh -c {shlex.quote(command)} 2>&1; echo; done"
-    return {node: said.strip() for node in NODES if (said := swarm.ssh(ADDRESS[node], script, check=False))}
+    return {node: output.strip() for node in NODES if (output := swarm.ssh(ADDRESS[node], script, check=False))}
 
 
 def assert_data_on_worker(swarm, *names):
@@ -84,8 +84,8 @@ def test_new_data_goes_to_the_node_with_a_data_disk_or_with_the_files(swarm: Pro
     swarm.everywhere(lambda address: swarm.ssh(address, prepare))
     swarm.ssh(ADDRESS[WORKER], "echo kept | tee /srv/files/mark /srv/bound/mark")
     declare(swarm)
-    said = swarm.make("up")
-    assert re.search("app_scratch: .*/data starts empty", said.stdout + said.stderr)
+    result = swarm.make("up")
+    assert re.search("app_scratch: .*/data starts empty", result.stdout + result.stderr)
     wiki("up", "--yes", "--skip-preview")
     for name in ("app_db", "wiki_db"):
         inside(swarm, name, "echo kept >/data/mark")

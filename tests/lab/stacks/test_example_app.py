@@ -1,4 +1,4 @@
-"""examples/app: another project's stack, by the installed package alone, a service of each mode in it (C3, F4)."""
+"""examples/app: a second project deploys a service of each mode, using only the installed package (C3, F4)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.wheel import build, install
 
 MANAGER, WORKER = "docker-app-1", "docker-infra-1"
 BOTH = sorted((MANAGER, WORKER))
-STACK = "demo"  # `lab exec` keeps files of stacks named lab from being written
+STACK = "demo"  # `lab exec` makes the files of stacks named lab read-only
 
 
 class App(Site):
@@ -31,10 +31,10 @@ class App(Site):
         return super().exec("env", f"PYTHONPATH={self._package}", *argv, check=check, timeout=timeout)
 
     def services(self) -> dict[str, tuple[str, str]]:
-        """Mode and tasks of each service, as the engine has them."""
+        """Return the mode and task count of each service, as the engine reports them."""
         listed = self.ssh(ADDRESS[MANAGER], "docker service ls --format '{{.Name}}|{{.Mode}}|{{.Replicas}}'")
         rows = (line.split("|") for line in listed.splitlines())
-        # Of jobs only what they have done: how many tasks still count as wanted is a matter of the moment.
+        # For jobs, use only the completed count, because the number of desired tasks depends on timing.
         return {
             name: (mode, tasks.partition("(")[2].rstrip(")") if "job" in mode else tasks) for name, mode, tasks in rows
         }
@@ -55,8 +55,8 @@ def app(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
 
 
 def test_another_project_deploys_services_of_each_mode_and_every_node_answers(app: App) -> None:
-    where = app.exec("python", "-c", "import proxmox_swarm.components.stack as m; print(m.__file__)").stdout
-    assert not where.startswith(str(ROOT))
+    module_path = app.exec("python", "-c", "import proxmox_swarm.components.stack as m; print(m.__file__)").stdout
+    assert not module_path.startswith(str(ROOT))
     planned = app.steps(stack=STACK)
     assert {key for key in planned if key.startswith(("Service", "Network"))} == {
         "Network app-front",
@@ -76,7 +76,7 @@ def test_another_project_deploys_services_of_each_mode_and_every_node_answers(ap
     assert app.steps(stack=STACK) == {}
 
 
-def test_a_changed_word_is_one_update_and_what_is_destroyed_is_gone(app: App) -> None:
+def test_a_changed_value_updates_one_service_and_destroy_removes_the_stack(app: App) -> None:
     volumes = "docker volume inspect app_data --format '{{json .Labels}}'"
     assert json.loads(app.ssh(ADDRESS[WORKER], volumes))["of"] == "app"
     program = app.project / "__main__.py"

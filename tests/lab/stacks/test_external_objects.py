@@ -1,4 +1,4 @@
-"""Networks, secrets and configs that others own: made by hand, or by another stack of the same settings."""
+"""External networks, secrets and configs, created manually or by another stack in the same settings."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ ADMIN = {
     "services": {"tool": {**SLEEPER, "networks": ["shop_default"]}},
     "networks": {"shop_default": EXTERNAL},
 }
-BY_HAND = """
+CREATE_MANUALLY = """
 docker network create --driver overlay --attachable shared
 printf 'a key' | docker secret create api_key -
 printf 'a text' | docker config create motd -
@@ -60,28 +60,31 @@ def listed(swarm: Project, kind: str) -> set[str]:
     return set(swarm.ssh(MANAGER, f"docker {kind} ls --format '{{{{.Name}}}}'").split())
 
 
-def inside(swarm: Project, service: str, path: str) -> str:
-    """A file in a service's container."""
+def read_in_container(swarm: Project, service: str, path: str) -> str:
+    """Read a file in a service's container."""
     process = f"$(docker inspect -f '{{{{.State.Pid}}}}' $(docker ps -qf name={service}))"
     return swarm.ssh(MANAGER, f"cat /proc/{process}/root{path}")
 
 
-def test_what_is_not_there_is_told_before_anything_is_changed_and_then_used_as_it_is(stacks: Project) -> None:
+def test_missing_external_objects_are_reported_before_any_change_and_used_once_created(stacks: Project) -> None:
     declare(stacks, api={"file": "api.json"})
-    said = stacks.refused()
-    assert re.search("network shared .*api_api.*secret api_key", said)
-    assert "`docker network create --driver overlay --attachable shared`" in said
+    output = stacks.refused()
+    assert re.search("network shared .*api_api.*secret api_key", output)
+    assert "`docker network create --driver overlay --attachable shared`" in output
     assert listed(stacks, "service") == set()
-    stacks.ssh(MANAGER, BY_HAND)
+    stacks.ssh(MANAGER, CREATE_MANUALLY)
     stacks.up()
-    assert (inside(stacks, "api_api", "/run/secrets/api_key"), inside(stacks, "api_api", "/etc/motd")) == (
+    assert (
+        read_in_container(stacks, "api_api", "/run/secrets/api_key"),
+        read_in_container(stacks, "api_api", "/etc/motd"),
+    ) == (
         "a key",
         "a text",
     )
 
 
-def test_one_file_is_two_stacks_and_a_third_is_on_the_network_of_the_first(stacks: Project) -> None:
-    """In one run, although the first one waits for the third."""
+def test_two_stacks_share_a_file_and_a_third_uses_the_network_of_the_first(stacks: Project) -> None:
+    """One run deploys all three, although the first stack waits for the third."""
     copies = {"shop": {"file": "shop.json", "after": ["admin"]}, "preview": {"file": "shop.json"}}
     declare(stacks, api={"file": "api.json"}, admin={"file": "admin.json"}, **copies)
     stacks.up()
@@ -91,11 +94,11 @@ def test_one_file_is_two_stacks_and_a_third_is_on_the_network_of_the_first(stack
     assert stacks.steps("--refresh") == {}
 
 
-def test_what_others_use_or_made_stays(stacks: Project) -> None:
+def test_removing_stacks_keeps_external_objects_and_networks_in_use(stacks: Project) -> None:
     declare(stacks, admin={"file": "admin.json"})
     stacks.up()
     assert listed(stacks, "service") == {"admin_tool"}
-    there = listed(stacks, "network")
-    assert {"shop_default", "shared"} <= there
-    assert not {"preview_default", "front"} & there
+    networks = listed(stacks, "network")
+    assert {"shop_default", "shared"} <= networks
+    assert not {"preview_default", "front"} & networks
     assert (listed(stacks, "secret"), listed(stacks, "config")) == ({"api_key"}, {"motd"})

@@ -100,7 +100,7 @@ def page(swarm, query=""):
     return json.loads(until(request, 600, "the app responds"))
 
 
-def bring_uploads(swarm):
+def import_uploads(swarm):
     """Run the manual's commands. New data would go to the worker, which has a data disk."""
     swarm.run("lab", "images", "busybox:1.37.0")
     with tarfile.open(swarm.project / "data.tar", "w") as archive:
@@ -111,14 +111,14 @@ def bring_uploads(swarm):
         swarm.exec("sh", "-c", command.replace("worker-1", MANAGER).replace("dir.data", "dir.uploads"))
 
 
-def test_the_folder_runs_unedited_with_the_data_that_was_brought(swarm):
+def test_the_compose_folder_runs_unedited_with_imported_data(swarm):
     folder = swarm.project / "stacks/notes"
     folder.mkdir()
     for name, text in FILES.items():
         (folder / name).write_text(text)
     added = swarm.run("proxmox-swarm", "stacks", "add", "notes", "--stack", "lab").stdout
     assert "notes_dir.data" in added and "warning" not in added
-    bring_uploads(swarm)
+    import_uploads(swarm)
     assert re.search(f"{MANAGER}.*notes_dir.uploads", swarm.exec("proxmox-swarm", "plan").stdout)
     swarm.make("up")
     assert page(swarm, "?add=kept") == PAGE

@@ -1,4 +1,4 @@
-"""Changes in which one service or network needs what another holds converge in one `up`."""
+"""Changes that move a port, subnet or name from one service or network to another converge in one `up`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.scenario
 
 NODES = ["docker-app-1"]
 MANAGER = ADDRESS[NODES[0]]
-#: The lab's kernel may lack IPVS. The engine reserves the ingress ports of a service without tasks all the same.
+#: The lab's kernel may lack IPVS. The engine reserves a service's ingress ports even if it has no tasks.
 NO_TASKS = {"replicas": 0}
 
 
@@ -59,7 +59,7 @@ def running(swarm: Project) -> set[str]:
     return {name.partition(".")[0] for name in swarm.ssh(MANAGER, "docker ps --format '{{.Names}}'").split()}
 
 
-def ours(swarm: Project, *words: str) -> subprocess.CompletedProcess[str]:
+def cli(swarm: Project, *words: str) -> subprocess.CompletedProcess[str]:
     done = swarm.run("proxmox-swarm", *words, check=False)
     print(done.stdout, done.stderr)
     return done
@@ -101,7 +101,7 @@ def test_a_run_with_a_target_takes_nothing_from_other_services(swarm: Project) -
 def test_renames_and_rotated_ports_converge_in_one_plain_up(swarm: Project) -> None:
     fixed = networks(swarm)["fixed"]["Id"]
     declare(swarm, {"fixed": {"attachable": False}}, shop=shop(changed=True, old=service()), site=blog(external=True))
-    plan = ours(swarm, "plan").stdout
+    plan = cli(swarm, "plan").stdout
     assert any("shop_web" in line and "shop_front" in line for line in plan.splitlines()), plan
     assert any("shop_db" in line and "down" in line for line in plan.splitlines()), plan
     swarm.up()
@@ -121,10 +121,10 @@ def test_a_container_on_a_network_stops_its_replacement_before_anything_is_delet
     before = {one["ID"] for one in inspect(swarm, "service")}
     changed = shop(changed=True, internal=True, old=service())
     declare(swarm, {"fixed": {"attachable": False}}, shop=changed, site=blog(external=True))
-    said = swarm.refused()
+    output = swarm.refused()
     swarm.ssh(MANAGER, "docker rm -f visitor")
-    assert "visitor" in said
-    assert NODES[0] in said
+    assert "visitor" in output
+    assert NODES[0] in output
     assert {one["ID"] for one in inspect(swarm, "service")} == before
 
 
@@ -134,7 +134,7 @@ def test_a_failing_service_blocks_neither_a_replacement_nor_a_removal(swarm: Pro
     site["services"] = {"next": {**site["services"]["web"], "image": "localhost:1/missing"}}
     changed = shop(changed=True, internal=True, broken=broken)
     declare(swarm, {"fixed": {"attachable": False}}, shop=changed, site=site)
-    done = ours(swarm, "up", "--yes")
+    done = cli(swarm, "up", "--yes")
     assert done.returncode != 0
     assert "shop_old" not in ports(swarm)
     # The engine stops a removed service's containers after it has answered.

@@ -1,4 +1,4 @@
-"""A tag that is pushed anew, behind a login that is rotated; and replicas that somebody else scales."""
+"""A tag that is pushed again, a rotated registry login, and externally scaled replicas."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PASSWORD = "$2b$04$wv8jV3zPqlGpMQoZFzlm1eAnlFYOgNzQ9rro2QsMdtiGfFzSWlG32"
 
 
 class App:
-    """One service on one node, of an image that is pushed again and again under one tag."""
+    """One service on one node, whose image is pushed repeatedly under the same tag."""
 
     def __init__(self, swarm: Project) -> None:
         self.swarm = swarm
@@ -43,20 +43,24 @@ class App:
         )
 
     def push(self, version: str) -> str:
-        """Push another image under the tag, as a build does; its digest."""
+        """Push a new image under the tag, as a build would, and return its digest."""
         files = "usr/bin/sleep lib64/ld-linux-x86-64.so.2 lib/x86_64-linux-gnu/libc.so.6"
         change = f"--change 'CMD [\"/usr/bin/sleep\", \"infinity\"]' --change 'LABEL version={version}'"
-        self.ask(
+        self.on_manager(
             f"echo letmein | docker login -u robot --password-stdin {REGISTRY} && "
             f"tar -C / -ch {files} | docker import {change} - {TAG} && docker push {TAG} && docker logout {REGISTRY}"
         )
-        return self.ask(f"docker image inspect --format '{{{{index .RepoDigests 0}}}}' {TAG}").strip().partition("@")[2]
+        return (
+            self.on_manager(f"docker image inspect --format '{{{{index .RepoDigests 0}}}}' {TAG}")
+            .strip()
+            .partition("@")[2]
+        )
 
-    def ask(self, script: str) -> str:
+    def on_manager(self, script: str) -> str:
         return self.swarm.ssh(ADDRESS[MANAGER], script)
 
     def spec(self) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(self.ask("docker service inspect app_web"))[0]["Spec"]
+        found: dict[str, Any] = json.loads(self.on_manager("docker service inspect app_web"))[0]["Spec"]
         return found
 
     def digest(self) -> str:
@@ -97,12 +101,12 @@ def app(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
         running.wait()
 
 
-def test_a_tag_pushed_anew_is_rolled_out_when_asked_for_and_kept_by_the_next_up(app: App) -> None:
+def test_a_pushed_tag_is_rolled_out_only_by_stacks_update_and_up_keeps_the_running_digest(app: App) -> None:
     old, new = app.digest(), app.push("2")
     assert old != new
     assert taken(app.swarm.up().stdout) == {}
-    would = app.swarm.exec("proxmox-swarm", "stacks", "update", "--dry-run").stdout
-    assert f"app_web: {TAG} {old[7:19]} → {new[7:19]}" in would
+    dry_run = app.swarm.exec("proxmox-swarm", "stacks", "update", "--dry-run").stdout
+    assert f"app_web: {TAG} {old[7:19]} → {new[7:19]}" in dry_run
     assert app.digest() == old
     assert "app_web: 1 of 1 running" in app.swarm.exec("proxmox-swarm", "stacks", "update", "--auto").stdout
     assert app.digest() == new
@@ -110,7 +114,7 @@ def test_a_tag_pushed_anew_is_rolled_out_when_asked_for_and_kept_by_the_next_up(
     app.swarm.refresh()
     assert app.swarm.steps() == {}
 
-    app.ask("docker service rollback -q app_web")
+    app.on_manager("docker service rollback -q app_web")
     assert app.digest() == old
     app.swarm.refresh()
     assert app.swarm.steps() == {}
@@ -125,13 +129,13 @@ def test_a_recreated_service_keeps_its_digest(app: App) -> None:
     app.swarm.exec("proxmox-swarm", "stacks", "down", "app", "--yes")
     app.swarm.up()
     assert app.digest() == running
-    app.ask("docker service rm app_web")
+    app.on_manager("docker service rm app_web")
     app.swarm.up("--refresh")
     assert app.digest() == running
 
 
-def test_replicas_stay_as_somebody_else_has_scaled_them(app: App) -> None:
-    app.ask("docker service scale app_web=3")
+def test_up_keeps_externally_scaled_replicas(app: App) -> None:
+    app.on_manager("docker service scale app_web=3")
     app.swarm.refresh()
     assert app.swarm.steps() == {}
     app.declare(COLOUR="red")

@@ -1,4 +1,4 @@
-"""Networks, secrets, configs and volumes as the engines have them, made by a program of nothing else."""
+"""Networks, secrets, configs and volumes on real engines, managed by a program with no other resources."""
 
 from __future__ import annotations
 
@@ -57,12 +57,12 @@ except SwarmError as error:
 
 
 class Objects(Site):
-    """The program, beside the project whose swarm it uses."""
+    """A separate Pulumi project that uses the swarm of the main project."""
 
     def __init__(self, swarm: Project, folder: Path) -> None:
         super().__init__(swarm.folder, folder)
         self.swarm = swarm
-        self.said = ""
+        self.output = ""
         members = swarm.members()
         self.targets = [
             {key: members[name][key] for key in ("node", "address", "user", "host_key")} for name in (MANAGER, WORKER)
@@ -76,31 +76,31 @@ class Objects(Site):
         self.pulumi("stack", "init", "lab")
 
     def declare(self, **change: dict[str, Any]) -> None:
-        """Write what there shall be: networks, secrets, configs."""
+        """Declare the networks, secrets and configs."""
         self.declared.update(change)
         (self.project / "declared.json").write_text(json.dumps(self.declared))
 
     def payloads(self, number: int) -> dict[str, dict[str, str]]:
-        """A secret and a config with such a number in them."""
+        """Return a secret and a config whose values contain ``number``."""
         data = base64.b64encode(f"site {number}".encode()).decode()
         return {"secrets": {"password": f"{CANARY}-{number}"}, "configs": {"site": data}}
 
     def up(self, check: bool = True) -> str:
-        """Plain ``pulumi up``; what it said."""
+        """Run plain ``pulumi up``, and return its output."""
         done = self.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", check=check)
         assert check or done.returncode != 0, done.stdout
-        self.said += done.stdout + done.stderr
+        self.output += done.stdout + done.stderr
         return done.stdout + done.stderr
 
     def inspect(self, kind: str) -> dict[str, dict[str, Any]]:
-        """All networks, secrets or configs as the engine has them, by name; the oldest first."""
+        """Return the engine's networks, secrets or configs by name, oldest first."""
         script = f'ids=$(docker {kind} ls -q); [ -z "$ids" ] && echo [] || docker {kind} inspect $ids'
         listed = json.loads(self.ssh(ADDRESS[MANAGER], script))
         listed.sort(key=lambda one: str(one.get("CreatedAt")))
         return {(one.get("Spec") or one)["Name"]: one for one in listed}
 
-    def inside(self, path: str) -> str:
-        """A file in the container of service ``shop``, wherever that is."""
+    def read_in_container(self, path: str) -> str:
+        """Read a file in the container of the service ``shop``, on either node."""
         script = f"cat /proc/$(docker inspect -f '{{{{.State.Pid}}}}' $(docker ps -qf name=shop))/root{path}"
         return "".join(self.ssh(ADDRESS[name], script, check=False) for name in (MANAGER, WORKER))
 
@@ -119,7 +119,7 @@ FULL = {"attachable": True, "subnet": "10.77.0.0/24", "gateway": "10.77.0.9", "m
 NETWORKS = {"busy": {}, "full": FULL, "inside": {"internal": True}, "ingress": {"ingress": True, "mtu": 1400}}
 
 
-def test_the_engines_have_what_is_declared_and_another_look_finds_no_change(objects: Objects) -> None:
+def test_networks_are_created_as_declared_and_a_refresh_finds_no_change(objects: Objects) -> None:
     objects.declare(networks=NETWORKS, **objects.payloads(1))
     objects.up()
     found = objects.inspect("network")
@@ -141,36 +141,42 @@ def test_a_secret_and_a_config_are_replaced_while_a_service_uses_them(objects: O
         "docker service create --quiet --detach --no-resolve-image --stop-grace-period 2s --name shop --network busy"
         f" --secret source={secret},target=password --config source={config},target=/site sleeper",
     )
-    until(lambda: objects.inside("/run/secrets/password") == f"{CANARY}-1", 30, "the secret in the container")
+    until(
+        lambda: objects.read_in_container("/run/secrets/password") == f"{CANARY}-1", 30, "the secret in the container"
+    )
 
     objects.declare(**objects.payloads(2))
-    said = objects.up()
-    assert taken(said) == {"Secret password": "replace", "Config site": "replace"}
-    assert f"secret '{secret}' is in use by the following service: shop" in said
-    assert f"{config} is kept until the next change" in said
+    output = objects.up()
+    assert taken(output) == {"Secret password": "replace", "Config site": "replace"}
+    assert f"secret '{secret}' is in use by the following service: shop" in output
+    assert f"{config} is kept until the next change" in output
     (_, second), (_, other) = objects.inspect("secret"), objects.inspect("config")
     objects.ssh(
         ADDRESS[MANAGER],
         f"docker service update --quiet --detach --secret-rm {secret} --secret-add source={second},target=password"
         f" --config-rm {config} --config-add source={other},target=/site shop",
     )
-    until(lambda: objects.inside("/run/secrets/password") == f"{CANARY}-2", 30, "the new secret in the container")
-    assert objects.inside("/site") == "site 2"
+    until(
+        lambda: objects.read_in_container("/run/secrets/password") == f"{CANARY}-2",
+        30,
+        "the new secret in the container",
+    )
+    assert objects.read_in_container("/site") == "site 2"
 
 
-def test_what_cannot_be_is_refused_with_the_nodes_or_services_in_the_way(objects: Objects) -> None:
+def test_a_refused_network_change_names_the_nodes_or_services_that_block_it(objects: Objects) -> None:
     objects.declare(networks={**NETWORKS, "hidden": {"encrypted": True}})
-    said = objects.up(check=False)
-    assert "encrypted network hidden" in said and "29.8.2" in said
-    assert f"{MANAGER} (" in said
+    output = objects.up(check=False)
+    assert "encrypted network hidden" in output and "29.8.2" in output
+    assert f"{MANAGER} (" in output
 
     changed = {**NETWORKS, "busy": {"mtu": 1450}}
     objects.declare(networks=changed)
-    said = objects.up(check=False)
-    assert "removing network busy" in said
-    assert "in use by service shop" in said
+    output = objects.up(check=False)
+    assert "removing network busy" in output
+    assert "in use by service shop" in output
 
-    # Its container is about to end, and is waited for.
+    # The service's container is still stopping, so `up` has to wait for it.
     objects.ssh(ADDRESS[MANAGER], "docker service rm shop")
     objects.declare(networks=changed, **objects.payloads(3))
     objects.up()
@@ -181,7 +187,7 @@ def test_what_cannot_be_is_refused_with_the_nodes_or_services_in_the_way(objects
     assert objects.steps("--refresh") == {"Secret password": "create"}
 
 
-def test_no_value_of_a_secret_is_anywhere_in_clear_and_nothing_is_left(objects: Objects) -> None:
+def test_destroy_removes_all_objects_and_no_secret_appears_in_plaintext(objects: Objects) -> None:
     objects.pulumi("destroy", "--yes", "--skip-preview", "--stack", "lab")
     assert (objects.inspect("secret"), objects.inspect("config")) == ({}, {})
     assert {"ingress"} == objects.inspect("network").keys() & NETWORKS.keys()
@@ -190,23 +196,23 @@ def test_no_value_of_a_secret_is_anywhere_in_clear_and_nothing_is_left(objects: 
     assert len(state) > 5
     hidden = (CANARY.encode(), base64.b64encode(CANARY.encode())[:16])
     assert not [file for file in state if any(word in file.read_bytes() for word in hidden)]
-    assert objects.said
-    assert CANARY not in objects.said
+    assert objects.output
+    assert CANARY not in objects.output
 
 
-def test_a_volume_is_never_changed_and_goes_from_the_node_that_has_it(objects: Objects) -> None:
-    def ask(verb: str, what: object) -> str:
-        """What swarm/objects/volumes.py says of both nodes."""
-        return objects.exec("python", "-c", VOLUMES, json.dumps(objects.targets), verb, json.dumps(what)).stdout
+def test_different_volume_options_are_refused_and_a_volume_is_removed_from_its_node(objects: Objects) -> None:
+    def run_volumes(verb: str, argument: object) -> str:
+        """Call swarm/objects/volumes.py for both nodes, and return the output."""
+        return objects.exec("python", "-c", VOLUMES, json.dumps(objects.targets), verb, json.dumps(argument)).stdout
 
     options = {"type": "tmpfs", "device": "tmpfs"}
     flags = " ".join(f"--opt {key}={value}" for key, value in options.items())
     objects.ssh(
         ADDRESS[WORKER], f"docker volume create {flags} data; docker run -d --rm --name holder -v data:/x sleeper"
     )
-    assert ask("check", options) == "[]\n"
-    said = ask("check", {})
-    assert f"volume data on {WORKER} ({ADDRESS[WORKER]}) has driver local, device=tmpfs, type=tmpfs" in said
+    assert run_volumes("check", options) == "[]\n"
+    output = run_volumes("check", {})
+    assert f"volume data on {WORKER} ({ADDRESS[WORKER]}) has driver local, device=tmpfs, type=tmpfs" in output
     objects.ssh(ADDRESS[WORKER], "setsid docker stop -t 3 holder >/dev/null 2>&1 &")
-    assert ask("remove", ["data"]) == "[]\n"
+    assert run_volumes("remove", ["data"]) == "[]\n"
     assert objects.ssh(ADDRESS[WORKER], "docker volume ls -q") == ""

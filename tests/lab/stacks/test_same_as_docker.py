@@ -1,6 +1,6 @@
-"""The same files by `docker stack deploy` and by us: what the engine has afterwards, field by field.
+"""Deploy the same files with `docker stack deploy` and with proxmox-swarm, and compare the results field by field.
 
-We take over what Docker has deployed. So this is also what somebody sees who gives us stacks that run already.
+proxmox-swarm takes over the stacks that Docker deployed, so this also covers adopting running stacks.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ FILES = {
     path.parent.name if path.name == "compose.yaml" else path.stem: path
     for path in [*ROOT.glob("stacks/*/compose.yaml"), *(ROOT / "tests/lab/stacks/samples").glob("*.yaml")]
 }
-#: Values for variables that have no default, and where the default would not do here.
+#: Values for variables that have no default, or whose default does not work in the lab.
 VALUES = {"HTTP_PORT": "8081", "NODE_1": NODE, "NODE_2": NODE, "NODE_3": NODE, "DB_NODE": NODE, "MONITORING_NODE": NODE}
 VALUES["API_TOKEN"] = "from whoever deploys"
-OF_A_NETWORK = ("Driver", "Internal", "Attachable", "Ingress", "Labels", "Options", "EnableIPv6")
+NETWORK_FIELDS = ("Driver", "Internal", "Attachable", "Ingress", "Labels", "Options", "EnableIPv6")
 
-#: Where our result differs, and why. All else has to be the same.
+#: The intended differences from Docker, with reasons. Everything else must be equal.
 DIFFERENCES = {
     "service Labels.com.docker.stack.image": "the CLI's note of the image's name: a new image would be two fields of a diff",
     "ConfigName": "its content's version is in the name, so that a changed one rolls the services that use it",
@@ -41,16 +41,16 @@ DIFFERENCES = {
 VERSION = re.compile(r"-[0-9a-f]{12}$")
 
 
-class Both:
-    """A swarm in which Docker has deployed every file, and then we have."""
+class Comparison:
+    """A swarm in which every file is deployed first by Docker and then by proxmox-swarm."""
 
     def __init__(self, swarm: Project) -> None:
         self.swarm = swarm
         self.names = sorted(FILES)
-        #: the project's files in containers by service, and the configs that they are with us
+        #: the mount targets of project files by service, and the configs that proxmox-swarm creates for them
         self.files: dict[str, set[str]] = {}
         self.copies: set[str] = set()
-        files = {name: yaml.safe_load(_plain(path)) for name, path in FILES.items()}
+        files = {name: yaml.safe_load(_with_defaults(path)) for name, path in FILES.items()}
         self.external = {
             kind: {
                 n for file in files.values() for n, one in (file.get(kind) or {}).items() if (one or {}).get("external")
@@ -66,44 +66,44 @@ class Both:
             **{key: value for key, value in VALUES.items() if re.search(rf"\$\{{{key}|- {key}\n", text)},
         }
 
-    def by_docker(self) -> None:
+    def deploy_with_docker(self) -> None:
         for network in self.external["networks"] - {"host"}:
             self.swarm.exec("docker", "network", "create", "--driver", "overlay", network)
         for kind in ("secret", "config"):
             for name in self.external[f"{kind}s"]:
                 self.swarm.exec("sh", "-c", f"echo given-by-hand | docker {kind} create {name} -")
-        # The CLI asks the engine for its version first, and takes its own where many ask at once.
+        # The CLI negotiates the API version, and falls back to its own under many concurrent requests.
         version = self.swarm.exec("docker", "version", "--format", "{{.Server.APIVersion}}").stdout.strip()
         self._deploy("plain", version)
         until(self.running, 60, "what has an image here")
-        # Specs are compared. Dozens of tasks without an image would be tried again and again, with both processors.
+        # Only specs are compared. Without a pause, retrying dozens of tasks that have no image would use both CPUs.
         for name in NODES:
             self.swarm.ssh(ADDRESS[NODE], f"docker node update --availability pause {name}")
         with ThreadPoolExecutor(4) as threads:
             list(threads.map(lambda name: self._deploy(name, version), set(self.names) - {"plain"}))
 
     def _deploy(self, name: str, version: str) -> None:
-        said = [f"{key}={value}" for key, value in self.variables(name).items()]
-        said.append(f"DOCKER_API_VERSION={version}")
-        self.swarm.exec("env", *said, "docker", "stack", "deploy", "--detach=true", "-c", str(FILES[name]), name)
+        assignments = [f"{key}={value}" for key, value in self.variables(name).items()]
+        assignments.append(f"DOCKER_API_VERSION={version}")
+        self.swarm.exec("env", *assignments, "docker", "stack", "deploy", "--detach=true", "-c", str(FILES[name]), name)
 
-    def by_us(self) -> str:
+    def deploy_with_pulumi(self) -> str:
         stacks = {name: {"file": str(FILES[name]), "env": self.variables(name), "timeout": "1s"} for name in self.names}
         self.swarm.declare(nodes=MACHINE, stacks=stacks)
-        # No task starts, which is an error of each service: it is written all the same.
+        # Every service fails because no task starts, but its spec is still written.
         return self.swarm.up("--continue-on-error", check=False).stdout
 
-    def found(self) -> dict[str, dict[str, Any]]:
-        """Everything in the swarm by kind and name, as flat fields, but for what `DIFFERENCES` lists."""
+    def snapshot(self) -> dict[str, dict[str, Any]]:
+        """Return the flattened fields of every swarm object by kind and name, except those in `DIFFERENCES`."""
         names = {one["Id"]: one["Name"] for one in self._inspect("network")}
         found = {
-            f"service {one['Spec']['Name']}": dict(_flat(self._without_differences(one["Spec"]), names))
+            f"service {one['Spec']['Name']}": dict(_flatten(self._without_differences(one["Spec"]), names))
             for one in self._inspect("service")
         }
         for network in self._inspect("network"):
             if network["Scope"] == "swarm":
-                told = {key: network[key] for key in OF_A_NETWORK} | {"Driver of IPAM": network["IPAM"]["Driver"]}
-                found[f"network {network['Name']}"] = dict(_flat(told, {}))
+                fields = {key: network[key] for key in NETWORK_FIELDS} | {"Driver of IPAM": network["IPAM"]["Driver"]}
+                found[f"network {network['Name']}"] = dict(_flatten(fields, {}))
         for kind in ("secret", "config"):
             listed = {VERSION.sub("", one["Spec"]["Name"]) for one in self._inspect(kind)}
             found |= {f"{kind} {name}": {} for name in listed - self.copies}
@@ -112,16 +112,20 @@ class Both:
     def _without_differences(self, spec: dict[str, Any]) -> dict[str, Any]:
         container = spec["TaskTemplate"]["ContainerSpec"]
         spec["Labels"].pop("com.docker.stack.image", None)
-        placement, of_job = (
+        placement, job_constraint = (
             spec["TaskTemplate"].get("Placement", {}),
             spec["Labels"].pop("proxmox-swarm.follows-data", ""),
         )
-        own = [one for one in placement.pop("Constraints", []) if "proxmox-swarm.data." not in one and one != of_job]
-        placement |= {"Constraints": own} if own else {}
+        user_constraints = [
+            one
+            for one in placement.pop("Constraints", [])
+            if "proxmox-swarm.data." not in one and one != job_constraint
+        ]
+        placement |= {"Constraints": user_constraints} if user_constraints else {}
         for kind in ("Secret", "Config"):
             for used in container.get(f"{kind}s", []):
                 used[f"{kind}Name"] = VERSION.sub("", used[f"{kind}Name"])
-                del used[f"{kind}ID"]  # they go by their names
+                del used[f"{kind}ID"]  # compared by name instead
         mounts = container.pop("Mounts", [])
         files = self.files.setdefault(
             spec["Name"], {m["Target"] for m in mounts if m.get("Source", "").startswith(str(ROOT))}
@@ -134,7 +138,7 @@ class Both:
         return spec
 
     def running(self) -> str:
-        """The container of the least that runs."""
+        """Return the container id of the minimal service, plain_plain."""
         return self.swarm.ssh(ADDRESS[NODE], "docker ps -q --no-trunc -f name=plain_plain")
 
     def _inspect(self, kind: str) -> list[dict[str, Any]]:
@@ -143,49 +147,53 @@ class Both:
         return found
 
 
-def _plain(path: Path) -> str:
-    """The file, its variables at their defaults."""
+def _with_defaults(path: Path) -> str:
+    """Return the file's text with each variable replaced by its default."""
     return re.sub(r"(?<!\$)\$\{\w+(?::[-?]([^}]*))?\}", r"\1", path.read_text())
 
 
-def _flat(value: Any, names: Mapping[str, str], path: str = "") -> Iterator[tuple[str, Any]]:
-    """Each value by its path; the entries of a list by where they are in the container, or by themselves."""
+def _flatten(value: Any, names: Mapping[str, str], path: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield each value with its path. List entries are keyed by their target in the container, or by their value."""
     if isinstance(value, dict):
         for key, inner in value.items():
-            yield from _flat(inner, names, f"{path}.{key}".lstrip("."))
+            yield from _flatten(inner, names, f"{path}.{key}".lstrip("."))
     elif isinstance(value, list):
         for inner in value:
-            place = inner if isinstance(inner, str) else inner.get("Target") or inner.get("File") or inner
-            place = place["Name"] if isinstance(place, dict) and "Name" in place else place
-            yield from _flat(inner, names, f"{path}[{names.get(str(place), place)}]")
+            entry_key = inner if isinstance(inner, str) else inner.get("Target") or inner.get("File") or inner
+            entry_key = entry_key["Name"] if isinstance(entry_key, dict) and "Name" in entry_key else entry_key
+            yield from _flatten(inner, names, f"{path}[{names.get(str(entry_key), entry_key)}]")
     elif value is not None:
         yield path, names.get(value, value) if isinstance(value, str) else value
 
 
 @pytest.fixture(scope="module")
-def both(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Both:
+def comparison(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Comparison:
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
     project.declare(nodes=MACHINE)
     project.make("up")
     project.run("lab", "images", "busybox:1.37.0")
-    return Both(project)
+    return Comparison(project)
 
 
-def test_the_engine_has_the_same_of_every_file(both: Both) -> None:
-    both.by_docker()
-    by_docker = both.found()
-    running = both.running()
-    said = both.by_us()
-    by_us = both.found()
-    assert "Exception calling application" not in said and "unhandled exception" not in said, said
-    ours = {r["urn"].rpartition("::")[2] for r in both.swarm.state()["resources"] if r["type"].endswith(":Service")}
-    assert {f"service {name}" for name in ours} == {name for name in by_docker if name.startswith("service ")}, said
-    assert both.copies, "we have written services"
+def test_every_compose_file_gives_the_same_specs_as_docker_stack_deploy(comparison: Comparison) -> None:
+    comparison.deploy_with_docker()
+    by_docker = comparison.snapshot()
+    running = comparison.running()
+    output = comparison.deploy_with_pulumi()
+    by_pulumi = comparison.snapshot()
+    assert "Exception calling application" not in output and "unhandled exception" not in output, output
+    managed = {
+        r["urn"].rpartition("::")[2] for r in comparison.swarm.state()["resources"] if r["type"].endswith(":Service")
+    }
+    assert {f"service {name}" for name in managed} == {name for name in by_docker if name.startswith("service ")}, (
+        output
+    )
+    assert comparison.copies, "we have written services"
     differences = {
-        f"{name}: {field}": [by_docker.get(name, {}).get(field), by_us.get(name, {}).get(field)]
-        for name in sorted({*by_docker, *by_us})
-        for field in sorted({*by_docker.get(name, {"it": 1}), *by_us.get(name, {"it": 1})})
-        if by_docker.get(name, {}).get(field) != by_us.get(name, {}).get(field)
+        f"{name}: {field}": [by_docker.get(name, {}).get(field), by_pulumi.get(name, {}).get(field)]
+        for name in sorted({*by_docker, *by_pulumi})
+        for field in sorted({*by_docker.get(name, {"it": 1}), *by_pulumi.get(name, {"it": 1})})
+        if by_docker.get(name, {}).get(field) != by_pulumi.get(name, {}).get(field)
     }
     assert differences == {}
-    assert both.running() == running, "what Docker has deployed was taken over, not restarted"
+    assert comparison.running() == running, "what Docker has deployed was taken over, not restarted"

@@ -28,7 +28,7 @@ API = {
 WITHOUT_CREDENTIALS = ("env", "-u", "PROXMOX_VE_API_TOKEN")
 
 
-def inside(swarm: Project, secret: str) -> bytes:
+def read_secret(swarm: Project, secret: str) -> bytes:
     process = "$(docker inspect -f '{{.State.Pid}}' $(docker ps -qf name=api_api))"
     return base64.b64decode(swarm.ssh(MANAGER, f"base64 /proc/{process}/root/run/secrets/{secret}"))
 
@@ -40,8 +40,8 @@ def runs(swarm: Project) -> int:
     return count
 
 
-def plan(swarm: Project, *front: str) -> dict:
-    return json.loads(swarm.exec(*front, "proxmox-swarm", "plan", "--stack", "lab", "--format", "json").stdout)
+def plan(swarm: Project, *prefix: str) -> dict:
+    return json.loads(swarm.exec(*prefix, "proxmox-swarm", "plan", "--stack", "lab", "--format", "json").stdout)
 
 
 def test_up_runs_the_command_once_and_shows_its_value_nowhere(swarm: Project) -> None:
@@ -57,7 +57,7 @@ def test_up_runs_the_command_once_and_shows_its_value_nowhere(swarm: Project) ->
     swarm.run("proxmox-swarm", "secret", "set", "typed", "--file", "binary", "--stack", "lab")
     done = swarm.run("proxmox-swarm", "up", "--stack", "lab")
     swarm.run("proxmox-swarm", "status", "--stack", "lab")
-    assert (inside(swarm, "typed"), inside(swarm, "fetched"), runs(swarm)) == (BINARY, b"first-value", 1)
+    assert (read_secret(swarm, "typed"), read_secret(swarm, "fetched"), runs(swarm)) == (BINARY, b"first-value", 1)
     stored = [file for folder in ("state", "pulumi-home", "log") for file in (swarm.folder / folder).rglob("*")]
     written = b"".join(file.read_bytes() for file in stored if file.is_file() and not file.is_symlink())
     assert b"first-value" not in written + (done.stdout + done.stderr).encode()
@@ -72,14 +72,14 @@ def test_only_a_preview_with_credentials_sees_a_new_value(swarm: Project) -> Non
     assert runs(swarm) == 1
 
 
-def test_plain_pulumi_rotates_it(swarm: Project) -> None:
+def test_plain_pulumi_rotates_a_secret_from_a_command(swarm: Project) -> None:
     before = swarm.ssh(MANAGER, "docker secret ls -q -f name=fetched").split()
     swarm.up()
-    assert (inside(swarm, "fetched"), runs(swarm)) == (b"second-value", 1)
+    assert (read_secret(swarm, "fetched"), runs(swarm)) == (b"second-value", 1)
     assert set(swarm.ssh(MANAGER, "docker secret ls -q -f name=fetched").split()) - set(before)
 
 
-def test_up_can_do_without_a_store_that_is_down(swarm: Project) -> None:
+def test_keep_secrets_lets_up_run_while_the_secret_store_is_down(swarm: Project) -> None:
     (swarm.project / "store").unlink()
     tasks = swarm.ssh(MANAGER, "docker service ps -q api_api")
     assert "fetched" in swarm.refused()

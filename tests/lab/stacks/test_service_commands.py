@@ -16,9 +16,9 @@ from tests.lab.terminal import Terminal
 pytestmark = pytest.mark.scenario
 
 WORKER = "docker-infra-1"
-TALK = "echo started $VERSION; echo complaint >&2; exec sleep 100000"
+SERVER = "echo started $VERSION; echo complaint >&2; exec sleep 100000"
 #: Writes to the output of a container's first process, and so to its log.
-SAY = "docker exec $(docker ps -qf name=app_{service}) sh -c 'echo {text} > /proc/1/fd/1'"
+WRITE_LOG = "docker exec $(docker ps -qf name=app_{service}) sh -c 'echo {text} > /proc/1/fd/1'"
 
 
 def service(node=None, **more):
@@ -27,7 +27,7 @@ def service(node=None, **more):
     deploy = {"endpoint_mode": "dnsrr", "placement": placement, "update_config": quick, "rollback_config": quick}
     return {
         "image": "busybox:1.37.0",
-        "command": ["sh", "-c", TALK.replace("$", "$$")],
+        "command": ["sh", "-c", SERVER.replace("$", "$$")],
         "environment": {"VERSION": "one"},
         "stop_grace_period": "1s",
         "deploy": {**deploy, "replicas": 1 if node else 2, "restart_policy": {"delay": "1s"}},
@@ -58,21 +58,21 @@ class App:
     def piped(self, script):
         return self.swarm.exec("bash", "-o", "pipefail", "-c", script, check=False, timeout=120)
 
-    def ask(self, command, node=MANAGER):
+    def on_node(self, command, node=MANAGER):
         return self.swarm.ssh(ADDRESS[node], command).strip()
 
     def versions(self):
-        """What the running containers have, by the engines of both nodes."""
+        """Return the VERSION variable of the running containers on both nodes, by service."""
         listing = "docker ps -qf name=app_ | xargs -r docker inspect"
         found = {}
         for node in (MANAGER, WORKER):
-            for container in json.loads(self.ask(listing, node)):
+            for container in json.loads(self.on_node(listing, node)):
                 name = container["Config"]["Labels"]["com.docker.swarm.service.name"].removeprefix("app_")
                 found.setdefault(name, set()).update(v[8:] for v in container["Config"]["Env"] if v[:8] == "VERSION=")
         return {name: "+".join(sorted(versions)) for name, versions in found.items()}
 
     def readers(self):
-        return [self.ask("pgrep -fc '^python3 -I -S -c' || true", node) for node in (MANAGER, WORKER)]
+        return [self.on_node("pgrep -fc '^python3 -I -S -c' || true", node) for node in (MANAGER, WORKER)]
 
     @contextmanager
     def background(self, log, *words):
@@ -95,17 +95,17 @@ def app(site, tmp_path_factory):
 
 def test_logs_merges_the_services_of_both_nodes(app):
     for number, (name, node) in enumerate([("web", MANAGER), ("db", WORKER), ("cache", MANAGER), ("web", WORKER)]):
-        app.ask(SAY.format(service=name, text=f"step-{number}"), node)
+        app.on_node(WRITE_LOG.format(service=name, text=f"step-{number}"), node)
 
-    said = app.run("logs", "app").stdout
+    output = app.run("logs", "app").stdout
 
-    assert re.findall(r"^app_(\w+)\.\d@(\S+) \| step-(\d)$", said, re.M) == [
+    assert re.findall(r"^app_(\w+)\.\d@(\S+) \| step-(\d)$", output, re.M) == [
         ("web", MANAGER, "0"),
         ("db", WORKER, "1"),
         ("cache", MANAGER, "2"),
         ("web", WORKER, "3"),
     ]
-    assert said.count("| started one") == said.count("| complaint") == 4
+    assert output.count("| started one") == output.count("| complaint") == 4
     assert re.findall(r"\| (.*)", app.run("logs", "--tail", "1", "web").stdout) == ["step-3"]
     times = re.findall(r"\| (\S+) step", app.run("logs", "-t", "--since", "1h", "app").stdout)
     assert re.findall(r"step-(\d)", app.run("logs", "--since", times[2], "app").stdout) == ["2", "3"]
@@ -113,14 +113,14 @@ def test_logs_merges_the_services_of_both_nodes(app):
     assert wrong.returncode == 1 and "app_web" in wrong.stderr
 
 
-def test_following_ends_with_its_reader_and_leaves_nothing_on_the_nodes(app):
+def test_logs_follow_exits_when_its_pipe_closes_and_leaves_no_process_on_the_nodes(app):
     done = app.piped("proxmox-swarm logs -f app | grep -m1 step-3")
     assert (done.returncode, done.stderr) == (0, "")
     until(lambda: app.readers() == ["0", "0"], 30, "the end of the readers")
 
 
 def test_shell_passes_input_arguments_and_status(app):
-    host = app.ask("docker ps -qf name=app_web", WORKER)
+    host = app.on_node("docker ps -qf name=app_web", WORKER)
     script = 'hostname; cat; printf "[%s]" "$@"; test -t 0 || exit 7'
     done = app.piped(f"echo input | proxmox-swarm shell web --node {WORKER} -- sh -c '{script}' - 'a b' '$HOME;' ''")
     assert (done.returncode, done.stdout) == (7, f"{host}\ninput\n[a b][$HOME;][]"), done.stderr
@@ -128,11 +128,11 @@ def test_shell_passes_input_arguments_and_status(app):
         terminal.shows("# ")
         terminal.type("test -t 0 && head -c 5000 /dev/zero > /data/file && exit 3")
         assert terminal.ends() == 3
-    assert app.ask("stat -c %s /var/lib/docker/volumes/app_data/_data/file", WORKER) == "5000"
+    assert app.on_node("stat -c %s /var/lib/docker/volumes/app_data/_data/file", WORKER) == "5000"
 
 
-def test_volumes_lists_what_is_used_and_what_is_left(app):
-    app.ask("docker volume create app_data; docker volume create old_data")
+def test_volumes_lists_used_and_left_behind_volumes(app):
+    app.on_node("docker volume create app_data; docker volume create old_data")
     listed = json.loads(app.run("volumes", "--json").stdout)["volumes"]
     assert [(v["name"], v["node"], v["size"], v["state"], v["usedBy"]) for v in listed] == [
         ("app_data", MANAGER, 0, "left-behind", ["app_db"]),
@@ -166,9 +166,9 @@ def test_rollback_undoes_the_last_deployment_once(app, tmp_path):
     app.run("stacks", "rollback", "app")
 
     assert app.versions() == {"web": "one", "db": "one", "cache": "two"}
-    written = app.ask("docker service inspect -f '{{.Version.Index}}' app_web app_db app_cache")
+    written = app.on_node("docker service inspect -f '{{.Version.Index}}' app_web app_db app_cache")
     app.run("stacks", "rollback", "app")
-    assert app.ask("docker service inspect -f '{{.Version.Index}}' app_web app_db app_cache") == written
+    assert app.on_node("docker service inspect -f '{{.Version.Index}}' app_web app_db app_cache") == written
     status = json.loads(app.run("status", "--json").stdout)
     assert [one["name"] for one in status["services"] if one["rolledBack"]] == ["app_db", "app_web"]
     assert set(re.findall(r"app_\w+", app.run("plan").stdout)) == {"app_db", "app_web"}
@@ -177,7 +177,7 @@ def test_rollback_undoes_the_last_deployment_once(app, tmp_path):
     assert json.loads(app.run("plan", "--format", "json").stdout)["changes"] == []
 
 
-def test_watch_and_logs_outlast_the_manager(app, tmp_path):
+def test_status_watch_and_logs_survive_a_manager_outage(app, tmp_path):
     watched, followed = tmp_path / "watch", tmp_path / "logs"
 
     def health():
@@ -188,11 +188,11 @@ def test_watch_and_logs_outlast_the_manager(app, tmp_path):
         app.background(followed, "logs", "-f", "--tail", "1", "cache"),
     ):
         until(lambda: health() == ["healthy"] and followed.read_text(), 60, "the first output")
-        app.ask("systemctl stop docker.socket docker")
+        app.on_node("systemctl stop docker.socket docker")
         until(lambda: health() == ["no-quorum"], 90, "the lost manager")
         assert f"@{WORKER} | started one" in app.run("logs", "db").stdout
         before = followed.read_text().count("started two")
-        app.ask("systemctl start docker")
+        app.on_node("systemctl start docker")
         until(lambda: health() == ["healthy"], 180, "the manager's return")
         until(lambda: followed.read_text().count("started two") == before + 1, 60, "the new task's line")
         watching.send_signal(signal.SIGINT)
@@ -202,12 +202,12 @@ def test_watch_and_logs_outlast_the_manager(app, tmp_path):
 def test_an_offline_node_is_named_and_not_waited_for(app):
     app.swarm.power_off(VM_ID[WORKER])
     until(lambda: app.swarm.machines()[WORKER] == "stopped", 120, "the worker's shutdown")
-    begun = time.monotonic()
+    start_time = time.monotonic()
     logs = app.run("logs", "web")
-    assert time.monotonic() - begun < 60
+    assert time.monotonic() - start_time < 60
     assert f"@{MANAGER} | started one" in logs.stdout and WORKER in logs.stderr
     volumes = json.loads(app.run("volumes", "--json").stdout)
     assert [one["node"] for one in volumes["offline"]] == [WORKER]
     assert {one["node"] for one in volumes["volumes"]} == {MANAGER}
-    host = app.ask("docker ps -qf name=app_web")
+    host = app.on_node("docker ps -qf name=app_web")
     assert app.run("shell", "web", "--", "hostname").stdout.strip() == host

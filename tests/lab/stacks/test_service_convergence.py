@@ -1,4 +1,4 @@
-"""Services on real engines: every mode comes to stand, each failure gets its verdict, and the next run puts it right."""
+"""Services on real engines: every mode converges, each failure is diagnosed, and the next run fixes it."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from tests.lab.support import ROOT, SEVEN, Site
 
 MANAGER, WORKER = "docker-app-1", "docker-infra-1"
 SLEEP = "/usr/bin/sleep"
-#: On a loaded machine a command may need longer to fail than the five seconds that engines watch an update for.
-PATIENT = {"Parallelism": 1, "Monitor": 60_000_000_000}
+#: On a loaded machine, a command can take longer to fail than the default update monitor time of five seconds.
+LONG_MONITOR = {"Parallelism": 1, "Monitor": 60_000_000_000}
 
 MAIN = """
 import json
@@ -32,7 +32,7 @@ for name, (fields, options) in declared["services"].items():
 
 
 class Services(Site):
-    """A program of nothing but services, beside the project whose swarm it uses."""
+    """A separate Pulumi project with only services, which uses the swarm of the main project."""
 
     def __init__(self, swarm: Project, folder: Path) -> None:
         super().__init__(swarm.folder, folder)
@@ -56,9 +56,9 @@ class Services(Site):
         return done.stdout + done.stderr
 
     def running(self, name: str) -> int:
-        """How many tasks the engine says run."""
-        form = "{{.CurrentState}}"
-        listed = self.ssh(ADDRESS[MANAGER], f"docker service ps --format '{form}' {name}")
+        """Return the number of running tasks that the engine reports."""
+        template = "{{.CurrentState}}"
+        listed = self.ssh(ADDRESS[MANAGER], f"docker service ps --format '{template}' {name}")
         return sum(line.startswith("Running") for line in listed.splitlines())
 
 
@@ -81,7 +81,7 @@ def service(
     container: dict[str, Any] | None = None,
     **more: Any,
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """A service as the program wants it: fields and options."""
+    """Return the fields and options of a service, in the program's input format."""
     outer = {key: more.pop(key) for key in ("UpdateConfig",) if key in more}
     template = {
         "ContainerSpec": {
@@ -97,7 +97,7 @@ def service(
     return fields_of(spec), options or {}
 
 
-def test_every_mode_comes_to_stand_and_stays_as_it_was_declared(services: Services) -> None:
+def test_every_service_mode_converges_and_only_a_manual_change_is_drift(services: Services) -> None:
     healthy = {"Healthcheck": {"Test": ["CMD", SLEEP, "0"], "Interval": 1_000_000_000}}
     once = {"RestartPolicy": {"Condition": "on-failure"}}
     services.declare(
@@ -112,15 +112,15 @@ def test_every_mode_comes_to_stand_and_stays_as_it_was_declared(services: Servic
         ),
         steady=service("steady"),
     )
-    said = services.up()
+    output = services.up()
     for line in (
         "web: 3 of 3 running",
         "agent: 2 of 2 running",
         "migrate: 3 of 3 completed",
         "sweep: 2 of 2 completed",
     ):
-        assert line in said
-    assert "spread: 2 of 3 running" in said
+        assert line in output
+    assert "spread: 2 of 3 running" in output
     assert (services.running("web"), services.running("agent"), services.running("spread")) == (3, 2, 2)
     services.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab", "--expect-no-changes")
     assert services.steps() == {}
@@ -132,18 +132,18 @@ def test_every_mode_comes_to_stand_and_stays_as_it_was_declared(services: Servic
     assert re.findall(r"(\d+) to (\w+)$", shown, re.MULTILINE) == [("1", "update")], shown
 
 
-def test_each_failure_has_its_verdict_in_time_and_the_next_run_puts_it_right(services: Services) -> None:
-    sick = {"Healthcheck": {"Test": ["CMD", SLEEP, "x"], "Interval": 200_000_000, "Retries": 1}}
-    nowhere = {"Placement": {"Constraints": ["node.labels.disk==nvme"]}}
+def test_each_failure_is_reported_with_its_cause_and_the_next_up_fixes_it(services: Services) -> None:
+    unhealthy = {"Healthcheck": {"Test": ["CMD", SLEEP, "x"], "Interval": 200_000_000, "Retries": 1}}
+    unschedulable = {"Placement": {"Constraints": ["node.labels.disk==nvme"]}}
     services.declare(
         absent=service("absent", image="192.168.2.20:5000/nowhere:1"),
-        sick=service("sick", container=sick),
+        sick=service("sick", container=unhealthy),
         loop=service("loop", SLEEP, "x"),
-        homeless=service("homeless", options={"timeout": 25}, **nowhere),  # it includes the time to connect
-        web=service("web", SLEEP, "x", UpdateConfig={**PATIENT, "FailureAction": "rollback"}),
-        steady=service("steady", SLEEP, "x", UpdateConfig=PATIENT),
+        homeless=service("homeless", options={"timeout": 25}, **unschedulable),  # it includes the time to connect
+        web=service("web", SLEEP, "x", UpdateConfig={**LONG_MONITOR, "FailureAction": "rollback"}),
+        steady=service("steady", SLEEP, "x", UpdateConfig=LONG_MONITOR),
     )
-    said = services.up(check=False)
+    output = services.up(check=False)
     for text in (
         "service absent: 0 of 1 running: rejected on docker-",
         "service sick: 0 of 1 running: failed on docker-",
@@ -154,7 +154,7 @@ def test_each_failure_has_its_verdict_in_time_and_the_next_run_puts_it_right(ser
         "unhealthy container",
         "invalid time interval",
     ):
-        assert re.search(text, said), text
+        assert re.search(text, output), text
     assert services.running("web") == 3 or services.running("web") == 1
 
     services.declare(**{name: service(name) for name in ("absent", "sick", "loop", "homeless", "web", "steady")})

@@ -1,4 +1,4 @@
-"""All stacks down, up and restarted by one command each; nodes that pull through a mirror and clear away what is unused."""
+"""`stacks down`, `stacks up` and `stacks restart`; pulling through a registry mirror; and pruning unused images."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ DATA = {
 }
 WEB = {"services": {"page": {**SLEEPER, "deploy": {"endpoint_mode": "dnsrr", "mode": "global"}}}}
 
-#: Two images that were made long ago, as an archive: the lab's own do not say when.
-OLD = """
+#: Writes an archive of two old images. The lab's own images have no creation time.
+OLD_IMAGES = """
 import hashlib, io, json, sys, tarfile
 with tarfile.open(fileobj=sys.stdout.buffer, mode="w|") as archive:
     def add(name, content):
@@ -48,7 +48,7 @@ with tarfile.open(fileobj=sys.stdout.buffer, mode="w|") as archive:
 
 @pytest.fixture(scope="module")
 def stacks(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
-    """A manager and a worker. The worker has the mirror, behind which is the lab's own registry, and a database's volume."""
+    """A manager and a worker. The worker has a database volume and runs a mirror of the lab's registry."""
     swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
     for name, content in (("data", DATA), ("web", WEB)):
         (swarm.project / f"{name}.json").write_text(json.dumps(content))
@@ -73,8 +73,8 @@ def services(swarm: Project) -> set[str]:
 
 
 def images(swarm: Project) -> set[str]:
-    form = "{{.Repository}}:{{.Tag}}"
-    return set(swarm.ssh(ADDRESS[WORKER], f"docker image ls --format '{form}'").split())
+    template = "{{.Repository}}:{{.Tag}}"
+    return set(swarm.ssh(ADDRESS[WORKER], f"docker image ls --format '{template}'").split())
 
 
 def volumes(swarm: Project) -> set[str]:
@@ -82,9 +82,9 @@ def volumes(swarm: Project) -> set[str]:
 
 
 def test_nodes_pull_through_the_mirror(stacks: Project) -> None:
-    """Its own image came while there was none."""
-    kept = json.loads(stacks.exec("curl", "-fsS", f"{MIRROR}/v2/_catalog").stdout)
-    assert kept == {"repositories": ["library/busybox"]}
+    """The mirror's own image is not cached, because it was pulled before the mirror ran."""
+    catalog = json.loads(stacks.exec("curl", "-fsS", f"{MIRROR}/v2/_catalog").stdout)
+    assert catalog == {"repositories": ["library/busybox"]}
 
 
 def test_kernel_parameters_are_as_declared(stacks: Project) -> None:
@@ -95,35 +95,37 @@ def test_kernel_parameters_are_as_declared(stacks: Project) -> None:
 
 def test_images_that_no_container_uses_are_removed(stacks: Project) -> None:
     assert stacks.ssh(ADDRESS[WORKER], "systemctl is-active proxmox-swarm-prune.timer").strip() == "active"
-    stacks.ssh(ADDRESS[WORKER], f"python3 - <<'END' | docker load\n{OLD}\nEND\ndocker create --name stopped used:1 x")
+    stacks.ssh(
+        ADDRESS[WORKER], f"python3 - <<'END' | docker load\n{OLD_IMAGES}\nEND\ndocker create --name stopped used:1 x"
+    )
     before = images(stacks)
     stacks.ssh(ADDRESS[WORKER], "systemctl start proxmox-swarm-prune.service")
     assert before - images(stacks) == {"unused:1"}
 
 
-def test_down_in_reverse_order_and_up_again_with_what_was_in_the_volumes(stacks: Project) -> None:
+def test_stacks_down_removes_in_reverse_order_and_stacks_up_keeps_the_volume_data(stacks: Project) -> None:
     members = stacks.members()
     stacks.ssh(ADDRESS[WORKER], "docker exec $(docker ps --quiet --filter name=data_db) touch /kept/here")
-    said = stacks.exec("proxmox-swarm", "stacks", "down").stdout
-    order = [said.index(f"removed   service {name}") for name in ("web_page", "data_db", "mirror_mirror")]
-    assert order == sorted(order), said
+    output = stacks.exec("proxmox-swarm", "stacks", "down").stdout
+    order = [output.index(f"removed   service {name}") for name in ("web_page", "data_db", "mirror_mirror")]
+    assert order == sorted(order), output
     assert services(stacks) == set()
     assert {"data_kept", "mirror_data"} <= volumes(stacks)
     assert stacks.members() == members
     assert set(stacks.steps().values()) == {"create"}, "any other `up` brings them back, and does nothing else"
 
-    said = stacks.exec("proxmox-swarm", "stacks", "up", "web").stdout
-    assert "including mirror, data:" in said
+    output = stacks.exec("proxmox-swarm", "stacks", "up", "web").stdout
+    assert "including mirror, data:" in output
     assert services(stacks) == {"mirror_mirror", "data_db", "web_page"}
     stacks.ssh(ADDRESS[WORKER], "docker exec $(docker ps --quiet --filter name=data_db) test -e /kept/here")
     assert stacks.members() == members
 
 
-def test_restart_starts_every_task_anew_and_is_no_drift(stacks: Project) -> None:
+def test_stacks_restart_replaces_every_task_and_causes_no_drift(stacks: Project) -> None:
     before = {name: stacks.tasks(name, ADDRESS[MANAGER]) for name in services(stacks)}
-    said = stacks.exec("proxmox-swarm", "stacks", "restart").stdout
-    order = [said.index(text) for text in ("mirror_mirror: 1 of 1", "data_db: 1 of 1", "web_page: 2 of 2")]
-    assert order == sorted(order), said
+    output = stacks.exec("proxmox-swarm", "stacks", "restart").stdout
+    order = [output.index(text) for text in ("mirror_mirror: 1 of 1", "data_db: 1 of 1", "web_page: 2 of 2")]
+    assert order == sorted(order), output
     for name, tasks in before.items():
         now = stacks.tasks(name, ADDRESS[MANAGER])
         assert now and not now.keys() & tasks.keys()
@@ -131,9 +133,9 @@ def test_restart_starts_every_task_anew_and_is_no_drift(stacks: Project) -> None
     assert stacks.steps() == {}
 
 
-def test_volumes_go_where_that_is_asked_for(stacks: Project) -> None:
-    said = stacks.exec("proxmox-swarm", "stacks", "down", "--volumes", "data").stdout
-    assert "including web:" in said
+def test_stacks_down_removes_volumes_on_request(stacks: Project) -> None:
+    output = stacks.exec("proxmox-swarm", "stacks", "down", "--volumes", "data").stdout
+    assert "including web:" in output
     assert services(stacks) == {"mirror_mirror"}
-    there = volumes(stacks)
-    assert "mirror_data" in there and "data_kept" not in there
+    remaining = volumes(stacks)
+    assert "mirror_data" in remaining and "data_kept" not in remaining

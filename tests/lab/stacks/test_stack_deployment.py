@@ -1,4 +1,4 @@
-"""Stacks by `pulumi up`: what a change touches, what a failure says, and that the next run puts it right."""
+"""Deploying stacks with `pulumi up`: the scope of a change, error messages, and recovery by the next run."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def shop(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]
 
 
 def changed(shop: Shop) -> dict[str, str]:
-    """What a preview says of each resource that is not the same: the operation, or of an update the fields."""
+    """Run a preview, and return the updated fields or else the operation for each changed resource."""
     return fields_in(shop.swarm.pulumi("preview", "--stack", "lab").stdout)
 
 
@@ -43,7 +43,7 @@ def test_a_stack_runs_with_its_network_its_secret_and_the_project_s_files(shop: 
     assert changed(shop) == {}
 
 
-def test_one_changed_line_is_one_service_and_one_field(shop: Shop) -> None:
+def test_a_one_line_change_updates_one_field_of_one_service(shop: Shop) -> None:
     shop.web["environment"]["COLOUR"] = "green"
     shop.declare()
     helpers = shop.swarm.tasks("shop_helper", ADDRESS[MANAGER])
@@ -52,8 +52,8 @@ def test_one_changed_line_is_one_service_and_one_field(shop: Shop) -> None:
     assert shop.swarm.tasks("shop_helper", ADDRESS[MANAGER]) == helpers, "the other service is not touched"
 
 
-def test_what_a_rule_refuses_leaves_the_machines_of_the_same_change_alone(shop: Shop) -> None:
-    """Also without a preview: they would be drained and power-cycled."""
+def test_a_policy_violation_also_blocks_vm_changes_in_the_same_up(shop: Shop) -> None:
+    """This also holds without a preview. The CPU change would otherwise drain and power-cycle the nodes."""
     shop.declare(policy={"limits": "refuse"}, pools={"default": {"cpu": 3}})
     assert "no memory limit" in shop.swarm.refused()
     shop.declare()
@@ -66,8 +66,8 @@ def test_a_changed_file_of_the_project_reaches_the_containers(shop: Shop) -> Non
     assert until(shop.page, 30, "the page") == "closed\n"
 
 
-def test_a_changed_secret_is_rolled_and_its_old_version_goes(shop: Shop) -> None:
-    before = shop.ask("docker secret ls --format '{{.Name}}'").split()
+def test_a_changed_secret_causes_a_rolling_update_and_its_old_version_is_removed(shop: Shop) -> None:
+    before = shop.on_manager("docker secret ls --format '{{.Name}}'").split()
     shop.set_secret(TOKEN)
     with ThreadPoolExecutor(1) as thread:
         run = thread.submit(shop.swarm.up)
@@ -76,27 +76,27 @@ def test_a_changed_secret_is_rolled_and_its_old_version_goes(shop: Shop) -> None
             fewest = min(fewest, len(shop.swarm.tasks("shop_web", ADDRESS[MANAGER])))
             time.sleep(0.3)
         run.result()
-    after = shop.ask("docker secret ls --format '{{.Name}}'").split()
+    after = shop.on_manager("docker secret ls --format '{{.Name}}'").split()
     assert len(before) == len(after) == 1
     assert before != after
     assert fewest >= 2, "one after the other"
     for node in set(shop.swarm.tasks("shop_web", ADDRESS[MANAGER]).values()):
         read = "for c in $(docker ps -qf name=shop_web); do docker exec $c cat /run/secrets/shop_token; echo; done"
         assert set(shop.swarm.ssh(ADDRESS[node], read).split()) == {TOKEN}
-    held = (shop.swarm.folder / "state" / ".pulumi" / "stacks" / "swarm" / "lab.json").read_text()
-    assert TOKEN not in held
+    state = (shop.swarm.folder / "state" / ".pulumi" / "stacks" / "swarm" / "lab.json").read_text()
+    assert TOKEN not in state
 
 
-def test_what_was_changed_by_hand_is_found_and_put_back(shop: Shop) -> None:
-    shop.ask("docker service scale -d shop_web=1 && docker service rm shop_helper")
+def test_manual_service_changes_are_detected_and_reverted(shop: Shop) -> None:
+    shop.on_manager("docker service scale -d shop_web=1 && docker service rm shop_helper")
     shop.swarm.refresh()
     assert fields_in(shop.swarm.up().stdout) == {"shop_web": "~replicas", "shop_helper": "created"}
     assert shop.replicas() == "3/3"
     assert len(shop.swarm.tasks("shop_helper", ADDRESS[MANAGER])) == 1
 
 
-def test_an_image_that_is_not_there_fails_with_the_reason_and_the_next_up_repairs(shop: Shop) -> None:
-    right = shop.web["image"]
+def test_a_missing_image_fails_with_the_reason_and_the_next_up_recovers(shop: Shop) -> None:
+    valid_image = shop.web["image"]
     shop.web["image"] = "busybox:0.0.0-none"
     before = shop.swarm.tasks("shop_web", ADDRESS[MANAGER])
     shop.declare()
@@ -105,15 +105,15 @@ def test_an_image_that_is_not_there_fails_with_the_reason_and_the_next_up_repair
     assert time.monotonic() - started < 150
     assert re.search(r"service shop_web: .*busybox:0.0.0-none", reason), reason
     assert shop.swarm.tasks("shop_web", ADDRESS[MANAGER]) == before
-    shop.web["image"] = right
+    shop.web["image"] = valid_image
     shop.declare()
     shop.swarm.up()
     assert shop.replicas() == "3/3"
 
 
 @pytest.fixture
-def private(shop: Shop) -> Iterator[None]:
-    """A registry that wants a login, for as long as a test lasts."""
+def private_registry(shop: Shop) -> Iterator[None]:
+    """A registry that requires a login, for the duration of one test."""
     folder = shop.swarm.folder / "private"
     folder.mkdir()
     (folder / "accounts").write_text(ACCOUNT + "\n")
@@ -132,23 +132,23 @@ def private(shop: Shop) -> Iterator[None]:
         running.wait()
 
 
-def test_an_image_behind_a_login_comes_with_it_and_not_without(shop: Shop, private: None) -> None:
+def test_a_private_image_is_pulled_only_with_a_registry_login(shop: Shop, private_registry: None) -> None:
     before = shop.web["image"]
     shop.web["image"] = f"{PRIVATE}/library/busybox:1.37.0"
     shop.declare()
-    told = shop.swarm.up(check=False).stdout
-    assert re.search(r"service shop_web: .*(no basic auth credentials|unauthorized|authentication required)", told), (
-        told
+    output = shop.swarm.up(check=False).stdout
+    assert re.search(r"service shop_web: .*(no basic auth credentials|unauthorized|authentication required)", output), (
+        output
     )
     login = {PRIVATE: {"username": "robot", "password": "registry_password"}}
     shop.declare(secrets={"registry_password": "letmein"}, registries=login)
     shop.swarm.up()
     assert shop.replicas() == "3/3"
     assert shop.container()["Image"].startswith(PRIVATE)
-    shop.web["image"] = before  # with the next test's change
+    shop.web["image"] = before  # applied with the next test's change
 
 
-def test_pulumi_killed_during_a_deployment_is_made_good_by_the_next_up(shop: Shop) -> None:
+def test_a_killed_deployment_is_finished_by_the_next_up(shop: Shop) -> None:
     before = shop.container()["Env"]
     shop.web["environment"]["COLOUR"] = "red"
     shop.declare()
@@ -162,11 +162,11 @@ def test_pulumi_killed_during_a_deployment_is_made_good_by_the_next_up(shop: Sho
     assert changed(shop) == {}
 
 
-def test_a_node_lost_during_a_deployment_costs_no_service(shop: Shop) -> None:
+def test_a_deployment_completes_although_a_node_is_lost(shop: Shop) -> None:
     before = shop.container()["Env"]
     shop.web["environment"]["COLOUR"] = "grey"
-    shop.declare(timeout="4m")  # the managers take half a minute to miss a node
-    # Nothing starts there any more: what the update has put there is on its way when the node is lost.
+    shop.declare(timeout="4m")  # the managers take half a minute to mark a node as down
+    # Block task starts on the node, so that the update's task is still starting when the node is lost.
     shop.swarm.ssh(ADDRESS[WORKERS[1]], "systemctl kill --signal=STOP containerd")
     with ThreadPoolExecutor(1) as thread:
         run = thread.submit(shop.swarm.up)
@@ -181,7 +181,7 @@ def test_a_node_lost_during_a_deployment_costs_no_service(shop: Shop) -> None:
             shop.swarm.power_on(VM_ID[WORKERS[1]])
 
 
-def test_a_node_that_cannot_be_reached_is_left_alone_by_wish_and_all_else_goes_on(shop: Shop) -> None:
+def test_a_deployment_succeeds_with_an_unreachable_node_excluded(shop: Shop) -> None:
     def is_ready() -> bool:
         return shop.swarm.summary()[-1][1] == "Ready"
 
@@ -191,8 +191,8 @@ def test_a_node_that_cannot_be_reached_is_left_alone_by_wish_and_all_else_goes_o
         until(lambda: not is_ready(), 90, "a node that is missed")
         shop.web["environment"]["COLOUR"] = "white"
         shop.declare()
-        said = shop.swarm.make("up", f"EXCLUDE={WORKERS[1]}").stdout
-        assert re.search(f"^(away|excluded) .*{WORKERS[1]}", said, re.MULTILINE), said
+        output = shop.swarm.make("up", f"EXCLUDE={WORKERS[1]}").stdout
+        assert re.search(f"^(away|excluded) .*{WORKERS[1]}", output, re.MULTILINE), output
         assert "COLOUR=white" in shop.container()["Env"]
         placed = shop.swarm.tasks("shop_web", ADDRESS[MANAGER])
         assert len([node for node in placed.values() if node != WORKERS[1]]) == 3
@@ -202,12 +202,12 @@ def test_a_node_that_cannot_be_reached_is_left_alone_by_wish_and_all_else_goes_o
     assert "no change" in shop.swarm.make("up").stdout
 
 
-def test_what_leaves_the_file_leaves_the_swarm(shop: Shop) -> None:
+def test_services_and_stacks_that_are_no_longer_declared_are_removed(shop: Shop) -> None:
     del shop.compose["services"]["helper"]
     shop.declare()
     shop.swarm.up()
-    assert shop.ask("docker service ls --format '{{.Name}}'").split() == ["shop_web"]
+    assert shop.on_manager("docker service ls --format '{{.Name}}'").split() == ["shop_web"]
     shop.swarm.declare()
     shop.swarm.up()
     left = "docker service ls -q; docker secret ls -q; docker config ls -q; docker network ls -qf name=shop"
-    assert shop.ask(left) == ""
+    assert shop.on_manager(left) == ""

@@ -1,4 +1,4 @@
-"""A stack that `docker stack deploy` made by hand: imported, and taken over by the next `up` while it runs on."""
+"""A stack deployed with `docker stack deploy` is imported, and the next `up` takes it over while it keeps running."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ def containers(swarm: Project) -> set[str]:
 
 
 @pytest.fixture(scope="module")
-def by_hand(swarm: Project) -> set[str]:
-    """The containers of the stack, which nothing has declared."""
+def original_containers(swarm: Project) -> set[str]:
+    """Deploy an undeclared stack manually, and return its containers."""
     swarm.add_image()
     folder = swarm.project / "by-hand"
     folder.mkdir()
@@ -52,16 +52,18 @@ def by_hand(swarm: Project) -> set[str]:
     return running
 
 
-def test_a_stack_made_by_hand_is_imported_and_taken_over_without_a_restart(swarm: Project, by_hand: set[str]) -> None:
-    said = swarm.exec("proxmox-swarm", "stacks", "import", "shop", "--to", "apps/shop", "--stack", "lab").stdout
-    assert "DB_PASSWORD" in said
-    assert "hunter2-canary" not in said
-    assert "restarts its tasks" not in said
+def test_a_manually_deployed_stack_is_imported_and_taken_over_without_a_restart(
+    swarm: Project, original_containers: set[str]
+) -> None:
+    output = swarm.exec("proxmox-swarm", "stacks", "import", "shop", "--to", "apps/shop", "--stack", "lab").stdout
+    assert "DB_PASSWORD" in output
+    assert "hunter2-canary" not in output
+    assert "restarts its tasks" not in output
     file = swarm.project / "apps/shop/compose.yaml"
     assert file.stat().st_mode & 0o777 == 0o600
     assert yaml.safe_load(file.read_text())["services"].keys() == {"web", "each"}
 
     swarm.declare(stacks={"shop": {"file": "apps/shop/compose.yaml"}})
     swarm.up()
-    assert containers(swarm) == by_hand
+    assert containers(swarm) == original_containers
     assert swarm.steps("--refresh") == {}

@@ -28,7 +28,7 @@ SITE = ({"db": service("data")}, {"renamedFrom": "blog"})
 
 
 def declare(swarm, **stacks):
-    """Each stack is its services and further settings."""
+    """Declare stacks, each given as a tuple of its services and additional settings."""
     settings = {}
     for name, (services, keys) in stacks.items():
         volumes = {body["volumes"][0].partition(":")[0]: {} for body in services.values()}
@@ -59,7 +59,7 @@ def logs(swarm, node=FIRST):
     return {name: log for name, *log in map(str.split, swarm.ssh(ADDRESS[node], script).splitlines())}
 
 
-def test_data_outlives_changes_of_services_and_a_rename_of_the_stack(swarm: Project) -> None:
+def test_data_survives_service_changes_and_a_stack_rename(swarm: Project) -> None:
     after = {"mode": service("mode", mode="global"), "new": service("named"), "moves": service("moves", SECOND)}
     after["fresh"] = service("fresh")
     declare(swarm, app=(after, {}), site=SITE)
@@ -77,7 +77,7 @@ def test_data_outlives_changes_of_services_and_a_rename_of_the_stack(swarm: Proj
     assert logs(swarm, SECOND) == {"app_moves": ["start"]}
 
 
-def test_a_removed_stack_takes_the_volumes_that_the_preview_names(swarm: Project) -> None:
+def test_removing_a_stack_deletes_the_volumes_listed_in_the_preview(swarm: Project) -> None:
     declare(swarm, site=SITE)
     shown, _ = swarm.preview()
     assert all(f"volume app_{name}: deleted" in shown for name in ("mode", "named", "gone", "moves", "fresh")), shown

@@ -121,7 +121,7 @@ def test_a_refused_move_stops_nothing(shop: Project) -> None:
     assert "shop_data" not in shop.ssh(ADDRESS[SECOND], "ls /var/lib/docker/volumes")
 
 
-def test_the_move_that_up_advises_for_a_new_constraint_is_the_whole_procedure(shop: Project) -> None:
+def test_the_move_that_up_suggests_for_a_new_constraint_needs_no_further_steps(shop: Project) -> None:
     write(shop, FIRST, "one")
     before, other = shop.ssh(MANAGER, DESCRIBE), shop.tasks("shop_other", MANAGER)
     follow(shop, shop.up(check=False).stdout)
@@ -210,7 +210,7 @@ def test_the_old_copy_or_no_data_is_used_only_on_request(shop: Project) -> None:
     assert shop.ssh(MANAGER, f"cat {VOLUME}/mark").split() == ["four"]
 
 
-def test_the_five_steps_with_stacks_move_change_the_home_too(shop: Project) -> None:
+def test_stacks_move_between_stacks_down_and_up_also_changes_the_home(shop: Project) -> None:
     write(shop, SECOND, "six")
     run(shop, "stacks down shop --yes")
     until(lambda: not shop.ssh(ADDRESS[SECOND], "docker ps -aq").strip(), 60, "the containers are removed")

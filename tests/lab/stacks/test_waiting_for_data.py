@@ -88,9 +88,9 @@ def test_a_drain_makes_the_database_wait_and_names_the_data_that_a_manual_servic
     inside(swarm, WORKER, "touch /data/note /srv/note", "manual")
     docker(swarm, f"node update --availability active {MANAGER}")
 
-    said = run(swarm, "drain", WORKER, "--reason", "new fan")
-    assert re.search(f"shop_db will wait for {WORKER}.*shop_data", said)
-    assert re.search("manual .*WITHOUT.*/srv.*/scratch.*notes", said)
+    output = run(swarm, "drain", WORKER, "--reason", "new fan")
+    assert re.search(f"shop_db will wait for {WORKER}.*shop_data", output)
+    assert re.search("manual .*WITHOUT.*/srv.*/scratch.*notes", output)
     assert f"undrain {WORKER}" in run(swarm, "stacks", "status", "shop", check=False)
     assert f"undrain {WORKER}" in run(swarm, "up", "--yes", check=False)
     choose(swarm, "drained", 0)

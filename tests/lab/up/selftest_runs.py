@@ -1,4 +1,4 @@
-"""Running `selftest` in a lab, and what every run has to leave: a clean report, and the lab as it was."""
+"""Run `selftest` in a lab, and check that every run leaves an anonymized report and an unchanged lab."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from proxmox_swarm.lab import Lab
 from proxmox_swarm.lab.network import HOSTS
 from tests.lab.support import SEVEN, Site, until
 
-LONG = 1500
+SELFTEST_TIMEOUT = 1500
 
 
 class Run:
-    """One `selftest --yes` that goes on while the test does something to it."""
+    """A `selftest --yes` that runs in the background."""
 
     def __init__(self, site: Site, folder: Path, *words: str) -> None:
         folder.mkdir()
@@ -29,8 +29,8 @@ class Run:
             "proxmox-swarm", "selftest", "--yes", "--report", str(self.file), *words, log=self.log
         )
 
-    def wait_for(self, check: Callable[[], Any], what: str) -> None:
-        until(lambda: check() or self.process.poll() is not None, LONG, what)
+    def wait_for(self, check: Callable[[], Any], description: str) -> None:
+        until(lambda: check() or self.process.poll() is not None, SELFTEST_TIMEOUT, description)
         assert self.process.poll() is None, self.log.read_text()
 
     def wait_for_vm(self) -> None:
@@ -38,8 +38,8 @@ class Run:
         self.wait_for(lambda: any(m["status"] == "running" for m in lab.status()["machines"]), "a running VM")
 
     def end(self, status: int) -> dict[str, dict[str, Any]]:
-        """The steps in its report, once it has ended so and the report is found clean."""
-        assert self.process.wait(LONG) == status, self.log.read_text()
+        """Wait for the exit status, check that the report is anonymized, and return the report's steps."""
+        assert self.process.wait(SELFTEST_TIMEOUT) == status, self.log.read_text()
         print(self.log.read_text(), self.file.read_text())
         assert self.file.stat().st_mode & 0o777 == 0o600
         assert_anonymous(Lab(self.site.folder), self.file.read_text())
@@ -47,7 +47,7 @@ class Run:
 
 
 def assert_anonymous(lab: Lab, report: str) -> None:
-    """By what the lab knows of itself."""
+    """Assert that a report contains none of the lab's secrets, names or addresses."""
     files = [path for path in lab.paths.secrets.rglob("*") if path.is_file()]
     secrets = {line for path in files for line in path.read_text(errors="replace").split() if len(line) > 15}
     token = lab.paths.token.read_text().strip()
@@ -60,17 +60,17 @@ def assert_anonymous(lab: Lab, report: str) -> None:
 
 
 def contents(lab: Lab) -> dict[str, Any]:
-    """All that a selftest could leave or change: in Proxmox VE, and the stack's files on the workstation."""
+    """Return everything that a selftest could leave behind or change, in Proxmox VE and on the workstation."""
     paths = lab.paths
-    own = paths.home / ".local" / "state" / "proxmox-swarm" / "selftest"
+    selftest_folder = paths.home / ".local" / "state" / "proxmox-swarm" / "selftest"
     storage = paths.root / "storage"  # the lab empties its .trash in the background
     return {
         "machines": lab.status()["machines"],
         "storage": sorted(path for path in storage.glob("[!.]*/**/*") if path.is_file()),
         "state": sorted(paths.state.rglob("*")),
         "known hosts": paths.known_hosts.read_text(),
-        "folders": [path for path in (*own.glob("*"), *paths.run.glob("selftest*")) if path.is_dir()],
-        "processes": subprocess.run(["pgrep", "-f", str(own)], capture_output=True, check=False).stdout,
+        "folders": [path for path in (*selftest_folder.glob("*"), *paths.run.glob("selftest*")) if path.is_dir()],
+        "processes": subprocess.run(["pgrep", "-f", str(selftest_folder)], capture_output=True, check=False).stdout,
     }
 
 
@@ -92,7 +92,7 @@ def selftest(site: Site, folder: Path, *words: str) -> Iterator[Run]:
         yield run
     finally:
         run.process.terminate()
-        run.process.wait(LONG)
+        run.process.wait(SELFTEST_TIMEOUT)
 
 
 def failed(steps: dict[str, dict[str, Any]]) -> dict[str, str]:

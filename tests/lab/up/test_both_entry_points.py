@@ -1,4 +1,4 @@
-"""What could lose data, through plain `pulumi up` and through `proxmox-swarm up`, with the default protection."""
+"""Changes that could lose data, run with plain `pulumi up` and `proxmox-swarm up` under the default protection."""
 
 import json
 import re
@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.lab.paths import Paths
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import assert_whole, until
+from tests.lab.support import assert_healthy, until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
@@ -32,31 +32,31 @@ class Cluster(Project):
     def declare(self, **change):
         super().declare(proxmox={"protect": None}, **change)
 
-    def enter(self, command):
+    def run_line(self, command):
         done = self.exec(*command.split(), check=False)
         return done.returncode, done.stdout + done.stderr
 
-    def works(self, command):
-        status, said = self.enter(command)
-        assert status == 0, said
-        return said
+    def assert_succeeds(self, command):
+        status, output = self.run_line(command)
+        assert status == 0, output
+        return output
 
-    def refuses(self, command, *names):
-        """Checks that the state is as before, too."""
-        before = self.changed()
-        status, said = self.enter(command)
-        assert status != 0 and all(name in said for name in names), said
-        assert self.changed() == before
+    def assert_refuses(self, command, *names):
+        """Assert that the command fails, mentions ``names``, and leaves the resources in the state unchanged."""
+        before = self.resource_identities()
+        status, output = self.run_line(command)
+        assert status != 0 and all(name in output for name in names), output
+        assert self.resource_identities() == before
 
-    def changed(self):
-        ours = [r for r in self.state()["resources"] if r["custom"] and not r["type"].startswith("pulumi:")]
-        return sorted((r["urn"], r["id"], r["created"], bool(r.get("protect"))) for r in ours)
+    def resource_identities(self):
+        resources = [r for r in self.state()["resources"] if r["custom"] and not r["type"].startswith("pulumi:")]
+        return sorted((r["urn"], r["id"], r["created"], bool(r.get("protect"))) for r in resources)
 
     def as_root(self, method, path, *change):
         password = str(Paths(self.folder).secrets / "root-password")
         return json.loads(self.exec(".venv/bin/python", "-c", AS_ROOT, method, path, password, *change).stdout)
 
-    def boots(self):
+    def boot_times(self):
         return {name: self.ssh(ADDRESS[name], 'cut -d" " -f22 /proc/1/stat; cat /root/kept') for name in self.names}
 
     def first_boot_files(self, name):
@@ -75,7 +75,7 @@ def swarm(site, tmp_path_factory):
 
 
 @contextmanager
-def undone(undo):
+def cleanup(undo):
     try:
         yield
     finally:
@@ -85,33 +85,33 @@ def undone(undo):
 def migrated_vm(swarm, command):
     command += " --refresh" * (command == PLAIN)
     swarm.migrate(VM_ID[MANAGER], "pve03")
-    with undone(lambda: swarm.migrate(VM_ID[MANAGER], "pve01")):
+    with cleanup(lambda: swarm.migrate(VM_ID[MANAGER], "pve01")):
         assert swarm.steps("--refresh") == {}
-        assert re.search(f"{MANAGER} .*pve03", swarm.works(command))
-        assert swarm.places()[MANAGER] == "pve03"
+        assert re.search(f"{MANAGER} .*pve03", swarm.assert_succeeds(command))
+        assert swarm.vm_hosts()[MANAGER] == "pve03"
         swarm.declare(nodes={MANAGER: {"memory": 0.75}})  # its first-boot file is on pve01
-        swarm.refuses(command, MANAGER, "pve03", "pve01")
+        swarm.assert_refuses(command, MANAGER, "pve03", "pve01")
 
 
 def renamed_host(swarm, command):
-    swarm.recorded_host(WORKERS_HOST, "rack-2")
+    swarm.rename_host_in_state(WORKERS_HOST, "rack-2")
     if command == PLAIN:
-        with undone(lambda: swarm.recorded_host("rack-2", WORKERS_HOST)):
-            swarm.refuses(command, "rack-2", WORKERS_HOST, COMMAND)
+        with cleanup(lambda: swarm.rename_host_in_state("rack-2", WORKERS_HOST)):
+            swarm.assert_refuses(command, "rack-2", WORKERS_HOST, COMMAND)
     else:
-        swarm.works(command)
+        swarm.assert_succeeds(command)
         assert swarm.steps() == {}
 
 
 def offline_host(swarm, command):
     swarm.faults.add("api-down", host=WORKERS_HOST)
-    with undone(swarm.faults.clear):
+    with cleanup(swarm.faults.clear):
         if command == PLAIN:
-            swarm.refuses(command, WORKERS_HOST, COMMAND)
+            swarm.assert_refuses(command, WORKERS_HOST, COMMAND)
         else:
-            assert WORKER in swarm.works(command)
+            assert WORKER in swarm.assert_succeeds(command)
         swarm.declare(nodes={WORKER: None})
-        swarm.refuses(command + f" --remove {WORKER}" * (command != PLAIN), f"forget-host {WORKERS_HOST}")
+        swarm.assert_refuses(command + f" --remove {WORKER}" * (command != PLAIN), f"forget-host {WORKERS_HOST}")
 
 
 def start_order_without_the_right(swarm, command):
@@ -123,43 +123,43 @@ def start_order_without_the_right(swarm, command):
     secret = swarm.as_root("POST", f"access/users/{user}/token/up", "privsep=0")["value"]
     if command != PLAIN:
         command = "proxmox-swarm converge"  # `up` without entering the lab again, which would restore the lab's token
-    swarm.refuses(f"env PROXMOX_VE_API_TOKEN={user}!up={secret} {command}", "Sys.Modify", "SwarmStartup")
+    swarm.assert_refuses(f"env PROXMOX_VE_API_TOKEN={user}!up={secret} {command}", "Sys.Modify", "SwarmStartup")
 
 
 def ha_without_shared_storage(swarm, command):
     swarm.declare(nodes={WORKER: {"ha": {}}})
-    swarm.refuses(command, WORKER, "local-lvm")
-    assert swarm.under_ha() == {}
+    swarm.assert_refuses(command, WORKER, "local-lvm")
+    assert swarm.ha_resources() == {}
 
 
 def protected_data_disk(swarm, command):
     swarm.declare(nodes={WORKER: {"data": 0}})
-    swarm.refuses(command, f"--remove {WORKER}-data")
+    swarm.assert_refuses(command, f"--remove {WORKER}-data")
 
 
 def moved_data_disk(swarm, command):
     swarm.declare(nodes={WORKER: {"host": "pve03"}})
-    swarm.refuses(command, WORKER, WORKERS_HOST, "data: 0")
+    swarm.assert_refuses(command, WORKER, WORKERS_HOST, "data: 0")
 
 
 def only_manager_swapped(swarm, command):
     new = {"pool": "app", "host": "pve03", "id": 4109, "ip": 39}
     swarm.declare(nodes={MANAGER: {"role": "worker"}, "docker-app-9": new}, guards={"fewerManagers": True})
-    swarm.refuses(command, MANAGER, "docker-app-9", "evenManagers")
+    swarm.assert_refuses(command, MANAGER, "docker-app-9", "evenManagers")
 
 
 def failed_rebuild_undone(swarm, command):
     config = f"nodes/{WORKERS_HOST}/qemu/{VM_ID[WORKER]}/config"
     swarm.as_root("PUT", config, "protection=1")
-    with undone(lambda: swarm.as_root("PUT", config, "protection=0")):
+    with cleanup(lambda: swarm.as_root("PUT", config, "protection=0")):
         swarm.declare(nodes={WORKER: {"generation": 2}})
-        status, said = swarm.enter(PLAIN)  # without a preview, the rebuild is refused only after the upload
-        assert status != 0 and "--protection 0" in said, said
+        status, output = swarm.run_line(PLAIN)  # without a preview, the rebuild is refused only after the upload
+        assert status != 0 and "--protection 0" in output, output
     assert len(swarm.first_boot_files(WORKER)) == 2
     swarm.declare()
     if command == PLAIN:
-        swarm.refuses(command, WORKER, COMMAND)
-    swarm.works(COMMAND)
+        swarm.assert_refuses(command, WORKER, COMMAND)
+    swarm.assert_succeeds(COMMAND)
     assert swarm.uses_its_first_boot_file(WORKER)
     assert swarm.steps() == {}
 
@@ -180,28 +180,28 @@ SCENARIOS = [
 @pytest.mark.parametrize("entry", ENTRIES)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_no_vm_is_replaced_or_restarted(swarm, scenario, entry):
-    before = swarm.boots()
-    with undone(swarm.declare):
+    before = swarm.boot_times()
+    with cleanup(swarm.declare):
         scenario(swarm, ENTRIES[entry])
-    assert swarm.boots() == before
+    assert swarm.boot_times() == before
     assert sorted(swarm.machines()) == [MANAGER, WORKER, f"{WORKER}-data"]
 
 
 def test_a_refusal_of_a_provider_comes_before_the_first_rebuild(swarm):
     """The manager is rebuilt before the worker, and the swarm's settings are checked after that."""
-    before = swarm.boots()
+    before = swarm.boot_times()
     swarm.declare(nodes={MANAGER: {"generation": 2}}, cluster={"addressPool": "10.202.0.0/16"})
-    with undone(swarm.declare):
-        swarm.refuses(ENTRIES["proxmox-swarm"], "addressPool")
-    assert swarm.boots() == before
+    with cleanup(swarm.declare):
+        swarm.assert_refuses(ENTRIES["proxmox-swarm"], "addressPool")
+    assert swarm.boot_times() == before
 
 
 def test_a_data_disk_is_deleted_when_it_is_named(swarm):
     swarm.declare(nodes={WORKER: {"data": 0}})
-    swarm.works(f"{COMMAND} --remove {WORKER}-data")
+    swarm.assert_succeeds(f"{COMMAND} --remove {WORKER}-data")
     assert sorted(swarm.machines()) == [MANAGER, WORKER]
     assert swarm.orphans() == []
-    assert_whole(swarm, [MANAGER, WORKER], managers=1)
+    assert_healthy(swarm, [MANAGER, WORKER], managers=1)
 
 
 def test_a_node_that_moves_keeps_its_first_boot_file_on_a_shared_storage(swarm):
@@ -210,8 +210,8 @@ def test_a_node_that_moves_keeps_its_first_boot_file_on_a_shared_storage(swarm):
     for host in hosts:
         nodes = {WORKER: {"data": 0, "host": host}}
         Project.declare(swarm, proxmox={"protect": None, "hosts": hosts}, nodes=nodes)
-        swarm.works(PLAIN)
-    assert swarm.places()[WORKER] == "pve03"
+        swarm.assert_succeeds(PLAIN)
+    assert swarm.vm_hosts()[WORKER] == "pve03"
     assert swarm.steps("--refresh") == {}
     swarm.power_off(VM_ID[WORKER])
     until(lambda: swarm.machines()[WORKER] == "stopped", 60, "the worker is off")

@@ -12,7 +12,7 @@ import pytest
 
 from proxmox_swarm.lab import Lab
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import assert_whole, pending, task_runs, until
+from tests.lab.support import assert_healthy, pending, task_runs, until
 
 pytestmark = pytest.mark.scenario
 
@@ -36,7 +36,7 @@ def stack(site, tmp_path_factory) -> Project:
     return project
 
 
-def as_released(project: Project) -> None:
+def revert_to_earlier_release(project: Project) -> None:
     """Give the state the provider's defaults, which earlier releases did not override."""
 
     def change(deployment) -> None:
@@ -56,17 +56,17 @@ def protected(project: Project) -> set[str]:
     return {resource["urn"] for resource in project.state()["resources"] if resource.get("protect")}
 
 
-def answer(project: Project, typed: str) -> tuple[int, str]:
-    """Run ``destroy`` at a terminal; its exit status and all that it showed."""
-    ours, theirs = pty.openpty()
+def destroy_interactively(project: Project, typed: str) -> tuple[int, str]:
+    """Run ``destroy`` on a terminal, type an answer, and return the exit status and output."""
+    parent_fd, child_fd = pty.openpty()
     shown = b""
-    with project.open(*DESTROY, terminal=theirs) as process:
-        os.close(theirs)
-        os.write(ours, f"{typed}\n".encode())
+    with project.open(*DESTROY, terminal=child_fd) as process:
+        os.close(child_fd)
+        os.write(parent_fd, f"{typed}\n".encode())
         with suppress(OSError):  # the last process has closed the terminal
-            while chunk := os.read(ours, 4096):
+            while chunk := os.read(parent_fd, 4096):
                 shown += chunk
-    os.close(ours)
+    os.close(parent_fd)
     return process.returncode, shown.decode()
 
 
@@ -77,7 +77,7 @@ def test_a_data_disk_is_in_the_backup_of_its_node_only(stack: Project) -> None:
 
 
 def test_the_upgrade_and_new_name_servers_touch_no_vm(stack: Project) -> None:
-    as_released(stack)
+    revert_to_earlier_release(stack)
     declare(stack)
     before = tasks(stack), stack.configuration(VM_ID[WORKER])
     steps = stack.steps()
@@ -89,15 +89,15 @@ def test_the_upgrade_and_new_name_servers_touch_no_vm(stack: Project) -> None:
 
 
 def test_the_first_up_of_an_old_state_rebuilds_while_a_storage_is_offline(stack: Project) -> None:
-    as_released(stack)
+    revert_to_earlier_release(stack)
     stack.faults.add("storage-offline")
     declare(stack, generation=2)
-    said = stack.make("up").stdout
+    output = stack.make("up").stdout
     assert tasks(stack).count("qmdestroy") == 1
-    assert_whole(stack, managers=1, address=ADDRESS[MANAGER])
+    assert_healthy(stack, managers=1, address=ADDRESS[MANAGER])
     assert stack.configuration(VM_ID[WORKER])["nameserver"] == "192.168.2.4 192.168.4.5 192.168.4.6"
     assert "nameserver" not in stack.configuration(VM_ID[MANAGER])
-    assert "--startup" not in said
+    assert "--startup" not in output
     assert stack.steps() == {}
 
 
@@ -114,7 +114,7 @@ def test_a_refresh_without_the_recorded_endpoint_leads_to_no_change_of_a_vm(stac
 def test_nothing_is_deleted_without_the_stacks_name(stack: Project) -> None:
     before = stack.state()
     assert "--confirm lab" in stack.exec(*DESTROY, "--yes", check=False).stderr
-    code, shown = answer(stack, "yes")
+    code, shown = destroy_interactively(stack, "yes")
     assert code == 1
     assert all(word in shown for word in (MANAGER, f"{VM_ID[WORKER]} on pve03", "2 GiB", str(HOLDER_ID))), shown
     assert stack.state() == before
@@ -150,10 +150,10 @@ def test_sigterm_leaves_no_process_and_no_lock(stack: Project) -> None:
 def test_destroy_finishes_without_the_recorded_endpoint_and_with_a_storage_offline(stack: Project) -> None:
     """Proxmox VE has finished the deletion that the last step interrupted, so the state has a VM that is gone."""
     until(lambda: WORKER not in stack.machines(), 60, "the end of the interrupted deletion")
-    as_released(stack)
+    revert_to_earlier_release(stack)
     stack.faults.add("storage-offline")
     stack.faults.add("api-down", host="pve01")
-    code, shown = answer(stack, "lab")
+    code, shown = destroy_interactively(stack, "lab")
     assert code == 0, shown
     stack.faults.clear()
     assert (stack.resources(), stack.stored(), stack.state().get("resources") or []) == ([], [], [])

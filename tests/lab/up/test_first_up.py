@@ -1,4 +1,4 @@
-"""`make up` and what people do next, asked of the engines themselves."""
+"""The first `make up` and common next steps, verified directly against the engines."""
 
 from __future__ import annotations
 
@@ -16,60 +16,60 @@ from proxmox_swarm.lab import Lab
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests.lab.probe import DISKS, Probe
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, SEVEN, Site, assert_whole, stack_file, taken, user_labels
+from tests.lab.support import ROOT, SEVEN, Site, assert_healthy, stack_file, taken, user_labels
 from tests.lab.watch import QuorumWatch
 
-#: Tasks of Proxmox VE that work on a machine, and how many of them the stack file allows on a host at a time.
+#: The Proxmox VE task types that act on a VM, and the stack file's limit of concurrent tasks per host.
 VM_TASKS = {"qmcreate", "resize", "qmstart", "imgcopy", "qmmove"}
 PARALLEL = 2
 GIB = 1 << 30
 
 
 @pytest.fixture(scope="module")
-def shown(site: Site) -> str:
-    """What the first `make up` says, on Proxmox VE hosts that are slow and once do not get a lock."""
+def first_up_output(site: Site) -> str:
+    """The output of the first `make up`, with slow Proxmox VE tasks and one lock timeout."""
     site.run("lab", "up")
     faults = Lab(site.folder).faults
     faults.add("lock-timeout", task="qmcreate", host="pve02", count=1)
-    faults.add("slow", seconds=0.5, count=99)  # long enough to overlap, if anything lets them
-    said = site.make("up").stdout
+    faults.add("slow", seconds=0.5, count=99)  # long enough for concurrent tasks to overlap
+    output = site.make("up").stdout
     faults.clear()
-    return said
+    return output
 
 
 @pytest.fixture(scope="module")
-def cluster(site: Site, shown: str) -> Site:
-    """The seven nodes, up."""
+def cluster(site: Site, first_up_output: str) -> Site:
+    """A running cluster of seven nodes."""
     return site
 
 
 def up(cluster: Site, *words: str) -> dict[str, str]:
-    """Plain `pulumi up`, and the steps it took."""
+    """Run plain `pulumi up`, and return its steps."""
     return taken(cluster.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", *words).stdout)
 
 
-def test_up_ends_with_a_table_of_seven_nodes(site: Site, shown: str) -> None:
+def test_up_ends_with_a_table_of_seven_nodes(site: Site, first_up_output: str) -> None:
     for phase in ("lab ", "machines ", "managers ", "workers "):
-        assert any(line.startswith(phase) for line in shown.splitlines()), shown
-    rows = [line.split() for line in shown.splitlines() if line.split()[:1] and line.split()[0] in SEVEN]
-    assert [row[0] for row in rows] == SEVEN, shown
+        assert any(line.startswith(phase) for line in first_up_output.splitlines()), first_up_output
+    rows = [line.split() for line in first_up_output.splitlines() if line.split()[:1] and line.split()[0] in SEVEN]
+    assert [row[0] for row in rows] == SEVEN, first_up_output
     assert all("ready" in row for row in rows)
     assert sum("leader" in row for row in rows) == 1
     assert sum("reachable" in row for row in rows) == 2
-    assert_whole(site)
+    assert_healthy(site)
 
 
 def test_the_doctor_finds_nothing_wrong(cluster: Site) -> None:
-    said = cluster.run("proxmox-swarm", "doctor").stdout
-    assert "WRONG" not in said and {
+    output = cluster.run("proxmox-swarm", "doctor").stdout
+    assert "WRONG" not in output and {
         "privileges on /vms",
         "SSH to pve03",
         "image on pve01",
         "ports of docker-app-1",
-    } <= {line[7:] for line in said.splitlines()}, said
+    } <= {line[7:] for line in output.splitlines()}, output
 
 
-def test_the_doctor_names_what_is_broken_on_nodes(cluster: Site, tmp_path: Path) -> None:
+def test_doctor_reports_faults_on_nodes(cluster: Site, tmp_path: Path) -> None:
     worker, other = "192.168.4.50", "192.168.4.40"
     rules = [
         f"INPUT -s {other} -p udp --dport 4789 -j DROP",
@@ -89,30 +89,30 @@ def test_the_doctor_names_what_is_broken_on_nodes(cluster: Site, tmp_path: Path)
     wrong = dict(line[7:].split(": ", 1) for line in done.stdout.splitlines() if line.startswith("WRONG"))
     assert done.returncode == 1 and "not running" in wrong.pop("guest agent of swarmpit-mgmt"), done.stdout
     assert all("gone.example" in wrong.pop(f"image on pve0{number}") for number in "123")
-    way = "docker-infra-1 → swarmpit-mgmt"
+    direction = "docker-infra-1 → swarmpit-mgmt"
     assert wrong == {
         "DNS of swarmpit-mgmt": "no answer from 192.168.4.6",
-        "ports of swarmpit-mgmt": f"closed: 4789/udp {way}, IP protocol 50 {way}",
+        "ports of swarmpit-mgmt": f"closed: 4789/udp {direction}, IP protocol 50 {direction}",
         "ports of docker-infra-1": "closed: 7946/tcp swarmpit-mgmt → docker-infra-1",
     }
 
 
-def test_never_more_tasks_on_a_host_than_declared_and_a_lock_timeout_is_survived(cluster: Site) -> None:
+def test_tasks_per_host_stay_within_the_limit_and_a_lock_timeout_is_retried(cluster: Site) -> None:
     lab = Lab(cluster.folder)
     record = list(lab.record())
     assert any(entry.get("exitstatus", "").startswith("can't lock file") for entry in record)
     running: dict[str, set[str]] = defaultdict(set)
-    most: dict[str, int] = defaultdict(int)
+    peak: dict[str, int] = defaultdict(int)
     for entry in record:
         if entry.get("type") not in VM_TASKS:
             continue
         if entry["event"] == "task-start":
             running[entry["node"]].add(entry["upid"])
-            most[entry["node"]] = max(most[entry["node"]], len(running[entry["node"]]))
+            peak[entry["node"]] = max(peak[entry["node"]], len(running[entry["node"]]))
         else:
             running[entry["node"]].discard(entry["upid"])
-    assert set(most) == {"pve01", "pve02", "pve03"}
-    assert max(most.values()) == PARALLEL, dict(most)
+    assert set(peak) == {"pve01", "pve02", "pve03"}
+    assert max(peak.values()) == PARALLEL, dict(peak)
     assert lab.stats()["schema_violations"] == 0
 
 
@@ -148,27 +148,27 @@ def monkeypatch_module() -> Any:
         yield patch
 
 
-def asked(site: Site, path: str) -> Any:
-    """What the Proxmox VE API answers."""
-    answer = site.exec(
+def api_get(site: Site, path: str) -> Any:
+    """Return the data of a GET request to the Proxmox VE API."""
+    response = site.exec(
         "sh",
         "-c",
         'curl -fsS --cacert "$SSL_CERT_FILE" -H "Authorization: PVEAPIToken=$PROXMOX_VE_API_TOKEN" '
         f"https://192.168.2.11:8006/api2/json/{path}",
     )
-    return json.loads(answer.stdout)["data"]
+    return json.loads(response.stdout)["data"]
 
 
 def options(text: str) -> dict[str, str]:
-    """``tank:vm-4100-disk-0,size=50G`` as a mapping; what has no key is under the empty one."""
+    """Parse ``tank:vm-4100-disk-0,size=50G`` into a dict. A value without a key is stored under ""."""
     parts = [part.partition("=") for part in text.split(",")]
     return {key if equals else "": value if equals else key for key, equals, value in parts}
 
 
-def test_each_vm_is_what_its_node_declares(cluster: Site, declared: Settings) -> None:
+def test_each_vm_matches_its_node_settings(cluster: Site, declared: Settings) -> None:
     assert len(declared.nodes) == 7
     for node in declared.nodes.values():
-        vm = asked(cluster, f"nodes/{node.host}/qemu/{node.vm_id}/config")
+        vm = api_get(cluster, f"nodes/{node.host}/qemu/{node.vm_id}/config")
         assert vm["name"] == node.name
         assert (vm["cores"], int(vm["memory"])) == (node.cpu, round(node.memory * 1024))
         boot = options(vm["scsi0"])
@@ -208,15 +208,15 @@ def test_data_disks_have_their_size_and_are_mounted(cluster: Site, declared: Set
         assert source == cluster.ssh(node.address, f"readlink -f {device}").strip()
 
 
-def test_docker_speaks_to_the_lab_and_through_the_printed_context(cluster: Site) -> None:
-    form = ("node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.Availability}}")
-    direct = cluster.exec("docker", *form).stdout
+def test_the_docker_cli_connects_directly_and_through_the_printed_context(cluster: Site) -> None:
+    args = ("node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.Availability}}")
+    direct = cluster.exec("docker", *args).stdout
     assert sorted(direct.splitlines()) == [f"{name} Ready Active" for name in SEVEN]
     command = cluster.outputs()["dockerContext"]
     cluster.exec("sh", "-c", command)
     name = command.split()[3]
-    assert cluster.exec("docker", "--context", name, *form).stdout == direct
-    # The socket is root's alone: what lets the user in is sudo, for the Docker client.
+    assert cluster.exec("docker", "--context", name, *args).stdout == direct
+    # Only root can use the socket. The user gets access by running the Docker client with sudo.
     assert cluster.ssh("192.168.4.30", "stat -c '%U %G %a' /run/docker.sock").split()[0] == "root"
     assert "docker" not in cluster.exec("ssh", "ansible@192.168.4.30", "id", "-nG").stdout.split()
 
@@ -242,14 +242,14 @@ def test_a_second_run_changes_nothing(cluster: Site) -> None:
     assert len({*cluster.folder.glob(history)} - runs) == 1, "the refresh found a difference where there is none"
     assert "no change" in shown
     assert "machines " not in shown
-    assert_whole(cluster)
+    assert_healthy(cluster)
 
 
-def test_the_tracked_stack_file_stays_as_it_is(cluster: Site) -> None:
+def test_the_tracked_stack_files_are_not_modified(cluster: Site) -> None:
     assert cluster.run("git", "status", "--porcelain", "--", "Pulumi.lab.yaml", "Pulumi.prod.yaml").stdout == ""
 
 
-def test_a_node_and_host_settings_edited_by_hand_are_reported_and_put_back(cluster: Site) -> None:
+def test_manual_changes_to_node_and_host_settings_are_reported_and_reverted(cluster: Site) -> None:
     before = cluster.ssh("192.168.4.42", "cat /etc/docker/daemon.json")
     cluster.ssh("192.168.4.42", 'echo \'{"log-driver": "local"}\' > /etc/docker/daemon.json')
     cluster.ssh("192.168.4.30", "docker node update --label-add storage=tape --availability pause docker-infra-2")
@@ -259,13 +259,13 @@ def test_a_node_and_host_settings_edited_by_hand_are_reported_and_put_back(clust
     assert "tape" in refreshed
     assert up(cluster) == {"Member docker-infra-2": "update", "HostState docker-infra-3": "update"}
     assert cluster.ssh("192.168.4.42", "cat /etc/docker/daemon.json") == before
-    assert_whole(cluster)
+    assert_healthy(cluster)
     node = cluster.nodes()["docker-infra-2"]["Spec"]
     assert node["Availability"] == "active"
     assert user_labels(node) == {"storage": "ssd"}
 
 
-def test_a_node_drained_by_hand_stays_so_until_undrained(cluster: Site) -> None:
+def test_a_manually_drained_node_stays_drained_until_undrain(cluster: Site) -> None:
     cluster.exec("proxmox-swarm", "drain", "docker-infra-3", "--reason", "new fan")
     shown = cluster.make("up").stdout
     assert "no change" in shown and "ready drain by hand: new fan" in shown
@@ -303,7 +303,7 @@ def test_a_file_on_a_data_disk_survives_the_rebuild_of_its_node(cluster: Site, t
     assert "replace" in steps["VmLegacy docker-infra-1"]
     assert "replace" in steps["Member docker-infra-1"]
     assert not [key for key in steps if "-data" in key], steps
-    assert_whole(cluster)
+    assert_healthy(cluster)
     assert cluster.nodes()["docker-infra-1"]["ID"] != old
     assert cluster.ssh("192.168.4.40", f"cat {mount}/file").strip() == "kept"
     assert cluster.ssh("192.168.4.40", "test -e /root/gone || echo new").strip() == "new"
@@ -322,43 +322,43 @@ def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine
         {"docker": {"daemon": daemon}, "os": system, "nodes": nodes}, tmp_path / "changed.yaml", workloads=True
     )
     addresses = [node["address"] for node in cluster.outputs()["nodes"]]
-    running = {address: _engine_moments(cluster, address)[1] for address in addresses}
+    running = {address: _engine_stop_and_start(cluster, address)[1] for address in addresses}
     swarm = Project(cluster.folder, tmp_path / "project")
     with QuorumWatch(swarm) as watch, Probe(swarm) as probe:
-        begun = time.time()
+        start_time = time.time()
         steps = up(cluster, "--config-file", str(changed))
-        assert len(watch.fewest(begun).reachable) >= 2, watch.told(begun)
+        assert len(watch.fewest(start_time).reachable) >= 2, watch.summary(start_time)
         probe.await_all()
-    assert probe.lost() == [] and probe.gaps() < 5, probe.told()
-    for earlier, later in itertools.pairwise(sorted(_replica_away(swarm, name) for name in DISKS)):
+    assert probe.lost() == [] and probe.gaps() < 5, probe.summary()
+    for earlier, later in itertools.pairwise(sorted(_replica_downtime(swarm, name) for name in DISKS)):
         assert earlier[1] < later[0], "two replicas were away at once"
     assert steps == {f"HostState {name}": "update" for name in SEVEN}
     for address in addresses:
-        in_force = cluster.ssh(address, "cat /proc/sys/net/core/somaxconn; resolvectl dns | head -n 1")
-        assert in_force.split() == ["8192", "Global:", "192.168.4.6"]
+        effective = cluster.ssh(address, "cat /proc/sys/net/core/somaxconn; resolvectl dns | head -n 1")
+        assert effective.split() == ["8192", "Global:", "192.168.4.6"]
     assert "max-size:7m" in swarm.ssh(
         ADDRESS[DISKS[0]], "docker inspect -f '{{.HostConfig.LogConfig}}' $(docker ps -q)"
     )
     assert all("128M" in cluster.ssh(address, "cat /etc/docker/daemon.json") for address in addresses)
-    out = {address: _engine_moments(cluster, address) for address in addresses}
-    assert all(running[address] < stopped < started for address, (stopped, started) in out.items()), out
-    for earlier, later in itertools.pairwise(sorted(out.values())):
-        assert earlier[1] < later[0], f"two engines were down at once: {out}"
+    downtime = {address: _engine_stop_and_start(cluster, address) for address in addresses}
+    assert all(running[address] < stopped < started for address, (stopped, started) in downtime.items()), downtime
+    for earlier, later in itertools.pairwise(sorted(downtime.values())):
+        assert earlier[1] < later[0], f"two engines were down at once: {downtime}"
     assert {n["Description"]["Hostname"]: n["ID"] for n in cluster.nodes().values()} == machines
-    assert_whole(cluster)
+    assert_healthy(cluster)
     assert cluster.steps("--config-file", str(changed)) == {}
 
 
-def _replica_away(swarm: Project, node: str) -> tuple[str, str]:
-    """When the swarm gave up the probe's task on a node and made the next one, and when that one started there."""
-    form = '{{index .Config.Labels "com.docker.swarm.task.id"}} {{.State.StartedAt}}'
-    task, started = swarm.ssh(ADDRESS[node], f"docker inspect -f '{form}' $(docker ps -qf name=probe)").split()
+def _replica_downtime(swarm: Project, node: str) -> tuple[str, str]:
+    """Return when the swarm created the replacement for the probe's task on a node, and when that task started."""
+    template = '{{index .Config.Labels "com.docker.swarm.task.id"}} {{.State.StartedAt}}'
+    task, started = swarm.ssh(ADDRESS[node], f"docker inspect -f '{template}' $(docker ps -qf name=probe)").split()
     return json.loads(swarm.ssh(ADDRESS[SEVEN[0]], f"docker inspect {task}"))[0]["CreatedAt"], started
 
 
-def _engine_moments(cluster: Site, address: str) -> tuple[int, int]:
-    """When dockerd was last stopped, and when it was last started: µs of one clock, which the lab's machines share."""
+def _engine_stop_and_start(cluster: Site, address: str) -> tuple[int, int]:
+    """Return when dockerd last stopped and started, in µs of the clock that the lab's machines share."""
     show = "systemctl show -p {} --value docker"
-    moments = [f"Active{way}TimestampMonotonic" for way in ("Exit", "Enter")]
+    moments = [f"Active{direction}TimestampMonotonic" for direction in ("Exit", "Enter")]
     stopped, started = cluster.ssh(address, "; ".join(show.format(moment) for moment in moments)).split()
     return int(stopped), int(started)

@@ -1,4 +1,4 @@
-"""A first `up` killed at five moments, the CLI alone and with everything it started; then `make up` ends as always."""
+"""Kill the first `up` at five points, either the CLI or all its processes. The next `make up` must succeed."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ import pytest
 
 from proxmox_swarm.lab import Lab
 from tests.lab.project import MANAGERS, Project
-from tests.lab.support import Site, assert_whole, kill, pending, task_runs
+from tests.lab.support import Site, assert_healthy, kill, pending, task_runs
 
 pytestmark = pytest.mark.long
 
-PATIENCE = 120
+TIMEOUT = 120
 
 
 MOMENTS: dict[str, Callable[[Site], bool]] = {
@@ -31,20 +31,20 @@ MOMENTS: dict[str, Callable[[Site], bool]] = {
 
 @pytest.fixture(scope="module")
 def project(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
-    """Three managers and a worker, not made yet."""
+    """A project with three managers and a worker that are not yet created."""
     return Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [*MANAGERS, "docker-infra-3"])
 
 
 @pytest.fixture
-def clean(project: Project) -> Iterator[Project]:
-    """The lab up and the stack without resources, whatever the test before left."""
+def empty_project(project: Project) -> Iterator[Project]:
+    """A project without resources. They are destroyed after each test."""
     yield project
     project.make("down")
 
 
 @pytest.fixture(scope="module")
-def temporary(project: Project) -> Iterator[Path]:
-    """Where the project's commands have their temporary files: a short path, for their sockets."""
+def temp_folder(project: Project) -> Iterator[Path]:
+    """The TMPDIR of the project's commands. The path is short because it holds sockets."""
     with tempfile.TemporaryDirectory() as folder:
         project.environment["TMPDIR"] = folder
         yield Path(folder)
@@ -52,15 +52,17 @@ def temporary(project: Project) -> Iterator[Path]:
 
 @pytest.mark.parametrize("whole_group", [False, True], ids=["the CLI alone", "its whole group"])
 @pytest.mark.parametrize("moment", MOMENTS)
-def test_up_after_a_kill(clean: Project, temporary: Path, tmp_path: Path, moment: str, whole_group: bool) -> None:
-    site = clean
+def test_up_succeeds_after_a_killed_up(
+    empty_project: Project, temp_folder: Path, tmp_path: Path, moment: str, whole_group: bool
+) -> None:
+    site = empty_project
     site.run("lab", "up")
-    for task in ("qmcreate", "qmstart"):  # tasks take milliseconds in the lab: too short to be met
+    for task in ("qmcreate", "qmstart"):  # lab tasks take milliseconds, which is too short to interrupt
         Lab(site.folder).faults.add("slow", task=task, seconds=1, count=99)
     log = tmp_path / "up.log"
     up = site.start("make", "--silent", "up", log=log)
     reached = MOMENTS[moment]
-    limit = time.monotonic() + PATIENCE
+    limit = time.monotonic() + TIMEOUT
     while not reached(site):
         assert up.poll() is None, f"`up` ended before {moment}:\n{log.read_text()}"
         assert time.monotonic() < limit, f"{moment} was never seen:\n{log.read_text()}"
@@ -72,15 +74,15 @@ def test_up_after_a_kill(clean: Project, temporary: Path, tmp_path: Path, moment
     Lab(site.folder).faults.clear()
     site.make("up")
 
-    left = [file for file in temporary.rglob("*") if file.is_file() and file.stat().st_size]  # a lock is empty
+    left = [file for file in temp_folder.rglob("*") if file.is_file() and file.stat().st_size]  # a lock is empty
     assert left == [], "first-boot files hold private host keys"
-    assert_whole(site)
+    assert_healthy(site)
     ids = {node["id"] for node in site.outputs()["nodes"]}
     assert ids == {node["ID"] for node in site.nodes().values()}
-    swarms = {_swarm_of(site, f"192.168.4.{last}") for last in (30, 31, 32)}
+    swarms = {_cluster_id(site, f"192.168.4.{last}") for last in (30, 31, 32)}
     assert swarms == {site.outputs()["clusterId"]}
     assert site.steps() == {}
 
 
-def _swarm_of(site: Site, address: str) -> Any:
+def _cluster_id(site: Site, address: str) -> Any:
     return json.loads(site.ssh(address, "docker info --format '{{json .Swarm}}'"))["Cluster"]["ID"]

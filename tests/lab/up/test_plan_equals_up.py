@@ -1,7 +1,7 @@
-"""What the comment on a pull request names is what `up` then touches, as the engines tell it, and nothing else.
+"""`up` changes exactly the objects listed in the pull request comment, as verified against the engines.
 
-One swarm of numbered pools; each change starts where the one before ended. The comments are in comments/. To write them
-again, run this module with UPDATE_GOLDEN=1 and review the diff.
+One swarm with numbered pools is used, and each change builds on the previous one. The expected comments are in
+comments/. To regenerate them, run this module with UPDATE_GOLDEN=1 and review the diff.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from proxmox_swarm.lab import Lab, image
 from proxmox_swarm.lab.image import links
 from tests import golden
 from tests.lab.project import Project
-from tests.lab.support import Site, assert_whole
-from tests.lab.up.test_preview_equals_up import add
+from tests.lab.support import Site, assert_healthy
+from tests.lab.up.test_preview_equals_up import merge_change
 
 pytestmark = pytest.mark.long
 
@@ -68,8 +68,8 @@ def swarm(site: Site, declared: dict[str, Any], tmp_path_factory: pytest.TempPat
     return project
 
 
-def there(swarm: Project) -> dict[str, Any]:
-    """By the names that a comment has for things, all that would tell of a change or a restart."""
+def snapshot(swarm: Project) -> dict[str, Any]:
+    """Return the values that would reveal a change or restart, keyed by the object names used in a comment."""
     found: dict[str, Any] = {
         "swarm": swarm.ssh(MANAGER, "(docker swarm join-token -q worker; docker swarm ca) | sha256sum"),
         "token": swarm.ssh(MANAGER, "docker secret ls -q"),
@@ -84,49 +84,51 @@ def there(swarm: Project) -> dict[str, Any]:
     return found
 
 
-def assert_as_told(swarm: Project, name: str, command: str = "plan", status: int = 0) -> None:
-    before = there(swarm)
-    told = swarm.run("proxmox-swarm", command, "--format", "markdown", check=False)
-    assert told.returncode == status, told.stdout + told.stderr
+def assert_up_matches_plan(swarm: Project, name: str, command: str = "plan", status: int = 0) -> None:
+    before = snapshot(swarm)
+    plan = swarm.run("proxmox-swarm", command, "--format", "markdown", check=False)
+    assert plan.returncode == status, plan.stdout + plan.stderr
     assert (swarm.make("up", check=False).returncode != 0) == (status == 1)
-    assert_whole(swarm, names=swarm.machines())
-    after = there(swarm)
-    rows = [line.replace("\\", "").split("|") for line in told.stdout.splitlines() if line.startswith("|")]
+    assert_healthy(swarm, names=swarm.machines())
+    after = snapshot(swarm)
+    rows = [line.replace("\\", "").split("|") for line in plan.stdout.splitlines() if line.startswith("|")]
     subjects = " ".join(f"{row[2]} {row[3].partition('only here:')[2]}" for row in rows)
-    things = {*before, *after}
-    assert {thing for thing in things if before.get(thing) != after.get(thing)} == things & set(
+    objects = {*before, *after}
+    assert {key for key in objects if before.get(key) != after.get(key)} == objects & set(
         re.findall(r"[\w-]+", subjects)
-    ), told.stdout
-    golden.check_file(COMMENTS / f"{name}.md", re.sub(r"(?<= )[0-9a-f]{12}\b", "DIGEST", told.stdout))
+    ), plan.stdout
+    golden.check_file(COMMENTS / f"{name}.md", re.sub(r"(?<= )[0-9a-f]{12}\b", "DIGEST", plan.stdout))
 
 
 @pytest.mark.parametrize("name", CHANGES)
-def test_a_change_of_the_settings(swarm: Project, declared: dict[str, Any], name: str) -> None:
-    add(declared, CHANGES[name])
+def test_up_matches_the_plan_for_a_settings_change(swarm: Project, declared: dict[str, Any], name: str) -> None:
+    merge_change(declared, CHANGES[name])
     swarm.declare(**declared)
-    assert_as_told(swarm, name)
+    assert_up_matches_plan(swarm, name)
 
 
-def test_drift(swarm: Project) -> None:
+def test_up_matches_the_drift_report(swarm: Project) -> None:
     swarm.ssh(MANAGER, "docker node update --label-add by=hand app-2")
-    assert_as_told(swarm, "drift", "drift", status=2)
+    assert_up_matches_plan(swarm, "drift", "drift", status=2)
 
 
-def test_a_forbidden_change(swarm: Project, declared: dict[str, Any]) -> None:
+def test_plan_and_up_both_refuse_a_forbidden_change(swarm: Project, declared: dict[str, Any]) -> None:
     swarm.declare(**{**declared, "policy": {"limits": "refuse"}, "secrets": {"token": {"generate": 3}}})
-    assert_as_told(swarm, "forbidden", status=1)
+    assert_up_matches_plan(swarm, "forbidden", status=1)
 
 
-def test_another_image(swarm: Project, declared: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
-    own, other = image.ensure(print), swarm.folder / "other.raw"
-    swarm.run("cp", "--sparse=always", str(own.path), str(other))
+def test_up_matches_the_plan_for_a_new_image(
+    swarm: Project, declared: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    original, other = image.ensure(print), swarm.folder / "other.raw"
+    swarm.run("cp", "--sparse=always", str(original.path), str(other))
     swarm.run("e2label", str(other), "other")
     with other.open("rb") as file:
         digest = hashlib.file_digest(file, "sha512").hexdigest()
-    monkeypatch.setattr(links, "select_image", lambda *_: image.Image(other, digest, own.size_gib))
+    monkeypatch.setattr(links, "select_image", lambda *_: image.Image(other, digest, original.size_gib))
     lab = Lab(swarm.folder)
     lab.up()
     offered = json.loads(lab.paths.settings.read_text().partition("\n")[2])["proxmox"]
     assert offered["image"]["sha512"] == digest
     swarm.declare(**declared, proxmox=offered)
-    assert_as_told(swarm, "image replaced")
+    assert_up_matches_plan(swarm, "image replaced")

@@ -1,4 +1,4 @@
-"""`plan` sees changes made by hand, refuses what would fail, and a renamed node keeps its machine and data."""
+"""`plan` detects manual changes and refuses changes that would fail. A renamed node keeps its VM and data."""
 
 import json
 
@@ -75,29 +75,29 @@ def swarm(site, tmp_path_factory):
     return swarm
 
 
-def test_a_change_by_hand_is_in_the_plan_and_not_in_the_state(swarm):
+def test_plan_shows_a_manual_change_without_writing_the_state(swarm):
     before = swarm.state()["resources"]
-    # The last of the subnet's five addresses: the engine agrees with the arithmetic.
+    # Uses the last of the subnet's five addresses, which confirms the computed capacity.
     swarm.docker("service scale app_fill=3")
     [change] = swarm.plan()["changes"]
     assert (change["names"], change["fields"]) == (["app_fill"], [{"path": "replicas", "old": "3", "new": "2"}])
     assert swarm.state()["resources"] == before
 
 
-def test_what_would_fail_is_refused_by_plain_pulumi_too(swarm):
+def test_plain_pulumi_also_refuses_changes_that_would_fail(swarm):
     swarm.declare(token="two", FILL="4")
     done = swarm.command("pulumi", "preview", "--stack", "lab")
     assert done.returncode and all(word in done.stdout for word in ("app_default", "10.77.0.0/29", "stop-first"))
 
 
-def test_a_subnet_that_the_swarm_has_given_away_is_refused(swarm):
+def test_a_subnet_that_overlaps_an_existing_network_is_refused(swarm):
     swarm.docker("network create -d overlay --subnet 10.78.0.0/16 by_hand")
     swarm.declare(SUBNET="10.78.1.0/24")
     [refusal] = swarm.plan()["refused"]
     assert "by_hand" in refusal
 
 
-def test_another_address_of_the_only_manager_is_refused(swarm):
+def test_changing_the_address_of_the_only_manager_is_refused(swarm):
     swarm.declare({WORKER: DB, MANAGER: {"ip": 35}})
     assert any("192.168.4.35" in refusal for refusal in swarm.plan()["refused"])
 

@@ -1,7 +1,7 @@
 """`pulumi preview --refresh` lists the steps of the following `pulumi up --refresh`: nodes and the swarm.
 
-One swarm, changed one way after the other; each change starts from where the one before it ended, so its expected steps
-also show that the one before left nothing to do. Edits that change different resources share a run.
+The changes are applied to one swarm in sequence, so the expected steps of each also show that the previous change
+converged. Edits that change different resources share a run.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from tests.lab.support import SEVEN
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
-NOTHING_DONE = ("same", "read", "refresh")
+NO_OPS = ("same", "read", "refresh")
 REBUILT = {"replace", "create-replacement", "delete-replaced"}
 WORKER = "docker-infra-4"
 
@@ -31,14 +31,14 @@ Steps = dict[str, str | set[str]]
 
 @dataclass(frozen=True)
 class Change:
-    """A change of the stack file, or of the swarm behind the program's back; and the steps that follow from it."""
+    """A change to the stack file or a manual change to the swarm, with the expected steps."""
 
     declared: dict[str, Any] = field(default_factory=dict)
     #: operations by ``<type's last part> <name>``
     steps: Steps = field(default_factory=dict)
-    by_hand: Callable[[Project], None] | None = None
-    #: what must then be so on the machines
-    seen: Callable[[Project], None] | None = None
+    manual_change: Callable[[Project], None] | None = None
+    #: assertions to run against the machines afterwards
+    verify: Callable[[Project], None] | None = None
 
 
 def every(kind: str, names: list[str], operation: str = "update") -> Steps:
@@ -46,8 +46,8 @@ def every(kind: str, names: list[str], operation: str = "update") -> Steps:
     return {f"{kind} {name}": operation for name in names}
 
 
-def machine(name: str, operation: str, *, data: bool) -> Steps:
-    """All that belongs to one node."""
+def node_steps(name: str, operation: str, *, data: bool) -> Steps:
+    """Return the same operation for all resources of one node."""
     kinds = ("FirstBoot", "VirtualMachine", "Claim", "FileLegacy", "VmLegacy", "HostState", "Member")
     return {
         **{f"{kind} {name}": operation for kind in kinds},
@@ -55,7 +55,7 @@ def machine(name: str, operation: str, *, data: bool) -> Steps:
     }
 
 
-def edited_by_hand(swarm: Project) -> None:
+def edit_nodes_manually(swarm: Project) -> None:
     """Change a label and the availability of two nodes, and make a third leave the swarm."""
     swarm.ssh(
         ADDRESS["docker-app-2"],
@@ -64,19 +64,19 @@ def edited_by_hand(swarm: Project) -> None:
     swarm.ssh(ADDRESS["swarmpit-mgmt"], "docker swarm leave")
 
 
-def app_3_is_paused(swarm: Project) -> None:
-    """The engines have the availability that is declared."""
+def assert_app_3_is_paused(swarm: Project) -> None:
+    """Assert that the engine reports the declared availability."""
     assert swarm.nodes()["docker-app-3"]["Spec"]["Availability"] == "pause"
 
 
 def on_worker(swarm: Project, script: str) -> str:
-    """A script on the node that was added; plain `pulumi up` leaves it to a person to take its host key down."""
+    """Run a script on the added node. Record its host key first, because plain `pulumi up` does not."""
     swarm.exec("proxmox-swarm", "known-hosts")
     return swarm.ssh("192.168.4.43", script)
 
 
-def formatted_as_xfs_by_hand(swarm: Project) -> None:
-    """Another kind than we make: to grow a mounted ext4 the kernel wants CAP_SYS_RESOURCE, which a lab may lack."""
+def format_as_xfs(swarm: Project) -> None:
+    """Replace the default ext4: growing a mounted ext4 requires CAP_SYS_RESOURCE, which a lab may lack."""
     on_worker(
         swarm,
         "systemctl stop docker.socket docker && systemctl stop var-lib-data.mount &&"
@@ -85,21 +85,21 @@ def formatted_as_xfs_by_hand(swarm: Project) -> None:
     )
 
 
-def all_of_the_disk_is_in_use(swarm: Project) -> None:
+def assert_file_system_fills_the_disk(swarm: Project) -> None:
     """The file system has grown with its disk."""
     blocks, size = on_worker(swarm, "stat -f -c '%b %S' /var/lib/data").split()
     assert 11 < int(blocks) * int(size) / (1 << 30) < 12
 
 
-def the_gateway_is_another_and_day_two_is_kept(swarm: Project) -> None:
-    """Proxmox VE gives the machine a new instance id with it, and cloud-init does the first boot again."""
+def assert_new_gateway_and_unchanged_host_settings(swarm: Project) -> None:
+    """A new gateway gives the VM a new instance id in Proxmox VE, so cloud-init repeats the first boot."""
     for address in (ADDRESS["docker-app-1"], "192.168.4.43"):
         assert " via 192.168.4.5 " in swarm.ssh(address, "ip -4 route show default") + " "
         assert "max-concurrent-downloads" in swarm.ssh(address, "cat /etc/docker/daemon.json")
 
 
-#: Where the managers are is known to what asks them; so it is to every member.
-KNOWN_TO_ALL: Steps = {"Cluster managers": "update", "ClusterSettings managers": "update"}
+#: These resources have the managers' addresses as an input, as does every member.
+MANAGER_LIST_STEPS: Steps = {"Cluster managers": "update", "ClusterSettings managers": "update"}
 
 CHANGES = {
     "a label, a drain, settings of the swarm, and name servers": Change(
@@ -122,24 +122,24 @@ CHANGES = {
             "docker": {"daemon": {"max-concurrent-downloads": 2}},
         },
         {**every("Member", SEVEN[2:6]), "TokenRotation worker-token": "update", **every("HostState", SEVEN)},
-        seen=app_3_is_paused,
+        verify=assert_app_3_is_paused,
     ),
     "manual changes, and a timeout and a limit that change no resource": Change(
         {"deadlines": {"role": "150s"}, "proxmox": {"parallel": 1}},
         every("Member", ["docker-infra-2", "docker-infra-3", "swarmpit-mgmt"]),
-        by_hand=edited_by_hand,
+        manual_change=edit_nodes_manually,
     ),
     "two promotions": Change(
         {"nodes": {"docker-infra-1": {"role": "manager"}, "docker-infra-2": {"role": "manager"}}},
-        {**KNOWN_TO_ALL, **every("Member", SEVEN)},
+        {**MANAGER_LIST_STEPS, **every("Member", SEVEN)},
     ),
     "two demotions": Change(
         {"nodes": {"docker-infra-2": {"role": "worker"}, "docker-app-1": {"role": "worker"}}},
-        {**KNOWN_TO_ALL, **every("Member", SEVEN), "WorkerPool app": "create"},
+        {**MANAGER_LIST_STEPS, **every("Member", SEVEN), "WorkerPool app": "create"},
     ),
     "a swap of roles": Change(
         {"nodes": {"docker-infra-1": {"role": "worker"}, "swarmpit-mgmt": {"role": "manager"}}},
-        {**KNOWN_TO_ALL, **every("Member", SEVEN), "WorkerPool mgmt": "delete"},
+        {**MANAGER_LIST_STEPS, **every("Member", SEVEN), "WorkerPool mgmt": "delete"},
     ),
     "a node in a new pool, a new worker, and a new data disk": Change(
         {
@@ -153,7 +153,7 @@ CHANGES = {
         {
             "WorkerPool edge": "create",
             "Member docker-infra-3": "update",
-            **machine(WORKER, "create", data=True),
+            **node_steps(WORKER, "create", data=True),
             "Undeclared undeclared": "update",
             "Claim docker-app-1": "update",
             "VmLegacy docker-app-1-data": "create",
@@ -169,8 +169,8 @@ CHANGES = {
             f"VmLegacy {WORKER}-data": "update",
             f"HostState {WORKER}": "update",
         },
-        by_hand=formatted_as_xfs_by_hand,
-        seen=all_of_the_disk_is_in_use,
+        manual_change=format_as_xfs,
+        verify=assert_file_system_fills_the_disk,
     ),
     "more CPUs on one node, and a larger boot disk on another": Change(
         {"nodes": {"docker-infra-2": {"cpu": 2}, WORKER: {"boot": 32}}},
@@ -179,7 +179,7 @@ CHANGES = {
     "a gateway": Change(
         {"networks": {"main": {"gateway": "192.168.4.5"}}},
         {**every("VmLegacy", [*SEVEN, WORKER]), **every("Member", [*SEVEN, WORKER])},
-        seen=the_gateway_is_another_and_day_two_is_kept,
+        verify=assert_new_gateway_and_unchanged_host_settings,
     ),
     "a generation": Change(
         {"nodes": {WORKER: {"generation": 2}}},
@@ -215,9 +215,9 @@ CHANGES = {
     "a removed worker, and a removed manager whose role another node takes": Change(
         {"nodes": {WORKER: None, "swarmpit-mgmt": None, "docker-app-1": {"role": "manager"}}},
         {
-            **KNOWN_TO_ALL,
-            **machine(WORKER, "delete", data=True),
-            **machine("swarmpit-mgmt", "delete", data=False),
+            **MANAGER_LIST_STEPS,
+            **node_steps(WORKER, "delete", data=True),
+            **node_steps("swarmpit-mgmt", "delete", data=False),
             **every("Member", SEVEN[:6]),
             "Undeclared undeclared": "update",
             "WorkerPool app": "delete",
@@ -254,27 +254,29 @@ def test_up_takes_the_steps_that_preview_shows(
 
 
 def assert_preview_equals_up(swarm: Project, declared: dict[str, Any], change: Change, folder: Path) -> None:
-    add(declared, change.declared)
+    merge_change(declared, change.declared)
     swarm.declare(**declared)
-    if change.by_hand:
-        change.by_hand(swarm)
+    if change.manual_change:
+        change.manual_change(swarm)
 
     planned = steps_of(swarm, folder / "preview", "preview")
     taken = steps_of(swarm, folder / "up", "up", "--yes", "--skip-preview")
 
     assert (sorted((planned - taken).elements()), sorted((taken - planned).elements())) == ([], [])
-    assert told(planned) == {key: {op} if isinstance(op, str) else op for key, op in change.steps.items()}
+    assert operations_by_resource(planned) == {
+        key: {op} if isinstance(op, str) else op for key, op in change.steps.items()
+    }
     assert swarm.verdicts() == {}
     assert swarm.orphans() == []
-    if change.seen:
-        change.seen(swarm)
+    if change.verify:
+        change.verify(swarm)
 
 
-def add(to: dict[str, Any], change: dict[str, Any]) -> None:
-    """Put a change over what was changed before; None stays, for it takes a key out of the lab's stack file."""
+def merge_change(to: dict[str, Any], change: dict[str, Any]) -> None:
+    """Deep-merge a change into the earlier changes. Keep None, which removes a key from the lab's stack file."""
     for key, value in change.items():
         if isinstance(value, dict) and isinstance(to.get(key), dict):
-            add(to[key], value)
+            merge_change(to[key], value)
         else:
             to[key] = copy.deepcopy(value)
 
@@ -288,10 +290,10 @@ def steps_of(swarm: Project, log: Path, *command: str) -> Counter[tuple[str, str
     events = [json.loads(line) for line in log.read_text().splitlines()]
     steps = [event["resourcePreEvent"]["metadata"] for event in events if "resourcePreEvent" in event]
     assert any(step["op"] == "refresh" for step in steps)
-    return Counter((step["op"], step["urn"]) for step in steps if step["op"] not in NOTHING_DONE)
+    return Counter((step["op"], step["urn"]) for step in steps if step["op"] not in NO_OPS)
 
 
-def told(steps: Counter[tuple[str, str]]) -> dict[str, set[str]]:
+def operations_by_resource(steps: Counter[tuple[str, str]]) -> dict[str, set[str]]:
     """The operations on each resource, by ``<type's last part> <name>``.
 
     Without the stack's own outputs, and the default provider of dynamic resources, which holds a copy of the settings.

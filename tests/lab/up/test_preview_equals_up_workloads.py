@@ -15,7 +15,7 @@ from tests.lab.up.test_preview_equals_up import REBUILT, Change, assert_preview_
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
 NODE = "docker-app-1"
-AT = ADDRESS[NODE]
+NODE_ADDRESS = ADDRESS[NODE]
 REGISTRY = "192.168.2.20:5000"
 SLEEPER = {
     "image": "busybox:1.37.0",
@@ -38,8 +38,8 @@ HOOK = {f"AfterUp {NODE}:cluster": "update"}
 SAVED = {f"SavedState {NODE}": "update"}
 
 
-def by_hand(script):
-    return lambda swarm: swarm.ssh(AT, script)
+def on_manager(script):
+    return lambda swarm: swarm.ssh(NODE_ADDRESS, script)
 
 
 def without_private(swarm):
@@ -63,12 +63,12 @@ CHANGES = {
     "an external secret": Change(
         {"stacks": {"shop": {"env": {"KEY": "key_1"}}}},
         {"External shop": "create", "Secret key_2": "delete", "Service shop_web": "update", **HOOK},
-        by_hand=by_hand("printf key | docker secret create key_1 -"),
+        manual_change=on_manager("printf key | docker secret create key_1 -"),
     ),
     "a config and a variable": Change(
         {"stacks": {"shop": {"env": {"TZ": "CET"}}}},
         {"Config shop_motd": REBUILT, "Service shop_web": "update", **HOOK},
-        by_hand=lambda swarm: (swarm.project / "motd").write_text("closed"),
+        manual_change=lambda swarm: (swarm.project / "motd").write_text("closed"),
     ),
     "an overlay network": Change(
         {"overlays": {"back": {"attachable": True}}},
@@ -76,7 +76,7 @@ CHANGES = {
     ),
     "services scaled and removed by hand": Change(
         steps={"Service shop_db": "update", "Service shop_web": "create", **HOOK},
-        by_hand=by_hand("docker service scale --detach shop_db=0 && docker service rm shop_web"),
+        manual_change=on_manager("docker service scale --detach shop_db=0 && docker service rm shop_web"),
     ),
     "a label and name servers, which run no hook": Change(
         {"nodes": {NODE: {"labels": {"rack": "1"}}}, "os": {"dns": {"servers": ["192.168.4.5"]}}},
@@ -85,7 +85,7 @@ CHANGES = {
     "a service less, and a label": Change(
         {"nodes": {NODE: {"labels": {"rack": "2"}}}},
         {"Service shop_private": "delete", f"Member {NODE}": "update", **HOOK},
-        by_hand=without_private,
+        manual_change=without_private,
     ),
     "a port in the firewall, and another hook": Change(
         {"os": {"firewall": {"allow": [{"ports": [443]}]}}, "cluster": {"hooks": {"afterUp": "echo done"}}},

@@ -1,4 +1,4 @@
-"""A plain `pulumi up` that is killed, and the command for that: on a stack that is not the lab's own."""
+"""`proxmox-swarm repair` after a killed plain `pulumi up`, on a stack other than the lab's default stack."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ class Solo:
         assert not check or done.returncode == 0, done.stdout + done.stderr
         return done
 
-    def killed_when(self, condition: Callable[[], bool]) -> None:
-        """`pulumi up`, its CLI alone killed at a moment."""
+    def kill_up_when(self, condition: Callable[[], bool]) -> None:
+        """Run `pulumi up`, and kill only the CLI as soon as the condition is true."""
         process = subprocess.Popen(
             self.lab.command(UP),
             cwd=self.project,
@@ -60,7 +60,7 @@ class Solo:
         while not condition():
             assert process.poll() is None and time.monotonic() < limit, "the moment never came"
             time.sleep(0.02)
-        os.kill(process.pid, signal.SIGKILL)  # nsenter, unshare and sh became the CLI: each executes the next
+        os.kill(process.pid, signal.SIGKILL)  # the CLI has this pid, because nsenter, unshare and sh each call exec
         process.wait()
 
     def machines(self) -> dict[str, str]:
@@ -70,13 +70,13 @@ class Solo:
 @pytest.fixture(scope="module")
 def solo() -> Iterator[Solo]:
     folder = Path(tempfile.mkdtemp(prefix="proxmox-swarm-repair-", dir="/var/tmp"))
-    made = Solo(folder)
+    project = Solo(folder)
     try:
-        made.lab.up()
-        made.run("pulumi", "stack", "init", "solo", "--non-interactive")
-        yield made
+        project.lab.up()
+        project.run("pulumi", "stack", "init", "solo", "--non-interactive")
+        yield project
     finally:
-        made.lab.down(purge=True)
+        project.lab.down(purge=True)
         shutil.rmtree(folder)
 
 
@@ -92,18 +92,18 @@ def plugins(folder: Path) -> list[str]:
     return found
 
 
-def test_one_command_and_the_next_up_goes_on(solo: Solo) -> None:
+def test_repair_lets_the_next_up_finish_after_a_killed_up(solo: Solo) -> None:
     solo.lab.faults.add(
         "slow", task="resize", host="pve02", seconds=5
-    )  # the machine is there, and its creation is not done
-    solo.killed_when(lambda: "solo-2" in solo.machines())
+    )  # the VM exists, but its creation has not finished
+    solo.kill_up_when(lambda: "solo-2" in solo.machines())
     refused = solo.run(*UP, check=False)
     assert refused.returncode != 0 and "currently locked" in refused.stdout + refused.stderr
     assert plugins(solo.project), "they go on working when the CLI is killed"
 
-    said = solo.run("proxmox-swarm", "repair", "--stack", "solo").stdout
-    assert "stale lock" in said and re.search("next: .*up .*solo", said), said
-    (removed,) = [line for line in said.splitlines() if "removed incomplete" in line]
+    output = solo.run("proxmox-swarm", "repair", "--stack", "solo").stdout
+    assert "stale lock" in output and re.search("next: .*up .*solo", output), output
+    (removed,) = [line for line in output.splitlines() if "removed incomplete" in line]
     assert "solo-2" in removed and "solo-2" not in solo.machines()
     assert plugins(solo.project) == []
 
@@ -113,9 +113,9 @@ def test_one_command_and_the_next_up_goes_on(solo: Solo) -> None:
     solo.run(*UP, "--expect-no-changes")
 
 
-def test_repairing_what_is_whole_changes_nothing(solo: Solo) -> None:
+def test_repair_changes_nothing_on_a_healthy_stack(solo: Solo) -> None:
     before = solo.machines()
-    said = solo.run("proxmox-swarm", "repair", "--stack", "solo").stdout
-    assert "lock" not in said and "removed" not in said
+    output = solo.run("proxmox-swarm", "repair", "--stack", "solo").stdout
+    assert "lock" not in output and "removed" not in output
     assert solo.machines() == before
     solo.run(*UP, "--expect-no-changes")

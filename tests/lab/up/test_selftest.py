@@ -12,14 +12,14 @@ import yaml
 from proxmox_swarm.lab import Lab
 from tests.lab.lab.test_setup import Workstation
 from tests.lab.support import Site
-from tests.lab.up.selftest_runs import LONG, assert_anonymous, selftest, unchanged_lab
+from tests.lab.up.selftest_runs import SELFTEST_TIMEOUT, assert_anonymous, selftest, unchanged_lab
 
 lab = pytest.fixture(unchanged_lab)
 CAP_SYS_RESOURCE = 1 << 24
 
 
-def set_up(here: Workstation, lab: Lab, answers: Path) -> None:
-    given = {
+def set_up(workstation: Workstation, lab: Lab, answers: Path) -> None:
+    values = {
         "host": "192.168.2.11",
         "password": (lab.paths.secrets / "root-password").read_text().strip(),
         "image": yaml.safe_load(lab.paths.settings.read_text())["proxmox"]["image"],
@@ -29,11 +29,13 @@ def set_up(here: Workstation, lab: Lab, answers: Path) -> None:
         "gateway": "192.168.4.1",
     }
     answers.touch(0o600)
-    answers.write_text(yaml.safe_dump(given))
-    here.exec("proxmox-swarm", "new")
-    asked = here.exec("proxmox-swarm", "setup", "--answers", str(answers), check=False)
-    answers.write_text(yaml.safe_dump({**given, "fingerprint": re.findall(r"fingerprint: (\S+)`", asked.stderr)[0]}))
-    here.exec("proxmox-swarm", "setup", "--answers", str(answers))
+    answers.write_text(yaml.safe_dump(values))
+    workstation.exec("proxmox-swarm", "new")
+    first_attempt = workstation.exec("proxmox-swarm", "setup", "--answers", str(answers), check=False)
+    answers.write_text(
+        yaml.safe_dump({**values, "fingerprint": re.findall(r"fingerprint: (\S+)`", first_attempt.stderr)[0]})
+    )
+    workstation.exec("proxmox-swarm", "setup", "--answers", str(answers))
 
 
 def files(*folders: Path) -> dict[Path, bytes]:
@@ -53,26 +55,26 @@ def assert_passed(lab: Lab, report: str, rebuilt: str) -> None:
     assert sorted(Counter(starts).values()) == [2, 4]  # first boot and cold start; one node also resize and rebuild
 
 
-def test_it_passes(site: Site, lab: Lab, tmp_path: Path) -> None:
-    here = Workstation(site, tmp_path)
-    set_up(here, lab, tmp_path / "answers.yaml")
-    settings = here.project / "Pulumi.prod.yaml"
+def test_selftest_passes_and_writes_only_an_anonymized_report(site: Site, lab: Lab, tmp_path: Path) -> None:
+    workstation = Workstation(site, tmp_path)
+    set_up(workstation, lab, tmp_path / "answers.yaml")
+    settings = workstation.project / "Pulumi.prod.yaml"
     settings.write_text(settings.read_text().replace("count: 3", "count: 1"))
-    before = files(here.home, here.project)
+    before = files(workstation.home, workstation.project)
 
-    print(here.exec("proxmox-swarm", "selftest", "--stack", "prod", "--yes", timeout=LONG).stdout)
+    print(workstation.exec("proxmox-swarm", "selftest", "--stack", "prod", "--yes", timeout=SELFTEST_TIMEOUT).stdout)
 
-    after = files(here.home, here.project)
+    after = files(workstation.home, workstation.project)
     [file] = [path for path, content in after.items() if content and before.get(path) != content]
     assert before.keys() <= after.keys() and file.stat().st_mode & 0o777 == 0o600
     assert_anonymous(lab, report := file.read_text())
-    token = re.findall(r"API_TOKEN=.*=([\w-]+)", (here.home / ".config/proxmox-swarm/prod.env").read_text())[0]
+    token = re.findall(r"API_TOKEN=.*=([\w-]+)", (workstation.home / ".config/proxmox-swarm/prod.env").read_text())[0]
     assert token not in report and str(tmp_path) not in report
     assert_passed(lab, report, rebuilt="selftest-1")
 
 
 @pytest.mark.long
-def test_it_rebuilds_the_worker_beside_a_stack_of_three_managers(site: Site, lab: Lab, tmp_path: Path) -> None:
+def test_selftest_rebuilds_the_worker_if_the_stack_has_three_managers(site: Site, lab: Lab, tmp_path: Path) -> None:
     with selftest(site, tmp_path / "run") as run:
         run.end(0)
     assert_passed(lab, run.file.read_text(), rebuilt="selftest-2")

@@ -1,4 +1,4 @@
-"""Two stacks in one Proxmox VE cluster, the second run by the commands for a stack of one's own; and `make down`."""
+"""Two stacks in one Proxmox VE cluster, the second managed with `proxmox-swarm --stack`; and `make down`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.lab.control import Client
 from tests.lab.project import Project
-from tests.lab.support import SEVEN, Site, assert_whole, stack_file, until
+from tests.lab.support import SEVEN, Site, assert_healthy, stack_file, until
 
 HOSTS = ["pve01", "pve02", "pve03"]
 MANAGERS = [f"other-{i}" for i in range(1, 6)]
@@ -32,8 +32,8 @@ def second_settings(**change: Any) -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def both(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
-    """A manager and a worker in the lab's own stack, and the second one beside it."""
+def two_swarms(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+    """The lab's default stack with a manager and a worker, and a second running stack."""
     first = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", ["docker-app-1", "docker-infra-1"])
     first.make("up")
     stack_file(second_settings(), first.project / "Pulumi.second.yaml")
@@ -41,12 +41,12 @@ def both(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
     return first
 
 
-def test_two_swarms_beside_each_other(both: Project) -> None:
-    assert_whole(both, managers=1)
-    assert_whole(both, names=MANAGERS + WORKERS, managers=5, address="192.168.4.130")
-    assert both.outputs()["clusterId"] != both.outputs("second")["clusterId"]
-    assert both.steps() == {}
-    assert both.steps(stack="second") == {}
+def test_two_swarms_run_in_one_proxmox_cluster(two_swarms: Project) -> None:
+    assert_healthy(two_swarms, managers=1)
+    assert_healthy(two_swarms, names=MANAGERS + WORKERS, managers=5, address="192.168.4.130")
+    assert two_swarms.outputs()["clusterId"] != two_swarms.outputs("second")["clusterId"]
+    assert two_swarms.steps() == {}
+    assert two_swarms.steps(stack="second") == {}
 
 
 @pytest.mark.parametrize(
@@ -57,68 +57,68 @@ def test_two_swarms_beside_each_other(both: Project) -> None:
     ],
     ids=["an id", "an address"],
 )
-def test_an_id_or_address_of_the_first_is_refused_and_untouched(
-    both: Project, tmp_path: Path, change: dict[str, Any], words: list[str]
+def test_reusing_a_vm_id_or_address_of_another_stack_is_refused(
+    two_swarms: Project, tmp_path: Path, change: dict[str, Any], words: list[str]
 ) -> None:
-    before = _first_machine(both)
+    before = _first_machine(two_swarms)
     settings = second_settings()
     settings["nodes"]["thief"] = {"pool": "infra", "host": "pve01", **change}
-    thief = stack_file(settings, tmp_path / "thief.yaml")
-    refused = both.pulumi(
-        "up", "--yes", "--skip-preview", "--stack", "second", "--config-file", str(thief), check=False
+    conflicting = stack_file(settings, tmp_path / "thief.yaml")
+    refused = two_swarms.pulumi(
+        "up", "--yes", "--skip-preview", "--stack", "second", "--config-file", str(conflicting), check=False
     )
     assert refused.returncode != 0
-    said = refused.stdout + refused.stderr
-    assert all(word in said for word in words), said
-    assert _first_machine(both) == before
-    assert_whole(both, managers=1)
-    both.pulumi("up", "--yes", "--skip-preview", "--stack", "second")
+    output = refused.stdout + refused.stderr
+    assert all(word in output for word in words), output
+    assert _first_machine(two_swarms) == before
+    assert_healthy(two_swarms, managers=1)
+    two_swarms.pulumi("up", "--yes", "--skip-preview", "--stack", "second")
 
 
-def test_refresh_reads_a_change_made_by_hand_and_up_puts_it_back(both: Project) -> None:
-    both.ssh("192.168.4.130", "docker node update --availability pause other-worker-1")
-    said = both.exec("proxmox-swarm", "refresh", "--stack", "second").stdout
-    assert "other-worker-1" in said
-    assert both.steps(stack="second") != {}
-    both.exec("proxmox-swarm", "up", "--stack", "second", "--yes", timeout=900)
-    assert_whole(both, names=MANAGERS + WORKERS, managers=5, address="192.168.4.130")
+def test_refresh_detects_a_manual_change_and_up_reverts_it(two_swarms: Project) -> None:
+    two_swarms.ssh("192.168.4.130", "docker node update --availability pause other-worker-1")
+    output = two_swarms.exec("proxmox-swarm", "refresh", "--stack", "second").stdout
+    assert "other-worker-1" in output
+    assert two_swarms.steps(stack="second") != {}
+    two_swarms.exec("proxmox-swarm", "up", "--stack", "second", "--yes", timeout=900)
+    assert_healthy(two_swarms, names=MANAGERS + WORKERS, managers=5, address="192.168.4.130")
 
 
-def test_down_is_refused_while_another_stack_has_machines(both: Project) -> None:
-    refused = both.make("down", check=False)
+def test_down_is_refused_while_another_stack_has_machines(two_swarms: Project) -> None:
+    refused = two_swarms.make("down", check=False)
     assert refused.returncode != 0
     assert "swarm-second" in refused.stderr
-    assert_whole(both, managers=1)
+    assert_healthy(two_swarms, managers=1)
 
 
-def test_down_refuses_production(both: Project) -> None:
-    refused = both.make("down", "STACK=prod", check=False)
+def test_down_refuses_production(two_swarms: Project) -> None:
+    refused = two_swarms.make("down", "STACK=prod", check=False)
     assert refused.returncode != 0
     assert "destroy --stack prod" in refused.stderr
-    assert_whole(both, managers=1)
+    assert_healthy(two_swarms, managers=1)
 
 
-def test_down_leaves_nothing_whichever_stack_is_selected(both: Project) -> None:
-    unsure = both.exec("proxmox-swarm", "destroy", "--stack", "second", check=False)
-    assert unsure.returncode != 0
-    assert "--yes" in unsure.stderr
-    both.exec("proxmox-swarm", "destroy", "--stack", "second", "--yes", timeout=900)
-    both.pulumi("stack", "select", "second")
-    assert_whole(both, managers=1)
-    images = _image_devices(both)
+def test_down_leaves_nothing_whichever_stack_is_selected(two_swarms: Project) -> None:
+    unconfirmed = two_swarms.exec("proxmox-swarm", "destroy", "--stack", "second", check=False)
+    assert unconfirmed.returncode != 0
+    assert "--yes" in unconfirmed.stderr
+    two_swarms.exec("proxmox-swarm", "destroy", "--stack", "second", "--yes", timeout=900)
+    two_swarms.pulumi("stack", "select", "second")
+    assert_healthy(two_swarms, managers=1)
+    images = _image_devices(two_swarms)
     assert images
-    until(lambda: not [*(both.folder / "run").glob("192.*")], 30, "the end of the tests' own SSH connections")
-    both.make("down")
-    assert _left_of(both) == {}
-    assert images & _attached() == set()
-    both.make("down")  # again: harmless
-    # State and credentials stay, so that the stack can be looked at and made again.
-    state = json.loads((both.folder / "state/.pulumi/stacks/swarm/lab.json").read_text())
+    until(lambda: not [*(two_swarms.folder / "run").glob("192.*")], 30, "the end of the tests' own SSH connections")
+    two_swarms.make("down")
+    assert _leftovers(two_swarms) == {}
+    assert images & _attached_loop_devices() == set()
+    two_swarms.make("down")  # a second run is harmless
+    # The state and credentials are kept, so that the stack can be inspected and created again.
+    state = json.loads((two_swarms.folder / "state/.pulumi/stacks/swarm/lab.json").read_text())
     assert not state["checkpoint"]["latest"].get("resources")
 
 
 def _first_machine(site: Site) -> dict[str, Any]:
-    """What there is of docker-infra-1: its VM as Proxmox VE has it, when it booted, its node id."""
+    """Return the VM configuration, boot time and node id of docker-infra-1."""
     booted = site.ssh("192.168.4.40", "cat /proc/sys/kernel/random/boot_id; stat -c %Y /proc/1").strip()
     config = site.exec(
         "sh",
@@ -129,24 +129,24 @@ def _first_machine(site: Site) -> dict[str, Any]:
     return {"booted": booted, "config": json.loads(config), "node": site.nodes()["docker-infra-1"]["ID"]}
 
 
-def _attached() -> set[tuple[str, str]]:
-    """All loop devices in use, each with the number that it got with its file: a later use has a higher one."""
+def _attached_loop_devices() -> set[tuple[str, str]]:
+    """Return the loop devices in use, each with its disk sequence number, which increases when a device is reused."""
     found = set()
     for file in Path("/sys/block").glob("loop*/loop/backing_file"):
-        with suppress(OSError):  # another lab's, which ends at this moment
+        with suppress(OSError):  # another lab may be detaching this device
             found.add((file.parts[3], (file.parents[1] / "diskseq").read_text()))
     return found
 
 
 def _image_devices(site: Site) -> set[tuple[str, str]]:
-    """Those that a lab's machine images are on. Where the cache is on another disk, other labs name the same file."""
+    """Return the loop devices of a lab's images. If the cache is on another disk, other labs use the same file name."""
     mounts = Path(f"/proc/{Client(Lab(site.folder).paths.control).pid()}/mountinfo").read_text()
     names = set(re.findall(r" /dev/(loop\d+) ", mounts))
-    return {(name, number) for name, number in _attached() if name in names}
+    return {(name, number) for name, number in _attached_loop_devices() if name in names}
 
 
-def _left_of(site: Site) -> dict[str, list[str]]:
-    """What is still on this machine of a lab: processes, mounts, loop devices, network namespaces."""
+def _leftovers(site: Site) -> dict[str, list[str]]:
+    """Return a lab's remaining processes, mounts, loop devices, network namespaces and VMs."""
     folder = str(site.folder)
     found = {
         "processes": [

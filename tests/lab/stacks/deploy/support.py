@@ -28,7 +28,7 @@ def docker(swarm, line, node=MANAGER):
 
 
 def nodes_of(swarm, service):
-    """Return the nodes with a task that runs and should."""
+    """Return the nodes with a task whose current and desired states are both running."""
     lines = docker(
         swarm, f"service ps -f desired-state=running --format '{{{{.CurrentState}}}} {{{{.Node}}}}' {service}"
     )

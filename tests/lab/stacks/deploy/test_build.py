@@ -71,7 +71,7 @@ def images(swarm, node):
     return set(docker(swarm, "images -q localhost:0/shop", node).split())
 
 
-def test_the_only_copy_is_built_again_with_its_node_and_removed_with_its_stack(swarm):
+def test_an_image_is_rebuilt_with_its_only_node_and_removed_with_its_stack(swarm):
     deploy = {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role == manager"]}}
     build = {"dockerfile_inline": "FROM busybox:1.37.0\nRUN echo built > /file"}
     service = {"build": build, "command": "sleep 100000", "init": True, "deploy": deploy}
@@ -93,7 +93,7 @@ def test_plain_pulumi_builds_once_and_a_preview_does_not(swarm, tmp_path):
     assert re.search("new +image shop_migrate, shop_web: will be built", cli(swarm, "plan").stdout)
     assert not any(images(swarm, node) for node in NODES)
     swarm.everywhere(lambda address: swarm.ssh(address, "dpkg --purge docker-buildx"))  # as on a real node
-    with debian.offered(swarm, tmp_path, "docker-buildx"):
+    with debian.serve_packages(swarm, tmp_path, "docker-buildx"):
         swarm.up()
     assert read(swarm, "shop_web", "/app/version /length") == ["1", str(len(TOKEN))]
     assert len({image for node in NODES for image in images(swarm, node) or [node]}) == 1

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 
 def write_certificate(folder: Path, address: str) -> str:
-    """The ACME server's own certificate, signed by itself, with its key; as PEM."""
+    """Write a self-signed certificate and a key for the ACME server, and return the certificate as PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "pebble")])
     now = datetime.datetime.now(datetime.UTC)

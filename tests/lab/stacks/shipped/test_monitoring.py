@@ -1,4 +1,4 @@
-"""stacks/monitoring on three nodes, asked through Prometheus' API as its pages and Grafana ask it."""
+"""stacks/monitoring on three nodes, queried through the Prometheus API that its web UI and Grafana use."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ DASHBOARD = ROOT / "stacks" / "monitoring" / "grafana" / "nodes.json"
 
 @pytest.fixture(scope="module")
 def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
-    """A manager, a worker, and the node where Prometheus is. There is no image of Grafana in the lab."""
+    """A manager, a worker and the Prometheus node. The lab has no Grafana image."""
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
     project.declare(
         nodes=dict.fromkeys(set(SEVEN) - NODES),
@@ -43,49 +43,49 @@ def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proj
 
 
 def api(swarm: Project, path: str, **query: str) -> Any:
-    """What Prometheus answers, on the port that it has on its node."""
+    """Return the data of a Prometheus API request, sent to the port on its node."""
     address = f"http://{ADDRESS['swarmpit-mgmt']}:9090/api/v1/{path}?{urlencode(query)}"
-    answer = json.loads(swarm.exec("curl", "-sS", "--max-time", "10", address).stdout)
-    assert answer["status"] == "success", answer
-    return answer["data"]
+    response = json.loads(swarm.exec("curl", "-sS", "--max-time", "10", address).stdout)
+    assert response["status"] == "success", response
+    return response["data"]
 
 
-def found(swarm: Project, query: str) -> list[dict[str, Any]]:
-    """What a query finds now."""
+def query_results(swarm: Project, query: str) -> list[dict[str, Any]]:
+    """Return the results of an instant query."""
     result: list[dict[str, Any]] = api(swarm, "query", query=query)["result"]
     return result
 
 
 def samples(swarm: Project, query: str) -> dict[str, str]:
-    """Values by instance."""
-    return {one["metric"].get("instance", ""): one["value"][1] for one in found(swarm, query)}
+    """Return the values of a query, by instance."""
+    return {one["metric"].get("instance", ""): one["value"][1] for one in query_results(swarm, query)}
 
 
 @pytest.mark.parametrize("job", ["nodes", "engines"])
-def test_it_finds_every_node_by_itself(swarm: Project, job: str) -> None:
+def test_prometheus_discovers_every_node(swarm: Project, job: str) -> None:
     wanted = dict.fromkeys(NODES, "1")
     until(lambda: samples(swarm, f'up{{job="{job}"}}') == wanted, 90, f"all nodes up in job {job}")
 
 
-def test_the_managers_are_asked_about_services(swarm: Project) -> None:
+def test_node_and_service_metrics_are_collected_from_the_managers(swarm: Project) -> None:
     until(lambda: samples(swarm, "swarm_node_ready") == dict.fromkeys(NODES, "1"), 60, "nodes that are ready")
-    short = "swarm_service_tasks_running < swarm_service_tasks_desired"
-    until(lambda: not found(swarm, short), 60, "all tasks")
-    running = found(swarm, 'swarm_service_tasks_running{service="monitoring_node-exporter"}')
+    missing_tasks = "swarm_service_tasks_running < swarm_service_tasks_desired"
+    until(lambda: not query_results(swarm, missing_tasks), 60, "all tasks")
+    running = query_results(swarm, 'swarm_service_tasks_running{service="monitoring_node-exporter"}')
     assert [one["value"][1] for one in running] == ["3"]
 
 
-def test_every_node_measures_the_way_to_the_others(swarm: Project) -> None:
-    ways = {(one, other) for one in NODES for other in NODES - {one}}
+def test_every_node_measures_the_round_trip_time_to_the_others(swarm: Project) -> None:
+    pairs = {(one, other) for one in NODES for other in NODES - {one}}
 
     def measured() -> set[tuple[str, str]]:
-        answered = found(swarm, "0 < swarm_round_trip_seconds < 0.5")
-        return {(way["metric"]["instance"], way["metric"]["to"]) for way in answered}
+        results = query_results(swarm, "0 < swarm_round_trip_seconds < 0.5")
+        return {(sample["metric"]["instance"], sample["metric"]["to"]) for sample in results}
 
-    until(lambda: measured() == ways, 90, "all ways")
+    until(lambda: measured() == pairs, 90, "all ways")
 
 
-def test_alerts_are_sound_and_reach_alertmanager(swarm: Project) -> None:
+def test_alert_rules_are_healthy_and_alertmanager_is_connected(swarm: Project) -> None:
     def health() -> list[str]:
         return [rule["health"] for group in api(swarm, "rules")["groups"] for rule in group["rules"]]
 
@@ -95,14 +95,14 @@ def test_alerts_are_sound_and_reach_alertmanager(swarm: Project) -> None:
     assert samples(swarm, 'up{job="monitoring"}') == {"localhost:9090": "1", "alertmanager:9093": "1"}
 
 
-def test_alerts_fire_when_they_should(swarm: Project) -> None:
-    played = (Path(__file__).parent / "alerts_test.yml").read_text()
+def test_alert_rules_pass_their_promtool_tests(swarm: Project) -> None:
+    tests = (Path(__file__).parent / "alerts_test.yml").read_text()
     container = "$(docker ps -qf name=monitoring_prometheus)"
-    said = swarm.ssh(
+    output = swarm.ssh(
         ADDRESS["swarmpit-mgmt"],
-        f"docker exec -i {container} sh -c 'cat > /tmp/test.yml && promtool test rules /tmp/test.yml' <<'END'\n{played}\nEND",
+        f"docker exec -i {container} sh -c 'cat > /tmp/test.yml && promtool test rules /tmp/test.yml' <<'END'\n{tests}\nEND",
     )
-    assert "SUCCESS" in said
+    assert "SUCCESS" in output
 
 
 def test_a_node_without_its_backup_repository_raises_an_alert_and_degrades_the_status(swarm):
@@ -114,19 +114,19 @@ def test_a_node_without_its_backup_repository_raises_an_alert_and_degrades_the_s
     }
 
 
-def test_each_panel_of_the_dashboard_has_something_to_show(swarm: Project) -> None:
+def test_every_dashboard_panel_has_data(swarm: Project) -> None:
     panels = json.loads(DASHBOARD.read_text())["panels"]
     queries = {target["expr"].replace("$__rate_interval", "2m") for panel in panels for target in panel["targets"]}
-    silent = {'ALERTS{alertstate="firing"}'}  # nothing is wrong
-    for query in queries - silent:
-        until(functools.partial(found, swarm, query), 90, query)
+    expected_empty = {'ALERTS{alertstate="firing"}'}  # nothing is wrong
+    for query in queries - expected_empty:
+        until(functools.partial(query_results, swarm, query), 90, query)
 
 
 def test_a_second_up_changes_nothing(swarm: Project) -> None:
     assert swarm.steps() == {}
 
 
-def test_a_node_that_is_gone_is_told(swarm: Project) -> None:
+def test_a_crashed_node_raises_a_pending_node_down_alert(swarm: Project) -> None:
     swarm.faults.crash(VM_ID["docker-infra-1"])
     until(lambda: samples(swarm, "swarm_node_ready == 0") == {"docker-infra-1": "0"}, 90, "the managers miss the node")
     waiting = 'ALERTS{alertname="NodeDown",alertstate="pending"}'

@@ -1,4 +1,4 @@
-"""The stacks `postgres` and `backup` as shipped, on their nodes: a leader lost, a dump brought back from S3."""
+"""The shipped stacks `postgres` and `backup`: failover after losing the leader, and restoring a dump from S3."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ STORE = {
 }
 #: The variables of the stack's own restore job.
 RESTORE = {"RESTORE": "1", "RESTORE_VOLUME": "postgres_dumps", "RESTORE_NODE": INFRA[2]}
-#: Without a majority for so long is no election any more.
-ELECTED = 10.0
-#: A member that has a majority says "true" (etcd, server/etcdserver/api/etcdhttp/health.go).
+#: A longer time without a quorum is an outage rather than an election.
+MAX_ELECTION_SECONDS = 10.0
+#: A member with a quorum reports "true" (etcd, server/etcdserver/api/etcdhttp/health.go).
 WATCH = """
 import time, urllib.request
 while True:
@@ -83,12 +83,12 @@ class Database:
         )
 
     def inside(self, service: str, node: str, command: str, check: bool = True) -> str:
-        """A command in the container that a service has on a node."""
+        """Run a command in a service's container on a node."""
         container = f"$(docker ps -qf name={service}. | head -1)"
         return self.swarm.ssh(ADDRESS[node], f"docker exec {container} {command}", check=check).strip()
 
-    def rests(self, service: str, node: str) -> bool:
-        """Whether a daily command has succeeded, and waits for the next day: after a failure it waits a minute."""
+    def is_idle(self, service: str, node: str) -> bool:
+        """Return whether a daily command succeeded and sleeps until the next day. After a failure, it sleeps 60 s."""
         if service == "backup_volumes":
             return "next run" in self.swarm.ssh(ADDRESS[node], f"docker logs $(docker ps -qf name={service}.)", False)
         listed = self.swarm.ssh(ADDRESS[node], f"docker top $(docker ps -qf name={service}. | head -1)", check=False)
@@ -100,14 +100,14 @@ class Database:
         before = self.swarm.ssh(ADDRESS[node], containers).strip()
         self.swarm.ssh(ADDRESS[MANAGER], f"docker service update --force --detach {service}")
         until(lambda: before not in self.swarm.ssh(ADDRESS[node], containers), 60, f"the end of {service}")
-        until(lambda: self.rests(service, node), 180, f"the start of {service}")
+        until(lambda: self.is_idle(service, node), 180, f"the start of {service}")
 
     def snapshots(self) -> set[str]:
         listed = self.inside("backup_volumes", INFRA[2], "restic snapshots --retry-lock 5m --json --quiet")
         return {one["id"] for one in json.loads(listed)}
 
     def psql(self, words: str, check: bool = True) -> str:
-        """What the leader answers, asked by its name on the overlay."""
+        """Run psql against the leader, using its name on the overlay network, and return the output."""
         password = 'PGPASSWORD="$(cat /run/secrets/postgres_password)" PGCONNECT_TIMEOUT=5'
         script = f"{password} timeout 30 psql -qAtw -h postgres -U postgres {words}"
         return self.inside("postgres_dump", INFRA[2], f"bash -c {shlex.quote(script)}", check=check)
@@ -116,12 +116,12 @@ class Database:
         return self.psql(f'-c "{statement}"', check=check)
 
     def rows(self, table: str) -> set[str]:
-        """After a change of leader, which each proxy learns of by its own checks: one may still turn a client away."""
+        """Return a table's rows, with retries: each proxy detects a new leader separately, and may still refuse."""
         return set(until(lambda: self.sql(f"TABLE {table}", check=False), 30, "an answer").split())
 
     def members(self, node: str) -> dict[str, dict[str, Any]]:
-        told = self.inside("postgres_server", node, "patronictl -c /etc/patroni.yaml list -f json", check=False)
-        return {member["Member"]: member for member in json.loads(told or "[]")}
+        output = self.inside("postgres_server", node, "patronictl -c /etc/patroni.yaml list -f json", check=False)
+        return {member["Member"]: member for member in json.loads(output or "[]")}
 
 
 @pytest.fixture(scope="module")
@@ -132,9 +132,9 @@ def database(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[D
     yield found
 
 
-def test_a_dump_comes_back_from_s3_to_a_node_that_lost_it(database: Database) -> None:
+def test_a_dump_is_restored_from_s3_to_a_node_that_lost_it(database: Database) -> None:
     for service in ("postgres_dump", "backup_volumes"):  # a late first run would take the place of this test's own
-        until(lambda: database.rests(service, INFRA[2]), 180, f"the first run of {service}")  # noqa: B023
+        until(lambda: database.is_idle(service, INFRA[2]), 180, f"the first run of {service}")  # noqa: B023
     database.sql("CREATE DATABASE shop")
     database.psql("""shop -c "CREATE TABLE kept AS SELECT 'precious' AS what" """)
     database.inside("postgres_dump", INFRA[2], "bash /usr/local/bin/dump.sh")
@@ -176,13 +176,13 @@ def test_a_backup_of_an_empty_database_does_not_replace_the_same_day_s_backup(da
     database.swarm.up()
 
 
-def test_what_was_confirmed_outlives_the_leader_s_node(database: Database) -> None:
-    # The client's own node stays: its container would go, too.
-    members = until(lambda: _led(database.members(INFRA[2])), 60, "three members, one leads, one may take over")
+def test_committed_writes_survive_a_crash_of_the_leader_node(database: Database) -> None:
+    # The leader must not be on the client's node, because the crash would also stop the client's container.
+    members = until(lambda: _if_healthy(database.members(INFRA[2])), 60, "three members, one leads, one may take over")
     assert {member["Host"] for member in members.values()} == {f"192.168.12.{last}" for last in (40, 41, 42)}
     if (leader := _leader(members)) == INFRA[2]:
         database.inside("postgres_server", leader, "patronictl -c /etc/patroni.yaml switchover --force")
-        leader = until(lambda: _leader(_led(database.members(INFRA[2])), but=leader), 60, "another leader")
+        leader = until(lambda: _leader(_if_healthy(database.members(INFRA[2])), but=leader), 60, "another leader")
 
     before = "CREATE TABLE IF NOT EXISTS seen (what text); INSERT INTO seen VALUES ('before') RETURNING what"
     until(lambda: database.sql(before, check=False) == "before", 30, "a write that is confirmed")
@@ -195,26 +195,26 @@ def test_what_was_confirmed_outlives_the_leader_s_node(database: Database) -> No
     assert database.rows("seen") == {"before", "after"}
 
     database.swarm.power_on(VM_ID[leader])
-    until(lambda: _led(database.members(INFRA[2])), 240, "the node's server follows the new leader")
+    until(lambda: _if_healthy(database.members(INFRA[2])), 240, "the node's server follows the new leader")
 
 
-def test_its_three_nodes_are_rebuilt_in_one_run_and_it_goes_on(database: Database) -> None:
-    """Each member of etcd has one node where it can run. With two of them away nothing could be written."""
+def test_rebuilding_all_three_nodes_in_one_run_keeps_the_etcd_quorum_and_the_data(database: Database) -> None:
+    """Each etcd member is pinned to one node. With two members offline, writes would fail."""
     database.sql("CREATE TABLE rebuilt (what text); INSERT INTO rebuilt VALUES ('before')")
     database.declare(generation=2)
-    with etcd_watched(database.swarm) as healthy:
+    with watch_etcd(database.swarm) as healthy:
         database.swarm.up()
-        until(lambda: _led(database.members(INFRA[2])), 240, "three members, one leads, one may take over")
+        until(lambda: _if_healthy(database.members(INFRA[2])), 240, "three members, one leads, one may take over")
     gaps = [later - earlier for earlier, later in itertools.pairwise(healthy)]
-    assert max(gaps) < ELECTED, sorted(gaps)[-5:]
+    assert max(gaps) < MAX_ELECTION_SECONDS, sorted(gaps)[-5:]
     after = "INSERT INTO rebuilt VALUES ('after') RETURNING what"
     until(lambda: database.sql(after, check=False) == "after", 120, "the way to the leader is back as well")
     assert database.rows("rebuilt") == {"before", "after"}
 
 
 @contextmanager
-def etcd_watched(swarm: Project) -> Iterator[list[float]]:
-    """The moments at which a member of etcd said that it has a majority."""
+def watch_etcd(swarm: Project) -> Iterator[list[float]]:
+    """Collect the times at which an etcd member reported a quorum."""
     healthy: list[float] = []
     command = ("ssh", f"ansible@{ADDRESS[MANAGER]}", f"python3 -u -c {shlex.quote(WATCH)}")
     stream = Stream(lambda: swarm.open(*command), lambda line: healthy.append(float(line)), pause=0.3)
@@ -225,14 +225,15 @@ def etcd_watched(swarm: Project) -> Iterator[list[float]]:
         stream.stop()
 
 
-def _led(members: dict[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
-    """The members once one leads, two follow, and one of these may take over.
+def _if_healthy(members: dict[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
+    """Return the members if there are a leader and two replicas, one of them synchronous. Otherwise return {}.
 
-    For some seconds after a change of the leader none may (Patroni, `sync_standby: null`): docs/shipped-stacks.md#postgres
+    For a few seconds after a leader change, no replica can take over (Patroni, `sync_standby: null`):
+    docs/shipped-stacks.md#postgres
     """
     states = sorted(member["State"] for member in members.values())
-    heir = any(member["Role"] == "Sync Standby" for member in members.values())
-    return members if heir and states == ["running", "streaming", "streaming"] else {}
+    has_sync_standby = any(member["Role"] == "Sync Standby" for member in members.values())
+    return members if has_sync_standby and states == ["running", "streaming", "streaming"] else {}
 
 
 def _leader(members: dict[str, dict[str, Any]], but: str = "") -> str:

@@ -1,4 +1,4 @@
-"""The stack `seaweedfs` as shipped: S3 with its key, a file that outlives a server, and the repair after that."""
+"""The shipped stack `seaweedfs`: S3 authentication, a file that survives a server crash, and the repair afterwards."""
 
 import re
 
@@ -27,7 +27,7 @@ def running(swarm, names):
 
 
 def gateway(swarm):
-    """A node with an S3 task, if there is one. The swarm goes on listing the task of a crashed node as running."""
+    """Return a node with an S3 task, if any. The swarm still lists the task of a crashed node as running."""
     return min(running(swarm, swarm.tasks("seaweedfs_s3", ADDRESS[MANAGER]).values()), default=MANAGER)
 
 
@@ -76,7 +76,7 @@ def test_a_second_up_changes_nothing(swarm):
     assert swarm.steps("--refresh") == {}
 
 
-def test_the_file_outlives_a_server(swarm):
+def test_the_file_survives_a_server_crash(swarm):
     lost = next(name for name in holders(swarm) if name != gateway(swarm))
     swarm.faults.crash(VM_ID[lost])
     # A new process has nothing in its cache.

@@ -1,4 +1,4 @@
-"""What must hold after each step. Every check yields its violations, and goes by the model and the engines alone."""
+"""Invariants for each step. Every check yields its violations, and uses only the model and the engines."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def lacking(model, now):
 
 
 def as_declared(model, now):
-    """The engines have what the model declares, and nothing else."""
+    """The engines have exactly the objects that the model declares."""
     services, networks = model.services(), model.networks()
     secrets = {stack.named(key) for stack in model.stacks.values() for key in stack.used_secrets()}
     for kind, wanted, found in (("service", services, now.services), ("network", networks, now.networks)):
@@ -63,7 +63,7 @@ def _service_as_declared(name, stack, service, now):
 
 
 def shared_secret(step, before, now):
-    """All containers have one value of the generated secret, which is new exactly if its number is."""
+    """All containers have the same value of the generated secret, which changes only when its number changes."""
     old, new = (
         {
             c["secret"]
@@ -79,7 +79,7 @@ def shared_secret(step, before, now):
 
 
 def _secret_name(name):
-    """Without the suffix that tells a secret's versions apart."""
+    """Return a secret's name without its version suffix."""
     return re.sub(r"[-_.][0-9a-f]{8,}$", "", name)
 
 
@@ -87,12 +87,12 @@ def _planned(plan, kind):
     return [(name, change) for change in plan["changes"] if change["kind"] == kind for name in change["names"]]
 
 
-def _fate(old, new):
-    """What happened to an object with this id before and after."""
+def _outcome(old, new):
+    """Classify the change to an object from its old and new ids."""
     return "same" if old == new else "created" if not old else "removed" if not new else "recreated"
 
 
-def _promise(change):
+def _planned_outcome(change):
     word = re.match(r"\w+", change["words"])[0]
     if word in ("created", "removed", "recreated", "moved"):
         return word
@@ -100,46 +100,46 @@ def _promise(change):
 
 
 def as_planned(plan, before, now):
-    """`up` did to services, networks and secrets what the plan said, and nothing else."""
+    """`up` made exactly the planned changes to services, networks and secrets."""
     other = [change for change in plan["changes"] if change["kind"] not in ("service", "network", "secret", "volume")]
     yield from (f"the plan has a change that nothing caused: {change}" for change in other)
     for kind, done in (("service", _services), ("network", _networks), ("secret", _secrets)):
-        said = {}
+        planned = {}
         for name, change in _planned(plan, kind):
-            if said.get(name, "changed") == "changed":  # a new home is an additional entry for its service
-                said[name] = _promise(change)
-        happened = done(before, now)
-        for name in sorted({*said, *happened}):
-            if (said.get(name), happened.get(name)) == ("restarted", "changed") and not before.running(name):
+            if planned.get(name, "changed") == "changed":  # a new home is an additional entry for its service
+                planned[name] = _planned_outcome(change)
+        actual = done(before, now)
+        for name in sorted({*planned, *actual}):
+            if (planned.get(name), actual.get(name)) == ("restarted", "changed") and not before.running(name):
                 continue  # there was nothing to stop
-            if said.get(name) == "moved" and happened.get(name) in ("restarted", "changed"):
+            if planned.get(name) == "moved" and actual.get(name) in ("restarted", "changed"):
                 continue  # where the tasks run is checked against the declaration
-            if said.get(name, "same") != happened.get(name, "same"):
-                yield f"{kind} {name}: planned {said.get(name, 'nothing')}, but {happened.get(name, 'same')}"
+            if planned.get(name, "same") != actual.get(name, "same"):
+                yield f"{kind} {name}: planned {planned.get(name, 'nothing')}, but {actual.get(name, 'same')}"
 
 
 def _services(before, now):
     found = {}
     for name in {*before.services, *now.services}:
         old, new = before.services.get(name, {}), now.services.get(name, {})
-        found[name] = _fate(old.get("ID"), new.get("ID"))
+        found[name] = _outcome(old.get("ID"), new.get("ID"))
         if found[name] == "same":
-            were, are = before.running(name).keys(), now.running(name).keys()
-            if len(were & are) < min(len(were), len(are)):
+            old_tasks, new_tasks = before.running(name).keys(), now.running(name).keys()
+            if len(old_tasks & new_tasks) < min(len(old_tasks), len(new_tasks)):
                 found[name] = "restarted"
-            elif old["Spec"] != new["Spec"] or were != are:
+            elif old["Spec"] != new["Spec"] or old_tasks != new_tasks:
                 found[name] = "changed"
     return found
 
 
 def _networks(before, now):
     old, new = ({name: network["Id"] for name, network in at.networks.items()} for at in (before, now))
-    return {name: _fate(old.get(name), new.get(name)) for name in {*old, *new}}
+    return {name: _outcome(old.get(name), new.get(name)) for name in {*old, *new}}
 
 
 def _secrets(before, now):
     old, new = ({_secret_name(name): secret["ID"] for name, secret in at.secrets.items()} for at in (before, now))
-    return {name: _fate(old.get(name), new.get(name)).replace("recreated", "changed") for name in {*old, *new}}
+    return {name: _outcome(old.get(name), new.get(name)).replace("recreated", "changed") for name in {*old, *new}}
 
 
 def copied(moved, before, now):
@@ -151,14 +151,14 @@ def copied(moved, before, now):
 
 
 def volumes(step, plan, before, now, moved=()):
-    """Markers survive unless their stack goes with `removeVolumes`, and the plan names what happens to each volume."""
+    """Markers survive unless their stack is removed with `removeVolumes`, and the plan lists each volume's outcome."""
     lost = {key for key, old in before.volumes.items() if now.volumes.get(key, {}).get("marker") != old["marker"]}
     deleted = step.after.deleted_since(step.before)
-    doomed = {key for key in before.volumes if key[1] in deleted}
-    yield from (f"volume {name} on {node} lost its data" for node, name in lost - doomed)
-    yield from (f"volume {name} on {node} was not deleted" for node, name in doomed - lost)
+    to_delete = {key for key in before.volumes if key[1] in deleted}
+    yield from (f"volume {name} on {node} lost its data" for node, name in lost - to_delete)
+    yield from (f"volume {name} on {node} was not deleted" for node, name in to_delete - lost)
     mounted, kept = step.after.mounted(), before.volumes.keys() - lost
-    # What the plan has to name, and what it may name: also volumes of services without replicas, and those left earlier.
+    # The volumes that the plan must list, and those it may list: of services without replicas, or left behind earlier.
     outcomes = {
         "deleted": (_names(lost), deleted),
         "left behind": (_names(step.before.mounted() & kept - mounted) - {*moved}, _names(kept - mounted)),
@@ -195,6 +195,8 @@ def status(model, report, now):
 def untouched(before, now):
     """The second `up` changed nothing in the engines."""
     for kind, done in (("service", _services), ("network", _networks), ("secret", _secrets)):
-        yield from (f"second up: {kind} {name} {fate}" for name, fate in done(before, now).items() if fate != "same")
+        yield from (
+            f"second up: {kind} {name} {outcome}" for name, outcome in done(before, now).items() if outcome != "same"
+        )
     if before.volumes != now.volumes:
         yield "second up: the volumes changed"

@@ -13,7 +13,7 @@ from tests.lab.stacks.transitions.data_model import DISPOSABLE, FOLDERS, KINDS, 
 
 @dataclass(frozen=True)
 class Reading:
-    """What a container found in its mount, and what its service last wrote there."""
+    """The token that a container read from its mount, and the token that its service last wrote there."""
 
     node: str
     found: str
@@ -29,7 +29,7 @@ def mentions(text, name):
 
 
 def named_in(text, model):
-    """Return the kinds whose data a text names. A volume that belongs to a task goes by its service's name."""
+    """Return the kinds whose data a text mentions. A per-task volume is identified by its service's name."""
     return {kind for kind in KINDS if mentions(text, model.name(kind) if kind in PER_TASK else model.key(kind))}
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 MANAGER, WITH_DISK, WITHOUT_DISK = NODES = ("docker-app-1", "docker-infra-1", "swarmpit-mgmt")
 STACK, IMAGE, IMAGE_WITH_VOLUME = "app", "busybox:1.37.0", "192.168.2.20:5000/with-volume:1"
 
-#: The kinds of mount, by what the manual promises. These have a home; `neighbor` shares the volume of `named`.
+#: The kinds of mount, grouped by documented guarantee. These have a home; `neighbor` shares the volume of `named`.
 LOCAL = ("named", "neighbor", "bind", "data-bind", "driver-bind")
 #: These are lost with their task, which must be announced.
 PER_TASK = ("anonymous", "image")
@@ -132,8 +132,8 @@ def steps(seed, count, edits=4):
         moves = rng.sample(movable, min(2, len(movable)))
         change = _change_node(rng, model, changes, node)
         staying = [node for node in model.nodes if node in before.nodes]
-        made = [_edit(rng, model, kind, staying, number) for kind in rng.sample(KINDS, edits)]
-        found.append(Step(number, before, model, moves, (incident, node), change, made))
+        applied = [_edit(rng, model, kind, staying, number) for kind in rng.sample(KINDS, edits)]
+        found.append(Step(number, before, model, moves, (incident, node), change, applied))
     return found
 
 

@@ -1,4 +1,4 @@
-"""What the engines have at one moment."""
+"""Snapshots of the engines' state."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ SETTLE = 240
 
 @dataclass
 class Snapshot:
-    #: as the Engine API has them, by name
+    #: Engine API objects, by name
     services: dict = field(default_factory=dict)
     networks: dict = field(default_factory=dict)
     secrets: dict = field(default_factory=dict)
-    #: those that run, as on_node.py describes them, with their node; by task
+    #: running containers in the format of on_node.py, with their node; by task id
     containers: dict = field(default_factory=dict)
     #: marker and log, by (node, name)
     volumes: dict = field(default_factory=dict)
@@ -33,15 +33,15 @@ class Snapshot:
         return {task: found for task, found in self.containers.items() if found["service"] == service}
 
 
-def look(swarm):
-    answers = {node: json.loads(swarm.ssh(ADDRESS[node], f"python3 -S -c {shlex.quote(SCRIPT)}")) for node in NODES}
-    manager = answers[NODES[0]]
+def take_snapshot(swarm):
+    responses = {node: json.loads(swarm.ssh(ADDRESS[node], f"python3 -S -c {shlex.quote(SCRIPT)}")) for node in NODES}
+    manager = responses[NODES[0]]
     found = Snapshot(
         {service["Spec"]["Name"]: service for service in manager["services"]},
         {n["Name"]: n for n in manager["networks"] if n["Scope"] == "swarm" and not n["Ingress"]},
         {secret["Spec"]["Name"]: secret for secret in manager["secrets"]},
-        {c["task"]: {**c, "node": node} for node in NODES for c in answers[node]["containers"]},
-        {(node, name): volume for node in NODES for name, volume in answers[node]["volumes"].items()},
+        {c["task"]: {**c, "node": node} for node in NODES for c in responses[node]["containers"]},
+        {(node, name): volume for node in NODES for name, volume in responses[node]["volumes"].items()},
     )
     live = {task["ID"]: task for task in manager["tasks"] if task["Status"]["State"] not in ENDED}
     steady = {key for key, task in live.items() if task["Status"]["State"] == task["DesiredState"] == "running"}
@@ -55,10 +55,10 @@ def look(swarm):
 
 def settled(swarm, last=None):
     """The first snapshot in which nothing is busy, and that has the same containers as the one before it."""
-    limit, last = time.monotonic() + SETTLE, last or look(swarm)
+    limit, last = time.monotonic() + SETTLE, last or take_snapshot(swarm)
     while True:
         time.sleep(1)
-        now = look(swarm)
+        now = take_snapshot(swarm)
         if (not now.busy and now.containers == last.containers) or time.monotonic() > limit:
             return now
         last = now

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from tests.lab.stacks.transitions.model import NODES, SHARED, Model, Network, Service, Stack
 
 STACKS = 10
-#: In each step: changes to each stack's declaration, of different kinds; stacks that are changed by hand before that.
-PER_STACK, BY_HAND = 4, 7
+#: Per step: the number of edits of different kinds to each stack, and of stacks that are changed manually first.
+PER_STACK, MANUAL_CHANGES = 4, 7
 POLICIES = ("any", "on-failure", "none")
 
 
@@ -38,12 +38,14 @@ def steps(seed, count, per_stack=PER_STACK):
     found = [Step(0, Model(), model, [], [], plain=False)]
     for number in range(1, count + 1):
         before = found[-1].after
-        by_hand = [_by_hand(rng, stack) for stack in rng.sample(list(before.stacks.values()), BY_HAND)]
-        found.append(Step(number, before, *_edited(rng, before, by_hand, per_stack), plain=number % 3 == 0))
+        manual_changes = [
+            _manual_change(rng, stack) for stack in rng.sample(list(before.stacks.values()), MANUAL_CHANGES)
+        ]
+        found.append(Step(number, before, *_edited(rng, before, manual_changes, per_stack), plain=number % 3 == 0))
     return found
 
 
-def _edited(rng, before, by_hand, per_stack):
+def _edited(rng, before, manual_changes, per_stack):
     model, edits = _copy(before), []
     for stack in model.stacks.values():
         stack.earlier = stack.owned
@@ -53,10 +55,10 @@ def _edited(rng, before, by_hand, per_stack):
             trial, edit = _copy(model), rng.choice(KINDS[kind])
             stack = trial.stacks[number]
             name = stack.name
-            words = edit(rng, trial, stack, rng.choice(sorted(stack.services)))
+            description = edit(rng, trial, stack, rng.choice(sorted(stack.services)))
             if trial.is_valid() and (trial.files(), trial.settings()) != (model.files(), model.settings()):
                 model = trial
-                edits.append(f"{edit.__name__}: {name} {words}")
+                edits.append(f"{edit.__name__}: {name} {description}")
                 break
     while len(model.stacks) < STACKS:
         edits.append(f"add_stack: {_new_stack(rng, model).name}")
@@ -66,7 +68,7 @@ def _edited(rng, before, by_hand, per_stack):
     if rng.random() < 0.25:
         model.generation += 1
         edits.append(f"rotate_shared_secret: {model.generation}")
-    return model, by_hand, edits
+    return model, manual_changes, edits
 
 
 def _copy(model):
@@ -103,7 +105,7 @@ def _other_service(rng, model, service):
     return rng.choice([(name, other) for name, (_, other) in model.services().items() if other is not service])
 
 
-# Each edit gets a copy of the model, a stack in it and the key of one of its services, and says what it did. An edit that
+# Each edit gets a copy of the model, a stack in it and a service key, and returns a description. An edit that
 # changes no file, or makes the model invalid, is dropped.
 
 
@@ -270,7 +272,7 @@ KINDS = [
 ]
 
 
-def _by_hand(rng, stack):
+def _manual_change(rng, stack):
     key = rng.choice(sorted(stack.services))
     service, name = stack.services[key], f"{stack.name}_{key}"
     update = f"docker service update --detach --no-resolve-image {name}"

@@ -1,4 +1,4 @@
-"""A declaration of small stacks, and what the manual says it means. Nothing here imports the product."""
+"""A model of small stacks and their documented behaviour. Nothing here imports the product."""
 
 from __future__ import annotations
 
@@ -41,9 +41,11 @@ class Service:
     def is_valid(self):
         if "ingress" in self.ports.values() and self.tasks:
             return False  # the lab's kernel may lack IPVS; the engine reserves the port without tasks too
-        one_a_node = self.mode == "global" or self.replicas <= 1
+        one_per_node = self.mode == "global" or self.replicas <= 1
         pinned = self.mode == "global" or self.node
-        return bool(self.networks) and (one_a_node or not self.ports) and (not self.volume or (one_a_node and pinned))
+        return (
+            bool(self.networks) and (one_per_node or not self.ports) and (not self.volume or (one_per_node and pinned))
+        )
 
 
 @dataclass
@@ -56,7 +58,7 @@ class Network:
 @dataclass
 class Stack:
     name: str
-    #: what the names of its volumes begin with: its first name, if it was renamed with `renamedFrom`
+    #: the prefix of its volume names: its original name, if it was renamed with `renamedFrom`
     prefix: str
     remove_volumes: bool
     services: dict[str, Service] = field(default_factory=dict)
@@ -86,14 +88,14 @@ class Stack:
 
 @dataclass
 class Model:
-    #: by a number that stays through renames
+    #: keyed by a number that is stable across renames
     stacks: dict[int, Stack] = field(default_factory=dict)
     overlay_attachable: bool = False
     generation: int = 1
     counter: int = 0
 
     def fresh(self):
-        """A number that no name, port or value has had."""
+        """Return a number that no name, port or value has used yet."""
         self.counter += 1
         return self.counter
 
@@ -110,7 +112,7 @@ class Model:
         return {(n, stack.volume(s.volume)) for stack, s in self.services().values() if s.volume for n in s.nodes}
 
     def deleted_since(self, before):
-        """The volumes that `up` is to delete on the way from `before`: docs/volumes.md."""
+        """Return the volumes that `up` must delete when changing from `before`. See docs/volumes.md."""
         prefixes = {stack.prefix for stack in self.stacks.values()}
         removed = [stack for stack in before.stacks.values() if stack.prefix not in prefixes and stack.remove_volumes]
         kept = {volume for stack in self.stacks.values() for volume in stack.owned}

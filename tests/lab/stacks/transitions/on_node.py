@@ -1,4 +1,4 @@
-"""Runs on a node, as root: marks every volume that has no marker yet, and prints what the engine has."""
+"""Runs on a node, as root: marks every volume that has no marker yet, and prints the engine's objects."""
 
 import http.client
 import json

@@ -1,4 +1,4 @@
-"""Generated changes to stacks, mixed with changes by hand, checked against a model and the engines.
+"""Generated changes to stacks, mixed with manual changes, checked against a model and the engines.
 
 SEED, STEPS, FIRST and EDITS choose the run: docs/contributing.md.
 """
@@ -31,12 +31,12 @@ def declare(swarm, declared):
     swarm.declare(**declared.settings())
 
 
-def ours(swarm, *words):
+def cli(swarm, *words):
     return swarm.exec("proxmox-swarm", *words, check=False, timeout=1200)
 
 
 def status(swarm):
-    return json.loads(ours(swarm, "status", "--json").stdout)
+    return json.loads(cli(swarm, "status", "--json").stdout)
 
 
 def up(swarm, step, *, again=False):
@@ -44,7 +44,7 @@ def up(swarm, step, *, again=False):
     if step.plain:
         done = swarm.up("--refresh", *(["--expect-no-changes"] if again else []), check=False)
     else:
-        done = ours(swarm, "up", "--yes")
+        done = cli(swarm, "up", "--yes")
     is_empty = step.plain or "no change" in done.stdout
     return done.stdout + done.stderr if done.returncode or (again and not is_empty) else None
 
@@ -61,14 +61,14 @@ def violations(swarm, step):
     outcome = advice.plan(swarm)
     plan = outcome.plan
     if outcome.moved:  # The moved services wait for their new constraints, so the swarm does not settle.
-        original, before = before, engines.look(swarm)
+        original, before = before, engines.take_snapshot(swarm)
         yield from checks.copied(outcome.moved, original, before)
     if output := up(swarm, step):
         yield f"up failed:\n{output}"
         return
-    at_once = engines.look(swarm)
-    yield from (f"up ended before {name} ran" for name in checks.lacking(step.after, at_once))
-    now = engines.settled(swarm, at_once)
+    right_after_up = engines.take_snapshot(swarm)
+    yield from (f"up ended before {name} ran" for name in checks.lacking(step.after, right_after_up))
+    now = engines.settled(swarm, right_after_up)
     yield from checks.as_declared(step.after, now)
     yield from checks.shared_secret(step, before, now)
     yield from checks.as_planned(plan, before, now)
@@ -77,7 +77,7 @@ def violations(swarm, step):
     yield from checks.status(step.after, status(swarm), now)
     if output := up(swarm, step, again=True):
         yield f"the second up is not empty:\n{output}"
-    yield from checks.untouched(now, engines.look(swarm))
+    yield from checks.untouched(now, engines.take_snapshot(swarm))
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""Takes the requests of lego's DNS provider httpreq and passes them to pebble-challtestsrv in its own words."""
+"""Translate the requests of lego's DNS provider httpreq to the API of pebble-challtestsrv."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ PATHS = {"/present": "set-txt", "/cleanup": "clear-txt"}
 
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
-        asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        record = {"host": asked["fqdn"], "value": asked["value"]}
-        with urllib.request.urlopen(f"http://dns:8055/{PATHS[self.path]}", json.dumps(record).encode(), 10) as answer:
-            self.send_response(answer.status)
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        record = {"host": request["fqdn"], "value": request["value"]}
+        with urllib.request.urlopen(f"http://dns:8055/{PATHS[self.path]}", json.dumps(record).encode(), 10) as response:
+            self.send_response(response.status)
         self.end_headers()
 
 
