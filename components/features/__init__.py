@@ -1,7 +1,7 @@
 """The list of host features. Plans, exclusions and ``forget-host`` read it too, so this module does not import Pulumi.
 
 Each feature has a module of the same name in this package, which declares the feature's resources in
-``before_join(node, after)`` or ``after_join(node, after)``. docs/contributing.md shows how to add a feature.
+``before_join(node, after)`` or ``after_join(node, after)``. To add a feature, see docs/contributing/README.md.
 """
 
 from __future__ import annotations

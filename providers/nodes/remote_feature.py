@@ -1,4 +1,7 @@
-"""``RemoteFeature``: a host feature that consists of one program in ``host/remote/features``. See docs/contributing.md."""
+"""``RemoteFeature``: a host feature that consists of one program in ``host/remote/features``.
+
+See docs/contributing/README.md.
+"""
 
 from __future__ import annotations
 

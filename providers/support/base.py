@@ -1,7 +1,7 @@
 """The inputs that locate a node or a swarm, and the functions that providers use to reach them and to report.
 
 A resource declares its inputs once, as a ``TypedDict`` that is generic in ``S``. The resource's constructor takes it with
-``S = Input[str]``. The provider gets it with ``S = str``, extended by the outputs. See docs/contributing.md.
+``S = Input[str]``. The provider gets it with ``S = str``, extended by the outputs. See docs/contributing/README.md.
 """
 
 from __future__ import annotations

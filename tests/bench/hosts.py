@@ -1,4 +1,4 @@
-"""Three running hosts to a served page, compared with Ansible. docs/performance.md describes the method."""
+"""Three running hosts to a served page, compared with Ansible. See docs/contributing/benchmarks.md."""
 
 from __future__ import annotations
 

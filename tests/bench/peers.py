@@ -1,4 +1,4 @@
-"""Everyday commands, each compared with its usual alternative. docs/performance.md describes the method."""
+"""Everyday commands, each compared with its usual alternative. See docs/contributing/benchmarks.md."""
 
 from __future__ import annotations
 

@@ -93,8 +93,9 @@ def test_link_targets_exist(page: Path) -> None:
 
 
 def test_every_page_is_in_the_table_of_the_readme() -> None:
-    readme = MANUAL[0].read_text()
-    assert [relative(page) for page in MANUAL[1:] if f"]({relative(page)})" not in readme] == []
+    index = ROOT / "docs" / "README.md"
+    linked = {index.parent / target for target in re.findall(r"\]\((\S+\.md)\)", index.read_text())}
+    assert set(MANUAL[1:]) - linked == {index}
 
 
 #: A forced leave bypasses the managers: a manager would stay in Raft as a dead member.

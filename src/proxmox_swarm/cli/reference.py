@@ -1,4 +1,7 @@
-"""Generate the command reference, docs/commands.md, from the commands' help."""
+"""Generate docs/commands.md from the commands' help.
+
+With the argument ``lab``, generate docs/contributing/lab-commands.md.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +22,10 @@ from proxmox_swarm.cli.options import DEFAULT_STACK_HELP, STACK_HELP
 INTRODUCTION = """\
 # Commands
 
-This page lists every command of `proxmox-swarm` and `lab`. `proxmox-swarm COMMAND --help` prints the same text.
-The page is generated from the commands: see [Contributing](contributing.md).
+<!-- Generated: see contributing/README.md. -->
+
+This page lists every command of `proxmox-swarm`. `proxmox-swarm COMMAND --help` prints the same text.
+For the `lab` command, see [Lab](lab.md#commands).
 
 ## The `--stack` option
 
@@ -29,11 +34,20 @@ that runs on the cluster. `--stack` always selects a Pulumi stack. Unless a comm
 `$PROXMOX_SWARM_STACK`, else the lab if the lab is in use, else the only stack that is set up. For the details, see
 [Operations](operations.md).
 """
+LAB_INTRODUCTION = """\
+# Lab commands
+
+<!-- Generated: see README.md. -->
+
+This page lists every command of `lab`, which controls the [lab](../lab.md). `lab COMMAND --help` prints the same text.
+
+## Control the lab
+"""
 _STACK_LINK = "The [Pulumi stack](#the---stack-option)."
 
 
 def markdown() -> str:
-    """Return the whole page."""
+    """Return the page of the ``proxmox-swarm`` command."""
     root: Any = typer.main.get_command(main.app)
     blocks = [INTRODUCTION.rstrip(), "## Overview"]
     for title, entries in GROUPS.items():
@@ -43,8 +57,12 @@ def markdown() -> str:
         blocks.append(f"## {title}")
         for name in entries:
             blocks += _sections(root.commands[name], f"proxmox-swarm {name}")
-    blocks += ["## Control the lab", *_sections(_lab_command(), "lab")]
     return "\n\n".join(blocks) + "\n"
+
+
+def lab_markdown() -> str:
+    """Return the page of the ``lab`` command."""
+    return "\n\n".join([LAB_INTRODUCTION.rstrip(), *_sections(_lab_command(), "lab")]) + "\n"
 
 
 def _lab_command() -> Any:
@@ -93,4 +111,4 @@ def _escape(text: str) -> str:
 
 
 if __name__ == "__main__":
-    sys.stdout.write(markdown())
+    sys.stdout.write(lab_markdown() if sys.argv[1:] == ["lab"] else markdown())

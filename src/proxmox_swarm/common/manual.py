@@ -5,14 +5,23 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Iterator
-from contextlib import suppress
+from pathlib import Path
 
 from proxmox_swarm.common import shipped
 from proxmox_swarm.common.errors import CommandError
 
 _PATH = re.compile(r"(?<![\w/])docs/([a-z-]+)\.md(#[\w-]+)?")
-#: Pages that took over sections of another page. Files in users' projects still name the other page.
-_SPLIT_INTO = {"stacks": "shipped-stacks"}
+#: The name of the page that lists all other pages.
+INDEX = "index"
+#: Former names of pages and sections, with their present names. Files in users' projects contain the former names.
+_RENAMED: dict[str, str] = {}
+#: Pages that took over sections of another page, under the same headings.
+_SPLIT_INTO = {
+    "commands": "lab-commands",
+    "lab": "lab-internals",
+    "performance": "benchmarks",
+    "stacks": "shipped-stacks",
+}
 
 
 def page(name: str) -> str:
@@ -26,31 +35,71 @@ def with_references(text: str) -> str:
 
 
 def titles() -> dict[str, str]:
-    """Return the title of each page, by page name."""
-    files = sorted(shipped.folder("docs").glob("*.md"))
-    return {file.stem: next(_headings(file.read_text("utf-8").splitlines()))[2] for file in files}
+    """Return the title of each page, by page name, in the order of the index page."""
+    files = _files()
+    links = re.findall(r"\]\((\S+\.md)\)", files[INDEX].read_text("utf-8"))
+    names = [INDEX, *(_name(files[INDEX].parent / link) for link in links)]
+    return {name: next(_headings(_lines(files[name])))[2] for name in names}
 
 
 def read(name: str) -> str:
-    """Return the Markdown of a page or section. ``docs/`` and ``.md`` in the name are optional. Raises CommandError."""
-    path, _, section = name.partition("#")
-    stem = path.removeprefix("docs/").removesuffix(".md")
-    files = {file.stem: file for file in shipped.folder("docs").glob("*.md")}
-    if stem not in files:
-        raise CommandError(f"the manual has no page {stem!r}. {_choices(stem, sorted(files))}")
-    lines = files[stem].read_text("utf-8").splitlines()
+    """Return the Markdown of a page or section. A page's path works as its name too. Raises CommandError."""
+    file, section = _find(name)
+    lines = _lines(file)
     if not section:
         return "\n".join(lines)
-    headings = list(_headings(lines))
-    anchors = [re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for _, _, title in headings]
-    if section not in anchors:
-        if stem in _SPLIT_INTO:
-            with suppress(CommandError):
-                return read(f"{_SPLIT_INTO[stem]}#{section}")
-        raise CommandError(f"page {stem} has no section {section!r}. {_choices(section, anchors)}")
-    (start, level, _), *later = headings[anchors.index(section) :]
+    (start, level, _), *later = list(_headings(lines))[_anchors(file).index(section) :]
     end = next((line for line, other, _ in later if other <= level), len(lines))
     return "\n".join(lines[start:end]).rstrip()
+
+
+def linked_page(source: str, link: str) -> str | None:
+    """Return the name of the page that a relative link in ``source`` leads to, or None if it leaves the manual."""
+    target = (_find(source)[0].parent / link).resolve()
+    return _name(target) if target.is_relative_to(_root()) else None
+
+
+def _find(name: str) -> tuple[Path, str]:
+    """Return the file that has a page or section now, and the section's anchor. Raises CommandError."""
+    files = _files()
+    by_path = {file.relative_to(_root()).with_suffix("").as_posix(): stem for stem, file in files.items()}
+    path, _, section = name.partition("#")
+    path = path.removeprefix("docs/").removesuffix(".md")
+    stem = by_path.get(path, path)
+    if renamed := _RENAMED.get(f"{stem}#{section}"):
+        stem, _, section = renamed.partition("#")
+    elif renamed := _RENAMED.get(stem):
+        stem, _, whole_page = renamed.partition("#")
+        section = section or whole_page
+    if stem not in files:
+        raise CommandError(f"the manual has no page {stem!r}. {_choices(stem, sorted(files))}")
+    for file in files[stem], files[_SPLIT_INTO.get(stem, stem)]:
+        if not section or section in _anchors(file):
+            return file, section
+    raise CommandError(f"page {stem} has no section {section!r}. {_choices(section, _anchors(files[stem]))}")
+
+
+def _root() -> Path:
+    return shipped.folder("docs").resolve()
+
+
+def _files() -> dict[str, Path]:
+    return {_name(file): file for file in _root().rglob("*.md")}
+
+
+def _name(file: Path) -> str:
+    """Return a page's name, which does not include its folder. A subfolder's README has the name of that folder."""
+    if file.stem != "README":
+        return file.stem
+    return INDEX if file.parent == _root() else file.parent.name
+
+
+def _lines(file: Path) -> list[str]:
+    return file.read_text("utf-8").splitlines()
+
+
+def _anchors(file: Path) -> list[str]:
+    return [re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for _, _, title in _headings(_lines(file))]
 
 
 def _headings(lines: list[str]) -> Iterator[tuple[int, int, str]]:

@@ -26,7 +26,7 @@ from proxmox_swarm.settings.reference_examples import COMPLETE, SECTION_EXAMPLES
 
 INTRODUCTION = f"""# Settings
 
-<!-- Generated: see contributing.md. -->
+<!-- Generated: see contributing/README.md. -->
 
 The settings of a cluster are in its stack file, `Pulumi.<stack>.yaml`. Each top-level key goes under `config:`, with the prefix `swarm:`. `proxmox-swarm setup` writes this file for you. The following file declares three managers and one Docker stack:
 

@@ -11,21 +11,23 @@ from typer.testing import CliRunner
 from proxmox_swarm.cli import main
 from proxmox_swarm.cli.command_table import COMMANDS
 from proxmox_swarm.cli.examples import EXAMPLES
-from proxmox_swarm.cli.reference import markdown
+from proxmox_swarm.cli.reference import lab_markdown, markdown
 
 PAGE = Path(__file__).parents[3] / "docs" / "commands.md"
 
 
 def test_the_page_is_up_to_date():
     assert PAGE.read_text() == markdown(), "run: python -m proxmox_swarm.cli.reference > docs/commands.md"
+    lab_page = PAGE.parent / "contributing" / "lab-commands.md"
+    assert lab_page.read_text() == lab_markdown(), f"run: python -m proxmox_swarm.cli.reference lab > {lab_page}"
 
 
 def test_the_page_has_exactly_the_visible_commands():
-    headings = re.findall(r"^### (.+)", markdown(), re.MULTILINE)
+    headings = re.findall(r"^### (.+)", markdown() + lab_markdown(), re.MULTILINE)
     visible = {name for name, entry in COMMANDS.items() if entry.summary}
     assert {words.split()[1] for words in headings if words.startswith("proxmox-swarm")} == visible
     assert {"proxmox-swarm stacks rollback", "lab exec", "lab fault clear"} <= {*headings}
-    assert "--in-lab" not in markdown()
+    assert "--in-lab" not in markdown() + lab_markdown()
 
 
 @pytest.mark.parametrize("words", EXAMPLES)

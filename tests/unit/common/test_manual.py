@@ -14,7 +14,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project import new_project
 
 ROOT = Path(__file__).parents[3]
-PATH = re.compile(r"\bdocs/[a-z-]+\.md")
+PATH = re.compile(r"\bdocs/[\w/-]+\.md")
 REFERENCE = re.compile(r"""(?:`proxmox-swarm docs |manual\.page\(["'])([a-z][\w#-]+)""")
 SOURCES = [path for top in ("src", "components", "providers") for path in (ROOT / top).rglob("*.py")]
 
@@ -24,7 +24,8 @@ def docs(*args):
 
 
 def test_docs_without_a_page_lists_all_pages():
-    assert {line.split()[0] for line in docs().splitlines()} == {page.stem for page in (ROOT / "docs").glob("*.md")}
+    pages = [page.stem for page in (ROOT / "docs").rglob("*.md") if page.stem != "README"]
+    assert sorted(line.split()[0] for line in docs().splitlines()) == sorted([*pages, "index", "contributing"])
 
 
 @pytest.mark.parametrize("name", ["stacks", "stacks.md", "docs/stacks.md"])

@@ -33,6 +33,6 @@ def docs(
     elif sys.stdout.isatty():
         from proxmox_swarm.cli.output.manual_page import print_page  # slow to import
 
-        print_page(manual.read(page))
+        print_page(manual.read(page), page)
     else:
         say(manual.read(page))

@@ -8,8 +8,10 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.markdown import Markdown, TableElement
 from rich.table import Table
 
-#: A link within the manual: text, page, section.
-_LINK = re.compile(r"\[([^\]]+)\]\((?:([a-z-]+)\.md)?(#[\w-]+)?\)")
+from proxmox_swarm.common import manual
+
+#: A relative link: text, path of a Markdown file, section.
+_LINK = re.compile(r"\[([^\]]+)\]\(([\w./-]+\.md)?(#[\w-]+)?\)")
 
 
 class _Table(TableElement):
@@ -26,7 +28,13 @@ class _Page(Markdown):
     elements = {**Markdown.elements, "table_open": _Table}  # noqa: RUF012 - a class variable of Markdown
 
 
-def print_page(text: str) -> None:
-    """Print a Markdown page. Each link to another page is followed by the `docs` command that shows that page."""
-    text = _LINK.sub(lambda link: f"{link[1]} (`docs {link[2]}{link[3] or ''}`)" if link[2] else link[1], text)
-    Console().print(_Page(text, hyperlinks=False))
+def print_page(text: str, name: str = manual.INDEX) -> None:
+    """Print the Markdown of page ``name``. Each link to another page is followed by the command that shows it."""
+
+    def with_command(link: re.Match[str]) -> str:
+        if not link[2]:
+            return link[1]
+        target = manual.linked_page(name, link[2])
+        return f"{link[1]} (`docs {target}{link[3] or ''}`)" if target else link[0]
+
+    Console().print(_Page(_LINK.sub(with_command, text), hyperlinks=False))

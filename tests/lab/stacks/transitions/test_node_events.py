@@ -1,6 +1,6 @@
 """Generated node events and edits, with a service for every kind of mount. Each container checks its own data.
 
-SEED, STEPS, FIRST and EDITS choose the run: docs/contributing.md.
+SEED, STEPS, FIRST and EDITS choose the run: docs/contributing/README.md.
 """
 
 from __future__ import annotations

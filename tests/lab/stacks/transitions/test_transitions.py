@@ -1,6 +1,6 @@
 """Generated changes to stacks, mixed with manual changes, checked against a model and the engines.
 
-SEED, STEPS, FIRST and EDITS choose the run: docs/contributing.md.
+SEED, STEPS, FIRST and EDITS choose the run: docs/contributing/README.md.
 """
 
 from __future__ import annotations
