@@ -14,7 +14,9 @@ _PATH = re.compile(r"(?<![\w/])docs/([a-z-]+)\.md(#[\w-]+)?")
 #: The name of the page that lists all other pages.
 INDEX = "index"
 #: Former names of pages and sections, with their present names. Files in users' projects contain the former names.
-_RENAMED: dict[str, str] = {}
+_RENAMED = {
+    "changing-stacks": "stacks#rename-services-and-change-networks",
+}
 #: Pages that took over sections of another page, under the same headings.
 _SPLIT_INTO = {
     "commands": "lab-commands",
