@@ -41,7 +41,7 @@ EXAMPLES = {
         "Run a maintenance command": "proxmox-swarm run shop_web --stack prod -- ./manage.py clearsessions"
     },
     "proxmox-swarm status": {"Watch the cluster during a change": "proxmox-swarm status --stack prod --watch"},
-    "proxmox-swarm stacks add": {"Add the ready-made Traefik stack": "proxmox-swarm stacks add traefik --stack prod"},
+    "proxmox-swarm stacks add": {"Add the shipped Traefik stack": "proxmox-swarm stacks add traefik --stack prod"},
     "proxmox-swarm stacks down": {"Remove the Docker stack shop": "proxmox-swarm stacks down shop --stack prod"},
     "proxmox-swarm stacks rollback": {
         "Show what a rollback would change": "proxmox-swarm stacks rollback shop --dry-run --stack prod",

@@ -30,7 +30,7 @@ def add_command(
         list[str] | None,
         typer.Argument(
             metavar="[NAME]...",
-            help="A ready-made stack, or your own Docker Compose project in stacks/NAME/.",
+            help="A shipped stack, or your own Docker Compose project in stacks/NAME/.",
             autocompletion=lambda: list(_shipped()),
         ),
     ] = None,
@@ -55,7 +55,7 @@ def add_command(
 ) -> None:
     """Add a Docker stack to the project, with the settings that it needs.
 
-    Without a name, lists the ready-made stacks. Nothing is deployed until the next `up`.
+    Without a name, lists the shipped stacks. Nothing is deployed until the next `up`.
     """
     if not stack_names:
         summaries = _shipped()

@@ -16,6 +16,8 @@ INDEX = "index"
 #: Former names of pages and sections, with their present names. Files in users' projects contain the former names.
 _RENAMED = {
     "changing-stacks": "stacks#rename-services-and-change-networks",
+    "shipped-stacks#add-a-ready-made-stack": "shipped-stacks#add-a-shipped-stack",
+    "verification#ready-made-docker-stacks-and-examples": "verification#shipped-docker-stacks-and-examples",
 }
 #: Pages that took over sections of another page, under the same headings.
 _SPLIT_INTO = {

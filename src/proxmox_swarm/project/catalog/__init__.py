@@ -1,1 +1,1 @@
-"""The catalog of ready-made Docker stacks, and the changes that adding a stack makes to a project."""
+"""The catalog of shipped Docker stacks, and the changes that adding a stack makes to a project."""

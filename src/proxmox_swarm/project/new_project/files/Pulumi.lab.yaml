@@ -24,4 +24,4 @@ config:
   swarm:cluster:
     keepOldVersions: 1 # old versions to keep of each secret and config, for `stacks rollback`
   swarm:stacks:
-    web: {readAs: compose} # deploys stacks/web/compose.yaml; `proxmox-swarm stacks add` lists ready-made stacks
+    web: {readAs: compose} # deploys stacks/web/compose.yaml; `proxmox-swarm stacks add` lists shipped stacks
