@@ -16,7 +16,11 @@ INDEX = "index"
 #: Former names of pages and sections, with their present names. Files in users' projects contain the former names.
 _RENAMED = {
     "changing-stacks": "stacks#rename-services-and-change-networks",
+    "compose#restarts-after-an-upgrade": "upgrade#restarts-after-an-upgrade",
+    "nodes#upgrade-from-proxmox-ve-8-to-9": "upgrade#from-eb5a9b3-or-7ecccf1",
+    "operations#upgrade-proxmox-swarm": "upgrade",
     "shipped-stacks#add-a-ready-made-stack": "shipped-stacks#add-a-shipped-stack",
+    "ssh-keys#clusters-created-by-an-earlier-version": "upgrade#from-eb5a9b3-or-7ecccf1",
     "verification#ready-made-docker-stacks-and-examples": "verification#shipped-docker-stacks-and-examples",
 }
 #: Pages that took over sections of another page, under the same headings.
