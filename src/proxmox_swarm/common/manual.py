@@ -22,6 +22,8 @@ _RENAMED = {
     "shipped-stacks#add-a-ready-made-stack": "shipped-stacks#add-a-shipped-stack",
     "ssh-keys#clusters-created-by-an-earlier-version": "upgrade#from-eb5a9b3-or-7ecccf1",
     "verification#ready-made-docker-stacks-and-examples": "verification#shipped-docker-stacks-and-examples",
+    "verification#results": "verification#what-has-been-verified",
+    "verification#test-environment": "verification#what-has-been-verified",
 }
 #: Pages that took over sections of another page, under the same headings.
 _SPLIT_INTO = {
