@@ -20,6 +20,7 @@ _RENAMED = {
     "nodes#upgrade-from-proxmox-ve-8-to-9": "upgrade#from-eb5a9b3-or-7ecccf1",
     "operations#upgrade-proxmox-swarm": "upgrade",
     "shipped-stacks#add-a-ready-made-stack": "shipped-stacks#add-a-shipped-stack",
+    "shipped-stacks#restore-a-volume": "backups#restore-data",
     "ssh-keys#clusters-created-by-an-earlier-version": "upgrade#from-eb5a9b3-or-7ecccf1",
     "verification#ready-made-docker-stacks-and-examples": "verification#shipped-docker-stacks-and-examples",
     "verification#results": "verification#what-has-been-verified",
