@@ -17,10 +17,12 @@ INDEX = "index"
 _RENAMED = {
     "changing-stacks": "stacks#rename-services-and-change-networks",
     "compose#restarts-after-an-upgrade": "upgrade#restarts-after-an-upgrade",
+    "compose#syntax-of-envfile": "compose#syntax-of-env-files",
     "nodes#upgrade-from-proxmox-ve-8-to-9": "upgrade#from-eb5a9b3-or-7ecccf1",
     "operations#upgrade-proxmox-swarm": "upgrade",
     "shipped-stacks#add-a-ready-made-stack": "shipped-stacks#add-a-shipped-stack",
     "shipped-stacks#restore-a-volume": "backups#restore-data",
+    "shipped-stacks#update-the-backup-and-dump-services": "shipped-stacks#upgrade-a-copy",
     "ssh-keys#clusters-created-by-an-earlier-version": "upgrade#from-eb5a9b3-or-7ecccf1",
     "verification#ready-made-docker-stacks-and-examples": "verification#shipped-docker-stacks-and-examples",
     "verification#results": "verification#what-has-been-verified",

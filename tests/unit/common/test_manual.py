@@ -53,6 +53,39 @@ def test_the_reference_in_an_older_copy_of_a_shipped_stack_still_works(stack):
     assert manual.read(f"stacks#{stack}") == manual.read(f"shipped-stacks#{stack}")
 
 
+@pytest.mark.parametrize(
+    ("name", "heading"),
+    [
+        ("contributing", "# Contributing"),
+        ("docs/contributing.md#tests", "## Tests"),
+        ("architecture", "# Architecture"),
+        ("changing-stacks", "## Rename services and change networks"),
+        ("changing-stacks#when-one-service-fails", "### When one service fails"),
+        ("commands#lab-exec", "### lab exec"),
+        ("lab#times-without-kvm", "### Times without KVM"),
+        ("performance#method", "## Method"),
+        ("operations#upgrade-proxmox-swarm", "# Upgrade proxmox-swarm"),
+    ],
+)
+def test_old_page_names_still_work(name, heading):
+    assert docs(name).splitlines()[0] == heading
+
+
+def test_every_renamed_section_exists():
+    assert all(manual.read(name) for name in manual._RENAMED)
+
+
+def test_the_listing_ends_with_the_pages_for_contributors():
+    names = [line.split()[0] for line in docs().splitlines()]
+    pages = {page.stem for page in (ROOT / "docs" / "contributing").glob("*.md")} - {"README"}
+    assert set(names[names.index("contributing") + 1 :]) == pages
+
+
+def test_links_between_folders_show_the_page_name(capsys):
+    print_page("[A](README.md#tests) [B](../lab.md) [C](../../examples/app/README.md)", "architecture")
+    assert re.findall(r"docs ([\w#]+)", capsys.readouterr().out) == ["contributing#tests", "lab"]
+
+
 def test_a_narrow_terminal_cuts_no_word_and_names_linked_pages(capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "40")
     print_page(f"[More](lab.md#faults)\n\n| a | b |\n|---|---|\n| `{'x' * 70}` | y |\n")
