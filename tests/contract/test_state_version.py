@@ -21,10 +21,13 @@ from proxmox_swarm.providers.workloads.generated import Generated
 recorded.read_sync()
 Generated("password", length=20, number=1)
 """
+NODES = "swarm:nodes: {one: {role: manager, address: one.test, hostKey: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI%s}}"
 
 
 def test_a_newer_state_is_not_changed(project):
     (project / "__main__.py").write_text(PROGRAM)
+    file = project / "Pulumi.prod.yaml"
+    file.write_text(file.read_text().replace("swarm:a: b", NODES % ("A" * 43)))
     if not (project / ".venv").exists():
         (project / ".venv").symlink_to(sys.prefix)
     use_environment("prod", os.environ)

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from rich.console import Console
 
-from proxmox_swarm.cli.commands import status as status_command
+from proxmox_swarm.cli.output import status_json
 from proxmox_swarm.cli.output.next_step import next_step
 from proxmox_swarm.cli.output.nodes_table import nodes_table
 from proxmox_swarm.common.errors import CommandError
@@ -44,7 +44,7 @@ def pi():
 def test_status_shows_the_hostname_and_architecture_of_a_host():
     table = nodes_table([node("vm"), pi()])
     assert [row[table.columns.index("HOST")] for row in table.rows] == ["pve01", "raspberrypi (aarch64)"]
-    found = status_command._node(pi())
+    found = status_json._node(pi())
     assert [found[key] for key in ("host", "vmId", "hostname", "architecture")] == [
         None,
         None,
