@@ -60,12 +60,12 @@ test: $(READY)
 	  { status=$$?; [ $$status != 5 ] || echo "make test: no test has '$(WHAT)' in its path or name" >&2; exit $$status; }
 else
 test: test-quick ## Run lint, unit and contract tests, and two end-to-end tests in the lab (needs root; WHAT="rolling update": only the tests on that topic)
-	@$(SUDO) $(PYTEST) $(PARALLEL) 2 --verbose -m end_to_end tests/lab/journeys tests/contract
+	@$(SUDO) $(PYTEST) $(PARALLEL) 2 --verbose --fail-on-skip -m end_to_end tests/lab/journeys tests/contract
 endif
 
 test-quick: lint ## Run lint, unit tests and the quick contract tests, without a lab
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
-	@$(SUDO) $(PYTEST) $(WITHOUT_LAB) -m "not slow and not end_to_end"
+	@$(SUDO) $(PYTEST) $(WITHOUT_LAB) --fail-on-skip -m "not slow and not end_to_end"
 
 test-changed: $(READY) ## Run the slow tests for the files changed since BASE (default: upstream, otherwise HEAD; LIST=1: only list them)
 	@$(TIER) changed --base "$(BASE)"
@@ -90,10 +90,10 @@ test-transitions: $(READY) ## Apply generated changes to Docker stacks and nodes
 test-compose: toolchain ## Compare generated Compose projects with Docker Compose (SEED=1 CASES=2000; FOLDER=path: the projects below it instead)
 	@$(RUN) tests.oracle $(SEED:%=--seed %) $(CASES:%=--cases %) --folder "$(FOLDER)"
 
-test-python: $(READY) ## Run the unit and contract tests on Python 3.13, from PATH or from conda-forge
+test-python: $(READY) ## Run the unit and contract tests on Python 3.15, from PATH or from conda-forge
 	@$(SUDO) $(BIN)/proxmox-swarm prepare
-	@python=$$(./tests/tiers/python.sh 3.13) && $(MAKE) --no-print-directory venv VENV=.venv-3.13 PYTHON=$$python
-	@$(SUDO) .venv-3.13/bin/pytest $(WITHOUT_LAB) -m "not slow"
+	@python=$$(./tests/tiers/python.sh 3.15) && $(MAKE) --no-print-directory venv VENV=.venv-3.15 PYTHON=$$python
+	@$(SUDO) .venv-3.15/bin/pytest $(WITHOUT_LAB) -m "not slow"
 
 coverage: $(READY) ## Report line and branch coverage of `make test`, including the provider process (no minimum is enforced)
 	@$(SUDO) rm -rf .test-results/coverage

@@ -17,8 +17,8 @@ pytestmark = pytest.mark.end_to_end
 __all__ = ["project"]
 
 #: Each service is a file with its version.
-PROGRAM = """
-import pathlib, pulumi
+PROVIDER = """
+import pathlib
 from pulumi.dynamic import *
 from proxmox_swarm.providers.workarounds import init_failed
 
@@ -42,6 +42,11 @@ class Provider(ResourceProvider):
 
     def delete(self, id, props):
         pathlib.Path("swarm", id).unlink()
+"""
+PROGRAM = """
+import pathlib, pulumi
+from pulumi.dynamic import Resource
+from provider import Provider
 
 class Service(Resource, module="swarm", name="Service"):
     pass
@@ -69,6 +74,7 @@ else:
 
 def test_a_second_run_excludes_failed_services_and_their_dependents(project):
     (project / "__main__.py").write_text(PROGRAM)
+    (project / "provider.py").write_text(PROVIDER)
     (project / "swarm").mkdir()
     if not (project / ".venv").exists():
         (project / ".venv").symlink_to(sys.prefix)

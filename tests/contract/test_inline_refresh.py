@@ -14,11 +14,9 @@ from tests.contract.test_plain_pulumi import project
 __all__ = ["project"]
 
 #: The resource is the file `thing`, which is declared to say "declared".
-PROGRAM = """
-import os, pathlib, pulumi
+PROVIDER = """
+import pathlib
 from pulumi.dynamic import *
-from proxmox_swarm.components.internal import recorded, refresh_verdict
-from proxmox_swarm.settings.run_options import RunOptions
 
 class Provider(ResourceProvider):
     def create(self, props):
@@ -33,6 +31,13 @@ class Provider(ResourceProvider):
 
     def update(self, id, olds, news):
         return UpdateResult(self.create(news).outs)
+"""
+PROGRAM = """
+import os, pathlib, pulumi
+from pulumi.dynamic import Resource
+from provider import Provider
+from proxmox_swarm.components.internal import recorded, refresh_verdict
+from proxmox_swarm.settings.run_options import RunOptions
 
 class Thing(Resource):
     pass
@@ -51,6 +56,7 @@ NULL_LISTENER = SimpleNamespace(feed=lambda line: None)
 
 def test_a_drift_stops_the_program_and_only_up_stores_it(project):
     (project / "__main__.py").write_text(PROGRAM)
+    (project / "provider.py").write_text(PROVIDER)
     if not (project / ".venv").exists():
         (project / ".venv").symlink_to(sys.prefix)
     use_environment("prod", os.environ)

@@ -19,8 +19,8 @@ from proxmox_swarm.toolchain import versions
 pytestmark = pytest.mark.end_to_end
 
 #: The resource's read creates the file `refreshed`, which shows that a refresh ran.
-PROGRAM = """
-import os, pathlib, pulumi
+PROVIDER = """
+import pathlib
 from pulumi.dynamic import *
 
 class Provider(ResourceProvider):
@@ -30,6 +30,11 @@ class Provider(ResourceProvider):
     def read(self, id, props):
         pathlib.Path("refreshed").touch()
         return ReadResult(id, props)
+"""
+PROGRAM = """
+import os, pathlib, pulumi
+from pulumi.dynamic import Resource
+from provider import Provider
 
 class Thing(Resource):
     pass
@@ -66,6 +71,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder = tmp_path / "project"
     new_project.write(folder)
     (folder / "__main__.py").write_text(PROGRAM)
+    (folder / "provider.py").write_text(PROVIDER)
     (folder / "Pulumi.yaml").write_text("name: swarm\nruntime: {name: python, options: {virtualenv: .venv}}\n")
     monkeypatch.chdir(folder)
     for stack, token in (("prod", TOKEN), ("staging", "other")):

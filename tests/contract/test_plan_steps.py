@@ -15,8 +15,8 @@ pytestmark = pytest.mark.end_to_end
 
 __all__ = ["project"]
 
-PROGRAM = """
-import pathlib, pulumi
+PROVIDER = """
+import pathlib
 from pulumi.dynamic import *
 
 class Provider(ResourceProvider):
@@ -26,6 +26,11 @@ class Provider(ResourceProvider):
 
     def create(self, props):
         return CreateResult("id", props)
+"""
+PROGRAM = """
+import pathlib, pulumi
+from pulumi.dynamic import Resource
+from provider import Provider
 
 class Network(Resource, module="swarm", name="Network"):
     pass
@@ -42,6 +47,7 @@ for name in ("stays", f"web{version}"):
 
 def test_a_service_that_is_renamed_while_its_network_is_replaced_is_listed_as_removed(project):
     (project / "__main__.py").write_text(PROGRAM)
+    (project / "provider.py").write_text(PROVIDER)
     if not (project / ".venv").exists():
         (project / ".venv").symlink_to(sys.prefix)
     (project / "version").write_text("1")

@@ -8,7 +8,7 @@ from tests.tiers import areas
 from tests.tiers.results import ROOT
 from tests.upgrade.released import RELEASES
 
-WITHOUT_LAB = {"quick": ["test-quick"], "python-3.13": ["test-python"]}
+WITHOUT_LAB = {"quick": ["test-quick"], "python-3.15": ["test-python"]}
 UPGRADES = {f"{areas.UPGRADE}-{release}": ["test-upgrade", f"FROM={release}"] for release in RELEASES}
 TARGETS = {**WITHOUT_LAB, **UPGRADES}
 

@@ -3,7 +3,6 @@
 import functools
 import hashlib
 import os
-import shutil
 import subprocess
 import threading
 from http.server import HTTPServer, SimpleHTTPRequestHandler
@@ -11,13 +10,17 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 import pytest
 import yaml
 
+from proxmox_swarm.lab import prerequisites
 from proxmox_swarm.lab.image.build import BuildError
 from proxmox_swarm.lab.qemu import repository, stock_image
 from proxmox_swarm.lab.qemu.tools import run
 
+pytestmark = pytest.mark.vms
 
-def needs(*programs):
-    return pytest.mark.skipif(not all(map(shutil.which, programs)), reason=f"needs {', '.join(programs)}")
+
+@pytest.fixture(scope="module", autouse=True)
+def _programs():
+    prerequisites.install(print, prerequisites.FOR_REAL_VMS)
 
 
 @pytest.fixture
@@ -34,7 +37,6 @@ def publish(folder, digest):
     (folder / "SHA512SUMS").write_text(f"{'0' * 128}  other.qcow2\n{digest}  {stock_image.NAME}\n")
 
 
-@needs("qemu-img")
 def test_the_published_image_becomes_a_raw_disk(served, tmp_path):
     folder, url = served
     content = os.urandom(1 << 16)
@@ -54,7 +56,6 @@ def test_an_image_with_another_digest_is_refused(served, tmp_path):
     assert not (tmp_path / "image").exists()
 
 
-@needs("gpg", "gpg-agent", "apt-get")
 def test_apt_accepts_a_rebuilt_repository_with_the_first_key_but_not_a_changed_one(served, tmp_path):
     folder, url = served
     tree, archive, secret = tmp_path / "tree", folder / "debian", tmp_path / "secret"
