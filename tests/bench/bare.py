@@ -66,7 +66,7 @@ def ssh_config(user: str, key: Path, known_hosts: Path) -> str:
     )
 
 
-class Site:
+class BareMachines:
     """Machines that are ready to be switched on, and an SSH configuration that has their host keys pinned."""
 
     def __init__(self, work: Path, hosts: Sequence[Host], machines: Machines, base: Path) -> None:
@@ -91,13 +91,13 @@ class Site:
 
 
 @asynccontextmanager
-async def site(work: Path, hosts: Sequence[Host]) -> AsyncIterator[Site]:
+async def site(work: Path, hosts: Sequence[Host]) -> AsyncIterator[BareMachines]:
     """Prepare the machines and their network. Call it inside :func:`isolated`."""
     base = image.ensure(lambda _: None).path
     network = Network()
     await network.start()
     machines = Machines(work / "run", network)
-    bare_site = Site(work, hosts, machines, base)
+    bare_site = BareMachines(work, hosts, machines, base)
     await _add_docker_sdk(work / "sdk", base, [spec.volume for spec in bare_site.specs])
     try:
         yield bare_site

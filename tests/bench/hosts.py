@@ -19,7 +19,7 @@ from proxmox_swarm.project import new_project
 from tests.bench import bare, outcome, peer, peers
 from tests.lab.hosts.fleet import Fleet
 from tests.lab.hosts.workstation import NGINX, Workstation
-from tests.lab.support import Site
+from tests.lab.support import LabShell
 
 ROWS = {
     "served": ("three running hosts to a served page", "Ansible", 0.5),
@@ -52,7 +52,7 @@ def main(args: argparse.Namespace) -> None:
     peer_times: peers.Times = defaultdict(list)
     work = Path(tempfile.mkdtemp(prefix="proxmox-swarm-bench-", dir="/var/tmp"))
     try:
-        fleet = Fleet(Site(work / "lab"), work / "unused")
+        fleet = Fleet(LabShell(work / "lab"), work / "unused")
         for number in range(1, args.rounds + 1):
             for side, prepare in ((product_times, _prepare_product), (peer_times, _prepare_ansible)):
                 for row, seconds in _measure(fleet, work / f"{prepare.__name__}-{number}", prepare).items():

@@ -10,7 +10,7 @@ from typing import Any
 
 from tests.bench import stack, times
 from tests.lab.project import ADDRESS, MANAGERS, Project
-from tests.lab.support import SEVEN
+from tests.lab.support import ALL_NODES
 
 TARGET = 1.3
 BASELINE_SCRIPT = Path(__file__).with_name("join.sh")
@@ -25,7 +25,7 @@ def main(args: argparse.Namespace) -> None:
     """
     with times.project() as project:
         workers = stack.workers(args.workers)
-        project.declare(nodes={**dict.fromkeys(SEVEN[len(MANAGERS) :]), **workers})
+        project.declare(nodes={**dict.fromkeys(ALL_NODES[len(MANAGERS) :]), **workers})
         project.make("up")
         join_times, up_times, baseline_times = [], [], []
         for _ in range(args.rounds):
@@ -43,7 +43,7 @@ def main(args: argparse.Namespace) -> None:
 
 def _leave(project: Project, workers: list[str]) -> None:
     """Make the workers leave the swarm, and remove them from the node list and from Pulumi's state."""
-    project.everywhere(
+    project.on_all_nodes(
         lambda address: project.ssh(address, "docker swarm leave >/dev/null 2>&1 || true"),
         [stack.address(name) for name in workers],
     )

@@ -8,7 +8,7 @@ import time
 
 from tests.bench import times
 from tests.lab.hosts.fleet import Fleet
-from tests.lab.support import Site, until
+from tests.lab.support import LabShell, until
 
 TARGET = 5.0
 MANAGER = "anton"
@@ -22,7 +22,7 @@ def main(args: argparse.Namespace) -> None:
     One worker is declared by name and one by address. Each series follows a run that is not measured.
     """
     with times.project() as project:
-        fleet = Fleet(Site(project.folder), project.project.with_name("robots"))
+        fleet = Fleet(LabShell(project.folder), project.project.with_name("robots"))
         fleet.add(ADDRESSES)
         workers = {name: fleet.entry(name, by_name=name == "ida", mayBeOffline=True) for name in WORKERS}
         fleet.declare(nodes={MANAGER: fleet.entry(MANAGER, role="manager"), **workers})

@@ -18,7 +18,7 @@ from proxmox_swarm.lab.services import REGISTRY_PORT
 from proxmox_swarm.settings import load, read_stack_file
 from tests.bench import bare, outcome, peer, times
 from tests.lab.project import ADDRESS, MANAGERS, STACK_FILE, Project
-from tests.lab.support import IMAGES, SEVEN
+from tests.lab.support import ALL_NODES, IMAGE_BUILD_TIMEOUT
 
 #: Each row's task, its baseline and the target ratio.
 ROWS = {
@@ -83,13 +83,13 @@ def _spread(values: Sequence[float]) -> str:
 def _names(count: int) -> list[str]:
     """Nodes of the lab's stack: one manager for up to three nodes, else three."""
     managers = MANAGERS if count > len(MANAGERS) else [MANAGER]
-    return [*managers, *SEVEN[len(MANAGERS) :]][:count]
+    return [*managers, *ALL_NODES[len(MANAGERS) :]][:count]
 
 
 def _start_lab(project: Project) -> list[bare.Host]:
     """Start the emulated Proxmox VE, which runs before a user's first `up`, and return the declared nodes."""
     del project.environment["PULUMI_PYTHON_CMD"]  # the tests' shortcut, which users do not have
-    project.run("proxmox-swarm", "prepare", timeout=IMAGES)
+    project.run("proxmox-swarm", "prepare", timeout=IMAGE_BUILD_TIMEOUT)
     project.run("lab", "up")
     project.environment_inside()
     config = read_stack_file(project.project / STACK_FILE, "swarm")
@@ -129,7 +129,7 @@ def _deploy(project: Project, product_times: Times, peer_times: Times) -> None:
     docker_deploy = ("docker", "stack", "deploy", "--detach=false", "--compose-file", str(files["theirs"]), "theirs")
     for file in files.values():
         _write_compose(file, "RELEASE=1")
-    project.run("lab", "images", NGINX, timeout=IMAGES)
+    project.run("lab", "images", NGINX, timeout=IMAGE_BUILD_TIMEOUT)
     project.declare(stacks={"ours": {}})
     project.exec(*UP)
     project.exec(*docker_deploy)

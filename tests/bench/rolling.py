@@ -10,7 +10,7 @@ import time
 from proxmox_swarm.lab import Lab
 from tests.bench import times
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import SEVEN
+from tests.lab.support import ALL_NODES
 
 TIMEOUT = 300.0
 
@@ -25,14 +25,14 @@ def main(args: argparse.Namespace) -> None:
     with times.project() as project:
         project.make("up")
         for number in range(2, args.rounds + 2):
-            project.declare(nodes={name: {"generation": number} for name in SEVEN})
+            project.declare(nodes={name: {"generation": number} for name in ALL_NODES})
             timer = _BootTimer(project)
             started = time.monotonic()
             project.up()
             elapsed = time.monotonic() - started
             boots = timer.durations()
-            overhead.append((elapsed - sum(boots)) / len(SEVEN))
-            print(f"   {elapsed:.1f} s for {len(SEVEN)} nodes, boots {times.summary(boots)}", flush=True)
+            overhead.append((elapsed - sum(boots)) / len(ALL_NODES))
+            print(f"   {elapsed:.1f} s for {len(ALL_NODES)} nodes, boots {times.summary(boots)}", flush=True)
     print(f"a node beyond its boot: {statistics.median(overhead):.1f} s ({min(overhead):.1f} to {max(overhead):.1f})")
 
 
@@ -43,7 +43,7 @@ class _BootTimer:
         self._project = project
         self._since = time.time()
         self._found: dict[str, float] = {}
-        self._threads = [threading.Thread(target=self._follow, args=(name,), daemon=True) for name in SEVEN]
+        self._threads = [threading.Thread(target=self._follow, args=(name,), daemon=True) for name in ALL_NODES]
         for thread in self._threads:
             thread.start()
 
@@ -71,5 +71,5 @@ class _BootTimer:
         """Return the seconds of each boot. Asserts that every machine was started."""
         for thread in self._threads:
             thread.join(TIMEOUT)
-        assert set(self._found) == set(SEVEN), self._found
+        assert set(self._found) == set(ALL_NODES), self._found
         return list(self._found.values())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.lab.support import SEVEN
+from tests.lab.support import ALL_NODES
 
 HOSTS = ("pve01", "pve02", "pve03")
 POOL = "mgmt"
@@ -25,4 +25,4 @@ def address(name: str) -> str:
 
 def thirty() -> dict[str, Any]:
     """Return the workers that extend the lab's seven nodes to thirty."""
-    return workers(30 - len(SEVEN))
+    return workers(30 - len(ALL_NODES))

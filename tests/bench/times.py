@@ -11,7 +11,7 @@ from pathlib import Path
 
 from proxmox_swarm.lab import Lab
 from tests.lab.project import Project
-from tests.lab.support import SEVEN
+from tests.lab.support import ALL_NODES
 
 
 def summary(values: Sequence[float]) -> str:
@@ -25,7 +25,7 @@ def ratio(label: str, measured: Sequence[float], baseline: Sequence[float], targ
 
 
 @contextmanager
-def project(nodes: Iterable[str] = SEVEN) -> Iterator[Project]:
+def project(nodes: Iterable[str] = ALL_NODES) -> Iterator[Project]:
     """Yield a project with an editable stack file in a temporary lab."""
     work = Path(tempfile.mkdtemp(prefix="proxmox-swarm-bench-", dir="/var/tmp"))
     try:

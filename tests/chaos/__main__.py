@@ -17,7 +17,7 @@ from pathlib import Path
 from random import SystemRandom
 
 from proxmox_swarm.lab import Lab
-from tests.chaos import judge, rounds
+from tests.chaos import checks, rounds
 from tests.chaos.declaration import Declaration
 from tests.chaos.rounds import Outcome, Round
 from tests.lab.probe import DISKS, Probe
@@ -38,11 +38,13 @@ class RoundRunner:
         If Docker gave two machines the same node ID, a failure is not the product's, so the round is retried once.
         """
         outcome = self._play(round_)
-        if outcome.problems and outcome.sharing:
+        if outcome.problems and outcome.duplicate_node_ids:
             first = outcome
             outcome = self._play(round_)
             summary = "; ".join(first.problems)
-            outcome.notes.append(f"at first the engines had made one node of two, {first.sharing}: {summary}")
+            outcome.notes.append(
+                f"at first the engines had made one node of two, {first.duplicate_node_ids}: {summary}"
+            )
         return outcome
 
     def _play(self, round_: Round) -> Outcome:
@@ -54,7 +56,7 @@ class RoundRunner:
         if outcome.problems:
             self.end()
             with suppress(Exception):  # the nodes may be unreachable
-                judge.write_diagnostics(
+                checks.write_diagnostics(
                     self.project, round_.change.declared, self.logs / f"{round_.number}-evidence.txt"
                 )
         return outcome

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-from tests.lab.support import Site, pending
+from tests.lab.support import LabShell, pending
 
 MAX_DELAY = 25.0
 POLL = 0.02
@@ -44,7 +44,7 @@ def draw(rng: Random, steps: tuple[Step, ...]) -> Moment:
     return Moment(rng.choice((0.0, 0.0, 0.5, 2.0)), rng.choice(steps))
 
 
-def reached(moment: Moment, site: Site, running: Callable[[], bool]) -> bool:
+def reached(moment: Moment, site: LabShell, running: Callable[[], bool]) -> bool:
     """Wait for the moment. Return False if ``running`` becomes false first."""
     file = site.folder / "state" / ".pulumi" / "stacks" / "swarm" / "lab.json"
     seen = 0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from tests.lab.watch import Moment
+from tests.lab.watch import Observation
 
 #: For this many seconds after a manager dies, the others may still report it as reachable.
 DETECTION_DELAY = 20.0
@@ -17,7 +17,7 @@ def majority(managers: int) -> int:
     return managers // 2 + 1
 
 
-def describe_loss(seen: Sequence[Moment], victim: str = "", injected_at: float = 0.0) -> str:
+def describe_loss(seen: Sequence[Observation], victim: str = "", injected_at: float = 0.0) -> str:
     """Describe the quorum loss. Empty if the quorum was kept, or if the fault itself removed the majority.
 
     ``victim`` is the manager, if any, that the fault hit at ``injected_at`` (``time.time()``).
@@ -35,7 +35,7 @@ def describe_loss(seen: Sequence[Moment], victim: str = "", injected_at: float =
     return f"no leader for {leaderless_seconds:.0f} s" if leaderless_seconds > ELECTION_TIMEOUT else ""
 
 
-def _needed_for_quorum(seen: Sequence[Moment], victim: str, injected_at: float) -> bool:
+def _needed_for_quorum(seen: Sequence[Observation], victim: str, injected_at: float) -> bool:
     """Whether the managers had no majority without the victim when the fault was injected."""
     before = [moment for moment in seen if moment.at <= injected_at and moment.in_raft is not None]
     if not before:
@@ -44,7 +44,7 @@ def _needed_for_quorum(seen: Sequence[Moment], victim: str, injected_at: float) 
     return len(last.reachable - {victim}) < majority(last.in_raft or 0)
 
 
-def _lost_before_detection(known: Sequence[Moment], victim: str, injected_at: float, lost: Moment) -> bool:
+def _lost_before_detection(known: Sequence[Observation], victim: str, injected_at: float, lost: Observation) -> bool:
     """Whether another manager went offline before the victim's failure could be detected."""
     gone = (
         {name for moment in known if moment.at <= injected_at for name in moment.reachable} - lost.reachable - {victim}
@@ -53,7 +53,7 @@ def _lost_before_detection(known: Sequence[Moment], victim: str, injected_at: fl
     return bool(last_seen) and injected_at <= max(last_seen) <= injected_at + DETECTION_DELAY
 
 
-def _leaderless(seen: Sequence[Moment]) -> float:
+def _leaderless(seen: Sequence[Observation]) -> float:
     longest, started = 0.0, None
     for moment in seen:
         if moment.leader_known:

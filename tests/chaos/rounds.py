@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
-from tests.chaos import changes, faults, judge, moments, quorum
+from tests.chaos import changes, checks, faults, moments, quorum
 from tests.chaos.changes import Change
 from tests.chaos.declaration import BASE, Declaration
 from tests.chaos.faults import Fault
@@ -50,7 +50,7 @@ class Outcome:
     #: the longest time without an acknowledged write of the probe
     gap: float = 0.0
     #: machines that held a certificate of the same node at some time, by its id: docs/troubleshooting.md
-    sharing: dict[str, list[str]] = field(default_factory=dict)
+    duplicate_node_ids: dict[str, list[str]] = field(default_factory=dict)
 
 
 def plan(seed: str, count: int) -> Iterator[Round]:
@@ -85,7 +85,7 @@ def play(project: Project, probe: Probe, round_: Round, logs: Path) -> Outcome:
         )
     outcome.gap = probe.gaps(started)
     if outcome.problems:
-        outcome.sharing |= project.sharing()
+        outcome.duplicate_node_ids |= project.duplicate_node_ids()
     return outcome
 
 
@@ -95,7 +95,7 @@ def _promoted(round_: Round) -> tuple[str, ...]:
 
 def _play(project: Project, round_: Round, logs: Path, outcome: Outcome) -> float:
     """Run a round without the quorum and write checks. Return the time of the fault."""
-    former = judge.ids(project, round_.before)
+    former = checks.ids(project, round_.before)
     all_nodes = Declaration({**round_.before.nodes, **round_.change.declared.nodes})
     project.declare(**round_.change.declared.settings())
     for node, script in round_.change.manual_edits:
@@ -114,12 +114,12 @@ def _play(project: Project, round_: Round, logs: Path, outcome: Outcome) -> floa
     else:
         outcome.problems.append(f"{MAX_RETRIES} runs of `up` did not bring it back")
     limit = time.monotonic() + (0 if outcome.problems else SETTLE_TIMEOUT)
-    while remaining := judge.problems(project, round_.change.declared, former, round_.change.rejoins):
+    while remaining := checks.problems(project, round_.change.declared, former, round_.change.rejoins):
         if time.monotonic() > limit:
             break
         time.sleep(1)
     outcome.seconds = time.monotonic() - started
-    outcome.problems += remaining or judge.recorded(project)
+    outcome.problems += remaining or checks.recorded(project)
     return injected_at
 
 
@@ -138,7 +138,7 @@ def _up_with_fault(project: Project, round_: Round, all_nodes: Declaration, log:
     code = _wait_for_exit(up, UP_TIMEOUT)
     outcome.notes.append(f"the `up` that it struck {_describe_exit(code)}")
     if code != 0:
-        outcome.sharing |= project.sharing()
+        outcome.duplicate_node_ids |= project.duplicate_node_ids()
     if code is None:
         outcome.problems.append(f"`up` did not end in {UP_TIMEOUT:.0f} s")
     return injected_at

@@ -15,7 +15,7 @@ from tests.lab import logs
 from tests.lab.costs import Costs
 from tests.lab.hosts.fleet import Fleet
 from tests.lab.project import Project
-from tests.lab.support import SEVEN, Site
+from tests.lab.support import ALL_NODES, LabShell
 
 HERE = Path(__file__).parent
 
@@ -73,12 +73,12 @@ def _kill_processes(variable: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def site() -> Iterator[LabShell]:
     """A new lab that only this module uses."""
     _remove_leftover_labs()
     folder = Path(tempfile.mkdtemp(prefix=f"{PREFIX}{os.getpid()}-", dir=FOLDERS))
     try:
-        yield Site(folder)
+        yield LabShell(folder)
     finally:
         COSTS.count(Lab(folder))
         logs.TRANSCRIPTS.pop(folder, None)
@@ -103,25 +103,25 @@ def _remove_lab(folder: Path) -> None:
 
 
 @pytest.fixture(scope="module")
-def cluster(site: Site) -> Site:
+def cluster(site: LabShell) -> LabShell:
     """A running cluster of seven nodes."""
     site.make("up")
     return site
 
 
 @pytest.fixture(scope="module")
-def fleet(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Fleet:
+def fleet(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Fleet:
     """A running lab for bare hosts, and a project folder that does not exist yet."""
     return Fleet(site, tmp_path_factory.mktemp("fleet") / "project")
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Project:
+def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Project:
     """A running swarm of the module's ``NODES`` (default: all seven), with a stack file that the tests can edit.
 
     If the module sets ``KERNEL = "full"``, the nodes run on a separate kernel.
     """
-    nodes = getattr(request.module, "NODES", SEVEN)
+    nodes = getattr(request.module, "NODES", ALL_NODES)
     kernel = [f"KERNEL={request.module.KERNEL}"] if hasattr(request.module, "KERNEL") else []
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", nodes)
     project.make("up", *kernel)

@@ -38,8 +38,8 @@ def pack(swarm: Project, folder: Path, *names: str) -> Path:
 def extract_on_nodes(swarm: Project, packed: Path, addresses: Iterable[str] | None = None) -> None:
     """Extract an archive on the nodes at ``addresses`` (default: all nodes)."""
     extract = f"sudo tar -xz --keep-directory-symlink -C / < {packed}"
-    swarm.everywhere(lambda address: swarm.exec("sh", "-c", f"ssh ansible@{address} {extract}"), addresses)
-    swarm.everywhere(lambda address: swarm.ssh(address, "ldconfig; systemctl daemon-reload"), addresses)
+    swarm.on_all_nodes(lambda address: swarm.exec("sh", "-c", f"ssh ansible@{address} {extract}"), addresses)
+    swarm.on_all_nodes(lambda address: swarm.ssh(address, "ldconfig; systemctl daemon-reload"), addresses)
 
 
 @contextmanager
@@ -55,7 +55,7 @@ def serve_packages(swarm: Project, folder: Path, *names: str) -> Iterator[None]:
     (repository / "Packages").write_text("\n".join(index))
     server = swarm.open("python3", "-m", "http.server", "--bind", GATEWAY, "--directory", str(repository), str(PORT))
     source = f"deb [trusted=yes] http://{GATEWAY}:{PORT} ./"
-    swarm.everywhere(
+    swarm.on_all_nodes(
         lambda address: swarm.ssh(address, f"rm -f /etc/apt/sources.list.d/*; echo '{source}' > /etc/apt/sources.list")
     )
     try:

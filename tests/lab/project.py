@@ -14,22 +14,22 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.lab import Lab
-from tests.lab.support import ROOT, SEVEN, Site, errors, stack_file, until
+from tests.lab.support import ALL_NODES, ROOT, LabShell, errors, stack_file, until
 
 STACK_FILE = "Pulumi.lab.yaml"
-MANAGERS = SEVEN[:3]
-ADDRESS = dict(zip(SEVEN, [f"192.168.4.{last}" for last in (30, 31, 32, 40, 41, 42, 50)], strict=True))
-VM_ID = dict(zip(SEVEN, (4100, 4101, 4102, 4200, 4201, 4202, 4300), strict=True))
+MANAGERS = ALL_NODES[:3]
+ADDRESS = dict(zip(ALL_NODES, [f"192.168.4.{last}" for last in (30, 31, 32, 40, 41, 42, 50)], strict=True))
+VM_ID = dict(zip(ALL_NODES, (4100, 4101, 4102, 4200, 4201, 4202, 4300), strict=True))
 SWARM_RESOURCE_TYPES = ("Cluster", "ClusterSettings", "Autolock", "TokenRotation", "CaRotation", "Member", "Undeclared")
 
 
-class Project(Site):
+class Project(LabShell):
     """A folder with links to the project's files and a writable stack file, with helpers to inspect the swarm."""
 
-    def __init__(self, lab: Path, project: Path, nodes: Iterable[str] = SEVEN) -> None:
-        Site(lab).make("venv")  # it cannot be created through the links
+    def __init__(self, lab: Path, project: Path, nodes: Iterable[str] = ALL_NODES) -> None:
+        LabShell(lab).make("venv")  # it cannot be created through the links
         super().__init__(lab, project)
-        self.names = [name for name in SEVEN if name in set(nodes)]
+        self.names = [name for name in ALL_NODES if name in set(nodes)]
         self._lab = Lab(lab)
         self.faults = self._lab.faults
         project.mkdir()
@@ -42,7 +42,7 @@ class Project(Site):
 
     def declare(self, **change: Any) -> None:
         """Write the lab's stack file with these top-level keys deep-merged into it. None removes a key."""
-        others = dict.fromkeys(name for name in SEVEN if name not in self.names)
+        others = dict.fromkeys(name for name in ALL_NODES if name not in self.names)
         stack_file({**change, "nodes": {**others, **(change.get("nodes") or {})}}, self.project / STACK_FILE)
 
     def up(self, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
@@ -128,7 +128,7 @@ class Project(Site):
         found: dict[str, Any] = json.loads(self.ssh(address, "docker info --format '{{json .Swarm}}'"))
         return found
 
-    def sharing(self) -> dict[str, list[str]]:
+    def duplicate_node_ids(self) -> dict[str, list[str]]:
         """Return the addresses of machines with certificates for the same node id. See docs/troubleshooting.md."""
         script = (
             "openssl x509 -noout -subject -in /var/lib/docker/swarm/certificates/swarm-node.crt 2>/dev/null || true"
@@ -139,16 +139,16 @@ class Project(Site):
             node_id = self.ssh(address, script, check=False).rpartition("CN")[2].strip(" =\n")
             addresses_by_id.setdefault(node_id, []).append(address)
 
-        self.everywhere(read)
+        self.on_all_nodes(read)
         return {
             node_id: sorted(addresses)
             for node_id, addresses in addresses_by_id.items()
             if node_id and len(addresses) > 1
         }
 
-    def mend(self) -> bool:
+    def repair_duplicate_nodes(self) -> bool:
         """Follow the runbook if two engines share a node id, which can happen during a leader change."""
-        addresses_by_id = self.sharing()
+        addresses_by_id = self.duplicate_node_ids()
         if addresses_by_id:
             warnings.warn(f"docs/troubleshooting.md was followed: {addresses_by_id}", stacklevel=2)
             self.make("up")
@@ -267,7 +267,9 @@ class Project(Site):
         """
         leader = next((row[0] for row in self.summary(self._other_manager(names)) if row[3] == "Leader"), "")
         script = f"systemctl reset-failed docker; {script}"
-        self.everywhere(lambda address: self.ssh(address, script), [ADDRESS[name] for name in names if name != leader])
+        self.on_all_nodes(
+            lambda address: self.ssh(address, script), [ADDRESS[name] for name in names if name != leader]
+        )
         if leader in names:
             self.ssh(ADDRESS[leader], "systemctl stop docker.socket docker")
             other = next(name for name in MANAGERS if name != leader)
@@ -287,7 +289,7 @@ class Project(Site):
             "tar -C / -ch usr/bin/sleep lib64/ld-linux-x86-64.so.2 lib/x86_64-linux-gnu/libc.so.6"
             ' | docker import --change \'CMD ["/usr/bin/sleep", "infinity"]\' - sleeper'
         )
-        self.everywhere(lambda address: self.ssh(address, script), addresses)
+        self.on_all_nodes(lambda address: self.ssh(address, script), addresses)
 
     @contextmanager
     def rules(self, rules: dict[str, list[str]]) -> Iterator[None]:
@@ -300,9 +302,9 @@ class Project(Site):
             for address, lines in rules.items():
                 self.ssh(address, " && ".join(f"iptables -D {line}" for line in lines))
 
-    def everywhere(self, action: Callable[[str], object], addresses: Iterable[str] | None = None) -> None:
+    def on_all_nodes(self, action: Callable[[str], object], addresses: Iterable[str] | None = None) -> None:
         """Call ``action`` concurrently for each address (default: the declared nodes)."""
-        with ThreadPoolExecutor(len(SEVEN)) as threads:
+        with ThreadPoolExecutor(len(ALL_NODES)) as threads:
             declared = [ADDRESS[name] for name in self.names]
             list(threads.map(action, declared if addresses is None else addresses))
 

@@ -26,23 +26,23 @@ BIN = ROOT / ".venv" / "bin"
 #: An election ends within a few ticks of a second each; on a loaded machine it may take several rounds.
 ELECTION = 45
 #: Timeout for `make up`, which first builds the images of its stacks on a new machine.
-IMAGES = 1800
+IMAGE_BUILD_TIMEOUT = 1800
 #: Nodes that are unknown after an election are down within 33 s, and ready again after their next heartbeat.
 SETTLE = 45
 #: The errors that an engine returns during an election.
-IN_AN_ELECTION = ("does not have a leader", "DeadlineExceeded", "context deadline exceeded")
+ELECTION_ERRORS = ("does not have a leader", "DeadlineExceeded", "context deadline exceeded")
 #: A connection to a dead machine times out as quickly as a new connection would. ssh then reconnects.
 SHARED_CONNECTION = ("ControlMaster=auto", "ControlPersist=5", "ServerAliveInterval=2", "ServerAliveCountMax=5")
 
 
-class Site:
+class LabShell:
     """A lab in a separate folder, operated with the same commands that users run."""
 
     def __init__(self, folder: Path, project: Path = ROOT) -> None:
         self.folder = folder
         self.project = project
         #: The declared nodes.
-        self.names = SEVEN
+        self.names = ALL_NODES
         self._inside: dict[str, str] | None = None
         self._environment_lock = threading.Lock()
         self.environment = {
@@ -62,7 +62,7 @@ class Site:
         if project == ROOT:
             self.environment["PROXMOX_SWARM_STACKS"] = ""
 
-    def with_stacks(self) -> Site:
+    def with_stacks(self) -> LabShell:
         """Also deploy the Docker stacks in the lab's stack file. Most tests cover nodes and are faster without them."""
         self.environment.pop("PROXMOX_SWARM_STACKS", None)
         self._inside = None
@@ -109,7 +109,7 @@ class Site:
 
     def make(self, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Run ``make`` with these arguments."""
-        return _print_output(self.run("make", "--silent", *words, check=check, timeout=IMAGES))
+        return _print_output(self.run("make", "--silent", *words, check=check, timeout=IMAGE_BUILD_TIMEOUT))
 
     def exec(self, *argv: str, check: bool = True, timeout: float = 600) -> subprocess.CompletedProcess[str]:
         """Run a command in the lab's network. Avoids the cost of `lab exec`, because it is called hundreds of times."""
@@ -179,7 +179,7 @@ class Site:
         listed = self._query_manager(address, "ids=$(docker node ls -q) && docker node inspect $ids")
         return {node["Description"]["Hostname"]: node for node in json.loads(listed)}
 
-    def mend(self) -> bool:
+    def repair_duplicate_nodes(self) -> bool:
         """Repair known engine faults, and return whether there were any."""
         return False
 
@@ -190,7 +190,7 @@ class Site:
             try:
                 return self.ssh(address, script)
             except AssertionError as error:
-                if not any(words in str(error) for words in IN_AN_ELECTION) or time.monotonic() > limit:
+                if not any(words in str(error) for words in ELECTION_ERRORS) or time.monotonic() > limit:
                     raise
             time.sleep(1)
 
@@ -205,8 +205,8 @@ class Site:
 OPERATIONS = {"created": "create", "updated": "update", "deleted": "delete", "replaced": "replace"}
 
 
-def taken(output: str) -> dict[str, str]:
-    """Parse the steps of an `up` into the format of `Site.steps`, so one run both lists and applies the changes.
+def applied_steps(output: str) -> dict[str, str]:
+    """Parse the steps of an `up` into the format of `LabShell.steps`, so one run both lists and applies the changes.
 
     test_preview_equals_up.py checks that previews list the same steps.
     """
@@ -288,7 +288,7 @@ def _merge(into: dict[str, Any], change: dict[str, Any]) -> None:
             into[key] = value
 
 
-SEVEN = [
+ALL_NODES = [
     "docker-app-1",
     "docker-app-2",
     "docker-app-3",
@@ -300,7 +300,7 @@ SEVEN = [
 
 
 def assert_healthy(
-    site: Site, names: Iterable[str] | None = None, managers: int = 3, address: str = "192.168.4.30"
+    site: LabShell, names: Iterable[str] | None = None, managers: int = 3, address: str = "192.168.4.30"
 ) -> None:
     """Assert that the swarm has exactly these nodes, all ready and active, with one leader and reachable managers.
 
@@ -315,12 +315,12 @@ def assert_healthy(
         if found == wanted:
             return
         if time.monotonic() > limit:
-            assert not repaired and site.mend(), rows
+            assert not repaired and site.repair_duplicate_nodes(), rows
             limit, repaired = time.monotonic() + SETTLE, True
         time.sleep(1)
 
 
-def pending(site: Site, kind: str, name: str, operation: str = "creating") -> bool:
+def pending(site: LabShell, kind: str, name: str, operation: str = "creating") -> bool:
     """Return whether the stack's state lists this operation as pending for a resource."""
     file = site.folder / "state" / ".pulumi" / "stacks" / "swarm" / "lab.json"
     try:
@@ -332,7 +332,7 @@ def pending(site: Site, kind: str, name: str, operation: str = "creating") -> bo
     return any(o["resource"]["urn"].endswith(f"{kind}::{name}") and o["type"] == operation for o in operations)
 
 
-def task_runs(site: Site, kind: str) -> bool:
+def task_runs(site: LabShell, kind: str) -> bool:
     """Return whether the record of the Proxmox VE API shows a running task of this type."""
     running: set[str] = set()
     for entry in Lab(site.folder).record():
@@ -343,7 +343,7 @@ def task_runs(site: Site, kind: str) -> bool:
     return bool(running)
 
 
-def kill(site: Site, up: int, whole_group: bool) -> None:
+def kill(site: LabShell, up: int, whole_group: bool) -> None:
     """Kill the Pulumi CLI of a running ``make up`` (process ``up``), or all its processes if ``whole_group`` is set."""
     session = int((site.folder / "run" / "session").read_text().split()[0])
     if whole_group:

@@ -10,13 +10,13 @@ import time
 from collections.abc import Mapping
 from typing import Self
 
-from tests.lab.support import Site
+from tests.lab.support import LabShell
 
 
 class Terminal:
     """Runs a command on a pseudo-terminal during a ``with`` block, and kills it at the end if it is still running."""
 
-    def __init__(self, swarm: Site, *argv: str) -> None:
+    def __init__(self, swarm: LabShell, *argv: str) -> None:
         self._parent_fd, child_fd = pty.openpty()
         try:
             self._process = swarm.open(*argv, terminal=child_fd)
@@ -33,7 +33,7 @@ class Terminal:
         os.close(self._parent_fd)
 
     @property
-    def said(self) -> str:
+    def output(self) -> str:
         """The output so far, including echoed input."""
         return self._buffer.decode(errors="replace").replace("\r\n", "\n")
 
@@ -41,7 +41,7 @@ class Terminal:
     def screen(self) -> str:
         """The text that remains on the screen: without colors, and without the progress lines that were erased."""
         lines, row = [""], 0
-        for part in re.split(r"(\n|\x1b\[[\d;?]*[A-Za-z])", self.said.replace("\r", "")):
+        for part in re.split(r"(\n|\x1b\[[\d;?]*[A-Za-z])", self.output.replace("\r", "")):
             if part == "\n":
                 row += 1
                 lines += [""] * (row == len(lines))
@@ -69,20 +69,20 @@ class Terminal:
                 self.type(answers[key])
             elif screen.endswith(": "):
                 assert select.select([self._parent_fd], [], [], 10)[0], f"unexpected prompt:\n{screen}"
-        return self.ends(1)
+        return self.wait_for_exit(1)
 
-    def shows(self, pattern: str, seconds: float = 90) -> re.Match[str]:
+    def expect(self, pattern: str, seconds: float = 90) -> re.Match[str]:
         """Wait until the output matches a regular expression, and return the first match."""
         limit = time.monotonic() + seconds
-        while (found := re.search(pattern, self.said)) is None:
-            assert self._read(limit), f"it never said {pattern}:\n{self.said}"
+        while (found := re.search(pattern, self.output)) is None:
+            assert self._read(limit), f"it never said {pattern}:\n{self.output}"
         return found
 
     def type(self, line: str) -> None:
         """Type a line and press Enter."""
         os.write(self._parent_fd, f"{line}\n".encode())
 
-    def ends(self, seconds: float = 90) -> int:
+    def wait_for_exit(self, seconds: float = 90) -> int:
         """Wait for the command to exit, and return its exit status."""
         limit = time.monotonic() + seconds
         while self._read(limit):

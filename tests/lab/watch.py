@@ -19,11 +19,11 @@ from tests.lab.probe import Probe
 from tests.lab.project import ADDRESS, MANAGERS, Project
 from tests.lab.stream import Stream
 
-__all__ = ["Answer", "Moment", "Probe", "QuorumWatch", "moments"]
+__all__ = ["Answer", "Observation", "Probe", "QuorumWatch", "moments"]
 
 HERE = Path(__file__).parent
 POLL_INTERVAL = 0.5
-#: Seconds until an answer is stale. An engine without a leader takes a second per answer; see engine_asker.py.
+#: Seconds until an answer is stale. An engine without a leader takes a second per answer; see engine_poller.py.
 MAX_AGE = 2.0
 #: A separate connection to each machine, which times out quickly if the machine goes offline.
 SSH = (
@@ -44,7 +44,7 @@ class Answer:
 
 
 @dataclass(frozen=True)
-class Moment:
+class Observation:
     """The state of the managers at one point in time."""
 
     at: float
@@ -55,20 +55,20 @@ class Moment:
     leader_known: bool
 
 
-def moments(answers: Iterable[Answer]) -> list[Moment]:
+def moments(answers: Iterable[Answer]) -> list[Observation]:
     """Return the state at the time of each answer, based on every manager's latest answer within `MAX_AGE`."""
     newest: dict[str, Answer] = {}
-    found: list[Moment] = []
+    found: list[Observation] = []
     for answer in sorted(answers, key=lambda a: a.at):
         newest[answer.manager] = answer
         fresh = [a for a in newest.values() if answer.at - a.at <= MAX_AGE]
         listing = max((a for a in fresh if a.raft is not None), key=lambda a: a.at, default=None)
         if listing is not None and listing.raft is not None:
             reachable = frozenset(name for name, reached in listing.raft.items() if reached)
-            found.append(Moment(answer.at, reachable, len(listing.raft), leader_known=True))
+            found.append(Observation(answer.at, reachable, len(listing.raft), leader_known=True))
         else:
             up = frozenset(a.manager for a in fresh if a.control)
-            found.append(Moment(answer.at, up, None, leader_known=False))
+            found.append(Observation(answer.at, up, None, leader_known=False))
     return found
 
 
@@ -86,7 +86,7 @@ class QuorumWatch:
         self._streams: list[Stream] = []
 
     def __enter__(self) -> Self:
-        script = (HERE / "engine_asker.py").read_text()
+        script = (HERE / "engine_poller.py").read_text()
         for name in self._managers:
             command = (
                 *SSH,
@@ -119,11 +119,11 @@ class QuorumWatch:
             result = json.loads(line)
             self._answers.append(Answer(result["at"], manager, result["control"], result["raft"]))
 
-    def moments(self, since: float = 0.0) -> list[Moment]:
+    def moments(self, since: float = 0.0) -> list[Observation]:
         """Return the observations at or after ``since`` (``time.time()``)."""
         return [moment for moment in moments(tuple(self._answers)) if moment.at >= since]
 
-    def fewest(self, since: float = 0.0) -> Moment:
+    def fewest(self, since: float = 0.0) -> Observation:
         """Return the first moment with the fewest reachable managers."""
         return min(self.moments(since), key=lambda moment: len(moment.reachable))
 

@@ -8,13 +8,13 @@ from pathlib import Path
 
 from proxmox_swarm.lab import Lab
 from tests import wheel
-from tests.lab.support import Site
+from tests.lab.support import LabShell
 
 
-class Workstation(Site):
+class Workstation(LabShell):
     """A machine in the hosts' network with the installed package, but no project clone and no lab settings."""
 
-    def __init__(self, lab: Site, folder: Path) -> None:
+    def __init__(self, lab: LabShell, folder: Path) -> None:
         super().__init__(lab.folder, folder / "project")
         inside = lab.environment_inside()
         excluded_prefixes = ("PULUMI", "PROXMOX", "DOCKER", "SSL_", "REQUESTS_", "CURL_", "SSH_")

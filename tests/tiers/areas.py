@@ -46,7 +46,7 @@ OBJECTS = [
 ]
 SECRETS = ["lab/stacks/test_secret_sources", "contract/test_secret_set"]
 VMS = [
-    "lab/nodes/test_done_in_proxmox",
+    "lab/nodes/test_proxmox_changes",
     "lab/nodes/test_devices_and_backup_jobs",
     "lab/nodes/test_import_running_swarm",
     "lab/nodes/test_disks_in_files",
@@ -218,7 +218,7 @@ AREAS = {
     ),
     "lab/image/": [*LAB, *JOURNEYS],
     "lab/machines/": [*LAB, *JOURNEYS],
-    "lab/pve/": [*LAB, *SETUP, "lab/nodes/test_done_in_proxmox"],
+    "lab/pve/": [*LAB, *SETUP, "lab/nodes/test_proxmox_changes"],
     "lab/qemu/": [],  # only `make test-vms` has time for real VMs
     "lab/registry/": ["lab/stacks/shipped/*"],
     "lab/vm/": MOUNTS,

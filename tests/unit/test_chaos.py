@@ -15,7 +15,7 @@ from tests.chaos.declaration import BASE, Declaration
 from tests.chaos.rounds import Outcome, Round
 from tests.lab.lab import test_chaos
 from tests.lab.support import stack_file
-from tests.lab.watch import Moment
+from tests.lab.watch import Observation
 
 THREE = frozenset({"a", "b", "c"})
 
@@ -77,8 +77,8 @@ def test_the_base_is_the_stack_of_the_repository() -> None:
     assert (len(BASE.managers), len(BASE.workers)) == (3, 4) and BASE.has_valid_managers()
 
 
-def moment(at: float, reachable: str, in_raft: int | None) -> Moment:
-    return Moment(at, frozenset(reachable), in_raft, leader_known=in_raft is not None)
+def moment(at: float, reachable: str, in_raft: int | None) -> Observation:
+    return Observation(at, frozenset(reachable), in_raft, leader_known=in_raft is not None)
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def moment(at: float, reachable: str, in_raft: int | None) -> Moment:
     ],
 )
 def test_a_lost_quorum_counts_unless_the_fault_took_the_majority(
-    seen: list[Moment], victim: str, expected: str
+    seen: list[Observation], victim: str, expected: str
 ) -> None:
     summary = quorum.describe_loss(seen, victim, injected_at=5.0 if victim else 0.0)
     assert summary.startswith(expected) if expected else summary == ""

@@ -53,7 +53,7 @@ class Failed(Exception):
     """An upgrade check failed."""
 
 
-class Site:
+class ReleasedProject:
     """A user's project with a running lab."""
 
     def __init__(self, folder: Path, revision: str) -> None:
@@ -207,7 +207,7 @@ def restarted(before: Mapping[str, str], after: Mapping[str, str]) -> list[str]:
     return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
 
 
-def bring_up(site: Site) -> None:
+def bring_up(site: ReleasedProject) -> None:
     """Deploy a lab with the released code."""
     unpack(site.project, site.revision)
     site.step("make", "--silent", "venv")
@@ -215,7 +215,7 @@ def bring_up(site: Site) -> None:
     site.step("make", "--silent", "up", *([] if site.revision in EARLY else ["PVE=8.4"]))
 
 
-def check_volume(site: Site, disk: str) -> None:
+def check_volume(site: ReleasedProject, disk: str) -> None:
     """Check that the data disk has this name and holds the volume's file. Raises Failed."""
     script = f"ls /dev/disk/by-id && cat {FILE} && findmnt -no FSROOT --target {FILE}"
     found = site.eventually(lambda: site.ssh(WITH_DISK, script)).split()
@@ -224,7 +224,7 @@ def check_volume(site: Site, disk: str) -> None:
     site.report(f"the file in a volume is there, on {BY_ID}{disk}")
 
 
-def plan_errors(site: Site, homes: Mapping[str, str]) -> Iterator[str]:
+def plan_errors(site: ReleasedProject, homes: Mapping[str, str]) -> Iterator[str]:
     """Yield each new home that the plan omits, and the losses or restarts that it announces."""
     changes = json.loads(site.step("proxmox-swarm", "plan", "--stack", "lab", "--format", "json"))["changes"]
     for change in changes:
@@ -238,7 +238,7 @@ def plan_errors(site: Site, homes: Mapping[str, str]) -> Iterator[str]:
         yield f"announces a loss or restart of {sorted(disrupted)}"
 
 
-def check_row(site: Site, home: str) -> None:
+def check_row(site: ReleasedProject, home: str) -> None:
     """Check that the database runs on its home, with the row from before the upgrade. Raises Failed."""
     found = site.eventually(lambda: site.ssh(site.nodes[home]["address"], database.query("SELECT * FROM orders")))
     if found.split() != ["kept"]:
@@ -246,7 +246,7 @@ def check_row(site: Site, home: str) -> None:
     site.report(f"{database.SERVICE} has its row, on {home}")
 
 
-def check_outage(site: Site, home: str) -> None:
+def check_outage(site: ReleasedProject, home: str) -> None:
     """Check that the database waits while its node is down. Raises Failed."""
     tasks = f"docker service ps --no-trunc --filter desired-state=running {database.SERVICE}"
     site.ssh(site.nodes[home]["address"], "systemctl stop docker.socket docker")
@@ -256,7 +256,7 @@ def check_outage(site: Site, home: str) -> None:
     check_row(site, home)
 
 
-def take_over(site: Site) -> str:
+def take_over(site: ReleasedProject) -> str:
     """Upgrade the running lab to the current code and return a summary. Raises Failed."""
     site.ssh(WITH_DISK, f"docker volume create upgrade && echo kept > {FILE} && sync")
     check_volume(site, "data-4700")
@@ -350,7 +350,7 @@ def main() -> int:
 def upgrade(release: str, *, keep: bool) -> int:
     """Test the upgrade from one release and return the exit status."""
     folder = Path(tempfile.mkdtemp(prefix="proxmox-swarm-upgrade-", dir="/var/tmp"))
-    site = Site(folder, release)
+    site = ReleasedProject(folder, release)
     try:
         bring_up(site)
         print(take_over(site))

@@ -11,7 +11,7 @@ from pathlib import Path
 import yaml
 
 from proxmox_swarm.lab import Lab
-from tests.lab.support import IMAGES, Site, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, LabShell, until
 
 STACK = "robots"
 
@@ -19,13 +19,13 @@ STACK = "robots"
 class Fleet:
     """Starts the lab. The project is one that `new` makes, and its commands get no Proxmox VE credentials."""
 
-    def __init__(self, site: Site, project: Path) -> None:
+    def __init__(self, site: LabShell, project: Path) -> None:
         self.site, self.project, self.lab = site, project, Lab(site.folder)
         self.hosts = self.lab.bare_hosts
         #: The ``address`` or ``port`` that a test has changed on a host itself, by name.
         self.changed: dict[str, dict] = {}
-        site.run("proxmox-swarm", "prepare", timeout=IMAGES)
-        site.run("lab", "up", timeout=IMAGES)
+        site.run("proxmox-swarm", "prepare", timeout=IMAGE_BUILD_TIMEOUT)
+        site.run("lab", "up", timeout=IMAGE_BUILD_TIMEOUT)
         self.environment = {k: v for k, v in site.environment_inside().items() if not k.startswith("PROXMOX_VE_")}
         self.environment.pop("PROXMOX_SWARM_STACKS", None)
 
@@ -77,7 +77,7 @@ class Fleet:
 
     def run(self, *argv: str, check: bool = True, timeout: float = 900) -> subprocess.CompletedProcess[str]:
         """A command in the project's folder, inside the lab's network."""
-        inside = Site(self.site.folder, self.project)
+        inside = LabShell(self.site.folder, self.project)
         return inside.run(*self.lab.command(argv), check=check, timeout=timeout, environment=self.environment)
 
     def command(self, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.lab.support import IMAGES, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, until
 
 pytestmark = pytest.mark.scenario
 
@@ -84,7 +84,7 @@ def verdicts(fleet):
 @pytest.fixture(scope="module")
 def ids(fleet):
     """The workers' node ids after the first `up`."""
-    fleet.site.run("lab", "images", IMAGE, timeout=IMAGES)
+    fleet.site.run("lab", "images", IMAGE, timeout=IMAGE_BUILD_TIMEOUT)
     fleet.add({"anton": MANAGER, "ida": FIRST, "otto": SECOND})
     move_sshd(fleet, "otto", 2222)
     declare(fleet, port=2222)

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.lab.support import IMAGES, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, until
 
 pytestmark = pytest.mark.scenario
 
@@ -57,7 +57,7 @@ def move_data(fleet, source, target):
 
 
 def test_the_first_up_labels_the_hosts_and_places_the_service(fleet):
-    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGES)
+    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGE_BUILD_TIMEOUT)
     fleet.add(HOSTS)
     for name in HOSTS:
         fleet.ssh(name, f"mkdir -p '{DATA}'")

@@ -8,7 +8,7 @@ import pytest
 
 from tests.lab.authority import Authority
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import IMAGES, taken, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, applied_steps, until
 
 pytestmark = pytest.mark.scenario
 
@@ -81,7 +81,7 @@ class MixedCluster:
 def mixed(fleet, tmp_path_factory) -> MixedCluster:
     fleet.add({**WORKERS, NEW: "192.168.4.103"})
     fleet.hosts.stop(NEW)
-    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGES)
+    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGE_BUILD_TIMEOUT)
     mixed = MixedCluster(fleet, Project(fleet.site.folder, tmp_path_factory.mktemp("mixed") / "project", [MANAGER]))
     mixed.workers["berta"]["mayBeOffline"] = False
     mixed.workers["ida"]["hooks"] = {"afterJoin": "true", "beforeLeave": "true"}
@@ -111,14 +111,16 @@ def test_changes_to_offline_workers_are_deferred_without_a_diff_under_plain_pulu
     before = mixed.recorded("ida")
     mixed.workers[NEW] = {"mayBeOffline": True}
     mixed.declare()
-    assert taken(mixed.project.up().stdout) == {"Undeclared undeclared": "update"}, "only its address is recorded"
+    assert applied_steps(mixed.project.up().stdout) == {"Undeclared undeclared": "update"}, (
+        "only its address is recorded"
+    )
     for keys in mixed.workers.values():
         keys["labels"] = {"zone": "new"}
     del mixed.workers["ida"]["hooks"]
     mixed.workers["berta"]["hooks"] = {"afterJoin": "touch /root/hook-ran"}
     mixed.declare()
     assert mixed.project.steps() == {}
-    assert taken(mixed.project.up("--refresh", "--expect-no-changes").stdout) == {}
+    assert applied_steps(mixed.project.up("--refresh", "--expect-no-changes").stdout) == {}
     mixed.project.pulumi("refresh", "--yes", "--skip-preview", "--expect-no-changes", "--stack", "lab")
     assert "berta, ida, olga" in mixed.command("plan").stdout
     assert (mixed.recorded("ida"), mixed.recorded(NEW)) == (before, set())

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.lab.support import IMAGES, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
@@ -55,7 +55,7 @@ def edit_state(fleet, change):
 
 
 def test_the_first_plan_takes_over_the_existing_swarm_node_and_network(fleet):
-    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGES)
+    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGE_BUILD_TIMEOUT)
     fleet.add(HOSTS)
     fleet.ssh("anton", "docker swarm init && docker network create -d overlay shop_default")
     declare(fleet)

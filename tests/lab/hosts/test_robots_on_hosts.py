@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.lab.support import IMAGES, IN_AN_ELECTION, until
+from tests.lab.support import ELECTION_ERRORS, IMAGE_BUILD_TIMEOUT, until
 
 pytestmark = pytest.mark.scenario
 
@@ -54,7 +54,7 @@ class Robots:
 @pytest.fixture(scope="module")
 def robots(fleet) -> Robots:
     fleet.add(ADDRESS)
-    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGES)
+    fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGE_BUILD_TIMEOUT)
     for name in ADDRESS:
         fleet.ssh(name, "hostnamectl set-hostname raspberrypi")
     robots = Robots(fleet)
@@ -91,7 +91,7 @@ def test_a_second_manager_takes_over_and_the_first_leaves_and_comes_back(robots)
     assert "Without a Raft quorum your swarm will be inaccessible" in robots.docker(SECOND, "swarm leave")
     robots.docker(SECOND, "swarm leave --force")
     output = robots.docker(FIRST, "node ls")
-    assert any(words in output for words in IN_AN_ELECTION), output
+    assert any(words in output for words in ELECTION_ERRORS), output
     assert {FIRST, THIRD} <= {*robots.placements("lyrical").values()}
 
 

@@ -12,7 +12,7 @@ from proxmox_swarm import toolchain
 from proxmox_swarm.lab.paths import Paths
 from proxmox_swarm.toolchain import store
 from tests.lab.hosts.fleet import Fleet
-from tests.lab.support import BIN, IMAGES
+from tests.lab.support import BIN, IMAGE_BUILD_TIMEOUT
 
 NGINX = "nginx:1.30.7-alpine"
 
@@ -25,7 +25,7 @@ class Workstation:
         self.project.mkdir(parents=True)
         (self.home / ".ssh").mkdir(parents=True, mode=0o700)
         shutil.copy(Paths(fleet.site.folder).identity, self.home / ".ssh" / "id_ed25519")
-        fleet.site.run("lab", "images", NGINX, timeout=IMAGES)
+        fleet.site.run("lab", "images", NGINX, timeout=IMAGE_BUILD_TIMEOUT)
         tools = toolchain.ensure(print)
         self.tools = self.home / ".cache" / "proxmox-swarm" / "toolchain"
         self.tools.mkdir(parents=True)

@@ -7,7 +7,7 @@ import pytest
 
 from tests.lab.leaks import leaks
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import assert_healthy, kill, pending, taken, until, user_labels
+from tests.lab.support import applied_steps, assert_healthy, kill, pending, until, user_labels
 from tests.lab.watch import QuorumWatch
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.scenario]
@@ -82,7 +82,7 @@ def test_label_and_token_rotation_by_plain_pulumi(cluster):
     cluster.change(cluster={"rotate": {"worker": 2}})
 
     previewed = cluster.steps()
-    assert taken(cluster.up().stdout) == previewed
+    assert applied_steps(cluster.up().stdout) == previewed
     assert {f"Member {DATA}", "TokenRotation worker-token"} <= set(previewed)
     assert set(previewed.values()) == {"update"}
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.support import ROOT, SEVEN
+from tests.lab.support import ALL_NODES, ROOT
 
 
 @pytest.fixture
@@ -57,7 +57,7 @@ def test_the_production_preview_lists_every_machine_and_member_and_changes_nothi
     assert done.returncode == 0, done.stdout + done.stderr
     for kind in ("VmLegacy", "Member", "Claim", "HostState", "FirstBoot"):
         listed = {line.split()[2] for line in done.stdout.splitlines() if f":{kind} " in line and " create" in line}
-        assert set(SEVEN) <= listed, (kind, done.stdout)
+        assert set(ALL_NODES) <= listed, (kind, done.stdout)
     status = subprocess.run(
         ["git", "status", "--porcelain"], cwd=clone, capture_output=True, text=True, check=True
     ).stdout

@@ -8,7 +8,7 @@ from pathlib import Path
 import yaml
 
 from proxmox_swarm.lab import Lab
-from tests.lab.support import Site
+from tests.lab.support import LabShell
 from tests.lab.workstation import Workstation
 
 PAGE = """
@@ -27,7 +27,7 @@ EXTRA_SETTINGS = """
 """
 
 
-def test_new_setup_and_up_serve_a_page_from_an_empty_home_folder(site: Site, tmp_path: Path) -> None:
+def test_new_setup_and_up_serve_a_page_from_an_empty_home_folder(site: LabShell, tmp_path: Path) -> None:
     lab = Lab(site.folder)
     lab.up()
     assert str(lab.paths.state) in site.run("sh", "-ec", 'eval "$(proxmox-swarm env)"; pulumi whoami --json').stdout

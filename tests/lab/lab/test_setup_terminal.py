@@ -7,11 +7,11 @@ from pathlib import Path
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.settings import load, read_stack_file
 from tests.lab.project import Project
-from tests.lab.support import Site
+from tests.lab.support import LabShell
 from tests.lab.terminal import Terminal
 
 
-def test_setup_is_completed_on_a_terminal(site: Site, tmp_path: Path) -> None:
+def test_setup_is_completed_on_a_terminal(site: LabShell, tmp_path: Path) -> None:
     lab = Lab(site.folder)
     lab.up()
     project = Project(site.folder, tmp_path / "project")
@@ -26,8 +26,8 @@ def test_setup_is_completed_on_a_terminal(site: Site, tmp_path: Path) -> None:
 
         def answer(question: str, line: str) -> None:
             """Wait for the question: a prompt for a password discards what was typed before it."""
-            terminal.shows(rf"(?s)\A.{{{answered[-1]},}}{question}[^\n]*: \Z")
-            answered.append(len(terminal.said))
+            terminal.expect(rf"(?s)\A.{{{answered[-1]},}}{question}[^\n]*: \Z")
+            answered.append(len(terminal.output))
             terminal.type(line)
 
         answered = [0]
@@ -52,11 +52,11 @@ def test_setup_is_completed_on_a_terminal(site: Site, tmp_path: Path) -> None:
         answer("Write these", "y")
         site.run("lab", "fault", "ssh-refused", "--host", "pve03")
         answer("Make these changes", "y")
-        terminal.shows("WRONG +SSH to pve03")
+        terminal.expect("WRONG +SSH to pve03")
         lab.faults.clear()
         answer("Check again", "y")
-        assert terminal.ends() == 0, terminal.said
-    assert password not in terminal.said and "other storages of pve02" in terminal.said
+        assert terminal.wait_for_exit() == 0, terminal.output
+    assert password not in terminal.output and "other storages of pve02" in terminal.output
 
     file = project.project / "Pulumi.demo.yaml"
     settings = load(read_stack_file(file, "swarm"), project="swarm", stack="demo", base=file.parent)

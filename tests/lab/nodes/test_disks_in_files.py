@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import Site, until
+from tests.lab.support import LabShell, until
 
 MANAGER, WORKER = NODES = ("docker-app-1", "docker-infra-1")
 FILE_STORAGE = {"hosts": {"pve01": {"datastore": "local"}}}
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
     """Both nodes, with all their disks on ``local``."""
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
     site.run("lab", "up")

@@ -52,7 +52,7 @@ def versions(swarm: Project) -> dict[str, str]:
     """Return each engine's version, without the distribution suffix of the repackaged binary."""
     found: dict[str, str] = {}
     command = "docker version --format '{{.Server.Version}}'"
-    swarm.everywhere(
+    swarm.on_all_nodes(
         lambda address: found.update({address: swarm.ssh(address, command, check=False).partition("+")[0].strip()})
     )
     return {name: found[ADDRESS[name]] for name in NODES}
@@ -62,7 +62,7 @@ def start_order(swarm: Project) -> list[str]:
     """The nodes in the order in which their engines were started."""
     found: dict[str, int] = {}
     command = "systemctl show --value --property=ActiveEnterTimestampMonotonic docker"
-    swarm.everywhere(lambda address: found.update({address: int(swarm.ssh(address, command))}))
+    swarm.on_all_nodes(lambda address: found.update({address: int(swarm.ssh(address, command))}))
     return sorted(NODES, key=lambda name: found[ADDRESS[name]])
 
 

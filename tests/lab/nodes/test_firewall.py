@@ -10,7 +10,7 @@ import pytest
 
 from proxmox_swarm.lab.paths import Paths
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import taken, until
+from tests.lab.support import applied_steps, until
 
 pytestmark = pytest.mark.long
 
@@ -73,7 +73,7 @@ def test_only_the_declared_ports_are_open(swarm: Project) -> None:
     swarm.declare(**settings(FIREWALL))
     shown, _ = swarm.preview()
     assert re.search(f"page_page{NONE} .*{NONE}/tcp.*firewall", shown)
-    assert taken(swarm.up().stdout) == dict.fromkeys(FIREWALLS, "create")
+    assert applied_steps(swarm.up().stdout) == dict.fromkeys(FIREWALLS, "create")
     assert (open_ports(swarm, GATEWAY), open_ports(swarm, NEIGHBOUR)) == ({ALL, ONE}, {ALL})
     assert swarm.ssh(ADDRESS[WORKER], RUNNING) == running, "no engine and no container is restarted"
     assert swarm.steps() == {}
@@ -99,7 +99,7 @@ def test_a_manual_change_to_the_rules_is_reverted(swarm: Project) -> None:
     swarm.ssh(ADDRESS[WORKER], "iptables -t mangle -F PROXMOX-SWARM-OPEN")
     assert open_ports(swarm, NEIGHBOUR) >= {ALL, NONE}
     swarm.refresh()
-    assert taken(swarm.up().stdout) == {f"Firewall {WORKER}": "update"}
+    assert applied_steps(swarm.up().stdout) == {f"Firewall {WORKER}": "update"}
     assert open_ports(swarm, NEIGHBOUR) == {ALL}
 
 
@@ -135,7 +135,7 @@ def test_a_node_joins_and_leaves(swarm: Project) -> None:
 
 def test_removing_the_setting_removes_all_rules_and_files(swarm: Project) -> None:
     swarm.declare(**settings(None))
-    assert taken(swarm.up().stdout) == dict.fromkeys(FIREWALLS, "delete")
+    assert applied_steps(swarm.up().stdout) == dict.fromkeys(FIREWALLS, "delete")
     assert NONE in open_ports(swarm, NEIGHBOUR)
     rules, files = (
         "iptables-save; ip6tables-save",

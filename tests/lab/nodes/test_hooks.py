@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import Site, kill, until
+from tests.lab.support import LabShell, kill, until
 
 pytestmark = pytest.mark.long
 
@@ -52,7 +52,7 @@ def after_up_runs(swarm: Project) -> int:
 
 
 @pytest.fixture(scope="module")
-def project(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def project(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
     """A project whose nodes are declared but not yet created."""
     return Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
 

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.lab.nodes import by_hand
-from tests.lab.nodes.by_hand import Machine
+from tests.lab.nodes import manual_cluster
+from tests.lab.nodes.manual_cluster import Machine
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, Site, assert_healthy, errors, kill, user_labels
+from tests.lab.support import ROOT, LabShell, assert_healthy, errors, kill, user_labels
 
 pytestmark = pytest.mark.long
 
@@ -42,7 +42,7 @@ UNUSUAL = {
     "net0": "e1000,bridge=vmbr0,tag=4,mtu=1400",
     "boot": "order=scsi0;net0",
     "scsihw": "lsi",
-    "scsi0": f"local-lvm:0,import-from=local:import/{by_hand.IMAGE},cache=writeback,discard=on,ssd=1",
+    "scsi0": f"local-lvm:0,import-from=local:import/{manual_cluster.IMAGE},cache=writeback,discard=on,ssd=1",
     "virtio1": "local-lvm:1",
     "ide3": "none,media=cdrom",
     "agent": "enabled=1,fstrim_cloned_disks=1",
@@ -84,12 +84,12 @@ class ExistingCluster(Project):
     def build(self) -> None:
         """Create VMs, a swarm, labels and a service with the usual manual commands."""
         self.run("lab", "up")
-        by_hand.create(self, MACHINES)
+        manual_cluster.create(self, MACHINES)
         self.add_image()
         write = (
             f"mkdir -p /etc/docker && echo '{json.dumps(DAEMON)}' >/etc/docker/daemon.json && systemctl restart docker"
         )
-        self.everywhere(lambda address: self.ssh(address, write))
+        self.on_all_nodes(lambda address: self.ssh(address, write))
         self.ssh(FIRST, f"docker swarm init --advertise-addr {FIRST} --default-addr-pool 10.201.0.0/16")
         for machine in MACHINES[1:]:
             role = "manager" if machine.name in MANAGERS else "worker"
@@ -180,7 +180,7 @@ class ExistingCluster(Project):
 
 
 @pytest.fixture(scope="module")
-def found(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExistingCluster]:
+def found(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExistingCluster]:
     """The existing cluster and an empty stack."""
     cluster = ExistingCluster(site.folder, tmp_path_factory.mktemp("found") / "project")
     cluster.build()

@@ -12,7 +12,7 @@ import yaml
 
 from tests.lab import debian
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import taken
+from tests.lab.support import applied_steps
 
 pytestmark = pytest.mark.long
 
@@ -208,7 +208,7 @@ def test_switching_to_starttls_and_ssh_passwords_is_an_in_place_update(directory
 
     assert auth_methods("alice") == "(publickey)."
     declare(directory, {**LDAP, "uris": [SERVER.replace("ldaps", "ldap")], "startTls": True, "ssh": ["password"]})
-    assert taken(directory.up().stdout) == {f"Ldap {name}": "update" for name in NODES}
+    assert applied_steps(directory.up().stdout) == {f"Ldap {name}": "update" for name in NODES}
     assert (auth_methods("alice"), auth_methods("ansible")) == ("(publickey,password).", "(publickey).")
     assert login(directory, "alice", "id") == "", "her key in the directory is not asked for any more"
     askpass = directory.folder / "ask"

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import ELECTION, assert_healthy, taken, until, user_labels
+from tests.lab.support import ELECTION, applied_steps, assert_healthy, until, user_labels
 
 WORKER, OTHER = "docker-infra-1", "swarmpit-mgmt"
 NODES = [*MANAGERS, WORKER, OTHER]
@@ -75,7 +75,7 @@ def test_members_that_left_or_were_removed_get_different_verdicts_and_are_repair
     swarm.refresh()
     assert swarm.verdicts() == {WORKER: "left", "docker-app-3": "left", OTHER: "removed"}
 
-    assert taken(swarm.up().stdout) == {f"Member {n}": "update" for n in ("docker-app-3", WORKER, OTHER)}
+    assert applied_steps(swarm.up().stdout) == {f"Member {n}": "update" for n in ("docker-app-3", WORKER, OTHER)}
 
     assert_as_declared(swarm)
     changed = {name for name, node_id in _ids(swarm).items() if node_id != ids[name]}
@@ -170,7 +170,7 @@ def test_members_of_another_swarm_are_refused_with_its_id_and_left_alone(swarm: 
 def test_no_swarm_is_initialized_while_a_declared_manager_is_unreachable(swarm: Project) -> None:
     former = swarm.outputs()["clusterId"]
     missing, address = "docker-app-2", ADDRESS["docker-app-2"]
-    swarm.everywhere(lambda node: swarm.ssh(node, "docker swarm leave --force"))
+    swarm.on_all_nodes(lambda node: swarm.ssh(node, "docker swarm leave --force"))
     swarm.forget_swarm()
     swarm.declare(deadlines={"join": "5s"})
     swarm.faults.crash(VM_ID[missing])

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import SEVEN, assert_healthy, kill, pending, task_runs, until
+from tests.lab.support import ALL_NODES, assert_healthy, kill, pending, task_runs, until
 
 TIMEOUT = 60
 #: Seconds until `up` removes a node: it refreshes and previews first.
@@ -22,7 +22,7 @@ GUARDS = {"evenManagers": True}
 
 def declare_only(swarm: Project, *names: str) -> None:
     """Write the stack file with only these nodes."""
-    removed = dict.fromkeys(name for name in SEVEN if name not in names)
+    removed = dict.fromkeys(name for name in ALL_NODES if name not in names)
     swarm.declare(nodes={**PROMOTED, **removed}, guards=GUARDS)
 
 

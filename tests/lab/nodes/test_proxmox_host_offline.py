@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import SEVEN, assert_healthy
+from tests.lab.support import ALL_NODES, assert_healthy
 from tests.lab.watch import QuorumWatch
 
 pytestmark = pytest.mark.long
@@ -25,7 +25,7 @@ OTHER_CHANGES: dict[str, Any] = {
     "docker-infra-9": {"pool": "infra", "host": "pve03", "id": 4209, "ip": 49},
     "swarmpit-mgmt": {"labels": {"rack": "2"}},
 }
-NODES_AFTER_CHANGES = sorted({*SEVEN, "docker-infra-9"} - {"docker-infra-1"})
+NODES_AFTER_CHANGES = sorted({*ALL_NODES, "docker-infra-9"} - {"docker-infra-1"})
 #: Two hosts cannot spread three managers.
 GUARDS = {"managersOnOneHost": True}
 TIMEOUT = 120
@@ -62,7 +62,7 @@ def test_up_changes_the_online_nodes_and_reports_the_skipped_ones(degraded: Proj
     steps = {
         (step["op"], step["urn"].split("::")[-1])
         for step in shown["steps"]
-        if step["urn"].endswith(tuple(f"swarm:Member::{name}" for name in NODES_AFTER_CHANGES + SEVEN))
+        if step["urn"].endswith(tuple(f"swarm:Member::{name}" for name in NODES_AFTER_CHANGES + ALL_NODES))
         and step["op"] != "same"
     }
     assert steps == {("delete", "docker-infra-1"), ("create", "docker-infra-9"), ("update", "swarmpit-mgmt")}

@@ -16,7 +16,7 @@ import pytest
 from proxmox_swarm.lab import Lab, image
 from proxmox_swarm.lab.image import links
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import Site, assert_healthy, kill, task_runs, until
+from tests.lab.support import LabShell, assert_healthy, kill, task_runs, until
 
 MANAGER, WORKER = "docker-app-1", "docker-infra-1"
 NODE_ADDRESS = ADDRESS[MANAGER]
@@ -88,7 +88,7 @@ class SingleManager(Project):
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> SingleManager:
+def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> SingleManager:
     project = SingleManager(site.folder, tmp_path_factory.mktemp("declared") / "project")
     site.run("lab", "up")
     project.allow("local", "images", "import", "iso", "snippets")

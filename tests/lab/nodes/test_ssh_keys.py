@@ -9,7 +9,7 @@ import pytest
 
 from proxmox_swarm.host.public_keys import fingerprint
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import taken, until
+from tests.lab.support import applied_steps, until
 
 pytestmark = pytest.mark.scenario
 
@@ -82,7 +82,7 @@ def test_revoking_the_key_in_use_is_refused(swarm):
 
 def test_plain_pulumi_adds_a_key(swarm):
     swarm.allow_keys("old", "lab")
-    steps = taken(swarm.pulumi_with("old", "up", "--yes", "--skip-preview").stdout)
+    steps = applied_steps(swarm.pulumi_with("old", "up", "--yes", "--skip-preview").stdout)
     assert steps == {
         **{f"HostState {node}": "update" for node in NODES},
         **{f"FileLegacy {node}:keys": "create" for node in NODES},

@@ -14,7 +14,7 @@ import pytest
 
 from tests.lab.leaks import Watch, leaks
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import assert_healthy, taken
+from tests.lab.support import applied_steps, assert_healthy
 
 pytestmark = pytest.mark.long
 
@@ -114,7 +114,7 @@ def assert_converged(swarm: Project, **expected: Any) -> None:
 def test_enabling_autolock_stores_the_unlock_key_as_a_stack_secret(swarm: Project) -> None:
     assert keys(swarm) == ("", "")
     declare(swarm, cluster={"autolock": True})
-    assert taken(up(swarm)) == {"Autolock managers": "update"}
+    assert applied_steps(up(swarm)) == {"Autolock managers": "update"}
     assert keys(swarm) == (engine_key(swarm), "") and keys(swarm)[0].startswith("SWMKEY-1-")
     assert swarm.outputs()["unlockKey"] == "[secret]"
     assert states(swarm) == {"active"}
@@ -130,7 +130,7 @@ def test_a_manager_that_restarts_is_locked_and_up_unlocks_it(swarm: Project) -> 
     swarm.refresh()
     assert swarm.verdicts() == {"docker-app-2": "locked"}
     output = up(swarm)
-    assert taken(output) == {"Autolock managers": "update", "Member docker-app-2": "update"}
+    assert applied_steps(output) == {"Autolock managers": "update", "Member docker-app-2": "update"}
     assert "swarm: unlocked: docker-app-2" in output
     assert_converged(swarm)
 

@@ -85,7 +85,7 @@ class BackgroundUp:
 
     def assert_succeeds(self) -> None:
         output = self._output()
-        assert self._process.returncode == 0 or self._swarm.mend(), output
+        assert self._process.returncode == 0 or self._swarm.repair_duplicate_nodes(), output
 
     def _output(self) -> str:
         return self._process.communicate(timeout=600)[0]

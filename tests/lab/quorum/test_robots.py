@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import IN_AN_ELECTION, SEVEN, Site, until
+from tests.lab.support import ALL_NODES, ELECTION_ERRORS, LabShell, until
 
 FIRST, SECOND, THIRD = "docker-app-1", "docker-infra-1", "docker-infra-2"
 ONE_PER_NODE = {"max_replicas_per_node": 1}
@@ -25,7 +25,7 @@ class Robots(Project):
 
     def __init__(self, lab: Path, project: Path) -> None:
         super().__init__(lab, project)
-        self._nodes: dict[str, Any] = dict.fromkeys(name for name in SEVEN if name not in (FIRST, SECOND, THIRD))
+        self._nodes: dict[str, Any] = dict.fromkeys(name for name in ALL_NODES if name not in (FIRST, SECOND, THIRD))
         self.declare_service("jazzy", nodes={FIRST: {"availability": "drain"}})
 
     def declare_service(
@@ -59,7 +59,7 @@ class Robots(Project):
 
 
 @pytest.fixture(scope="module")
-def robots(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Robots:
+def robots(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Robots:
     robots = Robots(site.folder, tmp_path_factory.mktemp("robots") / "project")
     robots.make("up")
     return robots
@@ -108,7 +108,7 @@ def test_3_a_second_manager_takes_over_and_the_first_one_leaves_and_comes_back(r
     assert "Without a Raft quorum your swarm will be inaccessible" in robots.docker(SECOND, "swarm leave")
     robots.docker(SECOND, "swarm leave --force")
     output = robots.docker(FIRST, "node ls")
-    assert any(words in output for words in IN_AN_ELECTION), output
+    assert any(words in output for words in ELECTION_ERRORS), output
     assert robots.containers(FIRST) and robots.containers(THIRD)
 
 

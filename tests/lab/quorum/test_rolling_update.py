@@ -17,12 +17,12 @@ from proxmox_swarm.lab import Lab
 from tests.lab.probe import IMAGE
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.stream import Stream
-from tests.lab.support import SEVEN, assert_healthy, until
+from tests.lab.support import ALL_NODES, assert_healthy, until
 from tests.lab.watch import Probe, QuorumWatch
 
 pytestmark = pytest.mark.long
 
-DISKS = [name for name in SEVEN if "infra" in name]
+DISKS = [name for name in ALL_NODES if "infra" in name]
 MARKER_FILE = "/var/lib/data/kept"
 #: A global service whose label constraint excludes the nodes with a data disk, which leaves one worker.
 UNLABELLED = (
@@ -62,15 +62,15 @@ def test_all_seven_nodes_are_rebuilt_in_one_run_without_downtime(monitored: tupl
     swarm, quorum, probe = monitored
     before = ids(swarm)
     start_time = time.time()
-    swarm.declare(nodes=generation(2, SEVEN))
+    swarm.declare(nodes=generation(2, ALL_NODES))
     assert {key for key, op in swarm.steps().items() if "replace" in op and key.startswith("Member")} == {
-        f"Member {name}" for name in SEVEN
+        f"Member {name}" for name in ALL_NODES
     }
 
     swarm.up()
 
     assert not set(ids(swarm).values()) & set(before.values())
-    assert restart_order(swarm, start_time, "qmdestroy") == [VM_ID[name] for name in SEVEN]
+    assert restart_order(swarm, start_time, "qmdestroy") == [VM_ID[name] for name in ALL_NODES]
     assert_no_downtime(swarm, quorum, probe, start_time)
     # A node that took tasks before it was labelled would have got one of these.
     until(lambda: unlabelled(swarm) == ["swarmpit-mgmt"], 60, "a task on the worker without the label")
@@ -83,15 +83,15 @@ def test_all_seven_nodes_are_power_cycled_in_one_run_without_downtime(
     swarm, quorum, probe = monitored
     before, booted = ids(swarm), boot_times(swarm)
     start_time = time.time()
-    swarm.declare(nodes=generation(2, SEVEN), pools={"default": {"cpu": 2}})
+    swarm.declare(nodes=generation(2, ALL_NODES), pools={"default": {"cpu": 2}})
     steps = swarm.steps()
-    assert steps == {f"{kind} {name}": "update" for kind in ("VmLegacy", "Member") for name in SEVEN}, steps
+    assert steps == {f"{kind} {name}": "update" for kind in ("VmLegacy", "Member") for name in ALL_NODES}, steps
 
     swarm.up()
 
     assert ids(swarm) == before
     assert all(booted[name] != now for name, now in boot_times(swarm).items())
-    assert restart_order(swarm, start_time, "qmshutdown") == [VM_ID[name] for name in SEVEN]
+    assert restart_order(swarm, start_time, "qmshutdown") == [VM_ID[name] for name in ALL_NODES]
     assert_no_downtime(swarm, quorum, probe, start_time)
 
 
@@ -101,7 +101,7 @@ def test_a_database_with_one_member_per_node_never_has_two_members_down(
     """Each member is pinned to one node and starts slowly."""
     swarm, _, _ = monitored
     (swarm.project / "members.yaml").write_text(json.dumps({"services": {name: member(name) for name in DISKS}}))
-    declared = {"nodes": generation(2, SEVEN), "stacks": {"members": {"file": "members.yaml"}}}
+    declared = {"nodes": generation(2, ALL_NODES), "stacks": {"members": {"file": "members.yaml"}}}
     swarm.declare(**declared, pools={"default": {"cpu": 2}})
     swarm.up()
     states: list[set[str]] = []
@@ -142,7 +142,7 @@ def test_a_manager_that_is_down_is_rebuilt_before_the_healthy_ones(
     start_time = time.time()
     swarm.faults.crash(VM_ID["docker-app-3"])
     pools = {"default": {"cpu": 2}, "infra": {"cpu": 3}}  # as in the step before, so that no worker is power cycled
-    swarm.declare(nodes={**generation(2, SEVEN), **generation(3, MANAGERS)}, pools=pools)
+    swarm.declare(nodes={**generation(2, ALL_NODES), **generation(3, MANAGERS)}, pools=pools)
 
     # In stack file order, a healthy manager would be first. The check against the engines refuses to rebuild it.
     assert "docker-app-3" in swarm.refused()
@@ -188,8 +188,8 @@ def ids(swarm: Project) -> dict[str, str]:
 def boot_times(swarm: Project) -> dict[str, str]:
     """When the first process of each machine was started."""
     found: dict[str, str] = {}
-    swarm.everywhere(lambda address: found.update({address: swarm.ssh(address, "stat -c %Y /proc/1")}))
-    return {name: found[ADDRESS[name]] for name in SEVEN}
+    swarm.on_all_nodes(lambda address: found.update({address: swarm.ssh(address, "stat -c %Y /proc/1")}))
+    return {name: found[ADDRESS[name]] for name in ALL_NODES}
 
 
 def restart_order(swarm: Project, since: float, stop_task: str) -> list[int]:

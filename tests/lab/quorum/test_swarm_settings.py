@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, Project
-from tests.lab.support import taken
+from tests.lab.support import applied_steps
 
 LEADER, MANAGER = ADDRESS["docker-app-1"], ADDRESS["docker-app-2"]
 SECOND = 10**9
@@ -131,7 +131,7 @@ def test_declared_settings_are_applied_and_undeclared_settings_are_kept(swarm: P
     before = _swarm(swarm, foreign)
     try:
         declare(swarm, **{key: value for key, value in DECLARED.items() if key != "labels"})
-        assert taken(swarm.up().stdout) == {"ClusterSettings managers": "update"}
+        assert applied_steps(swarm.up().stdout) == {"ClusterSettings managers": "update"}
         spec = _swarm(swarm)["Spec"]
         assert spec["Raft"] == {
             **before["Spec"]["Raft"], "ElectionTick": 20, "HeartbeatTick": 2, "SnapshotInterval": 5000, "KeepOldSnapshots": 2,
@@ -165,7 +165,7 @@ def test_manual_edits_are_reverted_only_for_declared_settings(
     swarm.up()
     _swarm(swarm, {"Orchestration": {"TaskHistoryRetentionLimit": 9}, "Raft": {"LogEntriesForSlowFollowers": 600}})
     swarm.refresh()
-    assert taken(swarm.up().stdout) == {"ClusterSettings managers": "update"}
+    assert applied_steps(swarm.up().stdout) == {"ClusterSettings managers": "update"}
     spec = _swarm(swarm)["Spec"]
     assert spec["Orchestration"]["TaskHistoryRetentionLimit"] == 3
     assert spec["Raft"]["LogEntriesForSlowFollowers"] == 600

@@ -10,7 +10,7 @@ from typing import Any
 
 from proxmox_swarm.swarm.cluster.tokens import ca_digest36
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import assert_healthy, kill, taken, until
+from tests.lab.support import applied_steps, assert_healthy, kill, until
 
 TIMEOUT = 60
 MANAGER = ADDRESS["docker-app-1"]
@@ -53,10 +53,10 @@ def assert_converged(swarm: Project) -> None:
 def test_tokens_rotate_independently_without_changing_members_and_old_tokens_are_refused(swarm: Project) -> None:
     members, old = ids(swarm), {role: token(swarm, role) for role in ("worker", "manager")}
     swarm.declare(cluster={"rotate": {"worker": 2}})
-    assert swarm.steps() == taken(swarm.up().stdout) == {"TokenRotation worker-token": "update"}
+    assert swarm.steps() == applied_steps(swarm.up().stdout) == {"TokenRotation worker-token": "update"}
     assert token(swarm, "worker") != old["worker"] and token(swarm, "manager") == old["manager"]
     swarm.declare(cluster={"rotate": {"worker": 2, "manager": 7}})
-    assert taken(swarm.up().stdout) == {"TokenRotation manager-token": "update"}
+    assert applied_steps(swarm.up().stdout) == {"TokenRotation manager-token": "update"}
     new = {role: token(swarm, role) for role in old}
     assert all(new[role] != old[role] and new[role].split("-")[:3] == old[role].split("-")[:3] for role in old)
     assert ids(swarm) == members
@@ -66,7 +66,7 @@ def test_tokens_rotate_independently_without_changing_members_and_old_tokens_are
         output = swarm.ssh(ADDRESS[SPARE], f"docker swarm join --token {old[role]} {MANAGER}:2377 2>&1 || true")
         assert "A valid join token is necessary to join this cluster" in output, output
     assert swarm.engine(ADDRESS[SPARE])["LocalNodeState"] == "inactive"
-    assert taken(swarm.up("--refresh").stdout) == {f"Member {SPARE}": "update"}, "and no second rotation"
+    assert applied_steps(swarm.up("--refresh").stdout) == {f"Member {SPARE}": "update"}, "and no second rotation"
     assert_healthy(swarm)
     assert {role: token(swarm, role) for role in old} == new
 
@@ -88,7 +88,7 @@ def test_the_root_ca_is_rotated_repeatedly_without_restarting_tasks(swarm: Proje
     for number in (2, 5):
         rotate(swarm, number)
         output = swarm.up().stdout
-        assert taken(output) == {"CaRotation ca": "update"}
+        assert applied_steps(output) == {"CaRotation ca": "update"}
         assert all(re.search(f"{name}: .*certificate .*CA", output) for name in NODES), output
         assert not cluster_of(swarm)["RootRotationInProgress"]
         digests.append(swarm.outputs()["caDigest"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import Site, assert_healthy
+from tests.lab.support import LabShell, assert_healthy
 
 MANAGER, WORKER = NODES = ("docker-app-1", "docker-infra-1")
 INSPECT_NODE = """
@@ -15,7 +15,7 @@ iptables-save | grep -o -m 1 PROXMOX-SWARM
 
 
 def test_one_up_recreates_a_deleted_vm_with_its_data_disk_settings_firewall_and_hooks(
-    site: Site, tmp_path: Path
+    site: LabShell, tmp_path: Path
 ) -> None:
     swarm = Project(site.folder, tmp_path / "project", NODES)
     swarm.declare(

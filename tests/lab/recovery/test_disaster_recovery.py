@@ -244,16 +244,16 @@ def test_recover_restores_the_quorum_after_two_of_three_managers_are_lost(popula
     backup = tmp_path / "survivor.backup"
     prefix = before["cluster"][:4]
     with Terminal(swarm, "proxmox-swarm", "recover", "--to", str(backup)) as terminal:
-        terminal.shows(rf"survivor  {survivor} ")
-        terminal.shows(rf"Type {prefix}, ")
+        terminal.expect(rf"survivor  {survivor} ")
+        terminal.expect(rf"Type {prefix}, ")
         terminal.type("yes")
-        assert terminal.ends() == 1, terminal.said
-        assert "not confirmed: nothing was changed" in terminal.said, terminal.said
+        assert terminal.wait_for_exit() == 1, terminal.output
+        assert "not confirmed: nothing was changed" in terminal.output, terminal.output
     assert not backup.exists()
     with Terminal(swarm, "proxmox-swarm", "recover", "--to", str(backup)) as terminal:
-        terminal.shows(rf"Type {prefix}, ")
+        terminal.expect(rf"Type {prefix}, ")
         terminal.type(prefix)
-        terminal.shows(r"\nforced ", 300)  # leaving the block kills the command
+        terminal.expect(r"\nforced ", 300)  # leaving the block kills the command
     output, code = cli(swarm, "recover", "--yes", "--to", str(backup), check=False)
     # The restart continues on the node, so the second run finds it either in progress or finished.
     assert "next: proxmox-swarm up" in output if code == 0 else "nothing to recover" in output, output

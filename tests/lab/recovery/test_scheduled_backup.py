@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.lab.project import ADDRESS, STACK_FILE, VM_ID, Project
-from tests.lab.support import Site, assert_healthy, until
+from tests.lab.support import LabShell, assert_healthy, until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
@@ -44,7 +44,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, folder: Path, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(site: LabShell, folder: Path, tmp_path_factory: pytest.TempPathFactory) -> Project:
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, WORKER])
     (project.project / "shop").mkdir()
     (project.project / "shop" / "compose.json").write_text(json.dumps(SHOP))

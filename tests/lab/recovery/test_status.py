@@ -14,7 +14,7 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.nodes.connect import ssh_command
 from tests.lab import support
 from tests.lab.project import ADDRESS, MANAGERS, ROOT, VM_ID, Project
-from tests.lab.support import SEVEN, assert_healthy
+from tests.lab.support import ALL_NODES, assert_healthy
 
 FIRST_MANAGER = ADDRESS["docker-app-1"]
 STORAGE = ("docker-infra-1", "docker-infra-2", "docker-infra-3")
@@ -122,8 +122,8 @@ def test_status_reports_a_healthy_swarm(services: Project) -> None:
     assert re.match(
         r"(WHOLE|HEALTHY)  swarm \w{4}: managers 3 of 3, .*; nodes 7 of 7 .*; services 4 of 4 \w+$", lines[0]
     ), lines
-    rows = {line.split()[0]: line.split() for line in lines if line.split()[:1] and line.split()[0] in SEVEN}
-    assert list(rows) == SEVEN
+    rows = {line.split()[0]: line.split() for line in lines if line.split()[:1] and line.split()[0] in ALL_NODES}
+    assert list(rows) == ALL_NODES
     assert sum("leader" in row for row in rows.values()) == 1
     assert all(row[4] == "ready" and "d" in row and "GiB" in row for row in rows.values()), rows
     assert lines[-1] == "next: no action needed"
@@ -161,8 +161,8 @@ def test_all_json_keys_are_documented(services: Project) -> None:
 
 def test_status_network_reports_the_mtu_between_nodes(services: Project) -> None:
     output = services.run("proxmox-swarm", "status", "--network").stdout.splitlines()
-    rows = {line.split()[0]: line for line in output if line.split()[:1] and line.split()[0] in SEVEN}
-    assert list(rows) == SEVEN and all("1500 bytes" in row for row in rows.values()), output
+    rows = {line.split()[0]: line for line in output if line.split()[:1] and line.split()[0] in ALL_NODES}
+    assert list(rows) == ALL_NODES and all("1500 bytes" in row for row in rows.values()), output
     assert output[-1] == "the network is suitable for a swarm"
 
     large = "INPUT -p icmp -m length --length 1451:65535 -j DROP"  # simulates a tunnel with a smaller MTU
@@ -172,7 +172,7 @@ def test_status_network_reports_the_mtu_between_nodes(services: Project) -> None
     found = json.loads(done.stdout)
     assert done.returncode == 1
     small = {(path["source"], path["target"]) for path in found["ways"] if path["size"] == 1450}
-    others = [name for name in SEVEN if name != "docker-infra-1"]
+    others = [name for name in ALL_NODES if name != "docker-infra-1"]
     assert small == {pair for name in others for pair in ((name, "docker-infra-1"), ("docker-infra-1", name))}
 
 
@@ -279,7 +279,7 @@ def test_connect_verifies_a_node_with_only_the_pinned_host_key(services: Project
     assert "Host key verification failed" in refused.stderr
     unknown = services.run("proxmox-swarm", "connect", "docker-infra-9", check=False)
     assert unknown.returncode == 1
-    assert re.search(f"docker-infra-9.*{', '.join(SEVEN)}", unknown.stderr)
+    assert re.search(f"docker-infra-9.*{', '.join(ALL_NODES)}", unknown.stderr)
 
 
 def test_status_exits_with_3_for_an_unknown_stack_or_invalid_settings(services: Project) -> None:
@@ -352,7 +352,7 @@ def test_losing_one_and_then_two_managers_is_reported_and_the_suggested_command_
     found = await_status(services, lambda found: found["quorum"] is None)
     assert found["services"] is None
     assert {n["name"]: n["verdict"] for n in found["nodes"]} == {
-        name: "unreachable" if name in (second, third) else "leaderless" for name in SEVEN
+        name: "unreachable" if name in (second, third) else "leaderless" for name in ALL_NODES
     }
     assert problems(found) == {("quorum", ""), ("machine", second), ("machine", third)}
     assert found["next"].startswith(f"proxmox-swarm start {' '.join(MANAGERS[1:])}    "), found["next"]

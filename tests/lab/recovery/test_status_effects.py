@@ -186,7 +186,7 @@ def test_fifty_checks_of_a_busy_cluster_give_no_alarm(swarm):
             ]
             doctor = swarm.exec("proxmox-swarm", "doctor", check=False).stdout
     finally:
-        swarm.everywhere(lambda address: swarm.ssh(address, "rm /run/busy"))
+        swarm.on_all_nodes(lambda address: swarm.ssh(address, "rm /run/busy"))
     assert [check["problems"] for check in checks if check["exit"]] == []
     assert not [note for check in checks for note in check["notes"] if "probe" in note]
     assert re.search("^note .*8080/tcp", doctor, re.MULTILINE) and not re.search("WRONG +(service|network)", doctor), (

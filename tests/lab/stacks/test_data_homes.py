@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, Site, until
+from tests.lab.support import ROOT, LabShell, until
 
 pytestmark = pytest.mark.scenario
 
@@ -65,7 +65,7 @@ def planned(swarm):
 
 @pytest.fixture(scope="module")
 def wiki(swarm, tmp_path_factory):
-    project = Site(swarm.folder, tmp_path_factory.mktemp("wiki"))
+    project = LabShell(swarm.folder, tmp_path_factory.mktemp("wiki"))
     shutil.copy(ROOT / "examples/app/Pulumi.yaml", project.project)
     (project.project / "__main__.py").write_text(PROGRAM)
     project.pulumi("stack", "init", "wiki")
@@ -81,7 +81,7 @@ def wiki(swarm, tmp_path_factory):
 
 def test_new_data_goes_to_the_node_with_a_data_disk_or_with_the_files(swarm: Project, wiki):
     prepare = "mkdir -p /srv/files /srv/bound /mnt/ram && mount -t tmpfs none /mnt/ram"
-    swarm.everywhere(lambda address: swarm.ssh(address, prepare))
+    swarm.on_all_nodes(lambda address: swarm.ssh(address, prepare))
     swarm.ssh(ADDRESS[WORKER], "echo kept | tee /srv/files/mark /srv/bound/mark")
     declare(swarm)
     result = swarm.make("up")

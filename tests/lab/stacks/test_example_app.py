@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, SEVEN, Site
+from tests.lab.support import ALL_NODES, ROOT, LabShell
 from tests.wheel import build, install
 
 MANAGER, WORKER = "docker-app-1", "docker-infra-1"
@@ -19,7 +19,7 @@ BOTH = sorted((MANAGER, WORKER))
 STACK = "demo"  # `lab exec` makes the files of stacks named lab read-only
 
 
-class App(Site):
+class App(LabShell):
     """The example's folder, without the repository around it."""
 
     def __init__(self, lab: Path, folder: Path, package: Path) -> None:
@@ -41,9 +41,9 @@ class App(Site):
 
 
 @pytest.fixture(scope="module")
-def app(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
+def app(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
     swarm = Project(site.folder, tmp_path_factory.mktemp("swarm") / "project")
-    swarm.declare(nodes=dict.fromkeys(name for name in SEVEN if name not in BOTH))
+    swarm.declare(nodes=dict.fromkeys(name for name in ALL_NODES if name not in BOTH))
     swarm.make("up")
     swarm.run("lab", "images", "busybox:1.37.0")
     package = install(build(tmp_path_factory.mktemp("wheel")), tmp_path_factory.mktemp("installed"))

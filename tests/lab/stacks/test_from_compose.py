@@ -12,7 +12,7 @@ import shutil
 import tarfile
 
 from tests.lab.project import ADDRESS
-from tests.lab.support import ROOT, Site, until
+from tests.lab.support import ROOT, LabShell, until
 
 NODES = MANAGER, WORKER = ["docker-app-1", "docker-infra-1"]
 KERNEL = os.environ.get("KERNEL", "")
@@ -153,7 +153,7 @@ def test_a_loopback_port_is_refused_unless_it_is_already_published(swarm):
 
 
 def test_another_project_cannot_deploy_a_loopback_port(swarm, tmp_path):
-    project = Site(swarm.folder, tmp_path)
+    project = LabShell(swarm.folder, tmp_path)
     shutil.copy(ROOT / "examples/app/Pulumi.yaml", tmp_path)
     (tmp_path / "__main__.py").write_text(PROGRAM)
     (tmp_path / "compose.yaml").write_text("services: {db: {image: 'busybox:1.37.0', ports: ['127.0.0.1:81:80']}}")

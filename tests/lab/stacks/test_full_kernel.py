@@ -16,7 +16,7 @@ import pytest
 from proxmox_swarm.lab.vm import image as kernel_image
 from tests.lab import ceph, debian
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import taken, until
+from tests.lab.support import applied_steps, until
 
 pytestmark = pytest.mark.long
 
@@ -212,7 +212,7 @@ def test_kernel_modules_are_loaded_immediately_and_at_boot(stack: Project, tmp_p
     stack.run("debugfs", "-R", dump, str(kernel_image.ensure(print).root))
     stack.run("tar", "-C", str(tmp_path), "-czf", str(tmp_path / "module.tar.gz"), "usr")
     debian.extract_on_nodes(stack, tmp_path / "module.tar.gz")
-    stack.everywhere(lambda address: stack.ssh(address, "depmod"))
+    stack.on_all_nodes(lambda address: stack.ssh(address, "depmod"))
     stack.declare(os={"modules": ["dumy"]})
     assert "Module dumy not found" in stack.refused()
     stack.declare(os={"modules": ["dummy"]})
@@ -263,7 +263,7 @@ def test_a_mount_in_use_is_removed_only_together_with_its_stack(nfs_swarm: Proje
     refused = nfs_swarm.refused()
     assert "used by service media_writer" in refused and any(name in refused for name in NODES)
     declare(nfs_swarm, mounts=False, stack=False)
-    steps = taken(nfs_swarm.up().stdout)
+    steps = applied_steps(nfs_swarm.up().stdout)
     assert {step for step in steps if step.startswith("Mount")} <= {f"Mount {name}:/mnt/media" for name in NODES}
     for name in NODES:
         left = "findmnt /mnt/media; find /etc/systemd /mnt -name '*media*'; systemctl is-active docker"
@@ -303,7 +303,7 @@ def cluster(swarm: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         yield running
         # Unmount before Ceph stops: a node that waits for Ceph's servers cannot be killed.
         unmount = "systemctl stop docker.socket docker 'mnt-*.automount' 'mnt-*.mount'"
-        swarm.everywhere(lambda address: swarm.ssh(address, unmount))
+        swarm.on_all_nodes(lambda address: swarm.ssh(address, unmount))
 
 
 def declare_cephfs(swarm: Project, user: str, key: str, *, stack: bool = False, **others: str) -> None:
@@ -344,7 +344,7 @@ def test_cephfs_accepts_a_new_key_refuses_a_wrong_key_and_tolerates_offline_moni
     offline_monitor = f"{ceph.MONITOR}:7777"
     declare_cephfs(swarm, "other", second, away=offline_monitor)
     output = swarm.up().stdout
-    assert taken(output) == {
+    assert applied_steps(output) == {
         f"Mount {name}:/mnt/{folder}": step
         for name in NODES
         for folder, step in (("shared", "update"), ("away", "create"))

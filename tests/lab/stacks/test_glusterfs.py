@@ -15,7 +15,7 @@ import pytest
 from proxmox_swarm.host.features.glusterfs import identity
 from tests.lab import debian
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import Site, taken, until
+from tests.lab.support import LabShell, applied_steps, until
 
 pytestmark = pytest.mark.long
 
@@ -65,11 +65,11 @@ def install_glusterfs(swarm: Project, packages: Path, names: Iterable[str]) -> N
     addresses = [ADDRESS[name] for name in names]
     debian.extract_on_nodes(swarm, packages, addresses)
     script = "rm -f /usr/lib/*/glusterfs/gsyncd\n" + ("" if Path("/dev/autofs").exists() else MOUNT_LOOP)
-    swarm.everywhere(lambda address: swarm.ssh(address, script), addresses)
+    swarm.on_all_nodes(lambda address: swarm.ssh(address, script), addresses)
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
     """Nodes that have data disks from the start, because adding the first data disk later drains a node."""
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
     project.declare(nodes=DISKS)
@@ -199,7 +199,7 @@ def test_a_lost_brick_is_healed_from_the_other_servers(gluster_swarm: Project) -
     gluster_swarm.refresh()
     output = gluster_swarm.up().stdout
     assert re.search(f"{lost}: .*shared .*lost", output)
-    assert taken(output) == {f"GlusterServer {lost}": "update"}
+    assert applied_steps(output) == {f"GlusterServer {lost}": "update"}
     until(lambda: is_healed(gluster_swarm, lost), 60, "a whole copy")
     assert gluster_swarm.ssh(ADDRESS[lost], "ls /var/lib/data/glusterfs/shared/brick") == "split\nwiki\n"
 

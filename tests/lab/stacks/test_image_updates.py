@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import SEVEN, Site, taken, until
+from tests.lab.support import ALL_NODES, LabShell, applied_steps, until
 
 MANAGER = "docker-app-1"
 #: A registry with two accounts: robot and robot2, both letmein.
@@ -70,11 +70,11 @@ class App:
         return self.swarm.tasks("app_web", ADDRESS[MANAGER])
 
 
-NODES = {name: None for name in SEVEN if name != MANAGER}
+NODES = {name: None for name in ALL_NODES if name != MANAGER}
 
 
 @pytest.fixture(scope="module")
-def app(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
+def app(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
     swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
     swarm.declare(nodes=NODES, docker={"daemon": {"insecure-registries": [REGISTRY]}})
     swarm.make("up")
@@ -104,7 +104,7 @@ def app(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
 def test_a_pushed_tag_is_rolled_out_only_by_stacks_update_and_up_keeps_the_running_digest(app: App) -> None:
     old, new = app.digest(), app.push("2")
     assert old != new
-    assert taken(app.swarm.up().stdout) == {}
+    assert applied_steps(app.swarm.up().stdout) == {}
     dry_run = app.swarm.exec("proxmox-swarm", "stacks", "update", "--dry-run").stdout
     assert f"app_web: {TAG} {old[7:19]} → {new[7:19]}" in dry_run
     assert app.digest() == old
@@ -119,7 +119,7 @@ def test_a_pushed_tag_is_rolled_out_only_by_stacks_update_and_up_keeps_the_runni
     app.swarm.refresh()
     assert app.swarm.steps() == {}
     app.declare(COLOUR="blue")
-    assert taken(app.swarm.up().stdout) == {"Service app_web": "update"}
+    assert applied_steps(app.swarm.up().stdout) == {"Service app_web": "update"}
     assert app.digest() == old
 
 
@@ -139,7 +139,7 @@ def test_up_keeps_externally_scaled_replicas(app: App) -> None:
     app.swarm.refresh()
     assert app.swarm.steps() == {}
     app.declare(COLOUR="red")
-    assert taken(app.swarm.up().stdout) == {"Service app_web": "update"}
+    assert applied_steps(app.swarm.up().stdout) == {"Service app_web": "update"}
     assert app.spec()["Mode"] == {"Replicated": {"Replicas": 3}}
     assert len(app.tasks()) == 3
 
@@ -148,6 +148,6 @@ def test_a_rotated_login_restarts_no_task(app: App) -> None:
     before = app.tasks()
     app.account = "robot2"
     app.declare(COLOUR="red")
-    assert taken(app.swarm.up().stdout) == {"Service app_web": "update"}
+    assert applied_steps(app.swarm.up().stdout) == {"Service app_web": "update"}
     assert app.tasks() == before
     assert app.swarm.steps() == {}

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, SEVEN, Site, taken, until
+from tests.lab.support import ALL_NODES, ROOT, LabShell, applied_steps, until
 
 MANAGER, WORKER = "docker-app-1", "docker-infra-1"
 CANARY = "hunter2-canary"
@@ -56,7 +56,7 @@ except SwarmError as error:
 """
 
 
-class Objects(Site):
+class Objects(LabShell):
     """A separate Pulumi project that uses the swarm of the main project."""
 
     def __init__(self, swarm: Project, folder: Path) -> None:
@@ -106,10 +106,10 @@ class Objects(Site):
 
 
 @pytest.fixture(scope="module")
-def objects(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Objects:
+def objects(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Objects:
     """One manager and one worker."""
     swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
-    swarm.declare(nodes=dict.fromkeys(name for name in SEVEN if name not in (MANAGER, WORKER)))
+    swarm.declare(nodes=dict.fromkeys(name for name in ALL_NODES if name not in (MANAGER, WORKER)))
     swarm.make("up")
     swarm.add_image([ADDRESS[MANAGER], ADDRESS[WORKER]])
     return Objects(swarm, tmp_path_factory.mktemp("objects"))
@@ -147,7 +147,7 @@ def test_a_secret_and_a_config_are_replaced_while_a_service_uses_them(objects: O
 
     objects.declare(**objects.payloads(2))
     output = objects.up()
-    assert taken(output) == {"Secret password": "replace", "Config site": "replace"}
+    assert applied_steps(output) == {"Secret password": "replace", "Config site": "replace"}
     assert f"secret '{secret}' is in use by the following service: shop" in output
     assert f"{config} is kept until the next change" in output
     (_, second), (_, other) = objects.inspect("secret"), objects.inspect("config")

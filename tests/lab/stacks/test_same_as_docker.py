@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, Site, until
+from tests.lab.support import ROOT, LabShell, until
 
 NODE = "docker-app-1"
 NODES = [NODE, "docker-infra-1"]
@@ -167,7 +167,7 @@ def _flatten(value: Any, names: Mapping[str, str], path: str = "") -> Iterator[t
 
 
 @pytest.fixture(scope="module")
-def comparison(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Comparison:
+def comparison(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Comparison:
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
     project.declare(nodes=MACHINE)
     project.make("up")

@@ -125,9 +125,9 @@ def test_shell_passes_input_arguments_and_status(app):
     done = app.piped(f"echo input | proxmox-swarm shell web --node {WORKER} -- sh -c '{script}' - 'a b' '$HOME;' ''")
     assert (done.returncode, done.stdout) == (7, f"{host}\ninput\n[a b][$HOME;][]"), done.stderr
     with Terminal(app.swarm, "proxmox-swarm", "shell", "app_db") as terminal:
-        terminal.shows("# ")
+        terminal.expect("# ")
         terminal.type("test -t 0 && head -c 5000 /dev/zero > /data/file && exit 3")
-        assert terminal.ends() == 3
+        assert terminal.wait_for_exit() == 3
     assert app.on_node("stat -c %s /var/lib/docker/volumes/app_data/_data/file", WORKER) == "5000"
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from proxmox_swarm.swarm.services.service_spec import fields_of
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, SEVEN, Site
+from tests.lab.support import ALL_NODES, ROOT, LabShell
 
 MANAGER, WORKER = "docker-app-1", "docker-infra-1"
 SLEEP = "/usr/bin/sleep"
@@ -31,7 +31,7 @@ for name, (fields, options) in declared["services"].items():
 """
 
 
-class Services(Site):
+class Services(LabShell):
     """A separate Pulumi project with only services, which uses the swarm of the main project."""
 
     def __init__(self, swarm: Project, folder: Path) -> None:
@@ -63,10 +63,10 @@ class Services(Site):
 
 
 @pytest.fixture(scope="module")
-def services(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Services]:
+def services(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Services]:
     """One manager and one worker."""
     swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
-    swarm.declare(nodes=dict.fromkeys(name for name in SEVEN if name not in (MANAGER, WORKER)))
+    swarm.declare(nodes=dict.fromkeys(name for name in ALL_NODES if name not in (MANAGER, WORKER)))
     swarm.make("up")
     swarm.add_image([ADDRESS[MANAGER], ADDRESS[WORKER]])
     yield Services(swarm, tmp_path_factory.mktemp("services"))

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import SEVEN, Site
+from tests.lab.support import ALL_NODES, LabShell
 
 MANAGER, WORKER = "docker-app-1", "swarmpit-mgmt"
 MIRROR = f"http://{ADDRESS[WORKER]}:5000"
@@ -47,12 +47,12 @@ with tarfile.open(fileobj=sys.stdout.buffer, mode="w|") as archive:
 
 
 @pytest.fixture(scope="module")
-def stacks(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def stacks(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
     """A manager and a worker. The worker has a database volume and runs a mirror of the lab's registry."""
     swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
     for name, content in (("data", DATA), ("web", WEB)):
         (swarm.project / f"{name}.json").write_text(json.dumps(content))
-    others = dict.fromkeys(name for name in SEVEN if name not in (MANAGER, WORKER))
+    others = dict.fromkeys(name for name in ALL_NODES if name not in (MANAGER, WORKER))
     swarm.declare(
         nodes={**others, WORKER: {"labels": {"mirror.data": "true"}}},
         docker={"daemon": {"registry-mirrors": [MIRROR, LAB_REGISTRY]}},

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import IMAGES, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, until
 
 pytestmark = pytest.mark.scenario
 
@@ -62,7 +62,7 @@ def assert_healthy(swarm: Project) -> None:
 
 
 def test_a_restart_of_the_node_ends_with_all_services_on_their_data(swarm: Project) -> None:
-    swarm.run("lab", "images", IMAGE, timeout=IMAGES)
+    swarm.run("lab", "images", IMAGE, timeout=IMAGE_BUILD_TIMEOUT)
     (swarm.project / "shop.yaml").write_text(COMPOSE)
     swarm.declare(stacks=STACKS)
     swarm.up()

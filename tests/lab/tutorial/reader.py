@@ -12,7 +12,7 @@ import yaml
 
 from proxmox_swarm.lab import Lab
 from tests.lab.stacks.shipped.authority import write_certificate
-from tests.lab.support import IMAGES, ROOT, Site, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, ROOT, LabShell, until
 from tests.lab.terminal import Terminal
 from tests.lab.tutorial import page
 from tests.lab.workstation import Workstation
@@ -45,12 +45,12 @@ class Reader:
     - ~/.curlrc replaces the DNS record of hello.example.org and the trust in Let's Encrypt: `start_pebble`.
     """
 
-    def __init__(self, site: Site, folder: Path) -> None:
+    def __init__(self, site: LabShell, folder: Path) -> None:
         self.lab = Lab(site.folder)
         self.lab.up()
         shipped = yaml.safe_load((ROOT / "stacks" / "traefik" / "compose.yaml").read_text())["services"].values()
         images = {PEBBLE, PYTHON, "nginx:1.30.7-alpine", *(service["image"] for service in shipped)}
-        site.run("lab", "images", *sorted(images), timeout=IMAGES)
+        site.run("lab", "images", *sorted(images), timeout=IMAGE_BUILD_TIMEOUT)
         self.here = Workstation(site, folder)
         self.here.environment_inside().update(TERM="xterm", COLUMNS="120", LINES="50")
         image = yaml.safe_load(self.lab.paths.settings.read_text())["proxmox"]["image"]

@@ -7,14 +7,14 @@ import json
 import pytest
 
 from tests.lab.stacks.deploy.traffic import requests
-from tests.lab.support import Site
+from tests.lab.support import LabShell
 from tests.lab.tutorial.reader import NODE, PASSWORD, Reader
 
 pytestmark = pytest.mark.scenario
 
 
 @pytest.fixture(scope="module")
-def reader(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Reader:
+def reader(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Reader:
     return Reader(site, tmp_path_factory.mktemp("tutorial"))
 
 

@@ -14,7 +14,7 @@ import yaml
 
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.lab.network import HOSTS
-from tests.lab.support import SEVEN, Site, until
+from tests.lab.support import ALL_NODES, LabShell, until
 
 SELFTEST_TIMEOUT = 1500
 
@@ -22,7 +22,7 @@ SELFTEST_TIMEOUT = 1500
 class Run:
     """A `selftest --yes` that runs in the background."""
 
-    def __init__(self, site: Site, folder: Path, *words: str) -> None:
+    def __init__(self, site: LabShell, folder: Path, *words: str) -> None:
         folder.mkdir()
         self.site, self.log, self.file = site, folder / "output", folder / "report.yaml"
         self.process = site.start(
@@ -52,7 +52,7 @@ def assert_anonymous(lab: Lab, report: str) -> None:
     secrets = {line for path in files for line in path.read_text(errors="replace").split() if len(line) > 15}
     token = lab.paths.token.read_text().strip()
     secrets |= {token.partition("=")[2], token.partition("=")[0], lab.paths.passphrase.read_text().strip()}
-    names = {*HOSTS, *SEVEN, "apt-cacher", "tank", str(lab.paths.root)}
+    names = {*HOSTS, *ALL_NODES, "apt-cacher", "tank", str(lab.paths.root)}
     assert not (found := [word for word in secrets | names if word in report]), found
     addresses = map(ipaddress.ip_address, re.findall(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?!\d)", report))
     assert [address for address in addresses if not address.is_loopback] == []
@@ -74,7 +74,7 @@ def contents(lab: Lab) -> dict[str, Any]:
     }
 
 
-def unchanged_lab(site: Site) -> Iterator[Lab]:
+def unchanged_lab(site: LabShell) -> Iterator[Lab]:
     """The lab, which each test has to leave as it found it."""
     lab = Lab(site.folder)
     lab.up()
@@ -86,7 +86,7 @@ def unchanged_lab(site: Site) -> Iterator[Lab]:
 
 
 @contextmanager
-def selftest(site: Site, folder: Path, *words: str) -> Iterator[Run]:
+def selftest(site: LabShell, folder: Path, *words: str) -> Iterator[Run]:
     run = Run(site, folder, *words)
     try:
         yield run

@@ -70,7 +70,7 @@ class Cluster(Project):
 def swarm(site, tmp_path_factory):
     swarm = Cluster(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, WORKER])
     swarm.make("up")
-    swarm.everywhere(lambda address: swarm.ssh(address, "echo kept >/root/kept"))
+    swarm.on_all_nodes(lambda address: swarm.ssh(address, "echo kept >/root/kept"))
     return swarm
 
 

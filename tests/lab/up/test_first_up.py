@@ -16,7 +16,7 @@ from proxmox_swarm.lab import Lab
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from tests.lab.probe import DISKS, Probe
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, SEVEN, Site, assert_healthy, stack_file, taken, user_labels
+from tests.lab.support import ALL_NODES, ROOT, LabShell, applied_steps, assert_healthy, stack_file, user_labels
 from tests.lab.watch import QuorumWatch
 
 #: The Proxmox VE task types that act on a VM, and the stack file's limit of concurrent tasks per host.
@@ -26,7 +26,7 @@ GIB = 1 << 30
 
 
 @pytest.fixture(scope="module")
-def first_up_output(site: Site) -> str:
+def first_up_output(site: LabShell) -> str:
     """The output of the first `make up`, with slow Proxmox VE tasks and one lock timeout."""
     site.run("lab", "up")
     faults = Lab(site.folder).faults
@@ -38,28 +38,28 @@ def first_up_output(site: Site) -> str:
 
 
 @pytest.fixture(scope="module")
-def cluster(site: Site, first_up_output: str) -> Site:
+def cluster(site: LabShell, first_up_output: str) -> LabShell:
     """A running cluster of seven nodes."""
     return site
 
 
-def up(cluster: Site, *words: str) -> dict[str, str]:
+def up(cluster: LabShell, *words: str) -> dict[str, str]:
     """Run plain `pulumi up`, and return its steps."""
-    return taken(cluster.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", *words).stdout)
+    return applied_steps(cluster.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", *words).stdout)
 
 
-def test_up_ends_with_a_table_of_seven_nodes(site: Site, first_up_output: str) -> None:
+def test_up_ends_with_a_table_of_seven_nodes(site: LabShell, first_up_output: str) -> None:
     for phase in ("lab ", "machines ", "managers ", "workers "):
         assert any(line.startswith(phase) for line in first_up_output.splitlines()), first_up_output
-    rows = [line.split() for line in first_up_output.splitlines() if line.split()[:1] and line.split()[0] in SEVEN]
-    assert [row[0] for row in rows] == SEVEN, first_up_output
+    rows = [line.split() for line in first_up_output.splitlines() if line.split()[:1] and line.split()[0] in ALL_NODES]
+    assert [row[0] for row in rows] == ALL_NODES, first_up_output
     assert all("ready" in row for row in rows)
     assert sum("leader" in row for row in rows) == 1
     assert sum("reachable" in row for row in rows) == 2
     assert_healthy(site)
 
 
-def test_the_doctor_finds_nothing_wrong(cluster: Site) -> None:
+def test_the_doctor_finds_nothing_wrong(cluster: LabShell) -> None:
     output = cluster.run("proxmox-swarm", "doctor").stdout
     assert "WRONG" not in output and {
         "privileges on /vms",
@@ -69,7 +69,7 @@ def test_the_doctor_finds_nothing_wrong(cluster: Site) -> None:
     } <= {line[7:] for line in output.splitlines()}, output
 
 
-def test_doctor_reports_faults_on_nodes(cluster: Site, tmp_path: Path) -> None:
+def test_doctor_reports_faults_on_nodes(cluster: LabShell, tmp_path: Path) -> None:
     worker, other = "192.168.4.50", "192.168.4.40"
     rules = [
         f"INPUT -s {other} -p udp --dport 4789 -j DROP",
@@ -97,7 +97,7 @@ def test_doctor_reports_faults_on_nodes(cluster: Site, tmp_path: Path) -> None:
     }
 
 
-def test_tasks_per_host_stay_within_the_limit_and_a_lock_timeout_is_retried(cluster: Site) -> None:
+def test_tasks_per_host_stay_within_the_limit_and_a_lock_timeout_is_retried(cluster: LabShell) -> None:
     lab = Lab(cluster.folder)
     record = list(lab.record())
     assert any(entry.get("exitstatus", "").startswith("can't lock file") for entry in record)
@@ -116,7 +116,7 @@ def test_tasks_per_host_stay_within_the_limit_and_a_lock_timeout_is_retried(clus
     assert lab.stats()["schema_violations"] == 0
 
 
-def test_the_engines_agree_with_the_outputs(cluster: Site) -> None:
+def test_the_engines_agree_with_the_outputs(cluster: LabShell) -> None:
     outputs = cluster.outputs()
     assert json.loads(cluster.pulumi("stack", "output", "--json", "--stack", "lab").stdout) == outputs
     engines = cluster.nodes()
@@ -136,7 +136,7 @@ def test_the_engines_agree_with_the_outputs(cluster: Site) -> None:
 
 
 @pytest.fixture(scope="module")
-def declared(cluster: Site, monkeypatch_module: pytest.MonkeyPatch) -> Settings:
+def declared(cluster: LabShell, monkeypatch_module: pytest.MonkeyPatch) -> Settings:
     """The settings of the lab's stack."""
     monkeypatch_module.setenv("PROXMOX_SWARM_LAB", str(cluster.folder))
     return load(read_stack_file(ROOT / "Pulumi.lab.yaml", "swarm"), project="swarm", stack="lab", base=ROOT)
@@ -148,7 +148,7 @@ def monkeypatch_module() -> Any:
         yield patch
 
 
-def api_get(site: Site, path: str) -> Any:
+def api_get(site: LabShell, path: str) -> Any:
     """Return the data of a GET request to the Proxmox VE API."""
     response = site.exec(
         "sh",
@@ -165,7 +165,7 @@ def options(text: str) -> dict[str, str]:
     return {key if equals else "": value if equals else key for key, equals, value in parts}
 
 
-def test_each_vm_matches_its_node_settings(cluster: Site, declared: Settings) -> None:
+def test_each_vm_matches_its_node_settings(cluster: LabShell, declared: Settings) -> None:
     assert len(declared.nodes) == 7
     for node in declared.nodes.values():
         vm = api_get(cluster, f"nodes/{node.host}/qemu/{node.vm_id}/config")
@@ -185,7 +185,7 @@ def test_each_vm_matches_its_node_settings(cluster: Site, declared: Settings) ->
             assert (data["size"], data["serial"]) == (f"{node.data.size}G", node.data.serial)
 
 
-def test_each_machine_has_both_networks_and_one_default_route(cluster: Site, declared: Settings) -> None:
+def test_each_machine_has_both_networks_and_one_default_route(cluster: LabShell, declared: Settings) -> None:
     for node in declared.nodes.values():
         links = json.loads(cluster.ssh(node.address, "ip -json address"))
         found = {a["local"]: link["address"].upper() for link in links for a in link["addr_info"]}
@@ -197,7 +197,7 @@ def test_each_machine_has_both_networks_and_one_default_route(cluster: Site, dec
         cluster.ssh(first.address, f"ping -c1 -W2 {other.nics[1].address}")
 
 
-def test_data_disks_have_their_size_and_are_mounted(cluster: Site, declared: Settings) -> None:
+def test_data_disks_have_their_size_and_are_mounted(cluster: LabShell, declared: Settings) -> None:
     with_data = [node for node in declared.nodes.values() if node.data]
     assert [node.data.size for node in with_data if node.data] == [50, 100, 200]
     for node in with_data:
@@ -208,10 +208,10 @@ def test_data_disks_have_their_size_and_are_mounted(cluster: Site, declared: Set
         assert source == cluster.ssh(node.address, f"readlink -f {device}").strip()
 
 
-def test_the_docker_cli_connects_directly_and_through_the_printed_context(cluster: Site) -> None:
+def test_the_docker_cli_connects_directly_and_through_the_printed_context(cluster: LabShell) -> None:
     args = ("node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.Availability}}")
     direct = cluster.exec("docker", *args).stdout
-    assert sorted(direct.splitlines()) == [f"{name} Ready Active" for name in SEVEN]
+    assert sorted(direct.splitlines()) == [f"{name} Ready Active" for name in ALL_NODES]
     command = cluster.outputs()["dockerContext"]
     cluster.exec("sh", "-c", command)
     name = command.split()[3]
@@ -221,7 +221,7 @@ def test_the_docker_cli_connects_directly_and_through_the_printed_context(cluste
     assert "docker" not in cluster.exec("ssh", "ansible@192.168.4.30", "id", "-nG").stdout.split()
 
 
-def test_a_host_key_that_changed_is_refused(cluster: Site, tmp_path: Path) -> None:
+def test_a_host_key_that_changed_is_refused(cluster: LabShell, tmp_path: Path) -> None:
     pinned = (cluster.folder / "known_hosts").read_text()
     other = next(line for line in pinned.splitlines() if "192.168.4.31 " in line).split()[1:]
     try:
@@ -234,7 +234,7 @@ def test_a_host_key_that_changed_is_refused(cluster: Site, tmp_path: Path) -> No
         (cluster.folder / "known_hosts").write_text(pinned)
 
 
-def test_a_second_run_changes_nothing(cluster: Site) -> None:
+def test_a_second_run_changes_nothing(cluster: LabShell) -> None:
     cluster.pulumi("up", "--yes", "--skip-preview", "--stack", "lab", "--expect-no-changes")
     history = "state/.pulumi/history/swarm/lab/*.history.json"
     runs = {*cluster.folder.glob(history)}
@@ -245,11 +245,11 @@ def test_a_second_run_changes_nothing(cluster: Site) -> None:
     assert_healthy(cluster)
 
 
-def test_the_tracked_stack_files_are_not_modified(cluster: Site) -> None:
+def test_the_tracked_stack_files_are_not_modified(cluster: LabShell) -> None:
     assert cluster.run("git", "status", "--porcelain", "--", "Pulumi.lab.yaml", "Pulumi.prod.yaml").stdout == ""
 
 
-def test_manual_changes_to_node_and_host_settings_are_reported_and_reverted(cluster: Site) -> None:
+def test_manual_changes_to_node_and_host_settings_are_reported_and_reverted(cluster: LabShell) -> None:
     before = cluster.ssh("192.168.4.42", "cat /etc/docker/daemon.json")
     cluster.ssh("192.168.4.42", 'echo \'{"log-driver": "local"}\' > /etc/docker/daemon.json')
     cluster.ssh("192.168.4.30", "docker node update --label-add storage=tape --availability pause docker-infra-2")
@@ -265,7 +265,7 @@ def test_manual_changes_to_node_and_host_settings_are_reported_and_reverted(clus
     assert user_labels(node) == {"storage": "ssd"}
 
 
-def test_a_manually_drained_node_stays_drained_until_undrain(cluster: Site) -> None:
+def test_a_manually_drained_node_stays_drained_until_undrain(cluster: LabShell) -> None:
     cluster.exec("proxmox-swarm", "drain", "docker-infra-3", "--reason", "new fan")
     shown = cluster.make("up").stdout
     assert "no change" in shown and "ready drain by hand: new fan" in shown
@@ -277,7 +277,7 @@ def test_a_manually_drained_node_stays_drained_until_undrain(cluster: Site) -> N
     cluster.pulumi("refresh", "--yes", "--skip-preview", "--stack", "lab")
 
 
-def test_host_settings_are_on_every_node(cluster: Site) -> None:
+def test_host_settings_are_on_every_node(cluster: LabShell) -> None:
     for node in cluster.outputs()["nodes"]:
         daemon = json.loads(cluster.ssh(node["address"], "cat /etc/docker/daemon.json"))
         assert daemon["log-driver"] == "json-file"
@@ -292,7 +292,7 @@ def test_host_settings_are_on_every_node(cluster: Site) -> None:
         assert servers == ["192.168.2.4", "192.168.4.5", "192.168.4.6"]
 
 
-def test_a_file_on_a_data_disk_survives_the_rebuild_of_its_node(cluster: Site, tmp_path: Path) -> None:
+def test_a_file_on_a_data_disk_survives_the_rebuild_of_its_node(cluster: LabShell, tmp_path: Path) -> None:
     old = cluster.nodes()["docker-infra-1"]["ID"]
     mount = "/var/lib/data"
     mounted = cluster.ssh("192.168.4.40", f"lsblk -dno SERIAL,FSTYPE $(findmnt -no SOURCE {mount})").split()
@@ -312,7 +312,9 @@ def test_a_file_on_a_data_disk_survives_the_rebuild_of_its_node(cluster: Site, t
     assert cluster.ssh("192.168.4.40", f"cat {mount}/file").strip() == "kept"
 
 
-def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine(cluster: Site, tmp_path: Path) -> None:
+def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine(
+    cluster: LabShell, tmp_path: Path
+) -> None:
     machines = {n["Description"]["Hostname"]: n["ID"] for n in cluster.nodes().values()}
     daemon = {"default-shm-size": "128M", "log-opts": {"max-size": "7m"}}
     system = {"dns": {"servers": ["192.168.4.6"]}, "sysctl": {"net.core.somaxconn": 8192}}
@@ -332,7 +334,7 @@ def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine
     assert probe.lost() == [] and probe.gaps() < 5, probe.summary()
     for earlier, later in itertools.pairwise(sorted(_replica_downtime(swarm, name) for name in DISKS)):
         assert earlier[1] < later[0], "two replicas were away at once"
-    assert steps == {f"HostState {name}": "update" for name in SEVEN}
+    assert steps == {f"HostState {name}": "update" for name in ALL_NODES}
     for address in addresses:
         effective = cluster.ssh(address, "cat /proc/sys/net/core/somaxconn; resolvectl dns | head -n 1")
         assert effective.split() == ["8192", "Global:", "192.168.4.6"]
@@ -353,10 +355,10 @@ def _replica_downtime(swarm: Project, node: str) -> tuple[str, str]:
     """Return when the swarm created the replacement for the probe's task on a node, and when that task started."""
     template = '{{index .Config.Labels "com.docker.swarm.task.id"}} {{.State.StartedAt}}'
     task, started = swarm.ssh(ADDRESS[node], f"docker inspect -f '{template}' $(docker ps -qf name=probe)").split()
-    return json.loads(swarm.ssh(ADDRESS[SEVEN[0]], f"docker inspect {task}"))[0]["CreatedAt"], started
+    return json.loads(swarm.ssh(ADDRESS[ALL_NODES[0]], f"docker inspect {task}"))[0]["CreatedAt"], started
 
 
-def _engine_stop_and_start(cluster: Site, address: str) -> tuple[int, int]:
+def _engine_stop_and_start(cluster: LabShell, address: str) -> tuple[int, int]:
     """Return when dockerd last stopped and started, in µs of the clock that the lab's machines share."""
     show = "systemctl show -p {} --value docker"
     moments = [f"Active{direction}TimestampMonotonic" for direction in ("Exit", "Enter")]

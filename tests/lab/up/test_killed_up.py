@@ -13,14 +13,14 @@ import pytest
 
 from proxmox_swarm.lab import Lab
 from tests.lab.project import MANAGERS, Project
-from tests.lab.support import Site, assert_healthy, kill, pending, task_runs
+from tests.lab.support import LabShell, assert_healthy, kill, pending, task_runs
 
 pytestmark = pytest.mark.long
 
 TIMEOUT = 120
 
 
-MOMENTS: dict[str, Callable[[Site], bool]] = {
+MOMENTS: dict[str, Callable[[LabShell], bool]] = {
     "a VM's import": lambda site: task_runs(site, "qmcreate"),
     "a VM's start": lambda site: task_runs(site, "qmstart"),
     "init": lambda site: pending(site, "swarm:Cluster", "managers"),
@@ -30,7 +30,7 @@ MOMENTS: dict[str, Callable[[Site], bool]] = {
 
 
 @pytest.fixture(scope="module")
-def project(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def project(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
     """A project with three managers and a worker that are not yet created."""
     return Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [*MANAGERS, "docker-infra-3"])
 
@@ -84,5 +84,5 @@ def test_up_succeeds_after_a_killed_up(
     assert site.steps() == {}
 
 
-def _cluster_id(site: Site, address: str) -> Any:
+def _cluster_id(site: LabShell, address: str) -> Any:
     return json.loads(site.ssh(address, "docker info --format '{{json .Swarm}}'"))["Cluster"]["ID"]

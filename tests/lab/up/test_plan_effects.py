@@ -5,7 +5,7 @@ import json
 import pytest
 import yaml
 
-from tests.lab.nodes import by_hand
+from tests.lab.nodes import manual_cluster
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.support import until
 
@@ -19,7 +19,7 @@ VM = f"nodes/pve01/qemu/{VM_ID[NODE]}"
 def swarm(site, tmp_path_factory):
     swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [NODE])
     swarm.run("lab", "up")
-    by_hand.create(swarm, [by_hand.Machine(NODE, "pve01", VM_ID[NODE], ADDRESS[NODE])])
+    manual_cluster.create(swarm, [manual_cluster.Machine(NODE, "pve01", VM_ID[NODE], ADDRESS[NODE])])
     swarm.ssh(ADDRESS[NODE], f"docker swarm init --advertise-addr {ADDRESS[NODE]}")
     swarm.found = yaml.safe_load(swarm.run("proxmox-swarm", "adoption", ADDRESS[NODE]).stdout)["swarm:nodes"][NODE]
     declare(swarm)

@@ -18,7 +18,7 @@ from proxmox_swarm.lab import Lab, image
 from proxmox_swarm.lab.image import links
 from tests import golden
 from tests.lab.project import Project
-from tests.lab.support import Site, assert_healthy
+from tests.lab.support import LabShell, assert_healthy
 from tests.lab.up.test_preview_equals_up import merge_change
 
 pytestmark = pytest.mark.long
@@ -60,7 +60,7 @@ def declared() -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, declared: dict[str, Any], tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(site: LabShell, declared: dict[str, Any], tmp_path_factory: pytest.TempPathFactory) -> Project:
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", ())
     (project.project / "shop.json").write_text(json.dumps(SHOP))
     project.declare(**declared)

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import SEVEN
+from tests.lab.support import ALL_NODES
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
@@ -111,7 +111,7 @@ CHANGES = {
         {
             **every("Member", ["docker-infra-1", "docker-app-3"]),
             "ClusterSettings managers": "update",
-            **every("HostState", SEVEN),
+            **every("HostState", ALL_NODES),
         },
     ),
     "a label of a pool, a paused node, a new token for workers, and a key of daemon.json": Change(
@@ -121,7 +121,7 @@ CHANGES = {
             "cluster": {"rotate": {"worker": 2}},
             "docker": {"daemon": {"max-concurrent-downloads": 2}},
         },
-        {**every("Member", SEVEN[2:6]), "TokenRotation worker-token": "update", **every("HostState", SEVEN)},
+        {**every("Member", ALL_NODES[2:6]), "TokenRotation worker-token": "update", **every("HostState", ALL_NODES)},
         verify=assert_app_3_is_paused,
     ),
     "manual changes, and a timeout and a limit that change no resource": Change(
@@ -131,15 +131,15 @@ CHANGES = {
     ),
     "two promotions": Change(
         {"nodes": {"docker-infra-1": {"role": "manager"}, "docker-infra-2": {"role": "manager"}}},
-        {**MANAGER_LIST_STEPS, **every("Member", SEVEN)},
+        {**MANAGER_LIST_STEPS, **every("Member", ALL_NODES)},
     ),
     "two demotions": Change(
         {"nodes": {"docker-infra-2": {"role": "worker"}, "docker-app-1": {"role": "worker"}}},
-        {**MANAGER_LIST_STEPS, **every("Member", SEVEN), "WorkerPool app": "create"},
+        {**MANAGER_LIST_STEPS, **every("Member", ALL_NODES), "WorkerPool app": "create"},
     ),
     "a swap of roles": Change(
         {"nodes": {"docker-infra-1": {"role": "worker"}, "swarmpit-mgmt": {"role": "manager"}}},
-        {**MANAGER_LIST_STEPS, **every("Member", SEVEN), "WorkerPool mgmt": "delete"},
+        {**MANAGER_LIST_STEPS, **every("Member", ALL_NODES), "WorkerPool mgmt": "delete"},
     ),
     "a node in a new pool, a new worker, and a new data disk": Change(
         {
@@ -178,7 +178,7 @@ CHANGES = {
     ),
     "a gateway": Change(
         {"networks": {"main": {"gateway": "192.168.4.5"}}},
-        {**every("VmLegacy", [*SEVEN, WORKER]), **every("Member", [*SEVEN, WORKER])},
+        {**every("VmLegacy", [*ALL_NODES, WORKER]), **every("Member", [*ALL_NODES, WORKER])},
         verify=assert_new_gateway_and_unchanged_host_settings,
     ),
     "a generation": Change(
@@ -218,7 +218,7 @@ CHANGES = {
             **MANAGER_LIST_STEPS,
             **node_steps(WORKER, "delete", data=True),
             **node_steps("swarmpit-mgmt", "delete", data=False),
-            **every("Member", SEVEN[:6]),
+            **every("Member", ALL_NODES[:6]),
             "Undeclared undeclared": "update",
             "WorkerPool app": "delete",
         },

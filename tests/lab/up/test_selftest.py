@@ -11,7 +11,7 @@ import yaml
 
 from proxmox_swarm.lab import Lab
 from tests.lab.lab.test_setup import Workstation
-from tests.lab.support import Site
+from tests.lab.support import LabShell
 from tests.lab.up.selftest_runs import SELFTEST_TIMEOUT, assert_anonymous, selftest, unchanged_lab
 
 lab = pytest.fixture(unchanged_lab)
@@ -55,7 +55,7 @@ def assert_passed(lab: Lab, report: str, rebuilt: str) -> None:
     assert sorted(Counter(starts).values()) == [2, 4]  # first boot and cold start; one node also resize and rebuild
 
 
-def test_selftest_passes_and_writes_only_an_anonymized_report(site: Site, lab: Lab, tmp_path: Path) -> None:
+def test_selftest_passes_and_writes_only_an_anonymized_report(site: LabShell, lab: Lab, tmp_path: Path) -> None:
     workstation = Workstation(site, tmp_path)
     set_up(workstation, lab, tmp_path / "answers.yaml")
     settings = workstation.project / "Pulumi.prod.yaml"
@@ -74,7 +74,7 @@ def test_selftest_passes_and_writes_only_an_anonymized_report(site: Site, lab: L
 
 
 @pytest.mark.long
-def test_selftest_rebuilds_the_worker_if_the_stack_has_three_managers(site: Site, lab: Lab, tmp_path: Path) -> None:
+def test_selftest_rebuilds_the_worker_if_the_stack_has_three_managers(site: LabShell, lab: Lab, tmp_path: Path) -> None:
     with selftest(site, tmp_path / "run") as run:
         run.end(0)
     assert_passed(lab, run.file.read_text(), rebuilt="selftest-2")

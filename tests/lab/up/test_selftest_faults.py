@@ -11,14 +11,14 @@ import yaml
 
 from proxmox_swarm.lab import Lab
 from tests.lab.project import Project
-from tests.lab.support import Site
+from tests.lab.support import LabShell
 from tests.lab.up.selftest_runs import assert_anonymous, failed, selftest, unchanged_lab
 
 pytestmark = pytest.mark.long
 lab = pytest.fixture(unchanged_lab)
 
 
-def test_a_killed_run_is_cleaned_up_by_the_next_and_sigterm_cleans_up(site: Site, lab: Lab, tmp_path: Path) -> None:
+def test_a_killed_run_is_cleaned_up_by_the_next_and_sigterm_cleans_up(site: LabShell, lab: Lab, tmp_path: Path) -> None:
     with selftest(site, tmp_path / "killed", "--nodes", "1") as killed:
         killed.wait_for_vm()
         killed.process.kill()
@@ -32,7 +32,9 @@ def test_a_killed_run_is_cleaned_up_by_the_next_and_sigterm_cleans_up(site: Site
     assert (steps["first boot"]["result"], steps["clean-up"]["result"]) == ("interrupted", "passed")
 
 
-def test_dropped_large_packets_and_a_host_out_of_memory_are_both_reported(site: Site, lab: Lab, tmp_path: Path) -> None:
+def test_dropped_large_packets_and_a_host_out_of_memory_are_both_reported(
+    site: LabShell, lab: Lab, tmp_path: Path
+) -> None:
     project = Project(site.folder, tmp_path / "project")
     project.declare(deadlines={"boot": "2m", "join": "45s"})  # both faults are reported when a deadline has passed
     with selftest(project, tmp_path / "run") as run:
@@ -45,7 +47,7 @@ def test_dropped_large_packets_and_a_host_out_of_memory_are_both_reported(site: 
     assert "mtu" in failed(steps)["overlay"] and "Cannot allocate memory" in failed(steps)["resize"]
 
 
-def test_a_refused_ssh_key_is_reported_before_anything_is_created(site: Site, lab: Lab, tmp_path: Path) -> None:
+def test_a_refused_ssh_key_is_reported_before_anything_is_created(site: LabShell, lab: Lab, tmp_path: Path) -> None:
     lab.faults.add("ssh-refused", host="pve02")
     before = len(lab.record())
     with selftest(site, tmp_path / "run") as run:
@@ -58,7 +60,7 @@ def test_a_refused_ssh_key_is_reported_before_anything_is_created(site: Site, la
     assert [line for line in yaml.safe_load(report)["checks"] if "WRONG" in line and "SSH" in line]
 
 
-def test_a_failed_download_is_reported(site: Site, lab: Lab, tmp_path: Path) -> None:
+def test_a_failed_download_is_reported(site: LabShell, lab: Lab, tmp_path: Path) -> None:
     lab.faults.add(
         "fail", "download", "pve02", count=9, message="write to /var/lib/vz on pve02: No space left on device"
     )
@@ -67,7 +69,7 @@ def test_a_failed_download_is_reported(site: Site, lab: Lab, tmp_path: Path) -> 
     assert list(failed(steps)) == ["first boot"] and "No space left" in failed(steps)["first boot"]
 
 
-def test_a_vm_that_does_not_start_is_reported_and_kept_on_request(site: Site, lab: Lab, tmp_path: Path) -> None:
+def test_a_vm_that_does_not_start_is_reported_and_kept_on_request(site: LabShell, lab: Lab, tmp_path: Path) -> None:
     lab.faults.add("fail", "qmstart", count=99, message="KVM virtualisation configured, but not available")
     with selftest(site, tmp_path / "run", "--keep", "--nodes", "1") as run:
         steps = run.end(1)

@@ -14,7 +14,7 @@ import pytest
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.lab.control import Client
 from tests.lab.project import Project
-from tests.lab.support import SEVEN, Site, assert_healthy, stack_file, until
+from tests.lab.support import ALL_NODES, LabShell, assert_healthy, stack_file, until
 
 HOSTS = ["pve01", "pve02", "pve03"]
 MANAGERS = [f"other-{i}" for i in range(1, 6)]
@@ -23,7 +23,7 @@ WORKERS = ["other-worker-1"]
 
 def second_settings(**change: Any) -> dict[str, Any]:
     """Five managers and a worker with names, ids and addresses of their own."""
-    nodes: dict[str, Any] = dict.fromkeys(SEVEN)
+    nodes: dict[str, Any] = dict.fromkeys(ALL_NODES)
     for index, name in enumerate(MANAGERS):
         nodes[name] = {"pool": "app", "host": HOSTS[index % 3], "id": 5100 + index, "ip": 130 + index, "boot": 30}
     for index, name in enumerate(WORKERS):
@@ -32,7 +32,7 @@ def second_settings(**change: Any) -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def two_swarms(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def two_swarms(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
     """The lab's default stack with a manager and a worker, and a second running stack."""
     first = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", ["docker-app-1", "docker-infra-1"])
     first.make("up")
@@ -117,7 +117,7 @@ def test_down_leaves_nothing_whichever_stack_is_selected(two_swarms: Project) ->
     assert not state["checkpoint"]["latest"].get("resources")
 
 
-def _first_machine(site: Site) -> dict[str, Any]:
+def _first_machine(site: LabShell) -> dict[str, Any]:
     """Return the VM configuration, boot time and node id of docker-infra-1."""
     booted = site.ssh("192.168.4.40", "cat /proc/sys/kernel/random/boot_id; stat -c %Y /proc/1").strip()
     config = site.exec(
@@ -138,14 +138,14 @@ def _attached_loop_devices() -> set[tuple[str, str]]:
     return found
 
 
-def _image_devices(site: Site) -> set[tuple[str, str]]:
+def _image_devices(site: LabShell) -> set[tuple[str, str]]:
     """Return the loop devices of a lab's images. If the cache is on another disk, other labs use the same file name."""
     mounts = Path(f"/proc/{Client(Lab(site.folder).paths.control).pid()}/mountinfo").read_text()
     names = set(re.findall(r" /dev/(loop\d+) ", mounts))
     return {(name, number) for name, number in _attached_loop_devices() if name in names}
 
 
-def _leftovers(site: Site) -> dict[str, list[str]]:
+def _leftovers(site: LabShell) -> dict[str, list[str]]:
     """Return a lab's remaining processes, mounts, loop devices, network namespaces and VMs."""
     folder = str(site.folder)
     found = {

@@ -3,7 +3,7 @@
 import shlex
 
 from tests.lab.project import ADDRESS
-from tests.lab.support import IMAGES
+from tests.lab.support import IMAGE_BUILD_TIMEOUT
 
 MANAGER = "docker-app-1"
 WORKERS = ["docker-infra-1", "docker-infra-2"]
@@ -18,7 +18,9 @@ def write(swarm, stack, files):
 
 def cli(swarm, line, check=True):
     options, dashes, command = line.partition(" -- ")
-    done = swarm.run(*shlex.split(f"proxmox-swarm {options} --stack lab{dashes}{command}"), check=check, timeout=IMAGES)
+    done = swarm.run(
+        *shlex.split(f"proxmox-swarm {options} --stack lab{dashes}{command}"), check=check, timeout=IMAGE_BUILD_TIMEOUT
+    )
     print(f"$ {line}\n{done.stdout}{done.stderr}", flush=True)
     return done
 

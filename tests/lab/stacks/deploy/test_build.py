@@ -92,7 +92,7 @@ def test_plain_pulumi_builds_once_and_a_preview_does_not(swarm, tmp_path):
     swarm.run("lab", "images", "busybox:1.37.0")
     assert re.search("new +image shop_migrate, shop_web: will be built", cli(swarm, "plan").stdout)
     assert not any(images(swarm, node) for node in NODES)
-    swarm.everywhere(lambda address: swarm.ssh(address, "dpkg --purge docker-buildx"))  # as on a real node
+    swarm.on_all_nodes(lambda address: swarm.ssh(address, "dpkg --purge docker-buildx"))  # as on a real node
     with debian.serve_packages(swarm, tmp_path, "docker-buildx"):
         swarm.up()
     assert read(swarm, "shop_web", "/app/version /length") == ["1", str(len(TOKEN))]

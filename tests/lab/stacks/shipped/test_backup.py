@@ -10,7 +10,7 @@ import pytest
 
 from tests.lab.project import ADDRESS
 from tests.lab.stacks.shipped.test_postgres import S3, STORE
-from tests.lab.support import IMAGES, ROOT, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, ROOT, until
 
 pytestmark = [pytest.mark.scenario, pytest.mark.long]
 
@@ -65,7 +65,9 @@ def backups(swarm, fleet):
     fleet.add(HOSTS)
     for name in HOSTS:
         fleet.ssh(name, "hostnamectl set-hostname raspberrypi")
-    swarm.run("lab", "images", BUSYBOX, "restic/restic:0.20.0", STORE["services"]["s3"]["image"], timeout=IMAGES)
+    swarm.run(
+        "lab", "images", BUSYBOX, "restic/restic:0.20.0", STORE["services"]["s3"]["image"], timeout=IMAGE_BUILD_TIMEOUT
+    )
     (swarm.project / "store.json").write_text(json.dumps(STORE))
     (swarm.project / "shop.yaml").write_text(SHOP)
     found = Backups(swarm, fleet)

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.lab.leaks import Watch, leaks
-from tests.lab.support import ROOT, Site, assert_healthy, stack_file, until
+from tests.lab.support import ROOT, LabShell, assert_healthy, stack_file, until
 
 STACKS = ("storage: db, dump running", "core: php-fpm running", "edge: gateway running")
 
 
 @pytest.fixture(scope="module")
-def lemp(site: Site) -> Site:
+def lemp(site: LabShell) -> LabShell:
     return site.with_stacks()
 
 
@@ -30,7 +30,7 @@ class UpRecorder:
         self.output = ""
         self.seen: set[bytes] = set()
 
-    def up(self, lemp: Site) -> str:
+    def up(self, lemp: LabShell) -> str:
         watch = Watch()
         watch.start()
         try:
@@ -43,14 +43,14 @@ class UpRecorder:
         return done.stdout
 
 
-def test_up_reports_each_stack_as_running(lemp: Site, recorder: UpRecorder) -> None:
+def test_up_reports_each_stack_as_running(lemp: LabShell, recorder: UpRecorder) -> None:
     shown = recorder.up(lemp)
     assert [text for text in STACKS if text in shown] == list(STACKS), shown
     assert "services 4 of 4 " in shown
     assert_healthy(lemp)
 
 
-def test_every_node_serves_a_php_page_with_a_row_from_the_database(lemp: Site) -> None:
+def test_every_node_serves_a_php_page_with_a_row_from_the_database(lemp: LabShell) -> None:
     client = "MYSQL_PWD=$(cat /run/secrets/lemp_db_root_password) mariadb lemp"
     row = "INSERT INTO posts (title) VALUES ('a row of this test')"
     lemp.ssh("192.168.4.40", f"echo \"{row}\" | docker exec -i $(docker ps -qf name=storage_db) bash -c '{client}'")
@@ -60,7 +60,7 @@ def test_every_node_serves_a_php_page_with_a_row_from_the_database(lemp: Site) -
         assert "Answered by php-fpm-" in page
 
 
-def test_a_second_run_changes_nothing(lemp: Site, recorder: UpRecorder) -> None:
+def test_a_second_run_changes_nothing(lemp: LabShell, recorder: UpRecorder) -> None:
     lemp.pulumi("refresh", "--yes", "--stack", "lab", "--expect-no-changes")
     assert "no change" in recorder.up(lemp)
     assert lemp.steps() == {}
@@ -72,7 +72,7 @@ def _without_foreign_tokens(digest: str, found: list[bytes]) -> list[bytes]:
     return [leak for leak in found if not leak.startswith(token) or leak.startswith(token + digest.encode())]
 
 
-def test_no_secret_appears_in_plaintext(lemp: Site, recorder: UpRecorder) -> None:
+def test_no_secret_appears_in_plaintext(lemp: LabShell, recorder: UpRecorder) -> None:
     """No join token or private key is in the state, its history and backups, logs, or command lines during `up`."""
     site = lemp
     assert len(recorder.seen) > 50
@@ -111,13 +111,13 @@ def test_no_secret_appears_in_plaintext(lemp: Site, recorder: UpRecorder) -> Non
     assert searched > 10
 
 
-def test_secret_files_are_accessible_only_to_their_owner(lemp: Site) -> None:
+def test_secret_files_are_accessible_only_to_their_owner(lemp: LabShell) -> None:
     assert lemp.folder.stat().st_mode & 0o077 == 0
     for file in (file for file in (lemp.folder / "secrets").iterdir() if file.suffix != ".pub"):
         assert file.stat().st_mode & 0o077 == 0, file
 
 
-def test_the_database_survives_a_rebuild_of_its_node(lemp: Site, tmp_path: Path) -> None:
+def test_the_database_survives_a_rebuild_of_its_node(lemp: LabShell, tmp_path: Path) -> None:
     """Docker's volumes are on the data disk, which a rebuild leaves alone."""
     former = lemp.nodes()["docker-infra-1"]["ID"]
     change = {"nodes": {"docker-infra-1": {"generation": 2}}}

@@ -12,18 +12,18 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import ROOT, SEVEN, Site, until
+from tests.lab.support import ALL_NODES, ROOT, LabShell, until
 
 NODES = {"docker-app-1", "docker-infra-1", "swarmpit-mgmt"}
 DASHBOARD = ROOT / "stacks" / "monitoring" / "grafana" / "nodes.json"
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
+def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     """A manager, a worker and the Prometheus node. The lab has no Grafana image."""
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
     project.declare(
-        nodes=dict.fromkeys(set(SEVEN) - NODES),
+        nodes=dict.fromkeys(set(ALL_NODES) - NODES),
         docker={"daemon": {"metrics-addr": "0.0.0.0:9323"}},
         overlays={"traefik": {}},
         secrets={

@@ -14,11 +14,11 @@ import pytest
 
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.stream import Stream
-from tests.lab.support import SEVEN, Site, until
+from tests.lab.support import ALL_NODES, LabShell, until
 
 pytestmark = pytest.mark.long
 
-MANAGER, INFRA = "docker-app-1", SEVEN[3:6]
+MANAGER, INFRA = "docker-app-1", ALL_NODES[3:6]
 S3 = f"http://{ADDRESS[MANAGER]}:9000"
 STORE = {
     "services": {
@@ -65,7 +65,7 @@ class Database:
         keys = "[default]\naws_access_key_id = admin\naws_secret_access_key = of-the-store\n"
         self.swarm.declare(
             nodes={
-                **{name: None for name in SEVEN if name not in (MANAGER, *INFRA)},
+                **{name: None for name in ALL_NODES if name not in (MANAGER, *INFRA)},
                 **{name: {"generation": generation} for name in INFRA},
             },
             overlays={"database": {}},
@@ -125,7 +125,7 @@ class Database:
 
 
 @pytest.fixture(scope="module")
-def database(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
+def database(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
     swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
     found = Database(swarm)
     swarm.make("up")

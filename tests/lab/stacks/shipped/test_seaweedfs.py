@@ -5,11 +5,11 @@ import re
 import pytest
 
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import SEVEN, until
+from tests.lab.support import ALL_NODES, until
 
 pytestmark = pytest.mark.scenario
 
-MANAGER, SERVERS = "docker-app-1", SEVEN[3:6]
+MANAGER, SERVERS = "docker-app-1", ALL_NODES[3:6]
 STATUS = "-o /dev/null -w '%{http_code}'"
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.stacks.shipped.authority import write_certificate
-from tests.lab.support import SEVEN, Site, until
+from tests.lab.support import ALL_NODES, LabShell, until
 
 ACME = ADDRESS["docker-infra-1"]
 VIRTUAL_IP = "192.168.4.20"
@@ -20,14 +20,14 @@ SITE = "site.swarm.example"
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
+def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     """Three managers with Traefik on each, and a worker with an ACME server."""
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
     acme = project.project / "acme"
     shutil.copytree(Path(__file__).parent / "acme", acme)
     authority = write_certificate(acme, ACME).strip().replace("\n", "\\n")
     project.declare(
-        nodes=dict.fromkeys(set(SEVEN) - {*MANAGERS, "docker-infra-1"}),
+        nodes=dict.fromkeys(set(ALL_NODES) - {*MANAGERS, "docker-infra-1"}),
         cluster={"virtualIp": {"address": VIRTUAL_IP, "port": 443}},
         os={"firewall": {"allow": [{"ports": [80, 443]}, {"ports": [8056, 14000, 15000], "from": ["192.168.4.0/24"]}]}},
         overlays={"traefik": {}},

@@ -20,14 +20,14 @@ class Step:
     before: Model
     after: Model
     #: shell commands, each with its nodes
-    by_hand: list[tuple[list[str], str]]
+    manual_changes: list[tuple[list[str], str]]
     edits: list[str]
     #: run plain `pulumi up` instead of `proxmox-swarm up`
     plain: bool
 
     @property
     def transitions(self):
-        return [*(f"by hand: {command}" for _, command in self.by_hand), *self.edits]
+        return [*(f"by hand: {command}" for _, command in self.manual_changes), *self.edits]
 
 
 def steps(seed, count, per_stack=PER_STACK):

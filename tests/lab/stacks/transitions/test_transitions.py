@@ -50,12 +50,12 @@ def up(swarm, step, *, again=False):
 
 
 def violations(swarm, step):
-    for nodes, command in step.by_hand:
+    for nodes, command in step.manual_changes:
         for node in nodes:
             # `docker stack rm` fails if a network is still in use, and leaves that one.
             swarm.ssh(ADDRESS[node], command, check=not command.startswith("docker stack rm"))
     before = engines.settled(swarm)
-    if step.by_hand:
+    if step.manual_changes:
         yield from checks.status(step.before, status(swarm), before)
     declare(swarm, step.after)
     outcome = advice.plan(swarm)

@@ -12,7 +12,7 @@ import pytest
 
 from proxmox_swarm.lab.paths import Paths
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import Site, until
+from tests.lab.support import LabShell, until
 
 pytestmark = pytest.mark.long
 
@@ -32,7 +32,7 @@ login.change("PUT", path, dict(pair.split("=", 1) for pair in change))
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
     """Both nodes, with their disks on shared storage."""
     project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
     site.run("lab", "up")

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.lab.project import ADDRESS
-from tests.lab.support import IMAGES, until
+from tests.lab.support import IMAGE_BUILD_TIMEOUT, until
 
 pytestmark = pytest.mark.scenario
 
@@ -20,7 +20,7 @@ PAGE_PORT, STANDALONE_PORT = 8080, 8081
 def declare(swarm, fleet):
     fleet.add({"ida": IDA})
     fleet.ssh("ida", "hostnamectl set-hostname raspberrypi")
-    swarm.run("lab", "images", IMAGE, timeout=IMAGES)
+    swarm.run("lab", "images", IMAGE, timeout=IMAGE_BUILD_TIMEOUT)
 
     def write(*constraints, **sections):
         service = {

@@ -1,6 +1,6 @@
 """Build a cluster manually: the VMs with plain API calls, and the swarm with commands over SSH.
 
-``python -m tests.lab.nodes.by_hand <JSON>`` runs in the lab and creates the VMs. The tests run the other commands.
+``python -m tests.lab.nodes.manual_cluster <JSON>`` runs in the lab and creates the VMs. The tests run the other commands.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Machine:
 def create(project: Any, machines: list[Machine]) -> None:
     """Create and start VMs from inside the lab using only the API, and log in to each once, as a user would."""
     argument = json.dumps([asdict(machine) for machine in machines])
-    project.exec("python", "-m", "tests.lab.nodes.by_hand", argument)
+    project.exec("python", "-m", "tests.lab.nodes.manual_cluster", argument)
     with ThreadPoolExecutor(len(machines)) as threads:
         list(threads.map(lambda machine: _first_login(project, machine.address), machines))
 
