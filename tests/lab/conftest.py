@@ -13,6 +13,7 @@ import pytest
 from proxmox_swarm.lab import Lab
 from tests.lab import logs
 from tests.lab.costs import Costs
+from tests.lab.factory import ClusterFactory
 from tests.lab.hosts.fleet import Fleet
 from tests.lab.project import Project
 from tests.lab.support import ALL_NODES, LabShell
@@ -116,13 +117,19 @@ def fleet(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Fleet:
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Project:
+def clusters(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> ClusterFactory:
+    """The factory for a module that needs other settings or steps than `swarm` has."""
+    return ClusterFactory(site.folder, tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def swarm(clusters: ClusterFactory, request: pytest.FixtureRequest) -> Project:
     """A running swarm of the module's ``NODES`` (default: all seven), with a stack file that the tests can edit.
 
     If the module sets ``KERNEL = "full"``, the nodes run on a separate kernel.
     """
     nodes = getattr(request.module, "NODES", ALL_NODES)
     kernel = [f"KERNEL={request.module.KERNEL}"] if hasattr(request.module, "KERNEL") else []
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", nodes)
+    project = clusters.project(nodes)
     project.make("up", *kernel)
     return project

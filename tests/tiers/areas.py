@@ -329,7 +329,7 @@ AREAS = {
     **{path: [] for path in (".", "docs/", "LICENSE", "README.md", "tests/")},
 }
 #: Nearly every module imports these. The journeys use them enough to show that they work.
-COMMON_HELPERS = {"tests/lab/conftest.py", "tests/lab/project.py", "tests/lab/support.py"}
+COMMON_HELPERS = {f"tests/lab/{name}.py" for name in ("conftest", "factory", "project", "support")}
 
 
 def expand(pattern):

@@ -78,11 +78,11 @@ class MixedCluster:
 
 
 @pytest.fixture(scope="module")
-def mixed(fleet, tmp_path_factory) -> MixedCluster:
+def mixed(fleet, clusters) -> MixedCluster:
     fleet.add({**WORKERS, NEW: "192.168.4.103"})
     fleet.hosts.stop(NEW)
     fleet.site.run("lab", "images", "busybox:1.37.0", timeout=IMAGE_BUILD_TIMEOUT)
-    mixed = MixedCluster(fleet, Project(fleet.site.folder, tmp_path_factory.mktemp("mixed") / "project", [MANAGER]))
+    mixed = MixedCluster(fleet, clusters.project([MANAGER]))
     mixed.workers["berta"]["mayBeOffline"] = False
     mixed.workers["ida"]["hooks"] = {"afterJoin": "true", "beforeLeave": "true"}
     mixed.declare()

@@ -48,8 +48,8 @@ class Cluster(Project):
 
 
 @pytest.fixture(scope="module")
-def cluster(site, tmp_path_factory):
-    return Cluster(site.folder, tmp_path_factory.mktemp("declared") / "project")
+def cluster(clusters):
+    return clusters.project(cls=Cluster)
 
 
 def test_first_up(cluster):

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.lab.leaks import leaks
-from tests.lab.project import ADDRESS, Project
+from tests.lab.project import ADDRESS
 from tests.lab.stacks.shop import MANAGER, TOKEN, Shop, fields_in
 from tests.lab.support import assert_healthy, until
 
@@ -15,8 +15,8 @@ WORKER, WORKERS_HOST = "docker-infra-2", "pve02"
 
 
 @pytest.fixture(scope="module")
-def shop(site, tmp_path_factory):
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, WORKER])
+def shop(clusters):
+    swarm = clusters.project([MANAGER, WORKER])
     shop = Shop(swarm, proxmox={"protect": None})
     # The helper fetches the page, so it must not be on the host that goes offline.
     shop.compose["services"]["helper"]["deploy"]["placement"] = {"constraints": ["node.role == manager"]}

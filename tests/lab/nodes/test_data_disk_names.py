@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from proxmox_swarm.providers.nodes.host_state import BY_UUID
-from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
+from tests.lab.project import ADDRESS, MANAGERS, VM_ID
 from tests.lab.support import until
 
 NODE = "docker-app-1"
@@ -17,10 +17,8 @@ STARTED = "systemctl show docker var-lib-data.mount --property ActiveEnterTimest
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [NODE])
-    project.declare(nodes={NODE: {"data": 1}})
-    project.make("up")
+def swarm(clusters):
+    project = clusters.up([NODE], nodes={NODE: {"data": 1}})
     project.ssh(NODE_ADDRESS, f"docker volume create kept && echo rows > {FILE}")
     return project
 

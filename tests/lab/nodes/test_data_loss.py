@@ -8,7 +8,7 @@ import shlex
 
 import pytest
 
-from tests.lab.project import ADDRESS, VM_ID, Project
+from tests.lab.project import ADDRESS, VM_ID
 from tests.lab.support import until
 
 pytestmark = pytest.mark.scenario
@@ -65,8 +65,8 @@ def identities(swarm):
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
+def swarm(clusters):
+    project = clusters.project(NODES)
     declare(project, {})
     project.make("up")
     write(project)

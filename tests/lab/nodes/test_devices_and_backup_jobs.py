@@ -8,7 +8,7 @@ import re
 import pytest
 import yaml
 
-from tests.lab.project import ADDRESS, VM_ID, Project
+from tests.lab.project import ADDRESS, VM_ID
 from tests.lab.support import ROOT, until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
@@ -18,8 +18,8 @@ DEVICES = {"pci": ["gpu"], "usb": ["zigbee"], "labels": {"gpu": "true"}}
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
+def swarm(clusters):
+    project = clusters.project(NODES)
     declare(project, {})
     project.make("up")
     project.api("POST", f"cluster/backup?id=nightly&schedule=2:00&vmid={VM_ID[MANAGER]},{VM_ID[WORKER]}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.support import LabShell, until
 
@@ -12,9 +13,9 @@ FILE_STORAGE = {"hosts": {"pve01": {"datastore": "local"}}}
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(site: LabShell, clusters: ClusterFactory) -> Project:
     """Both nodes, with all their disks on ``local``."""
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
+    project = clusters.project(NODES)
     site.run("lab", "up")
     project.allow("local", "images", "import", "iso", "snippets")
     project.declare(proxmox=FILE_STORAGE)

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import LabShell, kill, until
+from tests.lab.support import kill, until
 
 pytestmark = pytest.mark.long
 
@@ -52,9 +53,9 @@ def after_up_runs(swarm: Project) -> int:
 
 
 @pytest.fixture(scope="module")
-def project(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def project(clusters: ClusterFactory) -> Project:
     """A project whose nodes are declared but not yet created."""
-    return Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
+    return clusters.project(NODES)
 
 
 def test_hooks_run_in_order_and_a_failed_before_join_hook_blocks_the_join(project: Project) -> None:

@@ -11,10 +11,11 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.nodes import manual_cluster
 from tests.lab.nodes.manual_cluster import Machine
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, LabShell, assert_healthy, errors, kill, user_labels
+from tests.lab.support import ROOT, assert_healthy, errors, kill, user_labels
 
 pytestmark = pytest.mark.long
 
@@ -180,9 +181,9 @@ class ExistingCluster(Project):
 
 
 @pytest.fixture(scope="module")
-def found(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExistingCluster]:
+def found(clusters: ClusterFactory) -> Iterator[ExistingCluster]:
     """The existing cluster and an empty stack."""
-    cluster = ExistingCluster(site.folder, tmp_path_factory.mktemp("found") / "project")
+    cluster = clusters.project(cls=ExistingCluster)
     cluster.build()
     cluster.discover_settings()
     cluster.declare()

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.lab.paths import Paths
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.support import LabShell, until
 
@@ -32,9 +33,9 @@ login.change("PUT", path, dict(pair.split("=", 1) for pair in change))
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(site: LabShell, clusters: ClusterFactory) -> Project:
     """Both nodes, with their disks on shared storage."""
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
+    project = clusters.project(NODES)
     site.run("lab", "up")
     project.add_file_server("nas")
     project.declare(proxmox=SHARED)

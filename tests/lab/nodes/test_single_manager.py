@@ -15,6 +15,7 @@ import pytest
 
 from proxmox_swarm.lab import Lab, image
 from proxmox_swarm.lab.image import links
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.support import LabShell, assert_healthy, kill, task_runs, until
 
@@ -88,8 +89,8 @@ class SingleManager(Project):
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> SingleManager:
-    project = SingleManager(site.folder, tmp_path_factory.mktemp("declared") / "project")
+def swarm(site: LabShell, clusters: ClusterFactory) -> SingleManager:
+    project = clusters.project(cls=SingleManager)
     site.run("lab", "up")
     project.allow("local", "images", "import", "iso", "snippets")
     project.make("up")

@@ -48,8 +48,8 @@ class Swarm(Project):
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    project = Swarm(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
+def swarm(clusters, tmp_path_factory):
+    project = clusters.project(NODES, cls=Swarm)
     project.run("lab", "up")
     project.make_keys(tmp_path_factory.mktemp("keys"))
     project.allow_keys("old")

@@ -13,8 +13,9 @@ from typing import Any
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ALL_NODES, ELECTION_ERRORS, LabShell, until
+from tests.lab.support import ALL_NODES, ELECTION_ERRORS, until
 
 FIRST, SECOND, THIRD = "docker-app-1", "docker-infra-1", "docker-infra-2"
 ONE_PER_NODE = {"max_replicas_per_node": 1}
@@ -59,8 +60,8 @@ class Robots(Project):
 
 
 @pytest.fixture(scope="module")
-def robots(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Robots:
-    robots = Robots(site.folder, tmp_path_factory.mktemp("robots") / "project")
+def robots(clusters: ClusterFactory) -> Robots:
+    robots = clusters.project(cls=Robots)
     robots.make("up")
     return robots
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, MANAGERS, Project
 from tests.lab.support import applied_steps
 
@@ -55,9 +56,9 @@ print(json.dumps(ask("GET", "/swarm")))
 
 
 @pytest.fixture(scope="module")
-def swarm(site: Any, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(clusters: ClusterFactory) -> Project:
     """Nodes whose overlay traffic has a network of its own; the managers run no tasks."""
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
+    project = clusters.project(NODES)
     declare(project)
     project.make("up")
     return project

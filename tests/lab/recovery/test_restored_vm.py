@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
+from tests.lab.project import ADDRESS, MANAGERS, VM_ID
 from tests.lab.support import assert_healthy, until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
@@ -32,9 +32,9 @@ volumes:
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
+def swarm(clusters):
     """Three managers, and a backup of both VMs of the node that is older than its data and its Raft log."""
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", MANAGERS)
+    project = clusters.project(MANAGERS)
     (project.project / "shop.yaml").write_text(COMPOSE)
     declare(project)
     project.make("up")

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, STACK_FILE, VM_ID, Project
-from tests.lab.support import LabShell, assert_healthy, until
+from tests.lab.support import assert_healthy, until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
 
@@ -44,8 +45,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, folder: Path, tmp_path_factory: pytest.TempPathFactory) -> Project:
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, WORKER])
+def swarm(clusters: ClusterFactory, folder: Path) -> Project:
+    project = clusters.project([MANAGER, WORKER])
     (project.project / "shop").mkdir()
     (project.project / "shop" / "compose.json").write_text(json.dumps(SHOP))
     (project.project / "shop" / "page.txt").write_text("open")

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.lab.project import ADDRESS, Project
+from tests.lab.project import ADDRESS
 from tests.lab.support import until
 
 pytestmark = pytest.mark.scenario
@@ -30,8 +30,8 @@ SERVICES = {
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    project = Project(site.folder, tmp_path_factory.mktemp("drift") / "project", [MANAGER, WORKER])
+def swarm(clusters):
+    project = clusters.project([MANAGER, WORKER])
     (project.project / "app.json").write_text(json.dumps({"services": SERVICES}))
     project.declare(stacks={"app": {"file": "app.json"}})
     assert "HEALTHY" in project.make("up").stdout

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from tests.lab.project import ADDRESS, Project
+from tests.lab.project import ADDRESS
 from tests.lab.stacks.shop import MANAGER
 from tests.lab.support import until
 
@@ -57,8 +57,8 @@ class App:
 
 
 @pytest.fixture(scope="module")
-def app(site, tmp_path_factory):
-    app = App(Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER]))
+def app(clusters):
+    app = App(clusters.project([MANAGER]))
     app.declare()
     output = app.swarm.make("up").stdout
     assert "hourly scheduled" in output and "nightly without tasks" in output, output

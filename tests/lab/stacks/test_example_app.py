@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.project import ADDRESS, Project
+from tests.lab.factory import ClusterFactory
+from tests.lab.project import ADDRESS
 from tests.lab.support import ALL_NODES, ROOT, LabShell
 from tests.wheel import build, install
 
@@ -41,10 +42,8 @@ class App(LabShell):
 
 
 @pytest.fixture(scope="module")
-def app(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
-    swarm = Project(site.folder, tmp_path_factory.mktemp("swarm") / "project")
-    swarm.declare(nodes=dict.fromkeys(name for name in ALL_NODES if name not in BOTH))
-    swarm.make("up")
+def app(site: LabShell, clusters: ClusterFactory, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
+    swarm = clusters.up(nodes=dict.fromkeys(name for name in ALL_NODES if name not in BOTH))
     swarm.run("lab", "images", "busybox:1.37.0")
     package = install(build(tmp_path_factory.mktemp("wheel")), tmp_path_factory.mktemp("installed"))
     app = App(site.folder, tmp_path_factory.mktemp("app") / "app", package)

@@ -14,8 +14,9 @@ import pytest
 
 from proxmox_swarm.host.features.glusterfs import identity
 from tests.lab import debian
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import LabShell, applied_steps, until
+from tests.lab.support import applied_steps, until
 
 pytestmark = pytest.mark.long
 
@@ -69,12 +70,9 @@ def install_glusterfs(swarm: Project, packages: Path, names: Iterable[str]) -> N
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def swarm(clusters: ClusterFactory) -> Project:
     """Nodes that have data disks from the start, because adding the first data disk later drains a node."""
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
-    project.declare(nodes=DISKS)
-    project.make("up")
-    return project
+    return clusters.up(NODES, nodes=DISKS)
 
 
 @pytest.fixture(scope="module")

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ALL_NODES, LabShell, applied_steps, until
+from tests.lab.support import ALL_NODES, applied_steps, until
 
 MANAGER = "docker-app-1"
 #: A registry with two accounts: robot and robot2, both letmein.
@@ -74,10 +75,8 @@ NODES = {name: None for name in ALL_NODES if name != MANAGER}
 
 
 @pytest.fixture(scope="module")
-def app(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[App]:
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
-    swarm.declare(nodes=NODES, docker={"daemon": {"insecure-registries": [REGISTRY]}})
-    swarm.make("up")
+def app(clusters: ClusterFactory) -> Iterator[App]:
+    swarm = clusters.up(nodes=NODES, docker={"daemon": {"insecure-registries": [REGISTRY]}})
     folder = swarm.folder / "private"
     folder.mkdir()
     (folder / "accounts").write_text(f"robot:{PASSWORD}\nrobot2:{PASSWORD}\n")

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, Project
 from tests.lab.support import ALL_NODES, ROOT, LabShell, applied_steps, until
 
@@ -106,11 +107,9 @@ class Objects(LabShell):
 
 
 @pytest.fixture(scope="module")
-def objects(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Objects:
+def objects(clusters: ClusterFactory, tmp_path_factory: pytest.TempPathFactory) -> Objects:
     """One manager and one worker."""
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
-    swarm.declare(nodes=dict.fromkeys(name for name in ALL_NODES if name not in (MANAGER, WORKER)))
-    swarm.make("up")
+    swarm = clusters.up(nodes=dict.fromkeys(name for name in ALL_NODES if name not in (MANAGER, WORKER)))
     swarm.add_image([ADDRESS[MANAGER], ADDRESS[WORKER]])
     return Objects(swarm, tmp_path_factory.mktemp("objects"))
 

@@ -15,8 +15,9 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ROOT, LabShell, until
+from tests.lab.support import ROOT, until
 
 NODE = "docker-app-1"
 NODES = [NODE, "docker-infra-1"]
@@ -167,10 +168,8 @@ def _flatten(value: Any, names: Mapping[str, str], path: str = "") -> Iterator[t
 
 
 @pytest.fixture(scope="module")
-def comparison(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Comparison:
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
-    project.declare(nodes=MACHINE)
-    project.make("up")
+def comparison(clusters: ClusterFactory) -> Comparison:
+    project = clusters.up(NODES, nodes=MACHINE)
     project.run("lab", "images", "busybox:1.37.0")
     return Comparison(project)
 

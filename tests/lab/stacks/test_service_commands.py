@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.lab.project import ADDRESS, VM_ID, Project
+from tests.lab.project import ADDRESS, VM_ID
 from tests.lab.stacks.shop import MANAGER
 from tests.lab.support import until
 from tests.lab.terminal import Terminal
@@ -86,8 +86,8 @@ class App:
 
 
 @pytest.fixture(scope="module")
-def app(site, tmp_path_factory):
-    app = App(Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, WORKER]))
+def app(clusters):
+    app = App(clusters.project([MANAGER, WORKER]))
     app.declare()
     app.swarm.make("up")
     return app

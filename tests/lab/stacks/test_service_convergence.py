@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.swarm.services.service_spec import fields_of
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, Project
 from tests.lab.support import ALL_NODES, ROOT, LabShell
 
@@ -63,11 +64,9 @@ class Services(LabShell):
 
 
 @pytest.fixture(scope="module")
-def services(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Services]:
+def services(clusters: ClusterFactory, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Services]:
     """One manager and one worker."""
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
-    swarm.declare(nodes=dict.fromkeys(name for name in ALL_NODES if name not in (MANAGER, WORKER)))
-    swarm.make("up")
+    swarm = clusters.up(nodes=dict.fromkeys(name for name in ALL_NODES if name not in (MANAGER, WORKER)))
     swarm.add_image([ADDRESS[MANAGER], ADDRESS[WORKER]])
     yield Services(swarm, tmp_path_factory.mktemp("services"))
 

@@ -6,8 +6,9 @@ import json
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, Project
-from tests.lab.support import ALL_NODES, LabShell
+from tests.lab.support import ALL_NODES
 
 MANAGER, WORKER = "docker-app-1", "swarmpit-mgmt"
 MIRROR = f"http://{ADDRESS[WORKER]}:5000"
@@ -47,9 +48,9 @@ with tarfile.open(fileobj=sys.stdout.buffer, mode="w|") as archive:
 
 
 @pytest.fixture(scope="module")
-def stacks(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def stacks(clusters: ClusterFactory) -> Project:
     """A manager and a worker. The worker has a database volume and runs a mirror of the lab's registry."""
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
+    swarm = clusters.project()
     for name, content in (("data", DATA), ("web", WEB)):
         (swarm.project / f"{name}.json").write_text(json.dumps(content))
     others = dict.fromkeys(name for name in ALL_NODES if name not in (MANAGER, WORKER))

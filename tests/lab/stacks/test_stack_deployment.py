@@ -12,9 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.lab.project import ADDRESS, VM_ID, Project
+from tests.lab.factory import ClusterFactory
+from tests.lab.project import ADDRESS, VM_ID
 from tests.lab.stacks.shop import MANAGER, PRIVATE, TOKEN, Shop, fields_in
-from tests.lab.support import LabShell, until
+from tests.lab.support import until
 
 WORKERS = ("docker-infra-1", "docker-infra-2")
 #: The account of the private registry: robot, letmein.
@@ -22,8 +23,8 @@ ACCOUNT = "robot:$2b$04$wv8jV3zPqlGpMQoZFzlm1eAnlFYOgNzQ9rro2QsMdtiGfFzSWlG32"
 
 
 @pytest.fixture(scope="module")
-def shop(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, *WORKERS])
+def shop(clusters: ClusterFactory) -> Iterator[Shop]:
+    swarm = clusters.project([MANAGER, *WORKERS])
     found = Shop(swarm)
     swarm.make("up")
     yield found

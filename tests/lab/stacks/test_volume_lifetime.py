@@ -38,8 +38,8 @@ def declare(swarm, **stacks):
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", NODES)
+def swarm(clusters):
+    project = clusters.project(NODES)
     before = {"mode": service("mode"), "old": service("named"), "gone": service("gone"), "moves": service("moves")}
     declare(project, app=(before, {}), blog=({"db": service("data")}, {}))
     project.make("up")

@@ -67,8 +67,8 @@ class Cluster(Project):
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    swarm = Cluster(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, WORKER])
+def swarm(clusters):
+    swarm = clusters.project([MANAGER, WORKER], cls=Cluster)
     swarm.make("up")
     swarm.on_all_nodes(lambda address: swarm.ssh(address, "echo kept >/root/kept"))
     return swarm

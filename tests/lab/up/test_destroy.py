@@ -29,8 +29,8 @@ def declare(project: Project, generation: int = 1, **change) -> None:
 
 
 @pytest.fixture(scope="module")
-def stack(site, tmp_path_factory) -> Project:
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, WORKER])
+def stack(clusters) -> Project:
+    project = clusters.project([MANAGER, WORKER])
     declare(project, os={"dns": None})
     project.make("up")
     return project

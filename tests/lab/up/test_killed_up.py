@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.lab import Lab
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import MANAGERS, Project
 from tests.lab.support import LabShell, assert_healthy, kill, pending, task_runs
 
@@ -30,9 +31,9 @@ MOMENTS: dict[str, Callable[[LabShell], bool]] = {
 
 
 @pytest.fixture(scope="module")
-def project(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def project(clusters: ClusterFactory) -> Project:
     """A project with three managers and a worker that are not yet created."""
-    return Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [*MANAGERS, "docker-infra-3"])
+    return clusters.project([*MANAGERS, "docker-infra-3"])
 
 
 @pytest.fixture

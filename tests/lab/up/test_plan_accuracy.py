@@ -69,8 +69,8 @@ class Cluster(Project):
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    swarm = Cluster(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, WORKER])
+def swarm(clusters):
+    swarm = clusters.project([MANAGER, WORKER], cls=Cluster)
     swarm.make("up")
     return swarm
 

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from tests.lab.nodes import manual_cluster
-from tests.lab.project import ADDRESS, VM_ID, Project
+from tests.lab.project import ADDRESS, VM_ID
 from tests.lab.support import until
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
@@ -16,8 +16,8 @@ VM = f"nodes/pve01/qemu/{VM_ID[NODE]}"
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [NODE])
+def swarm(clusters):
+    swarm = clusters.project([NODE])
     swarm.run("lab", "up")
     manual_cluster.create(swarm, [manual_cluster.Machine(NODE, "pve01", VM_ID[NODE], ADDRESS[NODE])])
     swarm.ssh(ADDRESS[NODE], f"docker swarm init --advertise-addr {ADDRESS[NODE]}")

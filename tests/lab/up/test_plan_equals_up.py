@@ -17,8 +17,9 @@ import pytest
 from proxmox_swarm.lab import Lab, image
 from proxmox_swarm.lab.image import links
 from tests import golden
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import Project
-from tests.lab.support import LabShell, assert_healthy
+from tests.lab.support import assert_healthy
 from tests.lab.up.test_preview_equals_up import merge_change
 
 pytestmark = pytest.mark.long
@@ -60,8 +61,8 @@ def declared() -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, declared: dict[str, Any], tmp_path_factory: pytest.TempPathFactory) -> Project:
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", ())
+def swarm(clusters: ClusterFactory, declared: dict[str, Any]) -> Project:
+    project = clusters.project(())
     (project.project / "shop.json").write_text(json.dumps(SHOP))
     project.declare(**declared)
     project.make("up")

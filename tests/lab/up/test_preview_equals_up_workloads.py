@@ -9,7 +9,7 @@ import json
 
 import pytest
 
-from tests.lab.project import ADDRESS, Project
+from tests.lab.project import ADDRESS
 from tests.lab.up.test_preview_equals_up import REBUILT, Change, assert_preview_equals_up, every
 
 pytestmark = [pytest.mark.long, pytest.mark.scenario]
@@ -137,8 +137,8 @@ def declared():
 
 
 @pytest.fixture(scope="module")
-def swarm(site, declared, tmp_path_factory):
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [NODE])
+def swarm(clusters, declared):
+    project = clusters.project([NODE])
     (project.project / "shop.json").write_text(json.dumps(SHOP))
     (project.project / "motd").write_text("open")
     project.declare(**declared)

@@ -13,6 +13,7 @@ import pytest
 
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.lab.control import Client
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import Project
 from tests.lab.support import ALL_NODES, LabShell, assert_healthy, stack_file, until
 
@@ -32,10 +33,9 @@ def second_settings(**change: Any) -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def two_swarms(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Project:
+def two_swarms(clusters: ClusterFactory) -> Project:
     """The lab's default stack with a manager and a worker, and a second running stack."""
-    first = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", ["docker-app-1", "docker-infra-1"])
-    first.make("up")
+    first = clusters.up(["docker-app-1", "docker-infra-1"])
     stack_file(second_settings(), first.project / "Pulumi.second.yaml")
     first.exec("proxmox-swarm", "up", "--stack", "second", "--yes", timeout=900)
     return first

@@ -4,25 +4,24 @@ from __future__ import annotations
 
 import functools
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, VM_ID, Project
-from tests.lab.support import ALL_NODES, ROOT, LabShell, until
+from tests.lab.support import ALL_NODES, ROOT, until
 
 NODES = {"docker-app-1", "docker-infra-1", "swarmpit-mgmt"}
 DASHBOARD = ROOT / "stacks" / "monitoring" / "grafana" / "nodes.json"
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
+def swarm(clusters: ClusterFactory) -> Project:
     """A manager, a worker and the Prometheus node. The lab has no Grafana image."""
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
-    project.declare(
+    return clusters.up(
         nodes=dict.fromkeys(set(ALL_NODES) - NODES),
         docker={"daemon": {"metrics-addr": "0.0.0.0:9323"}},
         overlays={"traefik": {}},
@@ -38,8 +37,6 @@ def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
             "backup": {"env": {"BACKUP_REPOSITORY": "/repository", "BACKUP_VOLUMES": "none"}},
         },
     )
-    project.make("up")
-    yield project
 
 
 def api(swarm: Project, path: str, **query: str) -> Any:

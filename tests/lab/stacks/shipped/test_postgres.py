@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, VM_ID, Project
 from tests.lab.stream import Stream
-from tests.lab.support import ALL_NODES, LabShell, until
+from tests.lab.support import ALL_NODES, until
 
 pytestmark = pytest.mark.long
 
@@ -125,8 +126,8 @@ class Database:
 
 
 @pytest.fixture(scope="module")
-def database(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
+def database(clusters: ClusterFactory) -> Iterator[Database]:
+    swarm = clusters.project()
     found = Database(swarm)
     swarm.make("up")
     yield found

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.lab.project import ADDRESS, VM_ID, Project
+from tests.lab.project import ADDRESS, VM_ID
 from tests.lab.support import ALL_NODES, until
 
 pytestmark = pytest.mark.scenario
@@ -14,11 +14,13 @@ STATUS = "-o /dev/null -w '%{http_code}'"
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    swarm = Project(site.folder, tmp_path_factory.mktemp("declared") / "project", [MANAGER, *SERVERS])
-    swarm.declare(overlays={"objects": {}}, secrets={"seaweedfs_s3_key": {"generate": 1}}, stacks={"seaweedfs": {}})
-    swarm.make("up")
-    return swarm
+def swarm(clusters):
+    return clusters.up(
+        [MANAGER, *SERVERS],
+        overlays={"objects": {}},
+        secrets={"seaweedfs_s3_key": {"generate": 1}},
+        stacks={"seaweedfs": {}},
+    )
 
 
 def running(swarm, names):

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.stacks.shipped.authority import write_certificate
-from tests.lab.support import ALL_NODES, LabShell, until
+from tests.lab.support import ALL_NODES, until
 
 ACME = ADDRESS["docker-infra-1"]
 VIRTUAL_IP = "192.168.4.20"
@@ -20,9 +21,9 @@ SITE = "site.swarm.example"
 
 
 @pytest.fixture(scope="module")
-def swarm(site: LabShell, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
+def swarm(clusters: ClusterFactory) -> Iterator[Project]:
     """Three managers with Traefik on each, and a worker with an ACME server."""
-    project = Project(site.folder, tmp_path_factory.mktemp("declared") / "project")
+    project = clusters.project()
     acme = project.project / "acme"
     shutil.copytree(Path(__file__).parent / "acme", acme)
     authority = write_certificate(acme, ACME).strip().replace("\n", "\\n")

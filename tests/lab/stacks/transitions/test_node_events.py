@@ -27,8 +27,8 @@ STEPS = data_model.steps(SEED, int(os.environ.get("STEPS") or 4), EDITS)[FIRST -
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
-    project = DataSite(site.folder, tmp_path_factory.mktemp("events") / "project")
+def swarm(clusters):
+    project = clusters.project(cls=DataSite)
     project.make("up")
     return project
 

@@ -81,9 +81,9 @@ def violations(swarm, step):
 
 
 @pytest.fixture(scope="module")
-def swarm(site, tmp_path_factory):
+def swarm(clusters):
     """Declared before `make up`, which puts the stacks' image into the lab's registry."""
-    project = Project(site.folder, tmp_path_factory.mktemp("transitions") / "project", model.NODES)
+    project = clusters.project(model.NODES)
     declare(project, STEPS[FIRST - 1].after)
     project.make("up")
     return project
