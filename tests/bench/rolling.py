@@ -33,7 +33,9 @@ def main(args: argparse.Namespace) -> None:
             boots = timer.durations()
             overhead.append((elapsed - sum(boots)) / len(ALL_NODES))
             print(f"   {elapsed:.1f} s for {len(ALL_NODES)} nodes, boots {times.summary(boots)}", flush=True)
-    print(f"a node beyond its boot: {statistics.median(overhead):.1f} s ({min(overhead):.1f} to {max(overhead):.1f})")
+    print(
+        f"time per node, excluding its boot: {statistics.median(overhead):.1f} s ({min(overhead):.1f} to {max(overhead):.1f})"
+    )
 
 
 class _BootTimer:

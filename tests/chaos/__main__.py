@@ -43,7 +43,7 @@ class RoundRunner:
             outcome = self._play(round_)
             summary = "; ".join(first.problems)
             outcome.notes.append(
-                f"at first the engines had made one node of two, {first.duplicate_node_ids}: {summary}"
+                f"in the first attempt two engines shared a node id, {first.duplicate_node_ids}: {summary}"
             )
         return outcome
 
@@ -139,9 +139,9 @@ def main() -> None:
 def _clean_up(work: Path, passed: bool | None, *, keep: bool) -> None:
     """Delete everything except the logs of a failed run, unless the lab is kept for inspection."""
     if not passed:
-        print(f"what each `up` said: {work / 'logs'}", flush=True)
+        print(f"output of each `up`: {work / 'logs'}", flush=True)
     if keep and passed is False:
-        print(f"the lab as it is: cd {work / 'project'}; export PROXMOX_SWARM_LAB={work / 'lab'}", flush=True)
+        print(f"the lab was kept: cd {work / 'project'}; export PROXMOX_SWARM_LAB={work / 'lab'}", flush=True)
         return
     Lab(work / "lab").down()
     for folder in (work / "lab", work / "project", *([work] if passed else [])):

@@ -36,7 +36,7 @@ def problems(project: Project, declared: Declaration, former: Mapping[str, str],
         nodes = listed(project, declared)
         local_states = _local_states(project, declared)
     except AssertionError as error:
-        return [f"the swarm does not tell: {str(error).strip().splitlines()[-1]}"]
+        return [f"cannot query the swarm: {str(error).strip().splitlines()[-1]}"]
     found = [*_check_names(nodes, declared), *_check_machines(project, declared)]
     by_name = {node["Description"]["Hostname"]: node for node in nodes}
     for name, wanted in declared.nodes.items():
@@ -50,7 +50,7 @@ def problems(project: Project, declared: Declaration, former: Mapping[str, str],
 
 def recorded(project: Project) -> list[str]:
     """Return the problems in Pulumi's state: verdicts that are not ok, and steps that another `up` would take."""
-    verdicts = [f"state calls {name} {verdict}" for name, verdict in project.verdicts().items()]
+    verdicts = [f"the state records {name} as {verdict}" for name, verdict in project.verdicts().items()]
     return verdicts + [
         f"another `up` would {operation} {description}" for description, operation in project.steps().items()
     ]
@@ -157,8 +157,8 @@ def _check_node_ids(
     current: Mapping[str, str], declared: Declaration, former: Mapping[str, str], rejoined: set[str]
 ) -> list[str]:
     common = set(current) & set(former) & set(declared.nodes)
-    lost = [f"{name} has become another member" for name in common - rejoined if current[name] != former[name]]
-    same = [f"{name} is still the former member" for name in common & rejoined if current[name] == former[name]]
+    lost = [f"{name} has a new node id" for name in common - rejoined if current[name] != former[name]]
+    same = [f"{name} still has its previous node id" for name in common & rejoined if current[name] == former[name]]
     return sorted(lost + same)
 
 

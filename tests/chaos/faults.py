@@ -36,10 +36,10 @@ class Fault:
         return {
             "cli": "pulumi killed",
             "group": "everything of `up` killed",
-            "terminal": "`make up` killed, its pulumi goes on",
-            "machine": f"{self.victim} loses its power{' for good' if self.stays_off else ''}",
+            "terminal": "`make up` killed, Pulumi keeps running",
+            "machine": f"{self.victim} loses power{' permanently' if self.stays_off else ''}",
             "dockerd": f"dockerd of {self.victim} killed",
-            "link": f"{self.victim} is cut off{until}",
+            "link": f"{self.victim} is disconnected{until}",
             "api": f"the API of {self.victim} is down{until}",
             "all-apis": f"the API of every host is down{until}",
         }[self.kind]
@@ -73,7 +73,7 @@ def inject(fault: Fault, project: Project, declared: Declaration, up: int | None
         script = "kill -9 $(systemctl show -p MainPID --value docker)"
         argv = ("ssh", "-o", "ConnectTimeout=3", f"ansible@{node.address}", "sudo", "-n", "sh", "-c", f"'{script}'")
         done = project.exec(*argv, check=False, timeout=20)
-        return "" if done.returncode == 0 else f"it did not answer: {done.stderr.strip()}"
+        return "" if done.returncode == 0 else f"the node did not respond: {done.stderr.strip()}"
     try:
         if fault.kind == "machine":
             project.faults.crash(node.id)

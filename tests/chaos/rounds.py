@@ -112,7 +112,7 @@ def _play(project: Project, round_: Round, logs: Path, outcome: Outcome) -> floa
             break
         outcome.notes.append(f"`up` number {run} afterwards {_describe_exit(code)}")
     else:
-        outcome.problems.append(f"{MAX_RETRIES} runs of `up` did not bring it back")
+        outcome.problems.append(f"{MAX_RETRIES} runs of `up` did not repair the cluster")
     limit = time.monotonic() + (0 if outcome.problems else SETTLE_TIMEOUT)
     while remaining := checks.problems(project, round_.change.declared, former, round_.change.rejoins):
         if time.monotonic() > limit:
@@ -127,7 +127,7 @@ def _up_with_fault(project: Project, round_: Round, all_nodes: Declaration, log:
     """Run `up` and inject the fault. Return the time of the fault (``time.time()``)."""
     up = project.start("make", "--silent", "up", log=log)
     if not moments.reached(round_.moment, project, lambda: up.poll() is None):
-        outcome.notes.append("`up` had ended before that moment")
+        outcome.notes.append("`up` ended before the fault")
     started, injected_at = time.monotonic(), time.time()
     note = faults.inject(round_.fault, project, all_nodes, up.pid if up.poll() is None else None)
     if note:
@@ -136,7 +136,7 @@ def _up_with_fault(project: Project, round_: Round, all_nodes: Declaration, log:
         time.sleep(max(0.0, round_.fault.duration - (time.monotonic() - started)))
         faults.repair(round_.fault, project, all_nodes)
     code = _wait_for_exit(up, UP_TIMEOUT)
-    outcome.notes.append(f"the `up` that it struck {_describe_exit(code)}")
+    outcome.notes.append(f"the `up` during the fault {_describe_exit(code)}")
     if code != 0:
         outcome.duplicate_node_ids |= project.duplicate_node_ids()
     if code is None:

@@ -223,7 +223,7 @@ class Project(LabShell):
             self.api("POST", f"{at}/status/stop")
             until(lambda: self.machines()[machine["name"]] == "stopped", 30, "stopped")
         self.api("DELETE", at)
-        until(lambda: machine["name"] not in self.machines(), 30, "gone")
+        until(lambda: machine["name"] not in self.machines(), 30, "the VM is deleted")
 
     def resources(self) -> list[dict[str, Any]]:
         """Return the VMs as Proxmox VE lists them, with their current sizes."""
@@ -273,7 +273,7 @@ class Project(LabShell):
         if leader in names:
             self.ssh(ADDRESS[leader], "systemctl stop docker.socket docker")
             other = next(name for name in MANAGERS if name != leader)
-            until(lambda: self._has_new_leader(other, leader), 60, f"another leader than {leader}")
+            until(lambda: self._has_new_leader(other, leader), 60, f"a leader other than {leader}")
             self.ssh(ADDRESS[leader], script)
 
     def _other_manager(self, names: Iterable[str]) -> str:

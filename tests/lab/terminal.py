@@ -75,7 +75,7 @@ class Terminal:
         """Wait until the output matches a regular expression, and return the first match."""
         limit = time.monotonic() + seconds
         while (found := re.search(pattern, self.output)) is None:
-            assert self._read(limit), f"it never said {pattern}:\n{self.output}"
+            assert self._read(limit), f"the output never matched {pattern}:\n{self.output}"
         return found
 
     def type(self, line: str) -> None:

@@ -152,6 +152,6 @@ class QuorumWatch:
         fewest = self.fewest(since)
         return (
             f"fewest reachable {len(fewest.reachable)} ({', '.join(sorted(fewest.reachable))}) at {fewest.at:.1f}, "
-            f"no leader for {self.leaderless(since):.1f} s, nobody asked for {self.longest_poll_gap(since):.1f} s, "
+            f"no leader for {self.leaderless(since):.1f} s, longest poll gap {self.longest_poll_gap(since):.1f} s, "
             f"{len(self.moments(since))} answers"
         )

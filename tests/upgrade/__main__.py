@@ -221,7 +221,7 @@ def check_volume(site: ReleasedProject, disk: str) -> None:
     found = site.eventually(lambda: site.ssh(WITH_DISK, script)).split()
     if found != (expected := [BY_ID + disk, "kept", "/docker-volumes"]):
         raise Failed(f"data disk and volume of {WITH_DISK}: expected {expected}, found {found}")
-    site.report(f"the file in a volume is there, on {BY_ID}{disk}")
+    site.report(f"the volume still has its file, on {BY_ID}{disk}")
 
 
 def plan_errors(site: ReleasedProject, homes: Mapping[str, str]) -> Iterator[str]:
@@ -342,7 +342,7 @@ def main() -> int:
     parser.add_argument("--from", dest="release", choices=RELEASES, help="the release to start from (default: each)")
     options = parser.parse_args()
     if os.geteuid() != 0:
-        sys.exit("error: the lab makes machines and networks: this needs root")
+        sys.exit("error: the lab needs root to create machines and networks")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the cleanup runs
     return max(upgrade(release, keep=options.keep) for release in ([options.release] if options.release else RELEASES))
 
@@ -362,7 +362,7 @@ def upgrade(release: str, *, keep: bool) -> int:
         return 1
     finally:
         if keep:
-            print(f"left as it is: {folder}; PROXMOX_SWARM_LAB={site.lab}")
+            print(f"kept: {folder}; PROXMOX_SWARM_LAB={site.lab}")
         else:
             site.tear_down()
             shutil.rmtree(folder)

@@ -122,7 +122,7 @@ def test_up_repairs_a_worker_whose_address_changed_while_it_ran_and_whose_dns_re
     renew = f"sed -i s/{SECOND}/{THIRD}/ {NETWORK_FILE}; networkctl reload; networkctl reconfigure eth0"
     fleet.ssh("ida", delayed(renew))
     fleet.changed["ida"] = {"address": THIRD}
-    until(lambda: fleet.nodes("anton")["ida"]["Status"]["Addr"] == THIRD, 180, "the manager hears ida again")
+    until(lambda: fleet.nodes("anton")["ida"]["Status"]["Addr"] == THIRD, 180, "the manager lists ida as ready again")
     assert fleet.ssh("ida", "docker info -f {{.Swarm.NodeAddr}}").strip() == SECOND
     assert verdicts(fleet) == {"anton": "ok", "ida": "drifted", "otto": "ok"}
     fleet.command("up", "--yes")

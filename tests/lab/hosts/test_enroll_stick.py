@@ -135,7 +135,7 @@ def test_no_join_token_is_left_on_the_hosts_or_readable_on_the_stick(fleet, stic
     assert {name: traces(fleet, name, wanted) for name in HOSTS} == {name: [] for name in HOSTS}
     assert not any(secret.encode() in stick.image.read_bytes() for secret in wanted)
     fleet.ssh("emil", "echo planted-$((6*7)) | tee /var/lib/docker/planted /run/planted | logger; sync")
-    assert len(traces(fleet, "emil", ["planted-42"])) >= 3, "the search finds what is there"
+    assert len(traces(fleet, "emil", ["planted-42"])) >= 3, "the search detects a known secret"
 
 
 def test_a_reboot_with_the_stick_changes_nothing(fleet, stick):
@@ -182,7 +182,7 @@ def test_a_revoked_stick_admits_no_host(fleet, stick):
 
 def test_a_stick_for_the_running_swarm_replaces_a_manager_that_left(fleet, workstation):
     fleet.ssh("dora", f"echo dora | {UNIT} --leave")
-    assert roles(fleet, "anton")["dora"] == "worker", "no dead manager stays behind"
+    assert roles(fleet, "anton")["dora"] == "worker", "no unreachable manager remains"
     (workstation / "second").mkdir()
     enroll(fleet, "stick", str(workstation / "second"), "--manager", f"pi@{HOSTS['anton']}", "--managers", "3")
     copy = Stick.of(Path(shutil.copytree(workstation / "second", workstation / "copy")))

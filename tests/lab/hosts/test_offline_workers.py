@@ -71,7 +71,7 @@ class MixedCluster:
     def switch_off(self, *names: str) -> None:
         for name in names:
             self.fleet.hosts.stop(name, cut=True)
-        until(lambda: all(self.states()[name] == "down" for name in names), 90, "the manager misses them")
+        until(lambda: all(self.states()[name] == "down" for name in names), 90, "the manager lists the workers as down")
 
     def assert_members(self, *names: str) -> None:
         assert [row[:2] for row in self.project.summary()] == [(name, "Ready") for name in sorted([MANAGER, *names])]

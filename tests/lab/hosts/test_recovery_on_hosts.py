@@ -25,7 +25,11 @@ def test_a_host_holds_the_virtual_ip_with_its_own_prefix(fleet):
     fleet.add(ADDRESS)
     declare(fleet, *ADDRESS, cluster={"virtualIp": {"address": VIRTUAL}})
     fleet.command("up", "--yes")
-    until(lambda: any(f"{VIRTUAL}/24" in fleet.ssh(name, "ip -4 address") for name in ADDRESS), 30, "a holder")
+    until(
+        lambda: any(f"{VIRTUAL}/24" in fleet.ssh(name, "ip -4 address") for name in ADDRESS),
+        30,
+        "a node has the virtual IP",
+    )
 
 
 def test_commands_and_hooks_need_no_proxmox(fleet):

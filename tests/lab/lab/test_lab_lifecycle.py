@@ -80,7 +80,7 @@ def task(lab: Lab, method: str, path: str, **parameters: Any) -> str:
         status = call(lab, "GET", f"nodes/{upid.split(':')[1]}/tasks/{upid}/status")["data"]
         if status["status"] == "stopped":
             return str(status["exitstatus"])
-    raise AssertionError(f"{upid} does not end")
+    raise AssertionError(f"timeout waiting for {upid}")
 
 
 def until(description: str, seconds: float, check: Any) -> None:

@@ -53,7 +53,7 @@ def _first_login(project: Any, address: str) -> None:
         " && echo 'ansible ALL=(ALL) NOPASSWD:ALL' | sudo tee /etc/sudoers.d/ansible >/dev/null"
     )
     while project.exec(*ssh, script, check=False).returncode != 0:
-        assert time.monotonic() < limit, f"{address} does not let us in"
+        assert time.monotonic() < limit, f"cannot log in to {address}"
         time.sleep(0.5)
 
 

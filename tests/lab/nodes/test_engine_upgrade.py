@@ -96,7 +96,7 @@ def watch_task_count(swarm: Project) -> Iterator[list[int]]:
     thread = threading.Thread(target=sample)
     thread.start()
     try:
-        until(lambda: samples, 60, "a count of each node")
+        until(lambda: samples, 60, "the first sample")
         yield samples
     finally:
         stopped.set()
@@ -191,7 +191,7 @@ def test_a_killed_upgrade_is_resumed(docker_ce_swarm: Project, tmp_path: Path) -
     declare(docker_ce_swarm, THIRD)
     running: subprocess.Popen[bytes] = docker_ce_swarm.start("make", "up", log=tmp_path / "log")
     second = next(name for name in MANAGERS if name != leader(docker_ce_swarm))
-    until(lambda: pending(docker_ce_swarm, "HostState", second, "updating"), 300, f"{second} in its turn")
+    until(lambda: pending(docker_ce_swarm, "HostState", second, "updating"), 300, f"the update of {second}")
     kill(docker_ce_swarm, running.pid, whole_group=True)
     running.wait()
 

@@ -67,7 +67,7 @@ def test_only_the_declared_ports_are_open(swarm: Project) -> None:
     swarm.declare(**settings(None))
     swarm.make("up")
     swarm.ssh(ADDRESS[WORKER], "docker run --detach --network host nginx:1.30.7-alpine")
-    until(lambda: open_ports(swarm, NEIGHBOUR) == {ALL, ONE, NONE, HOST_NETWORK}, 20, "all is open")
+    until(lambda: open_ports(swarm, NEIGHBOUR) == {ALL, ONE, NONE, HOST_NETWORK}, 20, "all ports are open")
     running = swarm.ssh(ADDRESS[WORKER], RUNNING)
 
     swarm.declare(**settings(FIREWALL))
@@ -78,11 +78,11 @@ def test_only_the_declared_ports_are_open(swarm: Project) -> None:
     assert swarm.ssh(ADDRESS[WORKER], RUNNING) == running, "no engine and no container is restarted"
     assert swarm.steps() == {}
 
-    assert not gateway_connects(swarm, WORKER), "the swarm's own ports are the nodes' alone"
+    assert not gateway_connects(swarm, WORKER), "only nodes reach the swarm's ports"
     assert connects(swarm, MANAGER, WORKER, 7946) and connects(swarm, WORKER, MANAGER, 2377)
     assert not connects(swarm, MANAGER, WORKER, NONE)
     outbound_request = "docker exec $(docker ps --quiet | head -n 1) wget -q -O - http://192.168.2.20:5000/v2/"
-    assert swarm.ssh(ADDRESS[WORKER], outbound_request).strip() == "{}", "containers reach out"
+    assert swarm.ssh(ADDRESS[WORKER], outbound_request).strip() == "{}", "containers can connect out"
 
 
 def test_the_firewall_survives_a_reboot_and_an_engine_restart(swarm: Project) -> None:
@@ -107,7 +107,7 @@ def test_rules_that_block_the_operators_ssh_login_are_rolled_back(swarm: Project
     swarm.declare(**settings({"ssh": ["192.168.77.0/24"]}))
     refused = swarm.refused()
     assert "the new rules block SSH logins" in refused and "os.firewall.ssh" in refused
-    assert open_ports(swarm, NEIGHBOUR) == {ALL}, "the former rules are back"
+    assert open_ports(swarm, NEIGHBOUR) == {ALL}, "the previous rules are restored"
 
 
 def test_a_node_joins_and_leaves(swarm: Project) -> None:
@@ -119,7 +119,7 @@ def test_a_node_joins_and_leaves(swarm: Project) -> None:
     until(
         lambda: open_ports(swarm, NEIGHBOUR, NEW) == {ALL},
         30,
-        "its task of the page runs, and what is declared is open",
+        "the node's web task runs, and the declared ports are open",
     )
     swarm.names.remove(NEW)
     swarm.declare(**settings(FIREWALL))
@@ -127,10 +127,10 @@ def test_a_node_joins_and_leaves(swarm: Project) -> None:
     assert [row[0] for row in swarm.summary()] == [*NODES] and swarm.steps() == {}
 
     guests = "/proc/net/xt_recent/proxmox-swarm"
-    assert f"src={ADDRESS[NEW]} " in swarm.ssh(ADDRESS[MANAGER], f"cat {guests}"), "let in until it had left"
+    assert f"src={ADDRESS[NEW]} " in swarm.ssh(ADDRESS[MANAGER], f"cat {guests}"), "allowed only until the node left"
     assert not gateway_connects(swarm, MANAGER)
     swarm.ssh(ADDRESS[MANAGER], f"echo +{GATEWAY} > {guests}")
-    assert gateway_connects(swarm, MANAGER), "whoever is on that list counts as a node"
+    assert gateway_connects(swarm, MANAGER), "a listed address is treated as a node"
 
 
 def test_removing_the_setting_removes_all_rules_and_files(swarm: Project) -> None:
@@ -195,9 +195,7 @@ def test_proxmox_firewall_rules_are_updated_after_a_join_a_rebuild_and_a_removal
     swarm.names.append(NEW)
     swarm.declare(**settings(BOTH))
     swarm.make("up", f"EXCLUDE={WORKER}")
-    assert all(has_proxmox_firewall(swarm, name) for name in swarm.names), (
-        "also the node that was left out lets the new one in"
-    )
+    assert all(has_proxmox_firewall(swarm, name) for name in swarm.names), "the excluded node also allows the new node"
     creation_meta = swarm.configuration(VM_ID[WORKER])["meta"]
     swarm.api("PUT", f"nodes/pve01/qemu/{VM_ID[MANAGER]}/firewall/options?enable=0")
     swarm.names.remove(NEW)
@@ -207,7 +205,7 @@ def test_proxmox_firewall_rules_are_updated_after_a_join_a_rebuild_and_a_removal
     assert all(has_proxmox_firewall(swarm, name) for name in NODES) and proxmox_firewall(swarm, NEW, "rules") == []
     requests = [json.loads(line) for line in Paths(swarm.folder).record.read_text().splitlines()]
     deleted = [r["path"].rstrip("/").rpartition("/")[2] for r in requests if r.get("method") == "DELETE"]
-    assert str(VM_ID[NEW]) not in deleted[deleted.index(ADDRESS[NEW]) :], "let in until its VM was gone"
+    assert str(VM_ID[NEW]) not in deleted[deleted.index(ADDRESS[NEW]) :], "allowed only until its VM was deleted"
     assert "no change" in swarm.make("up").stdout
 
 

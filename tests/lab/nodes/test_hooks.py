@@ -78,14 +78,14 @@ def test_hooks_run_in_order_and_a_failed_before_join_hook_blocks_the_join(projec
     assert project.ssh(ADDRESS[WORKER], "cat /root/before /root/after").split() == ["inactive", KEY, "active"]
     hook_resources = [r for r in project.state()["resources"] if r["type"].endswith(("BeforeJoin", "InSwarm"))]
     assert len(hook_resources) == 4 and KEY not in json.dumps(hook_resources)
-    assert after_up_runs(project) == 1, "when both were there"
+    assert after_up_runs(project) == 1, "the hook ran once, after both nodes joined"
     assert project.steps() == {}
 
     project.ssh(ADDRESS[MANAGER], LISTEN)
     project.declare(nodes={WORKER: None, MANAGER: AFTER_UP}, cluster=LOCAL_HOOKS)
     project.make("up")
     assert after_up_runs(project) == 2 and [*records(project)] == [MANAGER]
-    assert project.ssh(ADDRESS[MANAGER], "cat /root/told") == "active", "still in the swarm when it told"
+    assert project.ssh(ADDRESS[MANAGER], "cat /root/told") == "active", "the hook ran before the node left"
 
 
 def test_the_hook_of_a_killed_run_is_stopped_and_runs_again(project: Project) -> None:

@@ -183,7 +183,7 @@ def test_ldap_users_get_login_and_sudo_rights_from_their_groups(directory: Proje
             assert directory.ssh(address, "systemctl --failed --plain --no-legend | grep sss || true") == ""
     sudo_rules = login(directory, "alice", f"echo {PASSWORD} | sudo -S -l")
     assert "(ALL : ALL) ALL" in sudo_rules
-    assert login(directory, "bob", "id") == "", "he is in no group that may"
+    assert login(directory, "bob", "id") == "", "the user is in no allowed group"
     assert login(directory, "ansible", "sudo -n id -un") == "root\n"
 
 
@@ -210,7 +210,7 @@ def test_switching_to_starttls_and_ssh_passwords_is_an_in_place_update(directory
     declare(directory, {**LDAP, "uris": [SERVER.replace("ldaps", "ldap")], "startTls": True, "ssh": ["password"]})
     assert applied_steps(directory.up().stdout) == {f"Ldap {name}": "update" for name in NODES}
     assert (auth_methods("alice"), auth_methods("ansible")) == ("(publickey,password).", "(publickey).")
-    assert login(directory, "alice", "id") == "", "her key in the directory is not asked for any more"
+    assert login(directory, "alice", "id") == "", "the user's key is no longer looked up in LDAP"
     askpass = directory.folder / "ask"
     askpass.write_text(f"#!/bin/sh\necho {PASSWORD}\n")
     askpass.chmod(0o700)
@@ -252,7 +252,7 @@ def test_an_ldap_outage_does_not_delay_the_local_admin(directory: Project, signa
             == "root\n"
         )
         assert time.monotonic() - start_time < 3
-        assert login(directory, "alice", f"echo {PASSWORD} | sudo -S id -un") == "root\n", "SSSD remembers her"
+        assert login(directory, "alice", f"echo {PASSWORD} | sudo -S id -un") == "root\n", "SSSD has cached the user"
         start_time = time.monotonic()
         assert login(directory, "nobody-at-all", "id") == ""
         assert time.monotonic() - start_time < 15

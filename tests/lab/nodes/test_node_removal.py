@@ -70,7 +70,7 @@ def test_managers_are_not_removed_where_the_quorum_would_be_lost(swarm: Project)
     output = swarm.refused()
     assert "docker-infra-1" in output and ADDRESS["docker-infra-1"] in output, output
     assert re.search("1 of 2 .*reachable, 2 needed", output), output
-    assert "docker-app-3" in output, "the one to bring back first"
+    assert "docker-app-3" in output, "the error names the manager to restore first"
     managers = {name for name, node in swarm.nodes(LAST).items() if node.get("ManagerStatus")}
     assert managers == {"docker-app-2", "docker-app-3", "docker-infra-1"}
     assert {"docker-app-3", "docker-infra-1"} <= set(swarm.machines())
@@ -121,7 +121,7 @@ def _kill_when(swarm: Project, reached: Any, tmp_path: Path, *, whole_group: boo
     limit = time.monotonic() + REMOVAL_TIMEOUT
     while not reached():
         assert up.poll() is None, f"`up` ended too early:\n{log.read_text()}"
-        assert time.monotonic() < limit, f"the moment was never seen:\n{log.read_text()}"
+        assert time.monotonic() < limit, f"timeout waiting to interrupt `up`:\n{log.read_text()}"
         time.sleep(0.05)
     kill(swarm, up.pid, whole_group)
     up.wait(timeout=60)

@@ -81,7 +81,7 @@ def test_a_change_during_a_backup_is_refused_with_instructions(swarm: Project) -
     swarm.move_disk(VM_ID[WORKER], "scsi0", "local-lvm")
     swarm.make("up")
     assert _boot_time(swarm) != before
-    assert _boot_disk(swarm) == "local-lvm", "a disk that somebody has moved stays there"
+    assert _boot_disk(swarm) == "local-lvm", "a manually moved disk is not moved back"
 
 
 def test_no_node_is_stopped_without_a_proxmox_quorum(swarm: Project) -> None:
@@ -115,7 +115,7 @@ def test_a_rebuild_waits_until_the_backup_lock_is_released(swarm: Project, tmp_p
         assert [row[1:3] for row in swarm.summary()] == [("Ready", "Active")] * 2
     assert up.wait(300) == 0, log.read_text()
     assert _boot_time(swarm) != before
-    assert _boot_disk(swarm) == "nas", "where it is declared"
+    assert _boot_disk(swarm) == "nas", "the disk is on the declared storage"
 
 
 def test_a_vm_protected_in_proxmox_stays_protected_and_is_not_rebuilt(swarm: Project) -> None:
@@ -169,13 +169,13 @@ def test_ha_starts_vms_on_another_host_after_a_host_failure(swarm: Project) -> N
     swarm.make("up")
     assert _boot_time(swarm) == before
     swarm.faults.add("host-down", host="pve01")
-    until(lambda: _vms_run_on(swarm, "pve02", "pve03"), 60, "machines elsewhere")
-    until(lambda: _is_healthy(swarm), 120, "a whole swarm")
+    until(lambda: _vms_run_on(swarm, "pve02", "pve03"), 60, "the VMs run on other hosts")
+    until(lambda: _is_healthy(swarm), 120, "a healthy swarm")
     output = swarm.make("up").stdout
     assert all(re.search(rf"pve01 is offline: .*{name} \(now on pve0[23]\)", output) for name in NODES), output
     before = _boot_time(swarm)
     swarm.faults.host_up("pve01")
-    until(lambda: _vms_run_on(swarm, "pve01"), 60, "machines at home")
+    until(lambda: _vms_run_on(swarm, "pve01"), 60, "the VMs run on their declared hosts")
     assert _boot_time(swarm) == before
 
 
@@ -183,14 +183,14 @@ def test_up_ignores_vms_that_ha_migrated_for_host_maintenance(swarm: Project) ->
     before = _boot_time(swarm)
     swarm.faults.add("maintenance", host="pve01")
     try:
-        until(lambda: _vms_run_on(swarm, "pve02", "pve03"), 20, "machines elsewhere")
+        until(lambda: _vms_run_on(swarm, "pve02", "pve03"), 20, "the VMs run on other hosts")
         output = swarm.make("up").stdout
         assert _vms_run_on(swarm, "pve02", "pve03") and len(swarm.resources()) == len(NODES)
     finally:
         swarm.faults.host_up("pve01")
     assert "no change" in output and "Migrate it back" not in output, output
     assert re.search(rf"{WORKER} .*pve0[23]\b.*pve01 .*maintenance", output), output
-    until(lambda: _vms_run_on(swarm, "pve01"), 20, "machines at home")
+    until(lambda: _vms_run_on(swarm, "pve01"), 20, "the VMs run on their declared hosts")
     assert "no change" in swarm.make("up").stdout
     assert _boot_time(swarm) == before
 
@@ -223,8 +223,8 @@ def test_a_renamed_host_does_not_rebuild_its_vms(swarm: Project) -> None:
     assert re.search(r"rack-1 .*pve01\b.*rack-1 .*pve01", failed.stdout), failed.stdout
     swarm.declare(proxmox=SHARED, pools=HA, nodes=nodes)
     swarm.make("up")
-    assert swarm.configuration(VM_ID[WORKER])["meta"] == creation_meta, "not made anew"
-    until(lambda: _memory(swarm) == 768, 20, "off and on, as lists tell some seconds later")
+    assert swarm.configuration(VM_ID[WORKER])["meta"] == creation_meta, "the VM was not recreated"
+    until(lambda: _memory(swarm) == 768, 20, "the VM is listed with its new memory")
 
 
 def test_a_start_order_is_set_on_a_running_vm_and_kept_when_the_setting_is_removed(swarm: Project) -> None:

@@ -34,7 +34,7 @@ TIMEOUT = 120
 def wait_for(reached: Callable[[], bool]) -> None:
     limit = time.monotonic() + TIMEOUT
     while not reached():
-        assert time.monotonic() < limit, "it did not come about"
+        assert time.monotonic() < limit, "timeout waiting for the condition"
         time.sleep(0.5)
 
 

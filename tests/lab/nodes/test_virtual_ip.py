@@ -49,10 +49,10 @@ def test_the_virtual_ip_fails_over_when_a_manager_or_its_engine_stops(swarm: Pro
     [second] = holders(swarm, others)
 
     swarm.make("up")
-    assert holders(swarm, [*MANAGERS]) == [second], "it stays where it is when the first one is back"
+    assert holders(swarm, [*MANAGERS]) == [second], "the virtual IP does not move back"
 
     swarm.ssh(ADDRESS[second], "systemctl stop docker.socket docker")
-    until(lambda: responds(swarm), 15, "a page from one whose engine runs")
+    until(lambda: responds(swarm), 15, "a page from a manager with a running engine")
     swarm.ssh(ADDRESS[second], "systemctl start docker.socket docker")
 
     swarm.declare(stacks=shared["stacks"])

@@ -100,7 +100,7 @@ def _responds(swarm: Project, name: str) -> bool:
 def wait_for(seconds: float, condition: Callable[[], object]) -> None:
     limit = time.monotonic() + seconds
     while not condition():
-        assert time.monotonic() < limit, "the moment was never seen"
+        assert time.monotonic() < limit, "timeout waiting for the condition"
         time.sleep(0.5)
 
 

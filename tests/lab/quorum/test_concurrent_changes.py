@@ -117,7 +117,7 @@ def test_concurrent_writers_to_a_node_and_the_swarm_lose_no_updates(swarm: Proje
             swarm.declare(cluster={"snapshotInterval": snapshots})
             swarm.up()
             swarm.exec("proxmox-swarm", "undrain", "docker-infra-2")
-    assert last_written["label"] > 10, "the other writer was at work"
+    assert last_written["label"] > 10, "the concurrent writer made updates"
     node = swarm.nodes()["docker-infra-2"]["Spec"]
     assert (node["Availability"], user_labels(node)) == (
         "active",
@@ -223,7 +223,7 @@ def test_a_hanging_join_is_aborted_and_retried_by_the_next_up(swarm: Project) ->
         output = swarm.refused("--refresh")
         assert name in output and " 25 s" in output, output
         assert token not in output
-        assert swarm.engine(address)["LocalNodeState"] == "inactive", "left: it would go on trying"
+        assert swarm.engine(address)["LocalNodeState"] == "inactive", "the engine left, so it stops retrying"
     swarm.up("--refresh")
     assert_healthy(swarm)
     swarm.declare()

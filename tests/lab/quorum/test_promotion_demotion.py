@@ -57,7 +57,7 @@ def test_the_leader_and_a_worker_swap_roles_in_one_up(swarm: Project) -> None:
     with QuorumWatch(swarm, [*others, partner]) as watch:
         swarm.up()
         seen = {moment.in_raft for moment in watch.moments() if moment.in_raft}
-    assert seen == {3, 4}, "promoted first, demoted then"
+    assert seen == {3, 4}, "the promotion precedes the demotion"
 
     assert_managers(swarm, *others, partner)
     assert _ids(swarm, ADDRESS[partner]) == ids
@@ -167,7 +167,11 @@ def test_a_rolling_restart_is_refused_while_a_manager_is_down_unless_that_manage
     assert _power_intervals(swarm, start_time) == {}
     assert {row[2] for row in swarm.summary()} == {"Active"}
     # It may have been the leader. Nodes are unknown to a new leader until they register with it.
-    until(lambda: {row[1] for row in swarm.summary() if row[0] != "docker-app-3"} == {"Ready"}, SETTLE, "the others")
+    until(
+        lambda: {row[1] for row in swarm.summary() if row[0] != "docker-app-3"} == {"Ready"},
+        SETTLE,
+        "the other nodes are ready",
+    )
 
     start_time = time.time()
     words = "pulumi up --refresh --yes --skip-preview --stack lab --non-interactive"
@@ -180,7 +184,7 @@ def test_a_rolling_restart_is_refused_while_a_manager_is_down_unless_that_manage
     order = sorted(downtime, key=lambda name: downtime[name])
     assert order[:3] == ["docker-app-3", "docker-app-1", "docker-app-2"]
     for earlier, later in zip(MANAGERS[2:] + MANAGERS[:2], order[1:4], strict=True):
-        assert downtime[earlier][1] <= downtime[later][0], f"{later} was out before {earlier} was back"
+        assert downtime[earlier][1] <= downtime[later][0], f"{later} went offline before {earlier} returned"
     # Workers are off for a second but unavailable until booted. Two are down at a time, drained one after the other.
     assert _max_overlap([(off, on + MIN_BOOT_SECONDS) for off, on in (downtime[name] for name in order[3:])]) == 2
     assert swarm.steps() == {}
@@ -251,7 +255,7 @@ def _preview_error(swarm: Project) -> str:
 
 
 def _await_unreachable(swarm: Project, name: str) -> None:
-    until(lambda: (name, "Unreachable") in {row[::3] for row in swarm.summary()}, 60, f"{name} missed")
+    until(lambda: (name, "Unreachable") in {row[::3] for row in swarm.summary()}, 60, f"{name} is unreachable")
 
 
 def _power_intervals(swarm: Project, since: float) -> dict[str, tuple[float, float]]:

@@ -82,7 +82,7 @@ def test_1_a_paused_node_keeps_its_task_and_gets_no_new_ones_and_a_replica_limit
     robots.up()
     spread = robots.task_nodes("jazzy")
     assert sorted(spread.values()) == sorted([paused, other])
-    assert spread.items() < crowded.items(), "those that may stay go on"
+    assert spread.items() < crowded.items(), "the remaining tasks were not restarted"
 
 
 def test_3_a_second_manager_takes_over_and_the_first_one_leaves_and_comes_back(robots: Robots) -> None:

@@ -108,7 +108,7 @@ def test_a_database_with_one_member_per_node_never_has_two_members_down(
     command = ("ssh", f"ansible@{ADDRESS['docker-app-1']}", f"sudo -n sh -c '{MEMBERS}'")
     stream = Stream(lambda: swarm.open(*command), lambda line: states.append(set(line.split())), pause=0.3)
     try:
-        until(lambda: states, 30, "the first look")
+        until(lambda: states, 30, "the first sample")
         swarm.declare(**declared, pools={"default": {"cpu": 2}, "infra": {"cpu": 3}})
         swarm.up()
     finally:
@@ -201,11 +201,11 @@ def restart_order(swarm: Project, since: float, stop_task: str) -> list[int]:
             continue
         vm_id = int(entry["id"])
         if entry["type"] == stop_task:
-            assert offline is None, f"{vm_id} went while {offline} was away"
+            assert offline is None, f"{vm_id} went offline while {offline} was offline"
             found.append(vm_id)
             offline = vm_id
         else:
-            assert offline == vm_id, f"{vm_id} was started while {offline} was away"
+            assert offline == vm_id, f"{vm_id} was started while {offline} was offline"
             offline = None
     assert offline is None, offline
     return found

@@ -152,7 +152,7 @@ def test_declared_settings_are_applied_and_undeclared_settings_are_kept(swarm: P
         declare(swarm, **DECLARED)
         swarm.up()
         spec = _swarm(swarm)["Spec"]
-        assert spec["Labels"] == {"environment": "lab"}, "declared labels are all there are"
+        assert spec["Labels"] == {"environment": "lab"}, "only the declared labels exist"
         assert spec["EncryptionConfig"] == foreign["EncryptionConfig"]
         assert swarm.steps() == {}
     finally:

@@ -107,7 +107,7 @@ def rotate(swarm: Project, number: int, **more: Any) -> None:
 
 def test_the_root_ca_is_not_rotated_while_a_node_is_down(swarm: Project) -> None:
     swarm.faults.crash(VM_ID[SPARE])
-    until(lambda: swarm.nodes()[SPARE]["Status"]["State"] == "down", TIMEOUT, "the node missed")
+    until(lambda: swarm.nodes()[SPARE]["Status"]["State"] == "down", TIMEOUT, "the node is down")
     rotate(swarm, 6)
     output = swarm.refused()
     assert f"{SPARE} ({ADDRESS[SPARE]}, down)" in output, output

@@ -100,7 +100,7 @@ def kill_at(swarm: Project, line: str, *words: str) -> None:
         if output.startswith(line):
             break
     else:
-        raise AssertionError(f"it never said {line}")
+        raise AssertionError(f"the output never contained {line}")
     process.kill()
     process.wait()
 
@@ -189,7 +189,7 @@ def test_the_majority_keeps_working_during_a_partition_and_the_minority_catches_
     ]
     with swarm.rules({ADDRESS[name]: drop_rules for name in minority}):
         until(lambda: swarm.engine(minority_manager)["Error"], 90, "the smaller side has no leader")
-        until(lambda: leader(swarm, majority_manager) in majority, ELECTION, "the larger side has one")
+        until(lambda: leader(swarm, majority_manager) in majority, ELECTION, "the larger side has a leader")
         swarm.ssh(majority_manager, "echo decided | docker config create meanwhile -")
         assert "has a leader" in refused(swarm, "recover", "--yes")
         assert "meanwhile" not in swarm.ssh(minority_manager, "docker config ls 2>&1 || true")
@@ -197,7 +197,7 @@ def test_the_majority_keeps_working_during_a_partition_and_the_minority_catches_
     until(
         lambda: "meanwhile" in swarm.ssh(minority_manager, "docker config ls 2>&1 || true"),
         ELECTION,
-        "what was decided is known",
+        "the committed change is visible",
     )
     swarm.ssh(majority_manager, "docker config rm meanwhile")
     assert_settled(swarm, minority_manager)
@@ -223,7 +223,7 @@ def test_recover_is_refused_for_disconnected_managers_and_the_quorum_returns_aut
     finally:
         for name in lost:
             swarm.faults.mend(VM_ID[name])
-    until(lambda: all_reachable(swarm, ADDRESS["docker-app-1"]), 2 * ELECTION, "the quorum back")
+    until(lambda: all_reachable(swarm, ADDRESS["docker-app-1"]), 2 * ELECTION, "the quorum is restored")
     assert_as_before(swarm, before, ADDRESS["docker-app-1"])
     assert_settled(swarm, ADDRESS["docker-app-1"])
 

@@ -348,7 +348,7 @@ def test_losing_one_and_then_two_managers_is_reported_and_the_suggested_command_
     assert re.match(
         r"NO QUORUM  swarm \w{4}: (managers 1 of 3|1 of 3 declared managers responding), 2 needed; ", lines[0]
     )
-    assert elapsed < 90, f"{elapsed:.0f} s, of which the look itself at most 45"
+    assert elapsed < 90, f"{elapsed:.0f} s, of which the check may take 45"
     found = await_status(services, lambda found: found["quorum"] is None)
     assert found["services"] is None
     assert {n["name"]: n["verdict"] for n in found["nodes"]} == {

@@ -93,7 +93,7 @@ def test_up_restores_the_daemon_json_of_the_only_manager(swarm):
     until(
         lambda: subjects(swarm) == (set() if swarm.tasks("app_db", NODE_ADDRESS) else {"app_db"}),
         120,
-        "status as the engine",
+        "`status` agrees with the engine",
     )
 
 

@@ -201,7 +201,7 @@ def test_the_schedule_needs_no_workstation(swarm):
 
 def test_one_command_restores_all_data_after_the_node_is_lost(swarm):
     swarm.faults.crash(VM_ID[WORKER])
-    until(lambda: "Down" in docker(swarm, "node ls"), 90, "the managers miss the node")
+    until(lambda: "Down" in docker(swarm, "node ls"), 90, "the managers list the node as down")
     found = status(swarm)
     choices = {choice["command"] for one in found["services"] if one["data"] for choice in one["data"]["choices"]}
     assert f"proxmox-swarm volumes restore shop_pg --to {MANAGER}" in " ".join(choices), choices

@@ -191,14 +191,14 @@ def test_an_encrypted_overlay_is_encrypted_on_the_wire(stack: Project) -> None:
     container = "$(docker ps --quiet --filter label=com.docker.swarm.service.name=secret_page | head -n 1)"
     listen = f"cat > /root/listen.py <<'END'\n{CAPTURE_PACKETS}\nEND\nsystemd-run --quiet python3 /root/listen.py"
     stack.ssh(ADDRESS[WORKER], listen)
-    until(lambda: "listening" in stack.ssh(ADDRESS[WORKER], "ls /root"), 60, "somebody on the wire")
+    until(lambda: "listening" in stack.ssh(ADDRESS[WORKER], "ls /root"), 60, "the packet capture has started")
     request = f"""
     for address in $(docker exec {container} nslookup page. | awk '/^Address/ && !/:53/ {{print $NF}}')
     do docker exec {container} wget -q -O - http://$address/; done
     """
     assert stack.ssh(ADDRESS[MANAGER], request).count(CANARY) == 2, "its own page, and that of the other node"
     stack.ssh(ADDRESS[WORKER], "rmdir /root/listening")
-    until(lambda: stack.ssh(ADDRESS[WORKER], "cat /root/seen", check=False), 60, "what was on the wire")
+    until(lambda: stack.ssh(ADDRESS[WORKER], "cat /root/seen", check=False), 60, "the captured packets")
     encrypted, readable = stack.ssh(ADDRESS[WORKER], "cat /root/seen").split()
     assert int(encrypted) > 5 and readable == "0"
     assert "proto esp" in stack.ssh(ADDRESS[WORKER], "ip xfrm state")
@@ -249,7 +249,7 @@ def test_containers_on_every_node_write_to_the_nfs_server(nfs_swarm: Project) ->
     engines = {name: nfs_swarm.ssh(ADDRESS[name], "systemctl show -P MainPID docker") for name in NODES}
     declare(nfs_swarm)
     nfs_swarm.make("up")
-    until(lambda: are_writing(nfs_swarm, *NODES), 60, "files of both")
+    until(lambda: are_writing(nfs_swarm, *NODES), 60, "both nodes write files")
     for name in NODES:
         found = nfs_swarm.ssh(ADDRESS[name], "findmnt -n -o FSTYPE /mnt/media; docker volume inspect media_photos")
         assert found.split()[:2] == ["autofs", "nfs4"]
@@ -284,7 +284,7 @@ def test_a_node_boots_without_the_nfs_server_and_does_not_write_to_its_local_dis
     until(
         lambda: f'{MANAGER} "starting container failed' in nfs_swarm.ssh(manager, task_errors, check=False),
         120,
-        "a try",
+        "an attempt",
     )
     assert nfs_swarm.ssh(manager, "docker ps --quiet") == ""
     list_under_mount = (
@@ -292,7 +292,7 @@ def test_a_node_boots_without_the_nfs_server_and_does_not_write_to_its_local_dis
     )
     assert nfs_swarm.ssh(manager, list_under_mount) == "", "nothing went to the node's own disk"
     nfs_swarm.ssh(ADDRESS[WORKER], "systemctl start nfs-server")
-    until(lambda: are_writing(nfs_swarm, *NODES), 180, "files of both, without a hand")
+    until(lambda: are_writing(nfs_swarm, *NODES), 180, "both nodes write files without intervention")
 
 
 @pytest.fixture(scope="module")

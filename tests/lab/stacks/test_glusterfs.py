@@ -133,7 +133,7 @@ def test_the_volume_is_replicated_and_mounted_on_every_node(gluster_swarm: Proje
         )
     assert gluster_swarm.steps() == {}
     connect = f"timeout 2 bash -c '</dev/tcp/{ADDRESS[NODES[0]]}/24007'"
-    assert gluster_swarm.exec("bash", "-c", connect, check=False).returncode != 0, "who is no node does not reach it"
+    assert gluster_swarm.exec("bash", "-c", connect, check=False).returncode != 0, "only nodes can connect"
 
 
 def test_a_power_cut_loses_no_acknowledged_write(gluster_swarm: Project) -> None:
@@ -170,11 +170,11 @@ def test_an_isolated_server_cannot_write_and_heals_after_the_partition(gluster_s
         write_until_error = "timeout 60 sh -c 'until ! echo split > /mnt/shared/split; do sleep 1; done' 2>&1"
         assert "not connected" in gluster_swarm.ssh(ADDRESS[isolated], write_until_error)
         gluster_swarm.ssh(ADDRESS[others[0]], "echo majority > /mnt/shared/split")
-    until(lambda: is_healed(gluster_swarm), 90, "the copy of the one that was alone")
+    until(lambda: is_healed(gluster_swarm), 90, "the isolated node's copy is healed")
     until(
         lambda: gluster_swarm.ssh(ADDRESS[isolated], "cat /mnt/shared/split", check=False) == "majority\n",
         60,
-        "what the others wrote",
+        "the data from the other nodes",
     )
 
 
@@ -186,7 +186,7 @@ def test_no_node_is_restarted_while_another_brick_is_offline(gluster_swarm: Proj
     assert f"on {second}" in refused and f"{STORAGE[first]}:/var/lib/data/glusterfs/shared/brick is offline" in refused
     assert gluster_swarm.nodes()[second]["Spec"]["Availability"] == "active"
     gluster_swarm.ssh(ADDRESS[first], "systemctl start glusterd")
-    until(lambda: is_healed(gluster_swarm), 60, "whole copies")
+    until(lambda: is_healed(gluster_swarm), 60, "complete copies")
     declare(gluster_swarm)
     gluster_swarm.up()
 
@@ -198,18 +198,18 @@ def test_a_lost_brick_is_healed_from_the_other_servers(gluster_swarm: Project) -
     output = gluster_swarm.up().stdout
     assert re.search(f"{lost}: .*shared .*lost", output)
     assert applied_steps(output) == {f"GlusterServer {lost}": "update"}
-    until(lambda: is_healed(gluster_swarm, lost), 60, "a whole copy")
+    until(lambda: is_healed(gluster_swarm, lost), 60, "a complete copy")
     assert gluster_swarm.ssh(ADDRESS[lost], "ls /var/lib/data/glusterfs/shared/brick") == "split\nwiki\n"
 
 
 def test_a_rebuilt_node_keeps_its_server_identity(gluster_swarm: Project, packages: Path) -> None:
     rebuilt = NODES[1]
     declare(gluster_swarm, **{rebuilt.replace("-", "_"): {"generation": 2}})
-    assert "glusterfs-server" in gluster_swarm.refused(), "the lab has no server for packages"
+    assert "glusterfs-server" in gluster_swarm.refused(), "the lab has no package repository"
     install_glusterfs(gluster_swarm, packages, [rebuilt])
     gluster_swarm.up()
     assert identity(rebuilt) in gluster_swarm.ssh(ADDRESS[rebuilt], "gluster pool list")
-    until(lambda: is_healed(gluster_swarm, rebuilt), 60, "whole copies")
+    until(lambda: is_healed(gluster_swarm, rebuilt), 60, "complete copies")
     assert gluster_swarm.steps() == {}
 
 

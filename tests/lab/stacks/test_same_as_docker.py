@@ -76,7 +76,7 @@ class Comparison:
         # The CLI negotiates the API version, and falls back to its own under many concurrent requests.
         version = self.swarm.exec("docker", "version", "--format", "{{.Server.APIVersion}}").stdout.strip()
         self._deploy("plain", version)
-        until(self.running, 60, "what has an image here")
+        until(self.running, 60, "a container of plain_plain")
         # Only specs are compared. Without a pause, retrying dozens of tasks that have no image would use both CPUs.
         for name in NODES:
             self.swarm.ssh(ADDRESS[NODE], f"docker node update --availability pause {name}")
@@ -187,7 +187,7 @@ def test_every_compose_file_gives_the_same_specs_as_docker_stack_deploy(comparis
     assert {f"service {name}" for name in managed} == {name for name in by_docker if name.startswith("service ")}, (
         output
     )
-    assert comparison.copies, "we have written services"
+    assert comparison.copies, "proxmox-swarm has updated the services"
     differences = {
         f"{name}: {field}": [by_docker.get(name, {}).get(field), by_pulumi.get(name, {}).get(field)]
         for name in sorted({*by_docker, *by_pulumi})
@@ -195,4 +195,4 @@ def test_every_compose_file_gives_the_same_specs_as_docker_stack_deploy(comparis
         if by_docker.get(name, {}).get(field) != by_pulumi.get(name, {}).get(field)
     }
     assert differences == {}
-    assert comparison.running() == running, "what Docker has deployed was taken over, not restarted"
+    assert comparison.running() == running, "the service was adopted without a restart"

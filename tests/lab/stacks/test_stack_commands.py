@@ -91,7 +91,9 @@ def test_nodes_pull_through_the_mirror(stacks: Project) -> None:
 def test_kernel_parameters_are_as_declared(stacks: Project) -> None:
     assert stacks.ssh(ADDRESS[WORKER], "cat /proc/sys/net/core/somaxconn").strip() == "8192"
     stacks.ssh(ADDRESS[WORKER], "echo 4096 > /proc/sys/net/core/somaxconn && systemctl restart systemd-sysctl")
-    assert stacks.ssh(ADDRESS[WORKER], "cat /proc/sys/net/core/somaxconn").strip() == "8192", "as at a start"
+    assert stacks.ssh(ADDRESS[WORKER], "cat /proc/sys/net/core/somaxconn").strip() == "8192", (
+        "the value is applied at boot"
+    )
 
 
 def test_images_that_no_container_uses_are_removed(stacks: Project) -> None:

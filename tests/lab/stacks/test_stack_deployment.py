@@ -159,7 +159,7 @@ def test_a_killed_deployment_is_finished_by_the_next_up(shop: Shop) -> None:
     running.wait()
     shop.swarm.make("up")
     assert shop.replicas() == "3/3"
-    assert shop.container("PreviousSpec")["Env"] == before, "the way back"
+    assert shop.container("PreviousSpec")["Env"] == before, "the rollback spec is kept"
     assert changed(shop) == {}
 
 
@@ -177,7 +177,7 @@ def test_a_deployment_completes_although_a_node_is_lost(shop: Shop) -> None:
             run.result()
             placed = shop.swarm.tasks("shop_web", ADDRESS[MANAGER])
             assert len([node for node in placed.values() if node != WORKERS[1]]) == 3
-            assert shop.container("PreviousSpec")["Env"] == before, "the way back"
+            assert shop.container("PreviousSpec")["Env"] == before, "the rollback spec is kept"
         finally:
             shop.swarm.power_on(VM_ID[WORKERS[1]])
 
@@ -189,7 +189,7 @@ def test_a_deployment_succeeds_with_an_unreachable_node_excluded(shop: Shop) -> 
     until(is_ready, 90, "the node that was lost")
     shop.swarm.faults.cut(VM_ID[WORKERS[1]])
     try:
-        until(lambda: not is_ready(), 90, "a node that is missed")
+        until(lambda: not is_ready(), 90, "a node is down")
         shop.web["environment"]["COLOUR"] = "white"
         shop.declare()
         output = shop.swarm.make("up", f"EXCLUDE={WORKERS[1]}").stdout
@@ -199,7 +199,7 @@ def test_a_deployment_succeeds_with_an_unreachable_node_excluded(shop: Shop) -> 
         assert len([node for node in placed.values() if node != WORKERS[1]]) == 3
     finally:
         shop.swarm.faults.mend(VM_ID[WORKERS[1]])
-    until(is_ready, 90, "the node that was cut off")
+    until(is_ready, 90, "the disconnected node")
     assert "no change" in shop.swarm.make("up").stdout
 
 

@@ -333,7 +333,7 @@ def test_an_engine_setting_reaches_every_node_one_by_one_and_replaces_no_machine
         probe.await_all()
     assert probe.lost() == [] and probe.gaps() < 5, probe.summary()
     for earlier, later in itertools.pairwise(sorted(_replica_downtime(swarm, name) for name in DISKS)):
-        assert earlier[1] < later[0], "two replicas were away at once"
+        assert earlier[1] < later[0], "two replicas were offline at once"
     assert steps == {f"HostState {name}": "update" for name in ALL_NODES}
     for address in addresses:
         effective = cluster.ssh(address, "cat /proc/sys/net/core/somaxconn; resolvectl dns | head -n 1")

@@ -66,7 +66,7 @@ def test_up_succeeds_after_a_killed_up(
     limit = time.monotonic() + TIMEOUT
     while not reached(site):
         assert up.poll() is None, f"`up` ended before {moment}:\n{log.read_text()}"
-        assert time.monotonic() < limit, f"{moment} was never seen:\n{log.read_text()}"
+        assert time.monotonic() < limit, f"timeout waiting for {moment}:\n{log.read_text()}"
         time.sleep(0.01)
     kill(site, up.pid, whole_group)
     up.wait(timeout=60)

@@ -58,7 +58,7 @@ class Solo:
         )
         limit = time.monotonic() + 120
         while not condition():
-            assert process.poll() is None and time.monotonic() < limit, "the moment never came"
+            assert process.poll() is None and time.monotonic() < limit, "timeout waiting to interrupt the run"
             time.sleep(0.02)
         os.kill(process.pid, signal.SIGKILL)  # the CLI has this pid, because nsenter, unshare and sh each call exec
         process.wait()
@@ -99,7 +99,7 @@ def test_repair_lets_the_next_up_finish_after_a_killed_up(solo: Solo) -> None:
     solo.kill_up_when(lambda: "solo-2" in solo.machines())
     refused = solo.run(*UP, check=False)
     assert refused.returncode != 0 and "currently locked" in refused.stdout + refused.stderr
-    assert plugins(solo.project), "they go on working when the CLI is killed"
+    assert plugins(solo.project), "the processes outlive the killed CLI"
 
     output = solo.run("proxmox-swarm", "repair", "--stack", "solo").stdout
     assert "stale lock" in output and re.search("next: .*up .*solo", output), output

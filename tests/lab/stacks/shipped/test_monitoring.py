@@ -79,7 +79,7 @@ def test_every_node_measures_the_round_trip_time_to_the_others(swarm: Project) -
         results = query_results(swarm, "0 < swarm_round_trip_seconds < 0.5")
         return {(sample["metric"]["instance"], sample["metric"]["to"]) for sample in results}
 
-    until(lambda: measured() == pairs, 90, "all ways")
+    until(lambda: measured() == pairs, 90, "a measurement for every pair of nodes")
 
 
 def test_alert_rules_are_healthy_and_alertmanager_is_connected(swarm: Project) -> None:
@@ -125,6 +125,10 @@ def test_a_second_up_changes_nothing(swarm: Project) -> None:
 
 def test_a_crashed_node_raises_a_pending_node_down_alert(swarm: Project) -> None:
     swarm.faults.crash(VM_ID["docker-infra-1"])
-    until(lambda: samples(swarm, "swarm_node_ready == 0") == {"docker-infra-1": "0"}, 90, "the managers miss the node")
+    until(
+        lambda: samples(swarm, "swarm_node_ready == 0") == {"docker-infra-1": "0"},
+        90,
+        "the managers list the node as down",
+    )
     waiting = 'ALERTS{alertname="NodeDown",alertstate="pending"}'
     until(lambda: samples(swarm, waiting) == {"docker-infra-1": "1"}, 60, "an alert that is about to fire")

@@ -179,7 +179,9 @@ def test_a_backup_of_an_empty_database_does_not_replace_the_same_day_s_backup(da
 
 def test_committed_writes_survive_a_crash_of_the_leader_node(database: Database) -> None:
     # The leader must not be on the client's node, because the crash would also stop the client's container.
-    members = until(lambda: _if_healthy(database.members(INFRA[2])), 60, "three members, one leads, one may take over")
+    members = until(
+        lambda: _if_healthy(database.members(INFRA[2])), 60, "three members, with a leader and a failover candidate"
+    )
     assert {member["Host"] for member in members.values()} == {f"192.168.12.{last}" for last in (40, 41, 42)}
     if (leader := _leader(members)) == INFRA[2]:
         database.inside("postgres_server", leader, "patronictl -c /etc/patroni.yaml switchover --force")
@@ -205,11 +207,15 @@ def test_rebuilding_all_three_nodes_in_one_run_keeps_the_etcd_quorum_and_the_dat
     database.declare(generation=2)
     with watch_etcd(database.swarm) as healthy:
         database.swarm.up()
-        until(lambda: _if_healthy(database.members(INFRA[2])), 240, "three members, one leads, one may take over")
+        until(
+            lambda: _if_healthy(database.members(INFRA[2])),
+            240,
+            "three members, with a leader and a failover candidate",
+        )
     gaps = [later - earlier for earlier, later in itertools.pairwise(healthy)]
     assert max(gaps) < MAX_ELECTION_SECONDS, sorted(gaps)[-5:]
     after = "INSERT INTO rebuilt VALUES ('after') RETURNING what"
-    until(lambda: database.sql(after, check=False) == "after", 120, "the way to the leader is back as well")
+    until(lambda: database.sql(after, check=False) == "after", 120, "the leader is reachable again")
     assert database.rows("rebuilt") == {"before", "after"}
 
 

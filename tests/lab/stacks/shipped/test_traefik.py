@@ -72,7 +72,7 @@ def common_serial(swarm: Project, *excluded: str) -> str:
 
 
 def test_every_traefik_instance_serves_the_same_certificate(swarm: Project) -> None:
-    assert until(lambda: common_serial(swarm), 60, "one certificate on all")
+    assert until(lambda: common_serial(swarm), 60, "the same certificate on all managers")
 
 
 def test_http_redirects_to_https(swarm: Project) -> None:
@@ -87,7 +87,7 @@ def test_a_second_up_changes_nothing(swarm: Project) -> None:
 
 
 def test_all_instances_serve_the_new_certificate_after_the_issuer_moves(swarm: Project) -> None:
-    before = until(lambda: common_serial(swarm), 60, "one certificate on all")
+    before = until(lambda: common_serial(swarm), 60, "the same certificate on all managers")
     manager = ADDRESS["docker-app-1"]
     (issuer_node,) = swarm.tasks("traefik_issuer", manager).values()
     swarm.ssh(manager, f"docker node update --availability drain {issuer_node}")
