@@ -107,7 +107,7 @@ class Comparison:
                 found[f"network {network['Name']}"] = dict(_flatten(fields, {}))
         for kind in ("secret", "config"):
             listed = {VERSION.sub("", one["Spec"]["Name"]) for one in self._inspect(kind)}
-            found |= {f"{kind} {name}": {} for name in listed - self.copies}
+            found |= {f"{kind} {name}": {"exists": True} for name in listed - self.copies}
         return found
 
     def _without_differences(self, spec: dict[str, Any]) -> dict[str, Any]:
@@ -191,7 +191,7 @@ def test_every_compose_file_gives_the_same_specs_as_docker_stack_deploy(comparis
     differences = {
         f"{name}: {field}": [by_docker.get(name, {}).get(field), by_pulumi.get(name, {}).get(field)]
         for name in sorted({*by_docker, *by_pulumi})
-        for field in sorted({*by_docker.get(name, {"it": 1}), *by_pulumi.get(name, {"it": 1})})
+        for field in sorted({*by_docker.get(name, {}), *by_pulumi.get(name, {})})
         if by_docker.get(name, {}).get(field) != by_pulumi.get(name, {}).get(field)
     }
     assert differences == {}
