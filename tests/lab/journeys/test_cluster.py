@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from proxmox_swarm import __version__
 from tests.lab.leaks import leaks
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.support import applied_steps, assert_healthy, kill, pending, until, user_labels
@@ -62,6 +63,8 @@ def test_first_up(cluster):
     assert user_labels(cluster.nodes()[DATA]["Spec"]) == {"storage": "ssd"}
     assert cluster.machines() == {**dict.fromkeys(cluster.names, "running"), f"{DATA}-data": "stopped"}
     cluster.run("proxmox-swarm", "status")
+    written_by = [resource.get("outputs", {}).get("writtenBy") for resource in cluster.state()["resources"]]
+    assert {"version": __version__, "format": 1} in written_by
 
     cluster.add_image()
     cluster.on_manager(
@@ -96,8 +99,9 @@ def test_drift_is_repaired(cluster):
     cluster.ssh(ADDRESS[DATA], "echo '{}' > /etc/docker/daemon.json")
     cluster.on_manager(f"docker node update --label-add rack=9 --availability pause {DATA}")
 
-    cluster.make("up")
+    result = json.loads(cluster.run("proxmox-swarm", "up", "--json").stdout)
 
+    assert {node["name"]: node["id"] for node in result["status"]["nodes"]} == cluster.node_ids()
     assert cluster.ssh(ADDRESS[DATA], "cat /etc/docker/daemon.json") == daemon
     assert cluster.nodes()[DATA]["Spec"]["Labels"]["rack"] == "2"
     cluster.assert_healthy()

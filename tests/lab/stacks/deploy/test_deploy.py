@@ -60,8 +60,9 @@ def test_deploy_leaves_other_changes_pending_and_saves_its_variable(swarm):
     outputs, memory = swarm.outputs(), swarm.configuration(VM_ID[WORKER])["memory"]
     declare(swarm, blog={"env": {"TAG": "pending"}}, nodes={WORKER: {"memory": 3}, "docker-infra-2": {}})
     settings = (swarm.project / STACK_FILE).read_text()
-    plan = cli(swarm, "deploy shop --env TAG=2 --dry-run").stdout
-    assert "lab: 2 services restart\n" in plan and "blog_" not in plan
+    planned = cli(swarm, "deploy shop --env TAG=2 --dry-run --json")
+    assert "lab: 2 services restart\n" in planned.stderr and "blog_" not in planned.stderr
+    assert json.loads(planned.stdout)["plan"]["headline"] == "2 services restart"
     assert (swarm.project / STACK_FILE).read_text() == settings
     printed = cli(swarm, "deploy shop --env TAG=2").stdout
     assert "nodes docker-infra-1, docker-infra-2 and stack blog stay pending" in printed
@@ -74,7 +75,9 @@ def test_deploy_leaves_other_changes_pending_and_saves_its_variable(swarm):
 def test_up_has_nothing_to_do_after_a_new_secret_a_removed_service_and_a_new_stack(swarm):
     compose(swarm, "shop", web={**SERVICE, "secrets": ["shared", "added"]})
     declare(swarm, "2")
-    assert "pending" not in cli(swarm, "deploy shop").stdout
+    deployed = cli(swarm, "deploy shop --json")
+    assert "pending" not in deployed.stderr
+    assert [(one["name"], one["running"]) for one in json.loads(deployed.stdout)["services"]] == [("shop_web", 1)]
     assert inside(swarm, "shop_web", "cat /run/secrets/added") == "new"
     assert "shop_old" not in docker(swarm, "service ls")
     compose(swarm, "wiki", web={**SERVICE, "networks": ["default"], "volumes": ["./data:/data"]})
