@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PROXMOX_SWARM_STACK
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up down preview test test-quick test-changed test-lab test-vms test-all test-python coverage golden test-long test-transitions test-compose test-upgrade lint format bench chaos toolchain venv lock clean
+.PHONY: help setup up down preview test test-quick test-changed test-lab test-vms test-all test-python coverage golden test-long test-transitions test-compose test-upgrade lint format picture bench chaos toolchain venv lock clean
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /@/' | tr @ '\t' | expand -t 18
@@ -116,6 +116,9 @@ lint: $(READY) ## Check style, types and import layers with ruff, mypy and impor
 format: $(READY) ## Format the code
 	@$(BIN)/ruff check --fix .
 	@$(BIN)/ruff format .
+
+picture: $(READY) ## Run `make up` in a separate lab, and save its output as the README's picture
+	@$(SUDO) $(RUN) tests.picture
 
 bench: $(READY) ## Run the benchmarks, reported as ratios within one run (WHAT=peers: only the comparison with Ansible and other tools; NODES=7 ROUNDS=3)
 	@$(SUDO) $(RUN) tests.bench $(WHAT) $(NODES:%=--nodes %) $(ROUNDS:%=--rounds %)
