@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm import toolchain
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project import new_project
 from proxmox_swarm.runner import backend
 from proxmox_swarm.runner.environment import open_stack, save_variables
@@ -141,9 +142,9 @@ def test_no_empty_stack_is_created_for_settings_that_have_a_state_elsewhere(proj
     (project / "Pulumi.shared.yaml").write_text((project / "Pulumi.prod.yaml").read_text())
     os.environ["PROXMOX_VE_API_TOKEN"] = "a"
     backend.make_backend("shared")
-    output: list[str] = []
-    backend.create_stack("shared", output.append)
-    assert not open_stack("shared", project).exists() and "PULUMI_BACKEND_URL" in output[-1]
+    with pytest.raises(CommandError, match="PULUMI_BACKEND_URL"):
+        backend.create_stack("shared", print)
+    assert not open_stack("shared", project).exists()
 
 
 def test_an_interrupted_program_fails_without_a_traceback(project: Path) -> None:

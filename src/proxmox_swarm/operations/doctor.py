@@ -15,7 +15,7 @@ from proxmox_swarm.host.locate import locate_all
 from proxmox_swarm.operations import host_checks
 from proxmox_swarm.project.catalog import upgrade
 from proxmox_swarm.proxmox import preflight
-from proxmox_swarm.runner.backend import require_backend
+from proxmox_swarm.runner.backend import belongs_to_state, require_backend
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.stack_settings import read_settings
@@ -104,5 +104,6 @@ def _backend(stack: str, project: Path) -> Finding:
         if not hints.in_lab():
             require_backend(stack, project, terminal=False, set_up=False)
     except CommandError as error:
-        return Finding("Pulumi's backend", str(error), f"{hints.up(stack)} offers to create a backend")
+        fix = "" if belongs_to_state(stack, project) else f"{hints.up(stack)} offers to create a backend"
+        return Finding("Pulumi's backend", str(error), fix)
     return Finding("Pulumi's backend")

@@ -62,6 +62,30 @@ def has_state(stack: Stack) -> bool:
     )
 
 
+def belongs_to_state(stack: str, project: Path) -> bool:
+    """Return whether the stack file has the salt or key that Pulumi adds when it creates a stack."""
+    file = project / f"Pulumi.{stack}.yaml"
+    return file.exists() and bool({"encryptionsalt", "encryptedkey"} & set(top_level(file)))
+
+
+def require_backend_of_existing(stack: str, project: Path) -> None:
+    """Raise CommandError if the stack was created earlier and has no backend here. A new passphrase would be useless."""
+    if belongs_to_state(stack, project):
+        use_environment(stack, environment := dict(os.environ))  # a copy, because `setup` may still change the file
+        if not has_backend(project, environment):
+            raise _missing_state(stack, "Pulumi has no backend on this computer")
+
+
+def _missing_state(stack: str, reason: str) -> CommandError:
+    return CommandError(
+        f"Pulumi.{stack}.yaml belongs to an existing state, but {reason}. Set PULUMI_BACKEND_URL and "
+        f"PULUMI_CONFIG_PASSPHRASE_FILE in {environment_file(stack)} (NAME=value, mode 0600) to that state's backend "
+        "and passphrase, then run this again. If the state is lost, set a new backend and the old passphrase, and run "
+        f"`{hints.command(stack, 'restore', 'FILE')}`, or `{hints.pulumi(stack, 'stack', 'init')}` for an empty state. "
+        "For a new passphrase, first remove `encryptionsalt` and the encrypted values from the stack file"
+    )
+
+
 def require_backend(stack: str, project: Path, *, terminal: bool, set_up: bool) -> None:
     """Require a backend and a passphrase. With ``set_up`` and a ``terminal``, offer to create them.
 
@@ -69,6 +93,7 @@ def require_backend(stack: str, project: Path, *, terminal: bool, set_up: bool) 
     """
     file = environment_file(stack)
     if not has_backend(project, os.environ):
+        require_backend_of_existing(stack, project)
         offer = f"Pulumi has no backend for stack {stack}. Store its state on this machine, under {data_home()}?"
         with BOARD.paused():
             accepted = set_up and terminal and typer.confirm(offer)
@@ -94,14 +119,11 @@ def create_stack(name: str, say: Callable[[str], None]) -> None:
     stack = Stack(name, project, os.environ)
     if stack.exists():
         return
-    file = project / f"Pulumi.{name}.yaml"
-    if {"encryptionsalt", "encryptedkey"} & set(top_level(file)):
+    if belongs_to_state(name, project):
         # Creating an empty stack here would make every preview look like a first deployment.
-        say(
-            f"to do        {file.name} belongs to a state that {stack.backend()} does not have. Set PULUMI_BACKEND_URL "
-            f"and PULUMI_CONFIG_PASSPHRASE_FILE in {environment_file(name)} to that state's backend and passphrase"
-        )
-        return
+        if hints.in_lab():  # The salt is from an earlier lab, and `up` creates the stack.
+            return
+        raise _missing_state(name, f"{stack.backend()} does not have it")
     try:
         require_backend(name, project, terminal=sys.stdin.isatty(), set_up=False)
     except CommandError as error:

@@ -14,7 +14,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.finding import Finding, warnings_in
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.runner import project_file
-from proxmox_swarm.runner.backend import create_stack, has_backend, make_backend
+from proxmox_swarm.runner.backend import create_stack, has_backend, make_backend, require_backend_of_existing
 from proxmox_swarm.runner.environment import save_variables, use_tools
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
@@ -96,6 +96,7 @@ def _require_unused(name: str, say: Say) -> None:
 
 def prepare_stack(stack: str, say: Say) -> None:
     """Create the backend, passphrase and state for a stack of existing hosts, if they are missing. Raises CommandError."""
+    require_backend_of_existing(stack, Path.cwd())
     _update_project(stack, say)
     if not has_backend(Path.cwd(), os.environ):
         make_backend(stack)

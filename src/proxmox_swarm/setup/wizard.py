@@ -21,7 +21,7 @@ from proxmox_swarm.proxmox.doctor import check_version
 from proxmox_swarm.proxmox.grants import USER, Change, changes, new_token
 from proxmox_swarm.proxmox.shell import Shell
 from proxmox_swarm.proxmox.survey import Survey, survey_cluster
-from proxmox_swarm.runner.backend import create_stack, data_home, has_backend, make_backend
+from proxmox_swarm.runner.backend import create_stack, data_home, has_backend, make_backend, require_backend_of_existing
 from proxmox_swarm.runner.environment import (
     environment_file,
     has_proxmox_credentials,
@@ -54,6 +54,7 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
             f"the lab needs no setup: run `{hints.for_lab('up')}`. For your own Proxmox VE, run `proxmox-swarm setup "
             "--stack prod`"
         )
+    require_backend_of_existing(stack, Path.cwd())
     given = Answers(answers)
     if has_only_hosts(Path.cwd(), stack):
         _set_up_existing_hosts(stack, given)
