@@ -55,4 +55,4 @@ def down(lab: Lab, stack: str, project: Path, say: Callable[[str], None]) -> Non
 
 
 def _markers(machine: dict[str, Any]) -> list[str]:
-    return [tag for tag in (machine["tags"] or "").split(";") if tag]
+    return [tag for tag in (machine["tags"] or "").split(";") if tag.startswith("swarm-")]
