@@ -30,8 +30,7 @@ class Lines:
 
     def __init__(self, stream: TextIO, clock: Callable[[], float]) -> None:
         self._stream, self._clock = stream, clock
-        self._started = clock()
-        self._printed: float | None = self._started
+        self._printed: float | None = clock()
 
     def started(self, step: Step) -> None:
         """Print the start of a step."""
@@ -52,7 +51,7 @@ class Lines:
             text = "; ".join(
                 f"{subjects}: {doing}" for doing, subjects in _grouped((s.doing, s.subject) for s in waited_for)
             )
-            self._print(progress_line("waiting", text, now - self._started))
+            self._print(progress_line("waiting", text, now - min(step.started for step in waited_for)))
 
     def clear(self) -> None:
         """Restart the heartbeat interval, because other output follows."""
