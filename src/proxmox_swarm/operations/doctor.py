@@ -13,11 +13,13 @@ from proxmox_swarm.components.checks import from_state
 from proxmox_swarm.host import engine_faults
 from proxmox_swarm.host.locate import locate_all
 from proxmox_swarm.operations import host_checks
+from proxmox_swarm.operations.stacks.update import recorded_images
 from proxmox_swarm.project.catalog import upgrade
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.runner.backend import belongs_to_state, require_backend
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.project_file import require_optional
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
@@ -25,8 +27,11 @@ from proxmox_swarm.state.deployed import Deployed
 from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.backups.agents import REPORT_TIMEOUT, Agents
 from proxmox_swarm.swarm.cluster import quick_look
+from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.objects.locations import ask_each
+from proxmox_swarm.swarm.services import image_check, images
 from proxmox_swarm.swarm.status import checkup
 from proxmox_swarm.swarm.status.collect import look
 
@@ -54,10 +59,10 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
         yield from preflight.checks(settings, renew, unchanged=from_state.with_unchanged_devices(settings, recorded))
     yield from _nodes(stack, settings, state)
     if deployed := Deployed.of(recorded):
-        yield from _workloads(stack, Inventory.of(stack, deployed, settings))
+        yield from _workloads(stack, Inventory.of(stack, deployed, settings), opened, recorded)
 
 
-def _workloads(stack: str, inventory: Inventory) -> Iterator[Finding]:
+def _workloads(stack: str, inventory: Inventory, opened: Stack, state: State) -> Iterator[Finding]:
     """Run the probes of `status`, and those that are too slow for it. Without a manager, only `status` can help."""
     if not (swarm := quick_look.find(locate_all(inventory.managers), inventory.deployed.cluster_id)):
         return
@@ -75,12 +80,40 @@ def _workloads(stack: str, inventory: Inventory) -> Iterator[Finding]:
     if status.services and not status.probed:
         yield Finding("secrets, storage, networks and names of the running tasks")
     yield from map(Finding.note, status.probe_notes)
+    yield from _logins(opened, state, swarm)
     try:
         agents = Agents(Snapshot.read(swarm.manager(swarm.deadline(REPORT_TIMEOUT)).engine), hosts)
         if agents.service:
             yield Finding(f"backup repository, with {counted(agents.backups(REPORT_TIMEOUT), 'backup')}")
     except OperationError as error:
         yield Finding("backup repository", f"{error.action}: {error.cause}", error.hint)
+
+
+def _logins(stack: Stack, state: State, swarm: Swarm) -> Iterator[Finding]:
+    """Report the deployed logins that a registry rejects. A node would find that out only when a task moves."""
+    if not (names := [name for name, service in state.services.items() if service.inputs.get("auth")]):
+        return
+    try:
+        recorded = recorded_images(stack, names)
+        engine = swarm.manager(swarm.deadline(image_check.MANAGER_TIMEOUT)).engine
+    except (CommandError, OperationError) as error:
+        yield Finding.note(f"the registry logins were not checked: {error}")
+        return
+    users: dict[tuple[str, str], list[str]] = {}
+    for name, (image, auth, _) in recorded.items():
+        if auth and not images.is_built(image):
+            users.setdefault((image, auth), []).append(name)
+    answers = map_with_timeout(
+        lambda pull: image_check.login_rejection(engine, *pull), list(users), image_check.NODE_TIMEOUT
+    )
+    for services, answer in zip(users.values(), answers, strict=True):
+        if answer:
+            yield Finding(
+                f"registry login of {', '.join(services)}",
+                f"the registry rejects it on {engine.where}: {answer}",
+                f"store the current password with `{hints.command(stack.name, 'secret', 'set', 'NAME')}`, "
+                f"using the secret's name from `swarm:registries`, then run `{hints.up(stack.name)}`",
+            )
 
 
 def _nodes(stack: str, settings: Settings, state: State | None) -> Iterator[Finding]:

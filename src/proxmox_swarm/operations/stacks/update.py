@@ -57,7 +57,7 @@ def update(
     if not found:
         say(f'no service has the deploy label {AUTO_UPDATE}: "true"' if auto else "no services to update")
         return
-    recorded = _recorded(open_stack(stack, project), [service.name for _, service in found])
+    recorded = recorded_images(open_stack(stack, project), [service.name for _, service in found])
     unchecked = []
     for name, service in found:
         image, auth, roll_back = recorded.get(service.name, ("", "", False))
@@ -118,7 +118,7 @@ def _digest(image: str) -> str:
     return image.partition("@sha256:")[2][:12] or "no digest"
 
 
-def _recorded(stack: Stack, services: Sequence[str]) -> Mapping[str, tuple[str, str, bool]]:
+def recorded_images(stack: Stack, services: Sequence[str]) -> Mapping[str, tuple[str, str, bool]]:
     """Return each service's image, registry credentials and automatic rollback setting, as of the last `up`."""
     found = _inputs(stack.state(), services)
     # Secrets are encrypted in the state. Decrypting them needs the passphrase, so it is done only if necessary.

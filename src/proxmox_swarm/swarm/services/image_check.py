@@ -104,14 +104,20 @@ def require(
         raise ImageUnavailable(spec.name, image, refusal.kind, refusal.answer, sorted(host.node for host in asked))
 
 
+def login_rejection(engine: EngineApi, image: str, auth: str) -> str:
+    """Return the registry's response if it rejects a login for an image, or "" in any other case."""
+    refusal = _query_registry(engine, image, auth)
+    return (refusal.answer or "access denied") if refusal and refusal.kind == "denied" else ""
+
+
 def require_login(swarm: Swarm, service: str, image: str, auth: str) -> None:
     """Raise SwarmError if the registry rejects a new login. A node would find that out only when a task moves."""
     engine = swarm.manager(swarm.deadline(NODE_TIMEOUT)).engine
-    if (refusal := _query_registry(engine, image, auth)) and refusal.kind == "denied":
+    if answer := login_rejection(engine, image, auth):
         raise SwarmError(
             f"changing the registry login of service {service}",
             target=engine.where,
-            cause=f"the registry rejects it for {image}: {refusal.answer}",
+            cause=f"the registry rejects it for {image}: {answer}",
             hint="The service keeps its login. Correct the user or the password's secret in `swarm:registries`.",
         )
 
@@ -120,6 +126,7 @@ def require_movable(swarm: Swarm, engine: EngineApi, snapshot: Snapshot, node: N
     """Raise SwarmError if a task would move to nodes that lack its image, which the registry no longer has.
 
     A service that has run on the node and runs nowhere now counts too, because a failed drain leaves it in that state.
+    A private image is not checked, because the engine does not return the login that it has stored for a service.
     """
 
     def lacks(other: Node, image: str) -> bool:
