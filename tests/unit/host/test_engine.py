@@ -147,7 +147,7 @@ def test_the_error_for_a_stopped_engine_includes_stderr_from_the_host(
     engine: Engine, docker: FakeDocker, server: Server
 ) -> None:
     server.program("docker", "#!/bin/sh\necho 'Cannot connect to the Docker daemon' >&2; exit 1\n")
-    with golden.raises(Unreachable, "GET /info", "n1", "Cannot connect to the Docker daemon", "systemctl status"):
+    with golden.raises(Unreachable, "GET /info", "n1", "Cannot connect to the Docker daemon", "proxmox-swarm status"):
         engine.info()
     server.program("sudo", "#!/bin/sh\necho 'sudo: a password is required' >&2; exit 1\n")
     with pytest.raises(Unreachable, match="a password is required"):

@@ -43,6 +43,8 @@ API_VERSION = "1.57"
 #: Text of the error for an unsupported API version. The response header then contains the engine's own version (moby
 #: daemon/server/middleware/version.go).
 _VERSION_MISMATCH = ("client version", "API version")
+#: Texts of the Docker CLI's error if nothing listens on the engine's socket. The CLI has started, so sudo works.
+_NOT_RUNNING = ("Cannot connect to the Docker daemon", "dial unix ")
 
 
 #: Concurrent streams per engine; further requests wait. Below the tunnel's limit, to leave one for the Docker CLI.
@@ -281,13 +283,10 @@ class Engine:
                 action, target=self.where, cause=f"the shell of {self.target.user} {PRINTS}", hint=SILENCE
             )
         cause = failure.cause if isinstance(failure, OperationError) else failure
-        return Unreachable(
-            action,
-            target=self.where,
-            cause=cause or str(error),
-            hint=f"On that node, check `systemctl status docker` and that {self.target.user} can run sudo without a "
-            "password.",
-        )
+        hint = f"On that node, check `systemctl status docker` and that {self.target.user} can run sudo without a password."
+        if cause and any(text in cause for text in _NOT_RUNNING):
+            hint = "Docker is not running on that node. Run `proxmox-swarm status` for the cause and the next step."
+        return Unreachable(action, target=self.where, cause=cause or str(error), hint=hint)
 
 
 def _with_placement(spec: Json) -> Json:
