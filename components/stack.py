@@ -145,7 +145,8 @@ class Stack(pulumi.ComponentResource):
         if args.swarm.declared and (objections := capacity.objections(self._placement, args.swarm.declared)):
             raise pulumi.RunError("\n".join(map(str, objections)))
 
-        self._homes = None if shared else own_stack.plan(replace(spec, name=name), services, args.swarm)
+        declared = replace(spec, name=name, configs=contents)
+        self._homes = None if shared else own_stack.plan(declared, services, args.swarm, args.secrets)
         self._volumes = volumes or self._own_volumes()
         self._swarm = self._with_external({**own, "secrets": {*spec.secrets, *args.secrets}})
         self._networks = {network: self._network(network, body) for network, body in networks.items()}

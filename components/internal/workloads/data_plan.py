@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -11,13 +12,14 @@ from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.effects import announce
 from proxmox_swarm.components.internal.findings import enforce
 from proxmox_swarm.compose import volume_changes
+from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.service_data import lacks_home
 from proxmox_swarm.state.swarm import RecordedService
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import homes, mounts
+from proxmox_swarm.swarm.objects import homes, mounts, versioned_names
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services import images, service_spec, task_data
 from proxmox_swarm.swarm.services.data_survey import Survey
@@ -39,6 +41,9 @@ class DataPlan:
     before: Declaration
     after: Declaration
     recorded: Mapping[str, RecordedService]
+    #: The stacks that declare secrets and configs, and the names of the other managed secrets.
+    stacks: Collection[StackSpec] = ()
+    secrets: Collection[str] = ()
 
     effects: list[Effect] = field(default_factory=list, init=False)
     problems: list[Finding] = field(default_factory=list, init=False)
@@ -117,7 +122,8 @@ class DataPlan:
                 text = "has no node-local data, so it needs no home" if live else "stays on the node that has its data"
                 self.effects.append(Effect("service", name, Impact.CHANGE, text, Topic.UPDATE))
         for name, spec in taken.items():
-            self.effects += _of_takeover(spec, declared[name], survey)
+            versioned, assumed = self._with_versions(declared[name], spec)
+            self.effects += _of_takeover(spec, versioned, survey, assumed=assumed)
         for name in sorted(removed):
             self.effects += task_data.losses(self.before.services[name], survey, removed=True)
 
@@ -129,6 +135,26 @@ class DataPlan:
             announce(
                 replace(effect, name=without_secrets(effect.name), text=without_secrets(effect.text), fields=fields)
             )
+
+    def _with_versions(self, spec: ServiceSpec, live: ServiceSpec) -> tuple[ServiceSpec, bool]:
+        """Return the spec with the names under which `up` mounts secrets and configs, and whether any name is assumed.
+
+        A secret's version depends on a key that is not known yet, so the live version is assumed if there is one.
+        """
+        raw, assumed = copy.deepcopy(spec.raw), False
+        container = raw.get("TaskTemplate", {}).get("ContainerSpec", {})
+        configs = {name: content for stack in self.stacks for name, content in stack.configs.items()}
+        for used in container.get("Configs") or ():
+            if content := configs.get(used["ConfigName"]):
+                version = versioned_names.config_version(content.data, content.templating or "")
+                used["ConfigName"] = versioned_names.engine_name(used["ConfigName"], version)
+        secrets = {*self.secrets, *(name for stack in self.stacks for name in stack.secrets)}
+        mounted = {one.name.rpartition("-")[0] + "-": one.name for one in live.template.references}
+        for used in container.get("Secrets") or ():
+            if used["SecretName"] in secrets:
+                prefix = versioned_names.engine_name(used["SecretName"], "")
+                used["SecretName"], assumed = mounted.get(prefix, prefix), True
+        return ServiceSpec(raw), assumed
 
     def _from_state(self) -> Survey:
         """Return the homes and the services that they hold, as the state has them."""
@@ -166,7 +192,7 @@ def _of_homes(spec: ServiceSpec, held: Sequence[Home], survey: Survey, *, is_upd
             yield Effect(mounts.kind_of(home.key), home.key, Impact.CHANGE, text)
 
 
-def _of_takeover(live: ServiceSpec, spec: ServiceSpec, survey: Survey) -> Iterator[Effect]:
+def _of_takeover(live: ServiceSpec, spec: ServiceSpec, survey: Survey, *, assumed: bool) -> Iterator[Effect]:
     """Yield the effects of deploying a service over a live service that is not in the state."""
     old, new = live_fields(live), live_fields(spec)
     old["networks"] = {survey.networks.get(key, key): rest for key, rest in (old.get("networks") or {}).items()}
@@ -187,6 +213,8 @@ def _of_takeover(live: ServiceSpec, spec: ServiceSpec, survey: Survey) -> Iterat
         impact, text = Impact.DOWN, "taken over and recreated: all tasks stop, then start"
     elif keys - service_spec.IN_PLACE or moves:
         impact, text = Impact.RESTART, "taken over; its tasks restart"
+    elif assumed:
+        impact, text = Impact.RESTART, "taken over; its tasks restart if a secret gets a new version"
     else:
         impact, text = Impact.CHANGE, "taken over; no task restarts"
     yield Effect("service", spec.name, impact, text, Topic.TAKEOVER, fields)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 import pulumi
@@ -29,7 +29,9 @@ from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.placement import may_run
 
 
-def plan(stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: SwarmRef) -> pulumi.Output[Proposals]:
+def plan(
+    stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: SwarmRef, secrets: Collection[str]
+) -> pulumi.Output[Proposals]:
     """Announce the effects on the stack's data, and return the proposed homes. The output fails if the run is refused."""
     specs = [_known_spec(fields) for fields in services.values()]
     for spec in specs:
@@ -42,7 +44,7 @@ def plan(stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: Swa
         deployed = (await recorded.read()).services
         old = [spec for service in deployed.values() if (spec := recorded_spec(service.outputs)).stack == stack.name]
         before, after = (Declaration({stack.name: StackVolumes(stack.name, False, {}, side)}) for side in (old, specs))
-        found = DataPlan(before, after, deployed)
+        found = DataPlan(before, after, deployed, [stack], {*secrets, *swarm.secrets})
         if found.is_routine or (live := await asyncio.to_thread(live_swarm.survey, *access)) is None:
             return {}
         nodes = {node.name: node.as_listed() for node in swarm.declared} or live.nodes

@@ -65,7 +65,7 @@ class StackChange:
         """
         if run.rules_refuse:
             enforce(map(Finding.refusal, self._wrong_renames(settings)))
-        plan = DataPlan(self.before, self.after, state.services)
+        plan = DataPlan(self.before, self.after, state.services, self.planned.specs.values(), settings.secrets)
         if plan.is_routine:
             return {}
         live, nodes = _survey(settings, state, run.excluded), self.planned.nodes_as_read
