@@ -167,7 +167,8 @@ class _Change:
         """Describe the old data that new data replaces, at the same mount path or in a renamed stack; else ""."""
         for service, mount in self.after.users[key].items():
             for old, users in self.before.users.items():
-                if old != key and service in users and users[service].target == mount.target:
+                same_path = old != key and service in users and users[service].target == mount.target
+                if same_path and not self._swaps_placeholder(service, old):
                     return f", in place of {old}"
         for name, stack in self.after.stacks.items():
             if name not in self.before.stacks and key in stack.owned:
@@ -175,6 +176,18 @@ class _Change:
                     if (old := removed_stack.prefix + key.removeprefix(stack.prefix)) in removed_stack.owned:
                         return f". To keep the data of {old}, set stacks.{name}.renamedFrom: {removed_stack.prefix}"
         return ""
+
+    def _swaps_placeholder(self, service: str, old: str) -> bool:
+        """Return whether a job that is switched on or off, such as ``backup_restore``, can give up a volume without loss.
+
+        A job that was off can if no node has the volume. A job that will be off can if another service mounts it.
+        """
+        if _is_job_off(self.before.services[service]) and self._all_responded(old) and not self._copies(old):
+            return True
+        others = (spec for stack in self.after.stacks.values() for spec in stack.services if spec.name != service)
+        return _is_job_off(self.after.services[service]) and any(
+            old in volume_names.mounted_by(spec) for spec in others
+        )
 
     def _mount(self, key: str) -> Mount:
         return next(iter((self.after.users.get(key) or self.before.users.get(key) or {}).values()), Mount("named", key))
@@ -196,6 +209,10 @@ class _Change:
 
     def _all_responded(self, key: str) -> bool:
         return bool(self.survey.nodes) and self.survey.nodes.keys() <= self._located(key).keys()
+
+
+def _is_job_off(spec: ServiceSpec) -> bool:
+    return spec.is_job and spec.total_completions == 0
 
 
 def _effect(key: str, impact: Impact, text: str) -> Effect:
