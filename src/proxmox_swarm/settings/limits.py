@@ -34,8 +34,8 @@ def check_stack_file(config: Mapping[str, object]) -> list[Problem]:
     if sum(sizes.values()) <= MAX_CONFIG_BYTES:
         return []
     why = (
-        f"the settings in this file take {sum(sizes.values()) >> 10} KiB as JSON, more than Pulumi can pass to a "
-        "program"
+        f"the settings in this file take {sum(sizes.values()) >> 10} KiB as JSON, more than Pulumi can "
+        "pass to a program"
     )
     accepted = f"up to {MAX_CONFIG_BYTES >> 10} KiB"
     hint = "Move some settings to a file that is listed in `include`"

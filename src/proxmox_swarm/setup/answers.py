@@ -127,8 +127,8 @@ class Answers:
         provided = self._given.get("totp") or os.environ.get("PROXMOX_VE_OTP")
         if not provided:
             raise CommandError(
-                "this user requires a second factor. Set PROXMOX_VE_OTP to the current code, or run `setup` in a "
-                "terminal"
+                "this user requires a second factor. Set PROXMOX_VE_OTP to the current code, or run "
+                "`setup` in a terminal"
             )
         return str(provided)
 

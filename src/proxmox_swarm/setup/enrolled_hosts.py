@@ -39,8 +39,8 @@ def adopt_hosts(stack: str, choice: Choice, confirm: Confirm, say: Say) -> None:
     """Adopt hosts that enrolled in the stack's own swarm. Raises CommandError, OperationError."""
     if not _has_settings(stack):
         raise CommandError(
-            f"stack {stack} has no settings in this project. To create a stack for an existing swarm, add --manager "
-            "USER@ADDRESS"
+            f"stack {stack} has no settings in this project. To create a stack for an existing "
+            "swarm, add --manager USER@ADDRESS"
         )
     enter_stack(stack)
     nodes = read_inventory(stack, Path.cwd())

@@ -104,8 +104,8 @@ def _dhcp_range(subnet: IPv4Network, given: Answers) -> dict[str, str]:
     if not given.person and given.given("dhcp") is None:
         if given.given("firstAddress") is None:
             say(
-                "note         no `dhcp` range was given: make sure that your DHCP server does not assign the nodes' "
-                "addresses"
+                "note         no `dhcp` range was given: make sure that your DHCP server does not "
+                "assign the nodes' addresses"
             )
         return {}
     answer = given.text("dhcp", check=lambda answer: _ranges(subnet, answer))

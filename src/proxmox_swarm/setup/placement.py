@@ -72,8 +72,7 @@ def places(hosts: Sequence[Host]) -> tuple[list[Place], dict[str, str]]:
             if place not in sufficient:
                 skipped[place.host.name] = (
                     f"only {place.host.free:.1f} GiB of memory is free. A node needs {_MIN_MEMORY} GiB, and nodes may "
-                    "use "
-                    "at most three quarters of the free memory"
+                    "use at most three quarters of the free memory"
                 )
     return sufficient or found, skipped
 
@@ -114,9 +113,8 @@ def _files(host: Host, hosts: int) -> Storage | str:
     sufficient = [storage for storage in found if storage.free >= CLOUD_IMAGE_GIB]
     if not sufficient:
         return (
-            f"no storage for the cloud image has {CLOUD_IMAGE_GIB} GiB free: {_listed(found)}. The image needs a file-based "
-            "storage "
-            "such as `local`. Free up space on it, or enable it with `pvesm set local --disable 0`"
+            f"no storage for the cloud image has {CLOUD_IMAGE_GIB} GiB free: {_listed(found)}. The image needs a "
+            "file-based storage such as `local`. Free up space on it, or enable it with `pvesm set local --disable 0`"
         )
     return max(sufficient, key=fitness)
 
@@ -183,8 +181,8 @@ def overcommitted(chosen: Layout, workers: int, memory: float) -> list[str]:
             )
         if is_manager + count > place.disks:
             warnings.append(
-                f"{place.datastore} on {place.host.name} has space for {counted(place.disks, 'disk')} of {_DISK_SIZE} "
-                "GiB"
+                f"{place.datastore} on {place.host.name} has space for "
+                f"{counted(place.disks, 'disk')} of {_DISK_SIZE} GiB"
             )
     return warnings
 

@@ -73,8 +73,8 @@ def candidates(stored: Mapping[str, str | None]) -> list[Key]:
         file = Path(named).expanduser().absolute()
         if not (public := _public_key(file)):
             raise CommandError(
-                f"cannot use the SSH key {file} from {_KEY}: it is missing, has a passphrase, or is readable by other "
-                "users"
+                f"cannot use the SSH key {file} from {_KEY}: it is missing, has a passphrase, or is "
+                "readable by other users"
             )
         return [Key(user, public, file)]
     folder = Path.home() / ".ssh"

@@ -211,10 +211,8 @@ def _propose(
     if managers < 3:
         say(
             f"The swarm will have one manager, on {chosen.managers[0].host.name}, because three managers need three "
-            "hosts "
-            "with free capacity. While that host is offline, tasks on other hosts keep running, but the swarm cannot "
-            "be "
-            "changed."
+            "hosts with free capacity. While that host is offline, tasks on other hosts keep running, but the "
+            "swarm cannot be changed."
         )
     for problem in placement.overcommitted(chosen, workers, memory):
         say(f"warning      {problem}. Consider fewer workers, or less memory for each")

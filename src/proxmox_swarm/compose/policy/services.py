@@ -29,8 +29,8 @@ def _image(spec: ServiceSpec) -> Iterator[str]:
     tag = image.rpartition("/")[2].partition(":")[2]
     if image and "@" not in image and tag in ("", "latest"):
         yield (
-            f"image {named(image)} has no version, so what runs depends on when it was pulled. Use a version tag or a "
-            "digest"
+            f"image {named(image)} has no version, so what runs depends on when it was pulled. Use a version "
+            "tag or a digest"
         )
 
 

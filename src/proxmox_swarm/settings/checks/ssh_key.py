@@ -27,8 +27,8 @@ def ssh_public_key(value: str) -> str:
     """Validate an OpenSSH public key, and return its line with single spaces."""
     if contains_secret(value):
         refuse(
-            "this is a PRIVATE key: remove it from the file, create a new key pair, and use the content of the .pub "
-            "file"
+            "this is a PRIVATE key: remove it from the file, create a new key pair, and use the content "
+            "of the .pub file"
         )
     parts = value.split()
     if len(parts) == 1 and (value.startswith(("~", "/", "./")) or value.endswith(".pub")):

@@ -94,8 +94,7 @@ def _overlaps(draft: Draft) -> Iterator[Problem]:
                 f"{render(first_path)}",
                 "subnets that do not overlap: node networks, docker.daemon's address pools, cluster.addressPool",
                 f"{'' if is_declared else 'Set a free range, such as 10.201.0.0/16. '}If an existing swarm already "
-                "uses "
-                "this pool, set guards: {overlappingAddressPool: true}"
+                "uses this pool, set guards: {overlappingAddressPool: true}"
                 if "cluster" in path
                 else "",
             )

@@ -381,8 +381,7 @@ class Pool(Member):
     )
     data_size: DataSize = key(
         "The size in GiB of a data disk, which stores Docker's volumes and survives when the VM is rebuilt. You can "
-        "add "
-        "or enlarge the disk later. **A change to 0 deletes the disk** and rebuilds the VM.",
+        "add or enlarge the disk later. **A change to 0 deletes the disk** and rebuilds the VM.",
         "a whole number of GiB, 0 to 65536",
         default=0,
         example="100",
@@ -486,8 +485,8 @@ class Node(Pool):
         example="30",
     )
     data_id: Maybe[int] = key(
-        "The ID of the holder VM, which owns the data disk. The holder VM never starts, and is kept when the node is "
-        "rebuilt.",
+        "The ID of the holder VM, which owns the data disk. The holder VM never starts, and is kept when "
+        "the node is rebuilt.",
         "a unique whole number, 100 to 999999999",
         default=None,
         example="4700",
@@ -519,8 +518,8 @@ class Node(Pool):
         otherwise="not renamed",
     )
     host_key: Maybe[HostKey] = key(
-        "The public SSH host key of an existing VM. Set it to [import](import.md) that VM instead of creating a new "
-        "one.",
+        "The public SSH host key of an existing VM. Set it to [import](import.md) that VM instead of "
+        "creating a new one.",
         "an ssh-ed25519 public key: the content of /etc/ssh/ssh_host_ed25519_key.pub on the VM",
         default=None,
         example="ssh-ed25519 AAAAC3…",

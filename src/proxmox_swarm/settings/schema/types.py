@@ -127,8 +127,8 @@ SshAddress = Annotated[tuple[str, int], PlainValidator(network.ssh_address)]
 
 LABELS = (
     "a mapping of label name to text. A name consists of letters, digits, `.`, `_` and `-`, and must not start with "
-    "com.docker., io.docker., org.dockerproject. or proxmox-swarm. Quote values that look like a number, boolean or "
-    "date"
+    "com.docker., io.docker., org.dockerproject. or proxmox-swarm. Quote values that look like a "
+    "number, boolean or date"
 )
 DATASTORE = "the name of a Proxmox VE storage: at least 2 characters, starting with a letter"
 DURATION = "a whole number with a unit (`90s`, `5m`, `2h`, `90d`), or a combination (`1h30m`)"
