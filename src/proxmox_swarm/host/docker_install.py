@@ -24,13 +24,13 @@ Mirror = Mapping[str, str | None] | None
 class Engine:
     """The Docker Engine on a host: its version ("" if none is installed), and the name and version of its package.
 
-    ``whole`` is false if an installation was interrupted. ``offered`` lists the versions that Docker's repository has for
+    ``complete`` is false if an installation was interrupted. ``offered`` lists the versions that Docker's repository has for
     this host, newest first; it is empty if the engine is from another source or already has the declared version.
     """
 
     version: str
     package: str
-    whole: bool
+    complete: bool
     offered: tuple[str, ...]
 
     @property
@@ -42,7 +42,7 @@ class Engine:
 def inspect_engine(conn: Connection, version: str, *, timeout: float) -> Engine:
     """Return the installed engine; ``version`` is the declared one. Only updates the package lists. Raises HostError."""
     result = _run(conn, {"step": "look", "version": version}, "inspecting Docker Engine", timeout)
-    return Engine(result["version"] or "", " ".join(result["package"]), result["whole"], tuple(result["offered"]))
+    return Engine(result["version"] or "", " ".join(result["package"]), result["complete"], tuple(result["offered"]))
 
 
 def fetch(conn: Connection, version: str, *, timeout: float) -> None:

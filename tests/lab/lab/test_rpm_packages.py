@@ -94,7 +94,7 @@ def test_a_fetched_upgrade_installs_without_a_mirror_even_with_expired_metadata(
     assert json.loads(inspected) == {
         "version": "28.5.2",
         "package": ["docker-ce", "28.5.2-1.el9"],
-        "whole": True,
+        "complete": True,
         "offered": ["29.8.20", "29.8.3", "28.5.2", "27.0.0"],
     }
     assert engines == [ENGINE.format("28.5.2"), ENGINE.format("29.8.3")]

@@ -230,7 +230,7 @@ def test_the_look_step_returns_the_installed_and_available_versions(running: Hos
     assert step(running, "look", "29.8.20") == {
         "version": "29.8.2",
         "package": ["docker-ce", "5:29.8.2-1"],
-        "whole": True,
+        "complete": True,
         "offered": ["29.8.20", "29.8.2", "28.5.2"],
     }
     assert not running.mark.exists() and not [line for line in running.lines("apt-get") if "install" in line]
@@ -246,7 +246,7 @@ def test_the_mirror_is_not_queried_if_no_upgrade_applies(running: Host, owner: s
 
 def test_the_look_step_returns_no_version_without_an_engine(host: Host) -> None:
     host.mark.touch()
-    assert step(host, "look", "29.8.2") == {"version": None, "package": [], "whole": False, "offered": []}
+    assert step(host, "look", "29.8.2") == {"version": None, "package": [], "complete": False, "offered": []}
 
 
 def test_the_repository_is_added_only_if_the_image_has_none(running: Host) -> None:

@@ -3,7 +3,7 @@
 ``args``: the engine ``version``, such as 29.8.2 (None: the newest), ``key_url``, ``repository``, ``fingerprints`` by
 package format, ``key`` (a mirror's key, trusted instead of the fingerprints), ``timeout``, and ``step``, which is one of:
 
-- ``look``: inspect the engine. Result: dockerd's ``version`` (None if it is not installed), its ``package``, and ``whole``
+- ``look``: inspect the engine. Result: dockerd's ``version`` (None if it is not installed), its ``package``, and ``complete``
   (false after an interrupted installation). If Docker's package is installed in a version other than the declared one,
   ``offered`` lists the available versions.
 - ``repository``: rewrite the repository, if the engine is from Docker's packages. Result: empty.
@@ -174,7 +174,7 @@ def version_of(program: str) -> str:
 def look(manager: PackageManager | None, args: dict[str, Any]) -> dict[str, Any]:
     """Return the installed engine and, if it has the wrong version, the available versions."""
     program = dockerd()
-    found: dict[str, Any] = {"version": None, "package": [], "whole": not UNFINISHED.exists(), "offered": []}
+    found: dict[str, Any] = {"version": None, "package": [], "complete": not UNFINISHED.exists(), "offered": []}
     if program is None:
         return found
     found |= {"version": version_of(program), "package": manager.owner(program) if manager else []}

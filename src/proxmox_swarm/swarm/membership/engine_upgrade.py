@@ -53,7 +53,7 @@ def plan(
     engines = {host.node: engine for host in hosts if (engine := found[host]) is not None}
     managed = {node: engine for node, engine in engines.items() if engine.from_docker}
     _refuse_downgrade(managed, version)
-    outdated = {node: engine for node, engine in managed.items() if engine.version != version or not engine.whole}
+    outdated = {node: engine for node, engine in managed.items() if engine.version != version or not engine.complete}
     _refuse_unavailable(outdated, version)
     replaced = dict.fromkeys([host.node for host in hosts if host.node not in engines], UNKNOWN)
     replaced |= {node: engine.version or UNKNOWN for node, engine in outdated.items()}

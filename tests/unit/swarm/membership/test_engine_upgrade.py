@@ -18,11 +18,11 @@ from tests.unit.swarm.fake.world import World
 OFFERED = ("29.10.0", "29.9.0", "29.8.2", "28.5.2")
 
 
-def docker(version: str, *, whole: bool = True, offered: tuple[str, ...] = OFFERED) -> Engine:
-    return Engine(version, f"docker-ce 5:{version}-1~debian.13~trixie" if version else "", whole, offered)
+def docker(version: str, *, complete: bool = True, offered: tuple[str, ...] = OFFERED) -> Engine:
+    return Engine(version, f"docker-ce 5:{version}-1~debian.13~trixie" if version else "", complete, offered)
 
 
-DEBIAN_ENGINE = Engine("26.1.5", "docker.io 26.1.5+dfsg1-9", whole=True, offered=())
+DEBIAN_ENGINE = Engine("26.1.5", "docker.io 26.1.5+dfsg1-9", complete=True, offered=())
 DOWN = Unreachable("connecting by SSH", target="d", cause="no answer")
 
 
@@ -54,8 +54,8 @@ def test_an_interrupted_upgrade_continues_with_the_remaining_engines(managed: Wo
     engines = {
         "a": docker("29.8.2"),
         "d": docker("29.9.0"),
-        "e": docker("29.9.0", whole=False),
-        "b": docker("", whole=False),
+        "e": docker("29.9.0", complete=False),
+        "b": docker("", complete=False),
     }
     assert planned(managed, engines).replaced == {"a": "29.8.2", "e": "29.9.0", "b": "unknown"}
 
@@ -90,7 +90,7 @@ def test_an_engine_from_another_source_is_kept_with_a_warning(managed: World) ->
             "a": docker("29.8.2"),
             "b": DEBIAN_ENGINE,
             "d": DEBIAN_ENGINE,
-            "e": Engine("27.0.1", "", whole=True, offered=()),
+            "e": Engine("27.0.1", "", complete=True, offered=()),
         },
     )
     assert found.replaced == {"a": "29.8.2"}
