@@ -40,9 +40,9 @@ def survey(
 
     with suppress(OperationError):
         if swarm := reach(managers, cluster_id):
-            limit = swarm.deadline(TIMEOUT)
-            engine = swarm.manager(limit).engine
-            found = Survey.read(engine, targets(nodes), swarm.access, limit).after_renames()
+            deadline = swarm.deadline(TIMEOUT)
+            engine = swarm.manager(deadline).engine
+            found = Survey.read(engine, targets(nodes), swarm.access, deadline).after_renames()
             named = {node.id for node in found.nodes.values()}
             unnamed = {node.id: node for node in engine.nodes() if node.id not in named} if with_unnamed else {}
             networks = {network.id: network.name for network in engine.networks()}

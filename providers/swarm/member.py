@@ -125,8 +125,8 @@ class MemberProvider(Provider[State]):
         found = {**outputs, **changes}
         if found.get("may_be_offline") and not outputs.get("may_be_offline"):
             swarm = swarm_of(found)
-            limit = swarm.deadline(found["deadlines"]["role"])
-            labels.mark_may_be_offline(swarm.manager(limit).engine, found["node_id"], limit)
+            deadline = swarm.deadline(found["deadlines"]["role"])
+            labels.mark_may_be_offline(swarm.manager(deadline).engine, found["node_id"], deadline)
         return {**found, "verdict": "ok", "detail": ""} if found.get("verdict") == "unreachable" else found
 
     def on_check(self, olds: State, news: State) -> CheckResult:
@@ -277,12 +277,12 @@ def _add_name_label(props: State, node_id: str) -> None:
     from proxmox_swarm.swarm.membership import labels
 
     swarm, spec = swarm_of(props), _spec(props)
-    limit = swarm.deadline(props["deadlines"]["role"])
-    engine = swarm.manager(limit).engine
-    if (node := nodes.get(engine, node_id, limit)) is not None:  # Otherwise it is labeled when it joins again.
+    deadline = swarm.deadline(props["deadlines"]["role"])
+    engine = swarm.manager(deadline).engine
+    if (node := nodes.get(engine, node_id, deadline)) is not None:  # Otherwise it is labeled when it joins again.
         availability, actual = labels.observed(node, spec)
         labels.apply(
-            engine, node_id, replace(spec, availability=cast(Availability, availability), labels=actual), limit
+            engine, node_id, replace(spec, availability=cast(Availability, availability), labels=actual), deadline
         )
 
 

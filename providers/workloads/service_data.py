@@ -67,10 +67,10 @@ def apply_homes(props: Props) -> dict[str, Any] | None:
     from proxmox_swarm.swarm.services.data_survey import Survey
 
     swarm, hosts = swarm_of(props), targets(props["nodes"])
-    limit = swarm.deadline(props["timeout"])
-    engine = swarm.manager(limit).engine
-    before = Survey.read(engine, hosts, swarm.access, limit)
-    held = homing.settle(swarm, engine, recorded_spec(props), hosts, proposed(props), limit)
+    deadline = swarm.deadline(props["timeout"])
+    engine = swarm.manager(deadline).engine
+    before = Survey.read(engine, hosts, swarm.access, deadline)
+    held = homing.settle(swarm, engine, recorded_spec(props), hosts, proposed(props), deadline)
     moves = any({*before.nodes_using(home.key, props["name"])} - {home.node} for home in held)
     return None if moves else outputs(props, held)
 
@@ -81,10 +81,10 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
     from proxmox_swarm.swarm.services.data_survey import Survey
 
     def read(swarm: Swarm) -> tuple[EngineApi, Survey]:
-        limit = swarm.deadline(TIMEOUT)
-        engine = swarm.manager(limit).engine
+        deadline = swarm.deadline(TIMEOUT)
+        engine = swarm.manager(deadline).engine
         logins = {entry["node"]: entry for entry in (*olds["nodes"], *_known(news["nodes"]))}
-        return engine, Survey.read(engine, targets(logins.values()), swarm.access, limit)
+        return engine, Survey.read(engine, targets(logins.values()), swarm.access, deadline)
 
     found = takeover.look_up({**olds, "managers": _known(news["managers"]) or olds["managers"]}, read)
     if found and (digest := _new_digest(found[0], olds, news, repair=repair)):
@@ -137,8 +137,8 @@ def _new_digest(engine: EngineApi, olds: Props, news: Props, *, repair: bool) ->
         return None
     known = {key: olds.get(key) if is_unknown(value) else value for key, value in news.items()}
     with suppress(OperationError):
-        limit = Deadline.after(TIMEOUT)
-        if pair := deploy.next_image(engine, _fields(known), limit, auth=known.get("auth") or "", repair=repair):
+        deadline = Deadline.after(TIMEOUT)
+        if pair := deploy.next_image(engine, _fields(known), deadline, auth=known.get("auth") or "", repair=repair):
             old, new = (image.partition("@")[2] or None for image in pair)
             text = (
                 f"gets the image that its tag has now, because {'its digest never ran' if old else 'it has no digest'}"

@@ -101,8 +101,8 @@ class VolumesProvider(Provider[State]):
             _remove(props, set().union(*provider_run.current.declared.volumes.copy().values()))
         with suppress(OperationError):  # The recorded managers may be outdated, and a leftover record loses nothing.
             swarm = swarm_of(props)
-            limit = swarm.deadline(CONNECT_TIMEOUT)
-            digests.forget(swarm.manager(limit).engine, props["stack"], limit)
+            deadline = swarm.deadline(CONNECT_TIMEOUT)
+            digests.forget(swarm.manager(deadline).engine, props["stack"], deadline)
 
 
 def _remove(props: State, kept: Iterable[str]) -> None:

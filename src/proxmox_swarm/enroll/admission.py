@@ -85,18 +85,18 @@ class Admission:
 
     def admit(self, text: str, host: Host) -> Grant:
         """Redeem a one-time code and return the host's grant. Raises CodeRefused, Busy, OperationError."""
-        limit = self._swarm.deadline(ANSWER_TIMEOUT)
+        deadline = self._swarm.deadline(ANSWER_TIMEOUT)
         if not self._lock.acquire(timeout=ANSWER_TIMEOUT):
             raise Busy("the server is waiting for the swarm")
         try:
             code = self.codes.valid(text)
             if self._closed:
                 raise Busy("the server is stopping")
-            engine = self._swarm.manager(limit).engine
-            all_nodes = nodes.list_nodes(engine, limit)
+            engine = self._swarm.manager(deadline).engine
+            all_nodes = nodes.list_nodes(engine, deadline)
             role = self._role(all_nodes) if code.role == "manager" and host.can_become_manager else "worker"
-            token = join_token(engine, role, limit)
-            if limit.over:
+            token = join_token(engine, role, deadline)
+            if deadline.over:
                 raise Busy("the swarm is responding too slowly")
             earlier = frozenset(node.id for node in all_nodes)
             self._joining.append(_Join(host, role, earlier, self._swarm.deadline(JOIN_TIMEOUT)))
@@ -152,8 +152,8 @@ class Admission:
         if not self._joining:
             return
         try:
-            limit = self._swarm.deadline(ANSWER_TIMEOUT)
-            all_nodes = nodes.list_nodes(self._swarm.manager(limit).engine, limit)
+            deadline = self._swarm.deadline(ANSWER_TIMEOUT)
+            all_nodes = nodes.list_nodes(self._swarm.manager(deadline).engine, deadline)
             for join in list(self._joining):
                 if node := self._node_of(join, all_nodes):
                     self.joined.append(node.id)

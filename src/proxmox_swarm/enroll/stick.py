@@ -39,10 +39,10 @@ def for_swarm(folder: Path, key: bytes, swarm: Swarm, managers: int | None) -> i
     Returns the number of hosts that will become managers. Raises CommandError, OperationError, OSError.
     """
     require_unused(folder)
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
-    addresses = sorted(node.raft_address for node in nodes.list_nodes(engine, limit) if node.in_raft)
-    tokens = {role: join_token(engine, role, limit) for role in ("worker", "manager")}
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    addresses = sorted(node.raft_address for node in nodes.list_nodes(engine, deadline) if node.in_raft)
+    tokens = {role: join_token(engine, role, deadline) for role in ("worker", "manager")}
     manager_count = managers or len(addresses)
     plan = {"managers": manager_count, "start": False}
     details = {"caDigest": tokens["worker"].split("-")[-2], "managers": addresses, "tokens": tokens}

@@ -58,15 +58,15 @@ def wait(target: Target, timeout: float) -> None:
 
     sshd starts before cloud-init's config stage, which restarts sshd if it has to apply ``ssh_pwauth``.
     """
-    limit = Deadline.after(timeout)
+    deadline = Deadline.after(timeout)
     while True:
-        ssh = wait_for_ssh(target, limit.left)
+        ssh = wait_for_ssh(target, deadline.left)
         try:
-            ssh.run(["sh", "-c", WAIT_FOR_CONFIG], timeout=max(limit.left, 1.0))
+            ssh.run(["sh", "-c", WAIT_FOR_CONFIG], timeout=max(deadline.left, 1.0))
         except Unreachable:
-            if limit.over:
+            if deadline.over:
                 raise
-            limit.clock.sleep(0.2)
+            deadline.clock.sleep(0.2)
         else:
             return
 

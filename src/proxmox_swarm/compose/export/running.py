@@ -53,9 +53,9 @@ class Running:
 
 def read_running(swarm: Swarm) -> Running:
     """Read all services and networks. Raises NoManager, EngineError."""
-    limit = swarm.deadline(MANAGER_TIMEOUT)
-    engine = swarm.manager(limit).engine
-    return retry_until(lambda: _running(engine), limit)
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    return retry_until(lambda: _running(engine), deadline)
 
 
 def stack_of(fields: Mapping[str, Any]) -> str:

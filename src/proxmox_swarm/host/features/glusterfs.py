@@ -110,7 +110,7 @@ def wait_for_healing(target: Target, timeout: float, say: Callable[[str], None])
 
     ``timeout`` applies only while healing makes no progress, because copying a disk takes hours. Raises HostError.
     """
-    limit, best = Deadline.after(timeout), None
+    deadline, best = Deadline.after(timeout), None
     try:
         conn = connect(target, CHECK_TIMEOUT)
     except Unreachable:
@@ -123,8 +123,8 @@ def wait_for_healing(target: Target, timeout: float, say: Callable[[str], None])
                 status = f"GlusterFS is healing {counted(pending[1], 'file')}"
             if best is None or (len(pending[0]), pending[1]) < best:
                 say(status)
-                limit, best = Deadline.after(timeout), (len(pending[0]), pending[1])
-            elif limit.over:
+                deadline, best = Deadline.after(timeout), (len(pending[0]), pending[1])
+            elif deadline.over:
                 raise HostError(
                     "waiting for GlusterFS to finish healing",
                     target=str(target),

@@ -64,9 +64,9 @@ def own_swarm(report: Report, *, start_at: str = "") -> Swarm:
 
 def serve(swarm: Swarm, options: Options, show: Callable[[list[str]], None], report: Report) -> None:
     """Pass one code per host to ``show``, then serve join tokens. Raises CommandError unless every host joins."""
-    limit = swarm.deadline(ANSWER_TIMEOUT)
-    manager = swarm.manager(limit)
-    present = quorum_of(nodes.list_nodes(manager.engine, limit)).managers
+    deadline = swarm.deadline(ANSWER_TIMEOUT)
+    manager = swarm.manager(deadline)
+    present = quorum_of(nodes.list_nodes(manager.engine, deadline)).managers
     for_managers = min(max(options.managers - present, 0), options.hosts)
     address = options.address or _address_towards(manager.address)
     codes = Codes(swarm.deadline(options.seconds))
@@ -98,8 +98,8 @@ def serve(swarm: Swarm, options: Options, show: Callable[[list[str]], None], rep
             f"{counted(codes.unused, 'code')} expired unused. "
             "Run this again for the other hosts"
         )
-    limit = swarm.deadline(ANSWER_TIMEOUT)
-    quorum = quorum_of(nodes.list_nodes(swarm.manager(limit).engine, limit))
+    deadline = swarm.deadline(ANSWER_TIMEOUT)
+    quorum = quorum_of(nodes.list_nodes(swarm.manager(deadline).engine, deadline))
     shortage = f"; you asked for {counted(options.managers, 'manager')}" if quorum.managers < options.managers else ""
     report("done", f"{options.hosts} of {counted(options.hosts, 'host')} joined; {quorum}{shortage}")
 

@@ -110,9 +110,9 @@ def _consistent_copy(stack: Stack, node: str, say: Say, network: Deadline) -> tu
     The stack is not locked, so that a backup never makes an `up` fail. Instead, the backup waits for a running `up`, and
     starts over if an `up` ran during the copy.
     """
-    limit = Deadline.after(LOCK_TIMEOUT, network.clock)
+    deadline = Deadline.after(LOCK_TIMEOUT, network.clock)
     while True:
-        _wait_for_unlock(stack, say, limit)
+        _wait_for_unlock(stack, say, deadline)
         nodes = read_inventory(stack.name, stack.project)
         managers = [target.node for target in nodes.managers]
         if node and node not in managers:
@@ -128,18 +128,20 @@ def _consistent_copy(stack: Stack, node: str, say: Say, network: Deadline) -> tu
             continue
         if _live_lock(stack) is None and stack.run("stack", "export") == state:
             return nodes, taken, state
-        if limit.over:
-            raise CommandError(f"stack {stack.name} kept changing for {limit.seconds / 60:.0f} minutes. Run this again")
+        if deadline.over:
+            raise CommandError(
+                f"stack {stack.name} kept changing for {deadline.seconds / 60:.0f} minutes. Run this again"
+            )
 
 
-def _wait_for_unlock(stack: Stack, say: Say, limit: Deadline) -> None:
+def _wait_for_unlock(stack: Stack, say: Say, deadline: Deadline) -> None:
     if (locked := _live_lock(stack)) is None:
         return
-    say(f"waiting   up to {counted(round(limit.left / 60), 'minute')}: {locked}")
+    say(f"waiting   up to {counted(round(deadline.left / 60), 'minute')}: {locked}")
     while (locked := _live_lock(stack)) is not None:
-        if limit.over:
+        if deadline.over:
             raise locked
-        limit.clock.sleep(POLL)
+        deadline.clock.sleep(POLL)
 
 
 def _live_lock(stack: Stack) -> CommandError | None:

@@ -36,9 +36,9 @@ class Member:
 
 def snapshot(swarm: Swarm) -> Snapshot:
     """Return all services, tasks and nodes, from any reachable manager. Raises OperationError."""
-    limit = swarm.deadline(REPORT_TIMEOUT)
-    engine = swarm.manager(limit).engine
-    return retry_until(lambda: Snapshot.read(engine), limit)
+    deadline = swarm.deadline(REPORT_TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    return retry_until(lambda: Snapshot.read(engine), deadline)
 
 
 def members(declared: Declaration, found: Snapshot) -> dict[str, Member]:

@@ -37,9 +37,9 @@ def list_volumes(declared: Declaration) -> VolumeList:
     """List the volumes on every node. Unreachable nodes and managers are reported in the result, not raised."""
     swarm, warnings = declared.inventory.swarm, [*declared.warnings]
     try:
-        limit = swarm.deadline(READ_TIMEOUT)
-        engine = swarm.manager(limit).engine
-        snapshot, known = retry_until(lambda: Snapshot.read(engine), limit), homes.read(engine, limit)
+        deadline = swarm.deadline(READ_TIMEOUT)
+        engine = swarm.manager(deadline).engine
+        snapshot, known = retry_until(lambda: Snapshot.read(engine), deadline), homes.read(engine, deadline)
         services, backups = snapshot.services, _backups(snapshot, declared, warnings)
     except OperationError as error:
         services, known, backups = None, [], None

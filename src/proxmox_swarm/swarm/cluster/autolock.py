@@ -56,12 +56,12 @@ class AutolockState:
 
 def observe(swarm: Swarm) -> AutolockState:
     """Return the actual autolock state. Host and engine errors are not raised."""
-    limit = swarm.deadline(REPORT_TIMEOUT)
+    deadline = swarm.deadline(REPORT_TIMEOUT)
     lock: Lock | None = None
     try:
-        engine = swarm.manager(limit).engine
-        enabled = retry_until(engine.swarm_inspect, limit).autolock
-        lock = Lock(enabled, retry_until(engine.swarm_unlock_key, limit) if enabled else "")
+        engine = swarm.manager(deadline).engine
+        enabled = retry_until(engine.swarm_inspect, deadline).autolock
+        lock = Lock(enabled, retry_until(engine.swarm_unlock_key, deadline) if enabled else "")
     except OperationError:
         pass
     return AutolockState(tuple(target.node for target in _locked_managers(swarm.access, swarm.managers)), lock)
@@ -74,10 +74,10 @@ def apply(swarm: Swarm, *, enabled: bool, rotate: bool = False, timeout: float =
     Raises NoManager, EngineError, LockBusy, RotationFailed.
     """
     with cluster_lock(swarm.id, "enabling autolock" if enabled else "disabling autolock", swarm.clock):
-        limit = swarm.deadline(timeout)
-        manager = swarm.manager(limit)
+        deadline = swarm.deadline(timeout)
+        manager = swarm.manager(deadline)
         engine = manager.engine
-        before = retry_until(engine.swarm_unlock_key, limit)
+        before = retry_until(engine.swarm_unlock_key, deadline)
 
         def attempt() -> None:
             inspected = engine.swarm_inspect()
@@ -87,8 +87,8 @@ def apply(swarm: Swarm, *, enabled: bool, rotate: bool = False, timeout: float =
             if needs_rotation or inspected.autolock != enabled:
                 engine.swarm_update(inspected.version, spec, rotateManagerUnlockKey=needs_rotation)
 
-        retry_until(attempt, limit)
-        key = retry_until(engine.swarm_unlock_key, limit) if enabled else ""
+        retry_until(attempt, deadline)
+        key = retry_until(engine.swarm_unlock_key, deadline) if enabled else ""
         if enabled and (not key or (rotate and key == before)):
             raise RotationFailed(
                 "rotating the unlock key" if before else "enabling autolock",
@@ -101,9 +101,9 @@ def apply(swarm: Swarm, *, enabled: bool, rotate: bool = False, timeout: float =
 
 def require_off(swarm: Swarm) -> None:
     """Raise SwarmError if autolock is on but not declared, so that it is never turned off as a side effect."""
-    limit = swarm.deadline(TIMEOUT)
-    manager = swarm.manager(limit)
-    if retry_until(manager.engine.swarm_inspect, limit).autolock:
+    deadline = swarm.deadline(TIMEOUT)
+    manager = swarm.manager(deadline)
+    if retry_until(manager.engine.swarm_inspect, deadline).autolock:
         raise SwarmError(
             "taking over the swarm",
             target=str(manager.target),
@@ -131,15 +131,15 @@ def unlock_until_quorum(swarm: Swarm, keys: Sequence[str], *, timeout: float) ->
     If the other managers form a quorum, a manager that accepts no key stays locked; its member resource handles it,
     possibly by a rebuild. Raises SwarmLocked or NoManager if no manager works after ``timeout`` seconds.
     """
-    limit = swarm.deadline(timeout)
+    deadline = swarm.deadline(timeout)
     names: list[str] = []
     while True:
         unlocked, refused = _unlock_all(swarm, keys)
         names += unlocked
         try:
-            swarm.manager(swarm.deadline(min(REPORT_TIMEOUT, limit.left)))
+            swarm.manager(swarm.deadline(min(REPORT_TIMEOUT, deadline.left)))
         except NoManager as error:
-            if limit.over:
+            if deadline.over:
                 raise (refused or error) from error
             swarm.clock.sleep(1)
         else:
@@ -149,8 +149,8 @@ def unlock_until_quorum(swarm: Swarm, keys: Sequence[str], *, timeout: float) ->
 def live_key(swarm: Swarm) -> str:
     """Return the current unlock key from any working manager, or "" if none is working or autolock is off."""
     try:
-        limit = swarm.deadline(REPORT_TIMEOUT)
-        return retry_until(swarm.manager(limit).engine.swarm_unlock_key, limit)
+        deadline = swarm.deadline(REPORT_TIMEOUT)
+        return retry_until(swarm.manager(deadline).engine.swarm_unlock_key, deadline)
     except OperationError:
         return ""
 

@@ -136,10 +136,10 @@ def find_or_init(
 
 def read_cluster(swarm: Swarm) -> ClusterView:
     """Read the swarm from any manager. If none responds, return that as the verdict, with the reason in ``detail``."""
-    limit = swarm.deadline(READ_TIMEOUT)
+    deadline = swarm.deadline(READ_TIMEOUT)
     try:
-        manager = swarm.manager(limit)
-        facts = _read_facts(manager.engine, manager.target, created=False, deadline=limit)
+        manager = swarm.manager(deadline)
+        facts = _read_facts(manager.engine, manager.target, created=False, deadline=deadline)
     except OperationError as error:
         states = map_parallel(lambda target: get_local_swarm_info(swarm.access, target), list(swarm.managers))
         locked = any(local is not None and local.state == "locked" for local in states)
@@ -160,14 +160,14 @@ def _probe(access: Access, target: Target) -> _Probe:
     return _Probe(target, engine, local, cluster_id)
 
 
-def _probe_all(access: Access, managers: Sequence[Target], limit: Deadline) -> list[_Probe]:
+def _probe_all(access: Access, managers: Sequence[Target], deadline: Deadline) -> list[_Probe]:
     """Poll all managers in parallel until their states are stable. Wait only briefly once a working manager is found."""
-    stragglers = Deadline.after(min(STRAGGLER_TIMEOUT, limit.left), limit.clock)
+    stragglers = Deadline.after(min(STRAGGLER_TIMEOUT, deadline.left), deadline.clock)
     probes = map_parallel(lambda target: _probe(access, target), list(managers))
     while not all(probe.settled for probe in probes):
-        if limit.over or (stragglers.over and any(probe.manages for probe in probes)):
+        if deadline.over or (stragglers.over and any(probe.manages for probe in probes)):
             break
-        limit.clock.sleep(0.2)
+        deadline.clock.sleep(0.2)
         pending = [probe.target for probe in probes if not probe.settled]
         renewed = {probe.target: probe for probe in map_parallel(lambda target: _probe(access, target), pending)}
         probes = [renewed.get(probe.target, probe) for probe in probes]

@@ -21,8 +21,8 @@ def apply(swarm: Swarm, declared: Mapping[str, Any]) -> dict[str, Any]:
     and ValueError for a key that is neither in SETTINGS nor ``labels``.
     """
     _check(declared)
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
 
     def attempt() -> dict[str, Any]:
         wanted = current = engine.swarm_inspect()
@@ -33,16 +33,16 @@ def apply(swarm: Swarm, declared: Mapping[str, Any]) -> dict[str, Any]:
             engine.swarm_update(current.version, wanted.raw_spec)
         return _pick(wanted, declared)
 
-    return retry_until(attempt, limit)
+    return retry_until(attempt, deadline)
 
 
 def observe(swarm: Swarm, declared: Mapping[str, Any]) -> dict[str, Any] | None:
     """Return the actual values of the declared settings, or None if no manager responds."""
     _check(declared)
-    limit = swarm.deadline(20)
+    deadline = swarm.deadline(20)
     try:
-        engine = swarm.manager(limit).engine
-        return _pick(retry_until(engine.swarm_inspect, limit), declared)
+        engine = swarm.manager(deadline).engine
+        return _pick(retry_until(engine.swarm_inspect, deadline), declared)
     except OperationError:
         return None
 

@@ -30,10 +30,10 @@ def rotate_token(swarm: Swarm, role: str) -> None:
     """
     flag = ROTATE_FLAGS[role]
     with cluster_lock(swarm.id, f"rotating the join token of {role}s", swarm.clock):
-        limit = swarm.deadline(TIMEOUT)
-        manager = swarm.manager(limit)
+        deadline = swarm.deadline(TIMEOUT)
+        manager = swarm.manager(deadline)
         engine = manager.engine
-        before = _secret(retry_until(engine.swarm_inspect, limit), role)
+        before = _secret(retry_until(engine.swarm_inspect, deadline), role)
 
         def attempt() -> None:
             inspected = engine.swarm_inspect()
@@ -41,8 +41,8 @@ def rotate_token(swarm: Swarm, role: str) -> None:
             if _secret(inspected, role) == before:
                 engine.swarm_update(inspected.version, inspected.raw_spec, **{flag: True})
 
-        retry_until(attempt, limit)
-        if _secret(retry_until(engine.swarm_inspect, limit), role) == before:
+        retry_until(attempt, deadline)
+        if _secret(retry_until(engine.swarm_inspect, deadline), role) == before:
             raise RotationFailed(
                 f"rotating the join token of {role}s",
                 target=str(manager.target),
@@ -53,8 +53,8 @@ def rotate_token(swarm: Swarm, role: str) -> None:
 
 def ca_digest(swarm: Swarm, *, timeout: float = TIMEOUT) -> str:
     """Return the digest of the swarm's root CA, in the format of join tokens. Raises NoManager, EngineError."""
-    limit = swarm.deadline(timeout)
-    return ca_digest36(retry_until(swarm.manager(limit).engine.swarm_inspect, limit).root_ca)
+    deadline = swarm.deadline(timeout)
+    return ca_digest36(retry_until(swarm.manager(deadline).engine.swarm_inspect, deadline).root_ca)
 
 
 def rotate_ca(swarm: Swarm, *, timeout: float, report: Callable[[str, str], None]) -> str:
@@ -66,28 +66,28 @@ def rotate_ca(swarm: Swarm, *, timeout: float, report: Callable[[str, str], None
     Raises RotationFailed, NoManager, EngineError, LockBusy.
     """
     with cluster_lock(swarm.id, "rotating the root CA", swarm.clock):
-        limit = swarm.deadline(timeout)
-        engine = swarm.manager(limit).engine
+        deadline = swarm.deadline(timeout)
+        engine = swarm.manager(deadline).engine
         _refuse_unless_all_are_up(engine, swarm.access)
-        before = retry_until(engine.swarm_inspect, limit)
+        before = retry_until(engine.swarm_inspect, deadline)
         if before.is_rotating_ca:
             report("swarm", "a rotation of the root CA is already in progress; waiting for it to finish")
         else:
-            _start_rotation(engine, before.ca_rotations, limit)
-        return _await_end(swarm, limit, report)
+            _start_rotation(engine, before.ca_rotations, deadline)
+        return _await_end(swarm, deadline, report)
 
 
-def _start_rotation(engine: EngineApi, count: int, limit: Deadline) -> None:
+def _start_rotation(engine: EngineApi, count: int, deadline: Deadline) -> None:
     def attempt() -> None:
         inspected = engine.swarm_inspect()
         if inspected.is_rotating_ca or inspected.ca_rotations != count:
             return
         engine.swarm_update(inspected.version, inspected.with_ca_rotation().raw_spec)
 
-    retry_until(attempt, limit)
+    retry_until(attempt, deadline)
 
 
-def _await_end(swarm: Swarm, limit: Deadline, report: Callable[[str, str], None]) -> str:
+def _await_end(swarm: Swarm, deadline: Deadline, report: Callable[[str, str], None]) -> str:
     done: set[str] = set()
     missing: list[Node] = []
 
@@ -104,26 +104,26 @@ def _await_end(swarm: Swarm, limit: Deadline, report: Callable[[str, str], None]
                 report(node.hostname, "has a certificate from the new CA")
         return None if inspected.is_rotating_ca else ca_digest36(inspected.root_ca)
 
-    digest = limit.poll(new_digest, 0.5)
+    digest = deadline.poll(new_digest, 0.5)
     if digest is None:
         names = ", ".join(f"{node.hostname} ({node.state})" for node in missing)
         raise RotationFailed(
             "waiting for the new root CA to reach every node",
-            cause=f"not finished after {limit.seconds:.0f} s; nodes without a new certificate: {names or 'none'}",
+            cause=f"not finished after {deadline.seconds:.0f} s; nodes without a new certificate: {names or 'none'}",
             hint="The rotation continues once those nodes are online or removed. Run `up` again to wait for it to finish.",
         )
     return digest
 
 
 def _refuse_unless_all_are_up(engine: EngineApi, access: Access) -> None:
-    limit = Deadline.after(heartbeat.missed_after(engine) + SETTLE_MARGIN, access.clock)
+    deadline = Deadline.after(heartbeat.missed_after(engine) + SETTLE_MARGIN, access.clock)
 
     def not_ready() -> list[Node] | None:
-        found = [node for node in retry_until(engine.nodes, limit) if not node.is_ready]
+        found = [node for node in retry_until(engine.nodes, deadline) if not node.is_ready]
         down = [node for node in found if node.is_down]
-        return found if down or not found or limit.over else None
+        return found if down or not found or deadline.over else None
 
-    found = limit.poll(not_ready, 0.5) or []
+    found = deadline.poll(not_ready, 0.5) or []
     if found:
         names = ", ".join(f"{n.hostname} ({n.address}, {n.state})" for n in found)
         raise RotationFailed(

@@ -78,15 +78,15 @@ def drain(
     with cluster_lock(f"drains of {cluster_id}", f"draining {where}", access.clock):
         if careful:
             _await_starts(engine, node.id, where, Deadline.after(timeout, access.clock))
-        limit = Deadline.after(timeout, access.clock)
-        healthy = healthy_services_on(engine, node.id, limit)
-        with extra_task.running(engine, node.id, where, limit):
-            limit = Deadline.after(timeout, access.clock)
-            nodes.edit(engine, node.id, mark, limit)
+        deadline = Deadline.after(timeout, access.clock)
+        healthy = healthy_services_on(engine, node.id, deadline)
+        with extra_task.running(engine, node.id, where, deadline):
+            deadline = Deadline.after(timeout, access.clock)
+            nodes.edit(engine, node.id, mark, deadline)
             try:
-                _await_end_of_tasks(engine, node.id, where, limit)
+                _await_end_of_tasks(engine, node.id, where, deadline)
                 if healthy:
-                    await_services(engine, healthy, where, limit)
+                    await_services(engine, healthy, where, deadline)
             except DrainTimeout as error:
                 if node.availability == "drain":
                     raise
@@ -95,7 +95,7 @@ def drain(
                 raise DrainTimeout(error.action, target=error.target, cause=error.cause, hint=hint) from None
 
 
-def _undo(engine: EngineApi, before: Node, marked: Node, healthy: set[str], limit: Deadline) -> None:
+def _undo(engine: EngineApi, before: Node, marked: Node, healthy: set[str], deadline: Deadline) -> None:
     """Restore the node, and wait for its services. The next drain guards only the services that are healthy."""
 
     def restored(node: Node) -> Node:
@@ -104,63 +104,63 @@ def _undo(engine: EngineApi, before: Node, marked: Node, healthy: set[str], limi
         labels = {key: value for key, value in node.labels.items() if key != MANUAL_DRAIN}
         return node.changed(labels=labels, availability=before.availability)
 
-    nodes.edit(engine, before.id, restored, limit)
+    nodes.edit(engine, before.id, restored, deadline)
     with suppress(DrainTimeout):
-        await_services(engine, healthy, before, limit)
+        await_services(engine, healthy, before, deadline)
 
 
-def _service_health(engine: EngineApi, limit: Deadline) -> tuple[tuple[ServiceStatus, ...], Snapshot]:
-    snapshot = retry_until(lambda: Snapshot.read(engine), limit)
+def _service_health(engine: EngineApi, deadline: Deadline) -> tuple[tuple[ServiceStatus, ...], Snapshot]:
+    snapshot = retry_until(lambda: Snapshot.read(engine), deadline)
     return health.compute_statuses(snapshot.services, snapshot.tasks, snapshot.nodes), snapshot
 
 
-def _await_starts(engine: EngineApi, node_id: str, where: object, limit: Deadline) -> None:
+def _await_starts(engine: EngineApi, node_id: str, where: object, deadline: Deadline) -> None:
     remaining: list[ServiceStatus] = []
 
     def started() -> bool | None:
-        statuses, _ = _service_health(engine, limit)
+        statuses, _ = _service_health(engine, deadline)
         remaining[:] = [service for service in statuses if service.starting - {node_id}]
         if not remaining and (
-            all(service.healthy for service in statuses) or limit.seconds - limit.left >= SCHEDULING_DELAY
+            all(service.healthy for service in statuses) or deadline.seconds - deadline.left >= SCHEDULING_DELAY
         ):
             return True
         return None
 
-    if limit.poll(started, 0.5) is None:
+    if deadline.poll(started, 0.5) is None:
         raise DrainTimeout(
             "draining the node",
             target=str(where),
-            cause=f"services are still starting on other nodes after {limit.seconds:.0f} s: {_describe(remaining)}",
+            cause=f"services are still starting on other nodes after {deadline.seconds:.0f} s: {_describe(remaining)}",
             hint="Check `docker service ps SERVICE`, then run this command again. Nothing was changed.",
         )
 
 
-def healthy_services_on(engine: EngineApi, node_id: str, limit: Deadline) -> set[str]:
+def healthy_services_on(engine: EngineApi, node_id: str, deadline: Deadline) -> set[str]:
     """Return the ids of the healthy services that have a task on this node."""
-    statuses, snapshot = _service_health(engine, limit)
+    statuses, snapshot = _service_health(engine, deadline)
     local_services = {task.service_id for task in snapshot.tasks if task.node_id == node_id and task.is_serving()}
     return {service.service_id for service in statuses if service.healthy and service.service_id in local_services}
 
 
-def _await_end_of_tasks(engine: EngineApi, node_id: str, where: object, limit: Deadline) -> None:
+def _await_end_of_tasks(engine: EngineApi, node_id: str, where: object, deadline: Deadline) -> None:
     remaining: list[Task] = []
 
     def empty() -> bool | None:
-        remaining[:] = unfinished_tasks(engine, node_id, limit)
+        remaining[:] = unfinished_tasks(engine, node_id, deadline)
         if not remaining:
             return True
         # The tasks of a node that is down are never stopped: the swarm lists them as "running" for a day.
-        current = nodes.get(engine, node_id, limit)
+        current = nodes.get(engine, node_id, deadline)
         return True if current is None or current.is_down else None
 
-    if limit.poll(empty, 0.2) is None:
+    if deadline.poll(empty, 0.2) is None:
         names = _service_names(engine)
         ids = [(task.service_id or "?", task.state) for task in remaining]
         services = sorted({f"{names.get(service, service)} ({state})" for service, state in ids})
         raise DrainTimeout(
             "draining the node",
             target=str(where),
-            cause=f"after {limit.seconds:.0f} s, services still have tasks on the node: {', '.join(services)}",
+            cause=f"after {deadline.seconds:.0f} s, services still have tasks on the node: {', '.join(services)}",
             hint="Check `docker service ps SERVICE`, or raise the drain deadline if the tasks need longer to stop. "
             "Then run this command again.",
         )
@@ -174,20 +174,20 @@ def _service_names(engine: EngineApi) -> dict[str, str]:
         return {}
 
 
-def await_services(engine: EngineApi, healthy: set[str], where: object, limit: Deadline) -> None:
+def await_services(engine: EngineApi, healthy: set[str], where: object, deadline: Deadline) -> None:
     """Wait until these services are healthy, or have no node to run on. Raises DrainTimeout."""
     remaining: list[ServiceStatus] = []
 
     def recovered() -> bool | None:
-        statuses, _ = _service_health(engine, limit)
+        statuses, _ = _service_health(engine, deadline)
         remaining[:] = [s for s in statuses if s.service_id in healthy and not (s.healthy or s.unschedulable)]
         return not remaining or None
 
-    if limit.poll(recovered, 0.5) is None:
+    if deadline.poll(recovered, 0.5) is None:
         raise DrainTimeout(
             "draining the node",
             target=str(where),
-            cause=f"after {limit.seconds:.0f} s, services have not recovered on the other nodes: {_describe(remaining)}",
+            cause=f"after {deadline.seconds:.0f} s, services have not recovered on the other nodes: {_describe(remaining)}",
             hint="Fix the cause, or raise the drain deadline if the services need longer to start. "
             "Then run this command again.",
         )

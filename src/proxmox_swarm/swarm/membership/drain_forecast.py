@@ -36,9 +36,9 @@ class Affected:
         return f"{self.service} will wait for {self.node}, {reason}{then}"
 
 
-def forecast(access: Access, engine: EngineApi, node: Node, target: Target, limit: Deadline) -> list[Affected]:
+def forecast(access: Access, engine: EngineApi, node: Node, target: Target, deadline: Deadline) -> list[Affected]:
     """Return the services that will wait for the node or lose data, sorted by name. Raises EngineError, NoManager."""
-    snapshot = retry_until(lambda: Snapshot.read(engine), limit)
+    snapshot = retry_until(lambda: Snapshot.read(engine), deadline)
     here = {task.service_id for task in snapshot.tasks_on(node)}
     services = [service for service in snapshot.services if service.id in here and not service.spec.is_job]
     data = LocalData([service.spec for service in services], [target] if node.is_ready else [], access)

@@ -148,9 +148,9 @@ def _manager_order(swarm: Swarm) -> Sequence[str]:
 
     Other declared managers stay ahead of the workers, so a broken manager is repaired first and a new one joins first.
     """
-    limit = swarm.deadline(LEADER_LOOKUP_TIMEOUT)
+    deadline = swarm.deadline(LEADER_LOOKUP_TIMEOUT)
     try:
-        all_nodes = nodes.list_nodes(swarm.manager(limit).engine, limit)
+        all_nodes = nodes.list_nodes(swarm.manager(deadline).engine, deadline)
     except OperationError:  # without a manager nothing is drained, and a preview does not need the order
         return ()
     is_leader = {node.address: node.is_leader for node in all_nodes if node.is_reachable_manager}

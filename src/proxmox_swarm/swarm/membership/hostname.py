@@ -27,13 +27,13 @@ def restore(access: Access, spec: MemberSpec, local: LocalSwarm) -> None:
 
 def await_listed(access: Access, spec: MemberSpec, manager: EngineApi, node_id: str) -> None:
     """Wait until the swarm lists the node under its declared name. Raises JoinFailed, EngineError, NoManager."""
-    limit = Deadline.after(LISTING_TIMEOUT, access.clock)
+    deadline = Deadline.after(LISTING_TIMEOUT, access.clock)
 
     def listed_name() -> str:
-        node = nodes.get(manager, node_id, limit)
+        node = nodes.get(manager, node_id, deadline)
         return "" if node is None else node.hostname
 
-    if limit.poll(lambda: None if differs(spec, listed_name()) else True, 0.5) is None:
+    if deadline.poll(lambda: None if differs(spec, listed_name()) else True, 0.5) is None:
         raise JoinFailed(
             f"setting the host name {spec.hostname}",
             target=str(spec.target),

@@ -33,42 +33,44 @@ def join(swarm: Swarm, spec: MemberSpec, *, former_id: str, join_timeout: float,
         manager = swarm.manager(swarm.deadline(join_timeout))
         _remove_former_nodes(swarm, spec, manager, former_id, role_timeout)
         with leadership.lock_stable_leader(swarm, purpose):
-            limit = swarm.deadline(join_timeout)
-            manager, local = join_request.join(swarm, spec, manager, limit)
+            deadline = swarm.deadline(join_timeout)
+            manager, local = join_request.join(swarm, spec, manager, deadline)
             if join_request.has_declared_address(spec, local):
-                limit = swarm.deadline(role_timeout)
-                _await_listed(spec, manager, local, limit)
-                if built_images.in_use(manager.engine, limit):
-                    await_ready(swarm.access, spec, manager, local, limit)  # until then, its platform is unknown
-                    node = retry_until(lambda: manager.engine.node(local.node_id), limit)
+                deadline = swarm.deadline(role_timeout)
+                _await_listed(spec, manager, local, deadline)
+                if built_images.in_use(manager.engine, deadline):
+                    await_ready(swarm.access, spec, manager, local, deadline)  # until then, its platform is unknown
+                    node = retry_until(lambda: manager.engine.node(local.node_id), deadline)
                     labels.supply_images(swarm, manager.engine, node, spec)
-                    limit = swarm.deadline(role_timeout)
-                labels.apply(manager.engine, local.node_id, spec, limit)
-                return await_ready(swarm.access, spec, manager, local, limit)
+                    deadline = swarm.deadline(role_timeout)
+                labels.apply(manager.engine, local.node_id, spec, deadline)
+                return await_ready(swarm.access, spec, manager, local, deadline)
         raise join_request.undo(swarm, spec, manager, local, role_timeout)
 
 
-def await_ready(access: Access, spec: MemberSpec, manager: Manager, local: LocalSwarm, limit: Deadline) -> MemberState:
+def await_ready(
+    access: Access, spec: MemberSpec, manager: Manager, local: LocalSwarm, deadline: Deadline
+) -> MemberState:
     """Wait until a node is ready (and reachable, for a manager) and return its state. Raises RoleTimeout, JoinFailed."""
 
     def ready() -> bool | None:
-        node = nodes.get(manager.engine, local.node_id, limit)
+        node = nodes.get(manager.engine, local.node_id, deadline)
         return True if node is not None and node.is_ready else None
 
     if spec.role == "manager":
-        await_manager(access, manager, spec.target, local.node_id, limit)
-    elif limit.poll(ready) is None:
+        await_manager(access, manager, spec.target, local.node_id, deadline)
+    elif deadline.poll(ready) is None:
         raise JoinFailed(
             "waiting for the node to become ready",
             target=str(spec.target),
-            cause=f"{manager.target} received no heartbeat from the node within {limit.seconds:.0f} s",
+            cause=f"{manager.target} received no heartbeat from the node within {deadline.seconds:.0f} s",
             hint=f"Check that 2377/tcp is open from the node to {manager.target}, then run `up` again.",
         )
     return MemberState("ok", "", local.node_id, spec.role, spec.availability, dict(spec.labels), local.engine_id)
 
 
-def _await_listed(spec: MemberSpec, manager: Manager, local: LocalSwarm, limit: Deadline) -> None:
-    if limit.poll(lambda: nodes.get(manager.engine, local.node_id, limit)) is None:
+def _await_listed(spec: MemberSpec, manager: Manager, local: LocalSwarm, deadline: Deadline) -> None:
+    if deadline.poll(lambda: nodes.get(manager.engine, local.node_id, deadline)) is None:
         raise JoinFailed(
             "looking for the new node in the swarm",
             target=str(spec.target),

@@ -39,7 +39,7 @@ ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - the default of `docker swarm join`
 ADDRESS_IN_USE = os.strerror(errno.EADDRINUSE)
 
 
-def join(swarm: Swarm, spec: MemberSpec, manager: Manager, limit: Deadline) -> tuple[Manager, LocalSwarm]:
+def join(swarm: Swarm, spec: MemberSpec, manager: Manager, deadline: Deadline) -> tuple[Manager, LocalSwarm]:
     """Join through this manager. If it fails, retry through another, because the engine itself tries only one manager.
 
     Returns the manager that was used and the engine's swarm state. Raises PortsClosed, JoinFailed, NoManager,
@@ -48,11 +48,11 @@ def join(swarm: Swarm, spec: MemberSpec, manager: Manager, limit: Deadline) -> t
     engine = swarm.access.engine(spec.target)
     while True:
         try:
-            return manager, _join_through(swarm.access, engine, spec, manager, limit)
+            return manager, _join_through(swarm.access, engine, spec, manager, deadline)
         except OperationError:
-            if limit.over or _is_still_manager(swarm.access, manager):
+            if deadline.over or _is_still_manager(swarm.access, manager):
                 raise
-        manager = swarm.manager(limit)
+        manager = swarm.manager(deadline)
 
 
 def _is_still_manager(access: Access, manager: Manager) -> bool:
@@ -61,15 +61,17 @@ def _is_still_manager(access: Access, manager: Manager) -> bool:
     return local is not None and local.control
 
 
-def _require_ports(access: Access, spec: MemberSpec, manager: Manager, peers: Sequence[str], limit: Deadline) -> None:
+def _require_ports(
+    access: Access, spec: MemberSpec, manager: Manager, peers: Sequence[str], deadline: Deadline
+) -> None:
     """Check that the swarm's ports are open. Raises PortsClosed, which names each failing port, and HostError.
 
     After leaving a swarm, dockerd may keep the ports for some seconds or until it restarts. In that case dockerd is
     restarted, except on an adopted machine, which may run unmanaged containers.
     """
-    encrypted = _has_encrypted_networks(manager, limit)
+    encrypted = _has_encrypted_networks(manager, deadline)
     ports = PortSpec(spec.role == "manager", spec.data_path_port, spec.data_path, encrypted)
-    grace = Deadline.after(min(PORT_RELEASE_TIMEOUT, limit.left), access.clock)
+    grace = Deadline.after(min(PORT_RELEASE_TIMEOUT, deadline.left), access.clock)
     may_restart = not spec.adopted
     while closed := access.closed_ports(spec.target, manager.target, peers, ports):
         in_use = all(port.endswith(ADDRESS_IN_USE) for port in closed)
@@ -78,7 +80,7 @@ def _require_ports(access: Access, spec: MemberSpec, manager: Manager, peers: Se
         elif in_use and may_restart:
             access.stop_engine(spec.target)
             access.start_engine(spec.target)
-            may_restart, grace = False, Deadline.after(min(PORT_RELEASE_TIMEOUT, limit.left), access.clock)
+            may_restart, grace = False, Deadline.after(min(PORT_RELEASE_TIMEOUT, deadline.left), access.clock)
         else:
             closed_hint = "Open these ports in the firewalls between the nodes"
             in_use_hint = "Find the program that uses these ports with `ss -tulpn` on the node and stop it"
@@ -90,18 +92,20 @@ def _require_ports(access: Access, spec: MemberSpec, manager: Manager, peers: Se
             )
 
 
-def _has_encrypted_networks(manager: Manager, limit: Deadline) -> bool:
-    networks = retry_until(manager.engine.networks, limit)
+def _has_encrypted_networks(manager: Manager, deadline: Deadline) -> bool:
+    networks = retry_until(manager.engine.networks, deadline)
     return any(network.is_encrypted for network in networks if network.is_swarm_scoped)
 
 
-def _join_through(access: Access, engine: EngineApi, spec: MemberSpec, manager: Manager, limit: Deadline) -> LocalSwarm:
+def _join_through(
+    access: Access, engine: EngineApi, spec: MemberSpec, manager: Manager, deadline: Deadline
+) -> LocalSwarm:
     peers = [manager.address]
     if spec.role == "manager":
-        listed = nodes.list_nodes(manager.engine, limit)
+        listed = nodes.list_nodes(manager.engine, deadline)
         peers = [node.address for node in listed if node.is_reachable_manager] or peers
-    _require_ports(access, spec, manager, peers, limit)
-    refused = _request(engine, spec, manager, limit)
+    _require_ports(access, spec, manager, peers, deadline)
+    refused = _request(engine, spec, manager, deadline)
 
     def joined() -> LocalSwarm | None:
         try:
@@ -114,24 +118,24 @@ def _join_through(access: Access, engine: EngineApi, spec: MemberSpec, manager: 
         ended = local.state in ("active", "inactive") or not _is_still_manager(access, manager)
         return local if ended else None
 
-    local = limit.poll(joined, 0.2)
+    local = deadline.poll(joined, 0.2)
     if local is None or local.state != "active":
         # Otherwise the engine would keep retrying with a token that may be rotated in the meantime.
-        leave(engine, spec.target, limit.clock)
-        raise _failed(spec, manager, _failure_reason(local, manager, limit))
+        leave(engine, spec.target, deadline.clock)
+        raise _failed(spec, manager, _failure_reason(local, manager, deadline))
     return local
 
 
-def _failure_reason(local: LocalSwarm | None, manager: Manager, limit: Deadline) -> str:
+def _failure_reason(local: LocalSwarm | None, manager: Manager, deadline: Deadline) -> str:
     """Return the reason why the join did not succeed."""
     if local is not None and local.state == "inactive":
         return "the node's engine stopped trying to join"
-    if limit.over:
-        return f"the node is not a member after {limit.seconds:.0f} s"
+    if deadline.over:
+        return f"the node is not a member after {deadline.seconds:.0f} s"
     return f"{manager.target} stopped responding during the join"
 
 
-def _request(engine: EngineApi, spec: MemberSpec, manager: Manager, limit: Deadline) -> OperationError | None:
+def _request(engine: EngineApi, spec: MemberSpec, manager: Manager, deadline: Deadline) -> OperationError | None:
     """Send the join request. Errors are returned, not raised, because only the engine's state shows the outcome."""
     address = with_port(ANY_ADDRESS if spec.roams else spec.target.address, MANAGEMENT)
     for last_try in (False, True):
@@ -139,7 +143,7 @@ def _request(engine: EngineApi, spec: MemberSpec, manager: Manager, limit: Deadl
             "ListenAddr": address,
             "AdvertiseAddr": "" if spec.roams else address,
             "RemoteAddrs": [with_port(manager.address, MANAGEMENT)],
-            "JoinToken": join_token(manager.engine, spec.role, limit),
+            "JoinToken": join_token(manager.engine, spec.role, deadline),
             "DataPathAddr": spec.data_path,
             "Availability": "drain",
         }
@@ -166,13 +170,13 @@ def _failed(spec: MemberSpec, manager: Manager, reason: str) -> JoinFailed:
 
 def leave(engine: EngineApi, target: Target, clock: Clock) -> None:
     """Make an engine leave a swarm that does not list it. Raises EngineError, HostError, SwarmError."""
-    limit = Deadline.after(LEAVE_TIMEOUT, clock)
+    deadline = Deadline.after(LEAVE_TIMEOUT, clock)
     try:
         engine.swarm_leave(force=True)
     except EngineError as error:
         if "not part of a swarm" not in error.message:
             raise
-    if limit.poll(lambda: True if engine.info().state == "inactive" else None) is None:
+    if deadline.poll(lambda: True if engine.info().state == "inactive" else None) is None:
         raise SwarmError(
             "leaving a swarm that no longer lists the node",
             target=str(target),

@@ -19,7 +19,7 @@ from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.services import built_images
 
 
-def apply(engine: EngineApi, node_id: str, spec: MemberSpec, limit: Deadline) -> None:
+def apply(engine: EngineApi, node_id: str, spec: MemberSpec, deadline: Deadline) -> None:
     """Set a node's declared labels and availability through a manager's ``engine``. Raises EngineError, NoManager."""
 
     def change(node: Node) -> Node:
@@ -30,12 +30,12 @@ def apply(engine: EngineApi, node_id: str, spec: MemberSpec, limit: Deadline) ->
             internal[KEY_LABEL] = spec.target.fingerprint
         name = spec.target.node
         if (former := node.labels.get(nodes.NAME_LABEL, name)) != name:
-            homes.rename_node(engine, former, name, limit)
+            homes.rename_node(engine, former, name, deadline)
         # A home is recorded before its node is labeled, so the node's version also protects this read.
-        internal |= {nodes.NAME_LABEL: name, **homes.labels_for(name, homes.read(engine, limit))}
+        internal |= {nodes.NAME_LABEL: name, **homes.labels_for(name, homes.read(engine, deadline))}
         return with_declared(node, {**homes.without_own_labels(kept), **spec.labels, **internal}, spec.availability)
 
-    nodes.edit(engine, node_id, change, limit)
+    nodes.edit(engine, node_id, change, deadline)
 
 
 def supply_images(swarm: Swarm, engine: EngineApi, node: Node, spec: MemberSpec) -> None:
@@ -44,14 +44,14 @@ def supply_images(swarm: Swarm, engine: EngineApi, node: Node, spec: MemberSpec)
     built_images.supply(swarm, engine, node.changed(role=spec.role, labels=labels), spec.target)
 
 
-def mark_may_be_offline(engine: EngineApi, node_id: str, limit: Deadline) -> None:
+def mark_may_be_offline(engine: EngineApi, node_id: str, deadline: Deadline) -> None:
     """Add the may-be-offline label to a node, if the node still exists. Raises EngineError, NoManager."""
 
     def change(node: Node) -> Node:
         return node.changed(labels={**node.labels, offline_label.LABEL: "true"})
 
-    if nodes.get(engine, node_id, limit) is not None:
-        nodes.edit(engine, node_id, change, limit)
+    if nodes.get(engine, node_id, deadline) is not None:
+        nodes.edit(engine, node_id, change, deadline)
 
 
 def with_declared(node: Node, labels: Mapping[str, str], availability: str) -> Node:

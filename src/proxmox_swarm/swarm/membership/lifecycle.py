@@ -56,25 +56,25 @@ def reconcile(
     Raises ForeignSwarm, SwarmLocked, PortsClosed, JoinFailed, NoManager, QuorumAtRisk, RoleTimeout, EngineError, HostError.
     """
     former_id = last.node_id if last is not None else ""
-    limit = swarm.deadline(join_timeout)
+    deadline = swarm.deadline(join_timeout)
     engine = swarm.access.engine(spec.target)
     others = [target for target in swarm.managers if target.declared.address != spec.target.declared.address]
     try:
-        local = _await_engine(engine, limit, swarm.deadline(min(SETTLE_TIMEOUT, join_timeout)))
+        local = _await_engine(engine, deadline, swarm.deadline(min(SETTLE_TIMEOUT, join_timeout)))
     except HostError:
         if spec.role == "worker" and former_id:
             # Report the unreachable node. The next run reports any error from the demotion.
             with suppress(OperationError):
                 _demote_unreachable(swarm, spec, former_id, role_timeout)
         raise
-    if local.state == "locked" and _unlock(swarm.through(others), spec, former_id, local, limit):
-        local = _await_engine(engine, limit, swarm.deadline(min(SETTLE_TIMEOUT, join_timeout)))
+    if local.state == "locked" and _unlock(swarm.through(others), spec, former_id, local, deadline):
+        local = _await_engine(engine, deadline, swarm.deadline(min(SETTLE_TIMEOUT, join_timeout)))
     if local.state != "inactive":
-        membership = _find_own_node(swarm, spec, local, former_id, limit)
+        membership = _find_own_node(swarm, spec, local, former_id, deadline)
         if membership is not None:
             # Give a member that is reconnecting the full timeout.
             if not local.irreparable and not _is_stranded(swarm, spec, local):
-                local = _await_engine(engine, limit, limit)
+                local = _await_engine(engine, deadline, deadline)
             manager, node = membership
             if local.state == "active" and not is_half_demoted(manager, node, swarm.clock):
                 local = addresses.repair(swarm, spec, manager, node, local, join_timeout)
@@ -85,13 +85,13 @@ def reconcile(
                     _prepare_declared_drain(swarm, manager.engine, node, spec.target, drain_timeout or role_timeout)
                 else:
                     labels.supply_images(swarm, manager.engine, node, spec)
-                limit = swarm.deadline(role_timeout)
-                labels.apply(manager.engine, local.node_id, spec, limit)
+                deadline = swarm.deadline(role_timeout)
+                labels.apply(manager.engine, local.node_id, spec, deadline)
                 if hostname.differs(spec, local.hostname) or hostname.differs(spec, node.hostname):
                     hostname.await_listed(swarm.access, spec, manager.engine, local.node_id)
-                    limit = swarm.deadline(role_timeout)
+                    deadline = swarm.deadline(role_timeout)
                 return replace(
-                    await_ready(swarm.access, spec, manager, local, limit), hostname=spec.hostname or local.hostname
+                    await_ready(swarm.access, spec, manager, local, deadline), hostname=spec.hostname or local.hostname
                 )
             drop_node(swarm.through(others), node, role_timeout, surely_dead=False)
         join_request.leave(engine, spec.target, swarm.clock)
@@ -113,7 +113,7 @@ def _is_stranded(swarm: Swarm, spec: MemberSpec, local: LocalSwarm) -> bool:
     return spec.target.may_be_offline and bool(local.managers) and declared.isdisjoint(local.managers)
 
 
-def _await_engine(engine: EngineApi, limit: Deadline, settle: Deadline) -> LocalSwarm:
+def _await_engine(engine: EngineApi, deadline: Deadline, settle: Deadline) -> LocalSwarm:
     """Wait for dockerd and return its swarm state. An engine in state pending or error is polled until ``settle``."""
     last: LocalSwarm | OperationError | None = None
 
@@ -128,14 +128,14 @@ def _await_engine(engine: EngineApi, limit: Deadline, settle: Deadline) -> Local
             return None
         return None if local.state in ("pending", "error") and not settle.over else local
 
-    found = limit.poll(read_state) or last
+    found = deadline.poll(read_state) or last
     if isinstance(found, LocalSwarm):
         return found
     assert found is not None  # noqa: S101 - poll calls the function at least once
     raise found
 
 
-def _unlock(swarm: Swarm, spec: MemberSpec, former_id: str, local: LocalSwarm, limit: Deadline) -> bool:
+def _unlock(swarm: Swarm, spec: MemberSpec, former_id: str, local: LocalSwarm, deadline: Deadline) -> bool:
     """Unlock an engine with the key from another manager. Return False, without unlocking, if the node was demoted.
 
     A node that restarted before it learned of its demotion would rejoin Raft if it were unlocked. Raises ForeignSwarm,
@@ -149,16 +149,16 @@ def _unlock(swarm: Swarm, spec: MemberSpec, former_id: str, local: LocalSwarm, l
             cause="this node is the only manager, so no other manager can provide the unlock key",
             hint="Run `proxmox-swarm unlock`, then run this command again.",
         )
-    manager = swarm.manager(limit)
+    manager = swarm.manager(deadline)
     # A locked engine does not report its node id.
     matching = [
         node
-        for node in nodes.list_nodes(manager.engine, limit)
+        for node in nodes.list_nodes(manager.engine, deadline)
         if node.id == former_id or nodes.belongs_to(node, spec.target)
     ]
     if not any(node.is_manager for node in matching):
         return False
-    autolock.unlock(swarm.access, spec.target, retry_until(manager.engine.swarm_unlock_key, limit))
+    autolock.unlock(swarm.access, spec.target, retry_until(manager.engine.swarm_unlock_key, deadline))
     return True
 
 
@@ -171,18 +171,18 @@ def _demote_unreachable(swarm: Swarm, spec: MemberSpec, node_id: str, timeout: f
 
 
 def _find_own_node(
-    swarm: Swarm, spec: MemberSpec, local: LocalSwarm, former_id: str, limit: Deadline
+    swarm: Swarm, spec: MemberSpec, local: LocalSwarm, former_id: str, deadline: Deadline
 ) -> tuple[Manager, Node] | None:
     """Return a manager and this engine's node object, or None if it has none in the swarm. Raises ForeignSwarm.
 
     An engine whose swarm component fails to start reports no node id, so ``former_id`` is used for it.
     """
     _require_same_swarm(swarm, spec.target, local)
-    manager = swarm.manager(limit)
+    manager = swarm.manager(deadline)
     node_id = local.node_id or (former_id if local.state == "error" else "")
     if not node_id:
         return None
-    all_nodes = nodes.list_nodes(manager.engine, limit)
+    all_nodes = nodes.list_nodes(manager.engine, deadline)
     node = nodes.find(all_nodes, node_id)
     missed_after = partial(heartbeat.missed_after, manager.engine)
     is_own = node is not None and nodes.identity_owner(all_nodes, local, former_id, missed_after, spec.target) is None

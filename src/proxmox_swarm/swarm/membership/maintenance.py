@@ -53,11 +53,11 @@ def with_node_drained(
     """
     lock_timeout = MAX_MANAGERS * (drain_timeout + 2 * back_timeout)
     with _maintenance_locks(swarm, target, lock_timeout):
-        limit = swarm.deadline(back_timeout)
-        manager = _manager(swarm, target, limit)
-        all_nodes = nodes.list_nodes(manager.engine, limit)
+        deadline = swarm.deadline(back_timeout)
+        manager = _manager(swarm, target, deadline)
+        all_nodes = nodes.list_nodes(manager.engine, deadline)
         # Read now: once the only manager is locked, no engine returns the key.
-        key = retry_until(manager.engine.swarm_unlock_key, limit)
+        key = retry_until(manager.engine.swarm_unlock_key, deadline)
         node = _find_node(swarm.access, target, all_nodes)
         if node is None:
             action()
@@ -218,9 +218,9 @@ class _Maintenance:
             return labels.with_declared(current, current.labels, self.node.availability)
 
         if self.drained:
-            limit = self._deadline()
-            manager = self.swarm.manager(limit)
-            nodes.edit(manager.engine, self.node.id, restored, limit)
+            deadline = self._deadline()
+            manager = self.swarm.manager(deadline)
+            nodes.edit(manager.engine, self.node.id, restored, deadline)
 
     def _deadline(self) -> Deadline:
         return self.swarm.deadline(self.back_timeout)
@@ -232,13 +232,13 @@ def _ignoring_errors(clean_up: Callable[[], None]) -> None:
         clean_up()
 
 
-def _manager(swarm: Swarm, target: Target, limit: Deadline) -> Manager:
+def _manager(swarm: Swarm, target: Target, deadline: Deadline) -> Manager:
     """Return a manager for the maintenance requests, preferring one other than the node itself."""
     others = [manager for manager in swarm.managers if manager.address != target.address]
     try:
-        return swarm.through(others).manager(Deadline.after(min(5.0, limit.left), limit.clock))
+        return swarm.through(others).manager(Deadline.after(min(5.0, deadline.left), deadline.clock))
     except OperationError:
-        return swarm.manager(limit)
+        return swarm.manager(deadline)
 
 
 def _find_node(access: Access, target: Target, all_nodes: Sequence[Node]) -> Node | None:
@@ -250,7 +250,7 @@ def _find_node(access: Access, target: Target, all_nodes: Sequence[Node]) -> Nod
     return next((node for node in all_nodes if nodes.belongs_to(node, target)), None)
 
 
-def _await_back(swarm: Swarm, target: Target, node_id: str, key: str, limit: Deadline) -> None:
+def _await_back(swarm: Swarm, target: Target, node_id: str, key: str, deadline: Deadline) -> None:
     reason = ""
 
     def is_back() -> bool | None:
@@ -258,11 +258,11 @@ def _await_back(swarm: Swarm, target: Target, node_id: str, key: str, limit: Dea
         reason = _not_ready_reason(swarm, target, node_id, key)
         return None if reason else True
 
-    if limit.poll(is_back, 0.2) is None:
+    if deadline.poll(is_back, 0.2) is None:
         raise SwarmError(
             "waiting for the node to come back",
             target=str(target),
-            cause=f"the node is not ready after {limit.seconds:.0f} s, and stays drained: {reason}",
+            cause=f"the node is not ready after {deadline.seconds:.0f} s, and stays drained: {reason}",
             hint="Check `systemctl status docker` on that node, then run this command again.",
         )
 

@@ -63,9 +63,9 @@ def undrain(swarm: Swarm, target: Target, availability: str) -> str | None:
 
 
 def _find_node(swarm: Swarm, target: Target) -> tuple[Manager, Node]:
-    limit = swarm.deadline(TIMEOUT)
-    manager = swarm.manager(limit)
-    all_nodes = nodes.list_nodes(manager.engine, limit)
+    deadline = swarm.deadline(TIMEOUT)
+    manager = swarm.manager(deadline)
+    all_nodes = nodes.list_nodes(manager.engine, deadline)
     matching = [node for node in all_nodes if nodes.belongs_to(node, target)]
     local = get_local_swarm_info(swarm.access, target)
     if local is not None and local.state in ("active", "inactive"):

@@ -47,13 +47,13 @@ def remove(
     local = _identify(swarm, target, node_id)
     managers = [*swarm.managers, target]
     _require_other_manager(swarm, target, local, node_id)
-    limit = swarm.deadline(min(role_timeout, QUORUM_TIMEOUT))
-    manager = other_manager(swarm.through(managers), node_id, limit, str(target))
+    deadline = swarm.deadline(min(role_timeout, QUORUM_TIMEOUT))
+    manager = other_manager(swarm.through(managers), node_id, deadline, str(target))
     if local is not None and not _is_node(local, node_id):
-        all_nodes = nodes.list_nodes(manager.engine, limit)
+        all_nodes = nodes.list_nodes(manager.engine, deadline)
         if nodes.identity_owner(all_nodes, local, node_id, partial(heartbeat.missed_after, manager.engine)) is not None:
             _leave(swarm.access, target, local.node_id, force=True)
-    node = nodes.get(manager.engine, node_id, limit)
+    node = nodes.get(manager.engine, node_id, deadline)
     if node is None:
         # The node was already removed. Its engine does not notice that, and may still act as a manager.
         _leave_if_node(swarm.access, target, local, node_id, force=True)
@@ -63,8 +63,8 @@ def remove(
         with cluster_lock(swarm.id, f"removing {target}", swarm.clock):
             retire_dead(swarm.through(managers), node_id, role_timeout, str(target), retiring)
             # Check again: another manager may have left while this one waited for the lock.
-            limit = swarm.deadline(QUORUM_TIMEOUT)
-            all_nodes = reachability.list_nodes(swarm.access, manager.engine, managers, limit, besides=node_id)
+            deadline = swarm.deadline(QUORUM_TIMEOUT)
+            all_nodes = reachability.list_nodes(swarm.access, manager.engine, managers, deadline, besides=node_id)
             node = nodes.find(all_nodes, node_id) or node
             if node.in_raft:
                 guard(all_nodes, node, str(target), surely_dead=dead)
@@ -166,7 +166,7 @@ def _leave_if_node(access: Access, target: Target, local: LocalSwarm | None, nod
 
 def _leave(access: Access, target: Target, node_id: str, *, force: bool) -> None:
     engine = access.engine(target)
-    limit = Deadline.after(LEAVE_TIMEOUT, access.clock)
+    deadline = Deadline.after(LEAVE_TIMEOUT, access.clock)
 
     def attempt() -> bool | None:
         try:
@@ -186,7 +186,7 @@ def _leave(access: Access, target: Target, node_id: str, *, force: bool) -> None
             return True
         return True
 
-    if limit.poll(attempt, 0.2) is None:
+    if deadline.poll(attempt, 0.2) is None:
         raise SwarmError(
             "leaving the swarm",
             target=str(target),
@@ -198,13 +198,13 @@ def _leave(access: Access, target: Target, node_id: str, *, force: bool) -> None
 def _delete(access: Access, engine: EngineApi, node_id: str, target: Target, *, host_responded: bool) -> None:
     """Remove the node object. An unreachable machine must be down first, or its tasks would keep running unnoticed."""
     if not host_responded:
-        limit = Deadline.after(heartbeat.missed_after(engine) + DOWN_MARGIN, access.clock)
+        deadline = Deadline.after(heartbeat.missed_after(engine) + DOWN_MARGIN, access.clock)
 
         def is_down() -> bool | None:
-            node = nodes.get(engine, node_id, limit)
+            node = nodes.get(engine, node_id, deadline)
             return True if node is None or not node.is_ready else None
 
-        if limit.poll(is_down, 0.5) is None:
+        if deadline.poll(is_down, 0.5) is None:
             raise SwarmError(
                 "removing the node",
                 target=str(target),

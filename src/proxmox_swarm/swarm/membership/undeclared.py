@@ -23,10 +23,10 @@ def find(swarm: Swarm, addresses: Collection[str], members: Collection[str] = ()
     result has ``id``, ``hostname``, ``address`` and ``role``; an enrolled host also has ``enrolled``. Stale nodes at a
     declared address are omitted, because the declared member's verdict reports them.
     """
-    limit = swarm.deadline(MANAGER_TIMEOUT)
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
     try:
-        engine = swarm.manager(limit).engine
-        all_nodes = retry_until(engine.nodes, limit)
+        engine = swarm.manager(deadline).engine
+        all_nodes = retry_until(engine.nodes, deadline)
     except OperationError:
         return None
     found = [
@@ -60,9 +60,9 @@ def remove(
     """
     removed = []
     for node_id in ids:
-        limit = swarm.deadline(role_timeout)
-        manager = swarm.manager(limit, avoid=node_id)
-        node = nodes.get(manager.engine, node_id, limit)
+        deadline = swarm.deadline(role_timeout)
+        manager = swarm.manager(deadline, avoid=node_id)
+        node = nodes.get(manager.engine, node_id, deadline)
         if node is None or is_enrolled(node) or not _is_unmanaged(node, addresses, members):
             continue
         if node.is_ready:

@@ -32,12 +32,12 @@ def observe(swarm: Swarm, spec: MemberSpec, node_id: str, *, last: MemberState |
     ``node_id`` and ``last`` are the recorded values. If no manager responds, the role, availability and labels come
     from ``last``. Host and engine errors are not raised.
     """
-    limit: Deadline | None = None
+    deadline: Deadline | None = None
     while True:
         state = _observe_once(swarm, spec, node_id, last)
-        if state.verdict != "not_ready" or (limit is not None and limit.over):
+        if state.verdict != "not_ready" or (deadline is not None and deadline.over):
             return state
-        limit = limit or swarm.deadline(_missed_after(swarm) + SETTLE_MARGIN)
+        deadline = deadline or swarm.deadline(_missed_after(swarm) + SETTLE_MARGIN)
         swarm.clock.sleep(0.5)
 
 

@@ -16,9 +16,9 @@ def require(swarm: Swarm, stack: str, used: Used) -> None:
 
     Raises SwarmError with each missing object, its users and how to create it; NoManager, EngineError.
     """
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
-    if absent := retry_until(lambda: _find_missing(engine, used), limit):
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    if absent := retry_until(lambda: _find_missing(engine, used), deadline):
         raise SwarmError(
             f"checking the external objects of stack {stack}",
             target=engine.where,
@@ -29,10 +29,10 @@ def require(swarm: Swarm, stack: str, used: Used) -> None:
 
 def missing(swarm: Swarm, used: Used) -> list[str] | None:
     """Return the external objects that the swarm lacks (``network shared``), or None if no manager responds."""
-    limit = swarm.deadline(20)
+    deadline = swarm.deadline(20)
     try:
-        engine = swarm.manager(limit).engine
-        return [*retry_until(lambda: _find_missing(engine, used), limit)]
+        engine = swarm.manager(deadline).engine
+        return [*retry_until(lambda: _find_missing(engine, used), deadline)]
     except OperationError:
         return None
 

@@ -76,9 +76,9 @@ class Home:
         return _constraint_on(self.label)
 
 
-def read(engine: EngineApi, limit: Deadline) -> list[Home]:
+def read(engine: EngineApi, deadline: Deadline) -> list[Home]:
     """Return all homes from a manager. Raises EngineError, NoManager, and SwarmError for a damaged record."""
-    return of_swarm(retry_until(engine.swarm_inspect, limit))
+    return of_swarm(retry_until(engine.swarm_inspect, deadline))
 
 
 def of_swarm(swarm: SwarmInfo) -> list[Home]:
@@ -98,7 +98,7 @@ def of_swarm(swarm: SwarmInfo) -> list[Home]:
 
 
 def write(
-    engine: EngineApi, changed: Sequence[Home], hosts: Sequence[Target], limit: Deadline, *, remove: bool = False
+    engine: EngineApi, changed: Sequence[Home], hosts: Sequence[Target], deadline: Deadline, *, remove: bool = False
 ) -> None:
     """Record these homes in one step, or ``remove`` them, and then correct their labels on all nodes.
 
@@ -114,23 +114,23 @@ def write(
         others = {key: value for key, value in node.labels.items() if key not in labels}
         return node.changed(labels={**others, **wanted, **({nodes.NAME_LABEL: name} if wanted else {})})
 
-    with locked(limit):
-        _record(engine, changed, limit, remove=remove)
-        named = [(nodes.name_of(node, hosts), node) for node in nodes.list_nodes(engine, limit)]
+    with locked(deadline):
+        _record(engine, changed, deadline, remove=remove)
+        named = [(nodes.name_of(node, hosts), node) for node in nodes.list_nodes(engine, deadline)]
         # Take labels away first, so that no two nodes are a home at the same time.
         for name, node in sorted(named, key=lambda entry: bool(labels_for(entry[0], changed))):
             if labels & node.labels.keys() or labels_for(name, changed):
-                none_if_missing(partial(nodes.edit, engine, node.id, partial(relabel, name), limit))
+                none_if_missing(partial(nodes.edit, engine, node.id, partial(relabel, name), deadline))
 
 
-def rename_node(engine: EngineApi, old: str, new: str, limit: Deadline) -> None:
+def rename_node(engine: EngineApi, old: str, new: str, deadline: Deadline) -> None:
     """Replace a node's name in all records. Raises EngineError, NoManager."""
-    _record(engine, [home.renamed({old: new}) for home in read(engine, limit)], limit)
+    _record(engine, [home.renamed({old: new}) for home in read(engine, deadline)], deadline)
 
 
-def locked(limit: Deadline) -> AbstractContextManager[None]:
+def locked(deadline: Deadline) -> AbstractContextManager[None]:
     """Lock the homes on this workstation, between reading them and writing what follows from them."""
-    return cluster_lock("homes", "recording the home of data", limit.clock)
+    return cluster_lock("homes", "recording the home of data", deadline.clock)
 
 
 def labels_for(node: str, known: Iterable[Home]) -> dict[str, str]:
@@ -189,6 +189,6 @@ def _is_of_home(constraint: Constraint) -> bool:
     return label.startswith(PREFIX) and constraint.text == _constraint_on(label)
 
 
-def _record(engine: EngineApi, changed: Sequence[Home], limit: Deadline, *, remove: bool = False) -> None:
+def _record(engine: EngineApi, changed: Sequence[Home], deadline: Deadline, *, remove: bool = False) -> None:
     texts = {home.label: json.dumps({name: v for name, v in asdict(home).items() if v}) for home in changed}
-    swarm_labels.write(engine, dict.fromkeys(texts) if remove else texts, limit)
+    swarm_labels.write(engine, dict.fromkeys(texts) if remove else texts, deadline)

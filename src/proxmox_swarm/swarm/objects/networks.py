@@ -34,8 +34,8 @@ def make(swarm: Swarm, name: str, fields: Fields) -> str:
     An existing network that differs is replaced if it is unused and is either managed or the swarm's ingress network.
     Raises SwarmError if it cannot be replaced, or if an engine is too old for encryption; NoManager, EngineError.
     """
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
 
     def attempt() -> str:
         if fields["encrypted"]:
@@ -56,7 +56,7 @@ def make(swarm: Swarm, name: str, fields: Fields) -> str:
             _remove(engine, found, swarm.managers, swarm.access)
         return engine.make("networks", network_spec.request_body(name, fields))
 
-    return retry_until(attempt, limit)
+    return retry_until(attempt, deadline)
 
 
 def observe(swarm: Swarm, name: str, fields: Fields) -> tuple[str, Fields] | None:
@@ -64,10 +64,10 @@ def observe(swarm: Swarm, name: str, fields: Fields) -> tuple[str, Fields] | Non
 
     Return ``("", fields)`` if the network does not exist, and None if no manager responds.
     """
-    limit = swarm.deadline(20)
+    deadline = swarm.deadline(20)
     try:
-        engine = swarm.manager(limit).engine
-        found = retry_until(lambda: _find(engine, name), limit)
+        engine = swarm.manager(deadline).engine
+        found = retry_until(lambda: _find(engine, name), deadline)
     except OperationError:
         return None
     if found is None:
@@ -81,19 +81,19 @@ def remove(swarm: Swarm, network_id: str, *, wait_for_services: bool = False) ->
     With ``wait_for_services``, first wait for the services on the network to be deleted.
     Raises SwarmError with the network's users if it is still in use; NoManager, EngineError.
     """
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
 
     def attempt() -> None:
         found = next((network for network in _swarm_networks(engine) if network.id == network_id), None)
         if found is not None:
-            while wait_for_services and network_users.services_on(engine, found) and not limit.over:
-                limit.clock.sleep(1)
+            while wait_for_services and network_users.services_on(engine, found) and not deadline.over:
+                deadline.clock.sleep(1)
             _remove(engine, found, swarm.managers, swarm.access)
 
     if wait_for_services:
-        limit = swarm.deadline(SERVICE_REMOVAL_TIMEOUT)
-    retry_until(attempt, limit)
+        deadline = swarm.deadline(SERVICE_REMOVAL_TIMEOUT)
+    retry_until(attempt, deadline)
 
 
 def _swarm_networks(engine: EngineApi) -> list[Network]:
@@ -109,13 +109,13 @@ def _find(engine: EngineApi, name: str, *, ingress: bool = False) -> Network | N
 def _remove(engine: EngineApi, network: Network, hosts: Sequence[Target], access: Access) -> None:
     """Remove a network and wait until the manager no longer lists it. Its name cannot be reused before that."""
     name, network_id = network.name, network.id
-    limit = Deadline.after(TASK_EXIT_TIMEOUT, access.clock)
+    deadline = Deadline.after(TASK_EXIT_TIMEOUT, access.clock)
     removed = False
-    while any(one.id == network_id for one in _swarm_networks(engine)) and not (removed and limit.over):
+    while any(one.id == network_id for one in _swarm_networks(engine)) and not (removed and deadline.over):
         if users := network_users.services_on(engine, network):
             raise _in_use_error(engine, name, f"{form(users, 'service')} {', '.join(users)}")
         busy_nodes = _nodes_with_tasks(engine, network_id)
-        if not removed and (not busy_nodes or limit.over):
+        if not removed and (not busy_nodes or deadline.over):
             try:
                 none_if_missing(lambda: engine.remove("networks", network_id))
                 removed = True
@@ -125,11 +125,11 @@ def _remove(engine: EngineApi, network: Network, hosts: Sequence[Target], access
                     raise
                 if containers := network_users.containers_on(engine, network_id, hosts, access):
                     raise network_users.NetworkInUse(name, containers, target=engine.where) from error
-                if limit.over:
+                if deadline.over:
                     raise _in_use_error(
                         engine, name, f"containers on {', '.join(sorted(set(busy_nodes))) or 'a node'}"
                     ) from error
-        limit.clock.sleep(0.2)
+        deadline.clock.sleep(0.2)
 
 
 def _in_use_error(engine: EngineApi, name: str, user: str) -> SwarmError:

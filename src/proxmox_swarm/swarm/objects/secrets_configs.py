@@ -48,8 +48,8 @@ def put(swarm: Swarm, version: SecretOrConfig) -> None:
     The name includes a hash of the content, so a conflict arises only if a user manually creates an object with that
     name. Raises SwarmError in that case; NoManager, EngineError.
     """
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
 
     def attempt() -> None:
         found = none_if_missing(lambda: engine.stored_file(version.kind, version.engine_name))
@@ -65,15 +65,15 @@ def put(swarm: Swarm, version: SecretOrConfig) -> None:
                 "file. Then run `up` again.",
             )
 
-    retry_until(attempt, limit)
+    retry_until(attempt, deadline)
 
 
 def exists(swarm: Swarm, kind: Kind, engine_name: str) -> bool | None:
     """Return whether a secret or config exists, or None if no manager responds."""
-    limit = swarm.deadline(20)
+    deadline = swarm.deadline(20)
     try:
-        engine = swarm.manager(limit).engine
-        return none_if_missing(lambda: retry_until(lambda: engine.stored_file(kind, engine_name), limit)) is not None
+        engine = swarm.manager(deadline).engine
+        return none_if_missing(lambda: retry_until(lambda: engine.stored_file(kind, engine_name), deadline)) is not None
     except OperationError:
         return None
 
@@ -84,8 +84,8 @@ def collect(swarm: Swarm, kind: Kind, name: str, *, besides: Collection[str] = (
     Versions that `docker service rollback` needs are kept first, then the newest. Return the versions that are still in
     use, each with the engine's message that names the services. Raises NoManager, EngineError.
     """
-    limit = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(limit).engine
+    deadline = swarm.deadline(TIMEOUT)
+    engine = swarm.manager(deadline).engine
 
     def attempt() -> dict[str, str]:
         versions = [one for one in engine.stored_files(kind) if one.labels.get(NAME_LABEL) == name]
@@ -94,7 +94,7 @@ def collect(swarm: Swarm, kind: Kind, name: str, *, besides: Collection[str] = (
         old.sort(key=lambda one: (one.id in rollback_ids, one.created_at), reverse=True)
         return dict(_remove_unused(engine, kind, old[keep:]))
 
-    return retry_until(attempt, limit)
+    return retry_until(attempt, deadline)
 
 
 def _ids_in_previous_specs(engine: EngineApi, kind: Kind) -> set[str]:

@@ -24,7 +24,7 @@ def declared(swarm: SwarmInfo) -> dict[str, str]:
     return {key: value for key, value in swarm.labels.items() if not key.startswith(PREFIX)}
 
 
-def write(engine: EngineApi, changes: Mapping[str, str | None], limit: Deadline) -> None:
+def write(engine: EngineApi, changes: Mapping[str, str | None], deadline: Deadline) -> None:
     """Set these labels in one step. None removes a label. Raises EngineError, NoManager."""
 
     def attempt() -> None:
@@ -35,5 +35,5 @@ def write(engine: EngineApi, changes: Mapping[str, str | None], limit: Deadline)
             engine.swarm_update(swarm.version, swarm.with_labels(wanted).raw_spec)
 
     # Many services are deployed at once, and their version conflicts would use up the retries.
-    with cluster_lock(f"labels through {engine.where}", "updating the swarm's labels", limit.clock):
-        retry_until(attempt, limit)
+    with cluster_lock(f"labels through {engine.where}", "updating the swarm's labels", deadline.clock):
+        retry_until(attempt, deadline)

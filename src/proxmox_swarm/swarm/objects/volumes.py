@@ -77,11 +77,11 @@ def remove(names: Sequence[str], nodes: Sequence[Target], *, access: Access = SS
 
     Return the nodes that did not respond. Raises SwarmError if a container keeps using a volume; EngineError.
     """
-    limit = Deadline.after(CONTAINER_EXIT_TIMEOUT, access.clock)
+    deadline = Deadline.after(CONTAINER_EXIT_TIMEOUT, access.clock)
 
     def clear(node: Target) -> list[str] | None:
         try:
-            return [line for name in names if (line := _remove(access.engine(node), name, limit))]
+            return [line for name in names if (line := _remove(access.engine(node), name, deadline))]
         except HostError:
             return None
 
@@ -100,7 +100,7 @@ def _inspect(engine: EngineApi, name: str) -> Driver | None:
     return Driver(found.driver, found.options) if found is not None else None
 
 
-def _remove(engine: EngineApi, name: str, limit: Deadline) -> str:
+def _remove(engine: EngineApi, name: str, deadline: Deadline) -> str:
     """Remove a volume. Return the engine's error if it is still in use at the deadline, otherwise ""."""
     while True:
         try:
@@ -109,6 +109,6 @@ def _remove(engine: EngineApi, name: str, limit: Deadline) -> str:
         except EngineError as error:
             if error.status != 409:
                 raise
-            if limit.over:
+            if deadline.over:
                 return f"volume {name} on {engine.where}: {error.message}"
-        limit.clock.sleep(0.5)
+        deadline.clock.sleep(0.5)

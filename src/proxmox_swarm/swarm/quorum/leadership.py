@@ -46,19 +46,19 @@ def leader_of(all_nodes: list[Node]) -> str:
 
 def address_of_leader(swarm: Swarm) -> str:
     """Return the leader's address, or "" if there is no leader. Raises NoManager, EngineError."""
-    limit = swarm.deadline(NEW_LEADER_TIMEOUT)
-    all_nodes = nodes.list_nodes(swarm.manager(limit).engine, limit)
+    deadline = swarm.deadline(NEW_LEADER_TIMEOUT)
+    all_nodes = nodes.list_nodes(swarm.manager(deadline).engine, deadline)
     return next((node.address for node in all_nodes if node.is_leader), "")
 
 
 def settle(engine: EngineApi, former: str, clock: Clock) -> None:
     """If the leader is no longer node ``former``, wait until the new leader has been stable for a while. Never raises."""
-    limit = Deadline.after(NEW_LEADER_TIMEOUT, clock)
+    deadline = Deadline.after(NEW_LEADER_TIMEOUT, clock)
     with suppress(OperationError):
-        leader, since = leader_of(nodes.list_nodes(engine, limit)), clock.now()
-        while leader != former and clock.now() - since < SETTLE_TIME and not limit.over:
+        leader, since = leader_of(nodes.list_nodes(engine, deadline)), clock.now()
+        while leader != former and clock.now() - since < SETTLE_TIME and not deadline.over:
             clock.sleep(0.5)
-            current = leader_of(nodes.list_nodes(engine, limit))
+            current = leader_of(nodes.list_nodes(engine, deadline))
             if current != leader:
                 leader, since, former = current, clock.now(), ""
 

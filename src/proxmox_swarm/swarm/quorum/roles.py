@@ -35,26 +35,26 @@ def promote(swarm: Swarm, manager: Manager, target: Target, node_id: str, timeou
     Raises RoleTimeout, EngineError, LockBusy.
     """
     with cluster_lock(swarm.id, f"promoting {target}", swarm.clock):
-        limit = swarm.deadline(timeout)
-        nodes.edit(manager.engine, node_id, lambda current: current.changed(role="manager"), limit)
-        await_manager(swarm.access, manager, target, node_id, limit)
+        deadline = swarm.deadline(timeout)
+        nodes.edit(manager.engine, node_id, lambda current: current.changed(role="manager"), deadline)
+        await_manager(swarm.access, manager, target, node_id, deadline)
 
 
-def await_manager(access: Access, manager: Manager, target: Target, node_id: str, limit: Deadline) -> None:
+def await_manager(access: Access, manager: Manager, target: Target, node_id: str, deadline: Deadline) -> None:
     """Wait until both the swarm and the node's own engine report a working manager. Raises RoleTimeout."""
 
     def is_promoted() -> bool | None:
-        node = nodes.get(manager.engine, node_id, limit)
+        node = nodes.get(manager.engine, node_id, deadline)
         if node is None or not node.is_reachable_manager or not node.is_ready:
             return None
         local = get_local_swarm_info(access, target)
         return True if local is not None and local.control and local.state == "active" else None
 
-    if limit.poll(is_promoted) is None:
+    if deadline.poll(is_promoted) is None:
         raise RoleTimeout(
             "waiting for the node to become a manager",
             target=str(target),
-            cause=f"the other managers cannot reach the node after {limit.seconds:.0f} s",
+            cause=f"the other managers cannot reach the node after {deadline.seconds:.0f} s",
             hint="Check that 2377/tcp is open between this node and the other managers, then run `up` again.",
         )
 
@@ -80,9 +80,9 @@ def demote(
     purpose = f"demoting {where}"
     with cluster_lock(swarm.id, purpose, swarm.clock), leadership.lock_for_leader_change(swarm, purpose):
         retire_dead(swarm, node_id, timeout, where, retiring)
-        limit = swarm.deadline(timeout)
-        manager = other_manager(swarm, node_id, limit, where)
-        all_nodes = reachability.list_nodes(swarm.access, manager.engine, swarm.managers, limit, besides=node_id)
+        deadline = swarm.deadline(timeout)
+        manager = other_manager(swarm, node_id, deadline, where)
+        all_nodes = reachability.list_nodes(swarm.access, manager.engine, swarm.managers, deadline, besides=node_id)
         node = nodes.find(all_nodes, node_id)
         if node is None:
             return
@@ -90,9 +90,9 @@ def demote(
             guard(all_nodes, node, where, surely_dead=surely_dead)
         # After force-new-cluster the node is no longer in Raft, so there is nothing to demote.
         none_if_missing(
-            lambda: nodes.edit(manager.engine, node_id, lambda current: current.changed(role="worker"), limit)
+            lambda: nodes.edit(manager.engine, node_id, lambda current: current.changed(role="worker"), deadline)
         )
-        _await_worker(swarm.access, manager, target, node_id, limit, where, stays=stays)
+        _await_worker(swarm.access, manager, target, node_id, deadline, where, stays=stays)
         leadership.settle(manager.engine, leadership.leader_of(all_nodes), swarm.clock)
 
 
@@ -105,19 +105,19 @@ def retire_dead(swarm: Swarm, node_id: str, timeout: float, where: str, retiring
     addresses = {target.address for target in retiring}
     if not addresses:
         return
-    limit = swarm.deadline(timeout)
-    manager = other_manager(swarm, node_id, limit, where)
+    deadline = swarm.deadline(timeout)
+    manager = other_manager(swarm, node_id, deadline, where)
     for node in reachability.list_nodes(
-        swarm.access, manager.engine, [*swarm.managers, *retiring], limit, besides=node_id
+        swarm.access, manager.engine, [*swarm.managers, *retiring], deadline, besides=node_id
     ):
         if node.is_unreachable_manager and node.id != node_id and node.address in addresses:
             demote(swarm, node.id, timeout, where=f"{node.hostname}, which is down")
 
 
-def other_manager(swarm: Swarm, node_id: str, limit: Deadline, where: str) -> Manager:
+def other_manager(swarm: Swarm, node_id: str, deadline: Deadline, where: str) -> Manager:
     """Return a manager other than this node. Raises QuorumAtRisk if only this node responds, NoManager if none does."""
     try:
-        return swarm.manager(limit, avoid=node_id)
+        return swarm.manager(deadline, avoid=node_id)
     except NoManager as error:
         if AVOIDED not in error.cause:
             raise
@@ -163,7 +163,7 @@ def _await_worker(
     manager: Manager,
     target: Target | None,
     node_id: str,
-    limit: Deadline,
+    deadline: Deadline,
     where: str,
     *,
     stays: bool,
@@ -171,23 +171,23 @@ def _await_worker(
     grace: list[Deadline] = []
 
     def is_demoted() -> bool | None:
-        node = nodes.get(manager.engine, node_id, limit)
+        node = nodes.get(manager.engine, node_id, deadline)
         if node is not None and node.in_raft:
             return None
         local = get_local_swarm_info(access, target) if target is not None else None
         if local is None and target is not None:
             # The node has left Raft. If it has become unreachable, it will never confirm that.
-            grace[:] = grace or [Deadline.after(UNREACHABLE_TIMEOUT, limit.clock)]
+            grace[:] = grace or [Deadline.after(UNREACHABLE_TIMEOUT, deadline.clock)]
             return True if grace[0].over else None
         if local is None or target is None:
             return True
         return None if local.control or (stays and not _has_worker_certificate(access, target, local)) else True
 
-    if limit.poll(is_demoted) is None:
+    if deadline.poll(is_demoted) is None:
         raise RoleTimeout(
             "demoting the manager",
             target=where,
-            cause=f"the node is still a manager after {limit.seconds:.0f} s",
+            cause=f"the node is still a manager after {deadline.seconds:.0f} s",
             hint="The demotion continues in the background, and takes 30 s if the node was just promoted. Run `up` again.",
         )
 
@@ -219,10 +219,10 @@ def is_half_demoted(manager: Manager, node: Node, clock: Clock) -> bool:
     """
     if not node.is_being_demoted:
         return False
-    limit = Deadline.after(DEMOTION_TIMEOUT, clock)
+    deadline = Deadline.after(DEMOTION_TIMEOUT, clock)
 
     def settled() -> bool | None:
-        current = nodes.get(manager.engine, node.id, limit)
+        current = nodes.get(manager.engine, node.id, deadline)
         return True if current is None or not current.is_being_demoted else None
 
-    return limit.poll(settled, 0.5) is None
+    return deadline.poll(settled, 0.5) is None

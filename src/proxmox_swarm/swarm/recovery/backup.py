@@ -36,11 +36,11 @@ def take(swarm: Swarm, *, node: str = "", files: StateFiles = SSH_FILES) -> Back
 
     The copy contains every change that was made before this call. Raises NoManager, SwarmError, HostError.
     """
-    limit = swarm.deadline(MANAGER_TIMEOUT)
-    engine = swarm.manager(limit).engine
-    target, found = _choose(swarm.managers, retry_until(engine.nodes, limit), node)
-    contents = count(engine, limit)
-    committed = _flush(engine, found.id, limit)
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    target, found = _choose(swarm.managers, retry_until(engine.nodes, deadline), node)
+    contents = count(engine, deadline)
+    committed = _flush(engine, found.id, deadline)
     disk = files.look(target)
     if disk.recovering:
         raise _failed(target, "a recovery on this node has not finished", "Run `proxmox-swarm recover` again first.")
@@ -65,7 +65,7 @@ def take(swarm: Swarm, *, node: str = "", files: StateFiles = SSH_FILES) -> Back
     return Backup(describe(target, swarm.id, packed, found, contents), packed.data)
 
 
-def _flush(engine: EngineApi, node_id: str, limit: Deadline) -> int:
+def _flush(engine: EngineApi, node_id: str, deadline: Deadline) -> int:
     """Make the managers write their commit index to disk, with an update that changes nothing. Return that index.
 
     A restore drops the entries after the commit index, and a running manager writes the index only with the next entry
@@ -77,7 +77,7 @@ def _flush(engine: EngineApi, node_id: str, limit: Deadline) -> int:
         engine.node_update(node_id, node.version, node.raw_spec)
         return engine.node(node_id).version
 
-    return retry_until(attempt, limit)
+    return retry_until(attempt, deadline)
 
 
 def _failed(target: Target, cause: str, hint: str) -> SwarmError:
@@ -100,7 +100,7 @@ def describe(target: Target, cluster_id: str, packed: Packed, node: Node | None,
     )
 
 
-def count(engine: EngineApi, limit: Deadline) -> dict[str, int]:
+def count(engine: EngineApi, deadline: Deadline) -> dict[str, int]:
     """Count the swarm's services, networks, secrets, configs and nodes. Raises EngineError."""
 
     def attempt() -> dict[str, int]:
@@ -112,7 +112,7 @@ def count(engine: EngineApi, limit: Deadline) -> dict[str, int]:
             "nodes": len(engine.nodes()),
         }
 
-    return retry_until(attempt, limit)
+    return retry_until(attempt, deadline)
 
 
 def _choose(managers: Sequence[Target], all_nodes: Sequence[Node], requested: str) -> tuple[Target, Node]:

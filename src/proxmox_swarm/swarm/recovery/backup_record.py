@@ -31,18 +31,18 @@ class Record:
 
 def write(swarm: Swarm, record: Record, timeout: float) -> None:
     """Replace the swarm's record of the last backup. Raises NoManager, EngineError."""
-    limit = swarm.deadline(timeout)
-    engine = swarm.manager(limit).engine
-    earlier = [c.id for c in retry_until(lambda: engine.stored_files("configs"), limit) if TAKEN in c.labels]
+    deadline = swarm.deadline(timeout)
+    engine = swarm.manager(deadline).engine
+    earlier = [c.id for c in retry_until(lambda: engine.stored_files("configs"), deadline) if TAKEN in c.labels]
     body = {
         "Labels": {TAKEN: record.taken.isoformat(), FILE: record.file},
         "Data": base64.b64encode(b"Written by `proxmox-swarm backup`, read by `proxmox-swarm status`.\n").decode(),
     }
     # Configs are immutable. Create the new one before removing the old ones, so that a record always exists.
-    retry_until(lambda: engine.make("configs", {**body, "Name": f"{NAME}-{secrets.token_hex(4)}"}), limit)
+    retry_until(lambda: engine.make("configs", {**body, "Name": f"{NAME}-{secrets.token_hex(4)}"}), deadline)
 
     def remove(config_id: str) -> None:
-        none_if_missing(lambda: retry_until(lambda: engine.remove("configs", config_id), limit))
+        none_if_missing(lambda: retry_until(lambda: engine.remove("configs", config_id), deadline))
 
     for config_id in earlier:
         remove(config_id)
@@ -50,9 +50,9 @@ def write(swarm: Swarm, record: Record, timeout: float) -> None:
 
 def read(swarm: Swarm, timeout: float) -> Record | None:
     """Return the record of the last backup, or None if there is none. Raises NoManager, EngineError."""
-    limit = swarm.deadline(timeout)
-    engine = swarm.manager(limit).engine
-    records = (_record(config) for config in retry_until(lambda: engine.stored_files("configs"), limit))
+    deadline = swarm.deadline(timeout)
+    engine = swarm.manager(deadline).engine
+    records = (_record(config) for config in retry_until(lambda: engine.stored_files("configs"), deadline))
     return max((record for record in records if record is not None), default=None)
 
 

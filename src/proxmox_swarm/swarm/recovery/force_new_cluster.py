@@ -113,7 +113,7 @@ def init(
     target = survivor.target
     if clear is not None:
         files.write_key(target, survivor.root, clear)
-    limit = Deadline.after(FORCE_TIMEOUT, access.clock)
+    deadline = Deadline.after(FORCE_TIMEOUT, access.clock)
     address = with_port(target.address, MANAGEMENT)
     # If the address pool and ports are omitted, the swarm keeps its own (swarmkit manager.go, becomeLeader).
     addresses = {"ListenAddr": address, "AdvertiseAddr": address, "DataPathAddr": data_path}
@@ -123,12 +123,12 @@ def init(
         access.engine(target).swarm_init(body)
     except OperationError as failed:
         error = failed
-    forced = _has_started(access, target) and _becomes_working_manager(access, target, cluster_id, (), limit)
+    forced = _has_started(access, target) and _becomes_working_manager(access, target, cluster_id, (), deadline)
     if not forced:
         raise SwarmError(
             "forcing a new cluster",
             target=str(target),
-            cause=error.cause if error else f"no leader after {limit.seconds:.0f} s",
+            cause=error.cause if error else f"no leader after {deadline.seconds:.0f} s",
             hint="Check `journalctl -u docker` on that node, then run this command again. The node's Raft state is "
             "unchanged, and the backup contains a copy.",
         )
@@ -156,25 +156,25 @@ def finish(
     With autolock the manager is unlocked with the swarm's current key, or one of ``keys``.
     """
     target = survivor.target
-    limit = Deadline.after(FORCE_TIMEOUT, access.clock)
-    key = retry_until(access.engine(target).swarm_unlock_key, limit)
+    deadline = Deadline.after(FORCE_TIMEOUT, access.clock)
+    key = retry_until(access.engine(target).swarm_unlock_key, deadline)
     files.finish(target, survivor.root)
-    if not _becomes_working_manager(access, target, cluster_id, [key, *keys], limit):
+    if not _becomes_working_manager(access, target, cluster_id, [key, *keys], deadline):
         raise SwarmError(
             "waiting for the recovered swarm",
             target=str(target),
-            cause=f"no leader {limit.seconds:.0f} s after dockerd was restarted",
+            cause=f"no leader {deadline.seconds:.0f} s after dockerd was restarted",
             hint="Check `journalctl -u docker` on that node, then run this command again.",
         )
-    engine = Swarm([target], cluster_id, access).manager(limit).engine
-    contents = count(engine, limit)
+    engine = Swarm([target], cluster_id, access).manager(deadline).engine
+    contents = count(engine, deadline)
 
     def settled() -> bool | None:
-        expected = [n for n in retry_until(engine.nodes, limit) if n.role == "worker" or n.in_raft]
+        expected = [n for n in retry_until(engine.nodes, deadline) if n.role == "worker" or n.in_raft]
         return True if all(node.is_ready for node in expected) else None
 
     Deadline.after(heartbeat.missed_after(engine) + REATTACH_MARGIN, access.clock).poll(settled, 1.0)
-    all_nodes = sorted(retry_until(engine.nodes, limit), key=lambda node: node.hostname)
+    all_nodes = sorted(retry_until(engine.nodes, deadline), key=lambda node: node.hostname)
     ready = tuple(n.hostname for n in all_nodes if n.is_ready)
     return Outcome(contents, ready, tuple(n.hostname for n in all_nodes if not n.is_ready))
 
@@ -188,7 +188,7 @@ def abort(manager: ManagerObservation, *, files: StateFiles = SSH_FILES) -> str 
 
 
 def _becomes_working_manager(
-    access: Access, target: Target, cluster_id: str, keys: Sequence[str], limit: Deadline
+    access: Access, target: Target, cluster_id: str, keys: Sequence[str], deadline: Deadline
 ) -> bool:
     """Return whether the node becomes a working manager of the swarm before the deadline. Unlocks it if necessary."""
 
@@ -199,7 +199,7 @@ def _becomes_working_manager(
             return None
         return (local is not None and local.control and not local.error and local.cluster_id == cluster_id) or None
 
-    return limit.poll(check, 0.5) is not None
+    return deadline.poll(check, 0.5) is not None
 
 
 def _unlock(access: Access, target: Target, keys: Sequence[str]) -> None:

@@ -171,25 +171,25 @@ def await_workload(target: Target, copy: Copy, *, timeout: float, access: Access
     local = get_local_swarm_info(access, target)
     if local is None or not local.manages:
         return
-    engine, limit = access.engine(target), Deadline.after(timeout, access.clock)
+    engine, deadline = access.engine(target), Deadline.after(timeout, access.clock)
     missing: list[str] = []
 
     def is_recovered() -> bool | None:
-        listed = nodes.list_nodes(engine, limit)
+        listed = nodes.list_nodes(engine, deadline)
         missing[:] = [
             f"node {node.hostname} is {node.state}"
             for node in listed
             if node.id in copy.running.ready and not node.is_ready
         ]
-        old = [task for task in unfinished_tasks(engine, local.node_id, limit) if task.id in copy.running.tasks]
+        old = [task for task in unfinished_tasks(engine, local.node_id, deadline) if task.id in copy.running.tasks]
         missing.extend(f"task {task.id} of the old machine is not replaced" for task in old)
         return not missing or None
 
-    if limit.poll(is_recovered, 0.5) is None:
+    if deadline.poll(is_recovered, 0.5) is None:
         raise SwarmError("waiting for the swarm", target=str(target), cause="; ".join(missing))
     # The new machine gets its built images later in the run.
-    built = {service.id for service in retry_until(engine.services, limit) if is_built(service.spec.image)}
-    drain.await_services(engine, set(copy.running.services) - built, target, limit)
+    built = {service.id for service in retry_until(engine.services, deadline) if is_built(service.spec.image)}
+    drain.await_services(engine, set(copy.running.services) - built, target, deadline)
 
 
 def _hold_services(access: Access, target: Target) -> None:
@@ -214,13 +214,13 @@ def _read_running(access: Access, target: Target) -> LiveSwarm | None:
         )
     if not local.manages:
         return None
-    engine, limit = access.engine(target), Deadline.after(REQUEST_TIMEOUT, access.clock)
+    engine, deadline = access.engine(target), Deadline.after(REQUEST_TIMEOUT, access.clock)
     return LiveSwarm(
-        digest=retry_until(lambda: _digest(engine), limit),
-        unlock_key=retry_until(engine.swarm_unlock_key, limit),
-        ready=[node.id for node in nodes.list_nodes(engine, limit) if node.is_ready],
-        tasks=[task.id for task in unfinished_tasks(engine, local.node_id, limit)],
-        services=sorted(drain.healthy_services_on(engine, local.node_id, limit)),
+        digest=retry_until(lambda: _digest(engine), deadline),
+        unlock_key=retry_until(engine.swarm_unlock_key, deadline),
+        ready=[node.id for node in nodes.list_nodes(engine, deadline) if node.is_ready],
+        tasks=[task.id for task in unfinished_tasks(engine, local.node_id, deadline)],
+        services=sorted(drain.healthy_services_on(engine, local.node_id, deadline)),
     )
 
 

@@ -31,8 +31,8 @@ def set_aside_stale_log(swarm: Swarm, target: Target, files: StateFiles = SSH_FI
         if local is None or not local.manages:
             return False
         # Ask the others too: restored from a time when it was the only manager, the node leads a swarm of its own.
-        limit = swarm.deadline(TIMEOUT)
-        listed = nodes.get(others.manager(limit, avoid=local.node_id).engine, local.node_id, limit)
+        deadline = swarm.deadline(TIMEOUT)
+        listed = nodes.get(others.manager(deadline, avoid=local.node_id).engine, local.node_id, deadline)
         return listed is not None and listed.is_reachable_manager
 
     if swarm.deadline(TIMEOUT).poll(lambda: takes_part() or None):

@@ -37,9 +37,9 @@ class Copies:
     """The built images on the nodes that are online. Raises NoManager, EngineError."""
 
     def __init__(self, swarm: Swarm, hosts: Sequence[Target]) -> None:
-        limit = swarm.deadline(MANAGER_TIMEOUT)
-        self._swarm, self._engine = swarm, swarm.manager(limit).engine
-        self._nodes = nodes.by_name(nodes.list_nodes(self._engine, limit), hosts)
+        deadline = swarm.deadline(MANAGER_TIMEOUT)
+        self._swarm, self._engine = swarm, swarm.manager(deadline).engine
+        self._nodes = nodes.by_name(nodes.list_nodes(self._engine, deadline), hosts)
         online = {host.node: host for host in hosts if host.node in self._nodes and not self._nodes[host.node].is_down}
         self._present = _ask(swarm, list(online.values()))
         self._hosts = {name: host for name, host in online.items() if name in self._present}
@@ -104,12 +104,12 @@ class Copies:
                 return None if isinstance(error, EngineError) and error.status == 409 else False
             return True
 
-        limit = self._swarm.deadline(wait)
+        deadline = self._swarm.deadline(wait)
         kept = {*declared, *in_use(self._engine, self._swarm.deadline(MANAGER_TIMEOUT))}
         for name, host in self._hosts.items():
             for image in self._present[name] - kept:
                 if image.startswith(f"{BUILT}{stack.lower()}:"):
-                    limit.poll(partial(remove, host, image), 0.5)
+                    deadline.poll(partial(remove, host, image), 0.5)
 
     def _builder(self, users: Sequence[ServiceSpec]) -> str:
         """Choose the same node each time, for its cache. A worker comes first: a build could slow a manager down."""
@@ -134,10 +134,10 @@ class Copies:
         return min(able, key=rank)
 
 
-def in_use(engine: EngineApi, limit: Deadline) -> Users:
+def in_use(engine: EngineApi, deadline: Deadline) -> Users:
     """Return the built images of the live services and of their previous versions. Raises NoManager, EngineError."""
     found: dict[str, list[ServiceSpec]] = {}
-    for service in retry_until(partial(previous_version.services, engine), limit):
+    for service in retry_until(partial(previous_version.services, engine), deadline):
         for spec in (service.spec, service.previous_spec):
             if spec is not None and is_built(spec.image):
                 found.setdefault(spec.image, []).append(homes.with_constraints(spec))  # The data may move.

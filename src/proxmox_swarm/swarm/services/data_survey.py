@@ -56,10 +56,10 @@ class Survey:
     _answers: dict[str, dict[Mount, Location]] = field(default_factory=dict)
 
     @staticmethod
-    def read(engine: EngineApi, hosts: Sequence[Target], access: Access, limit: Deadline) -> Survey:
+    def read(engine: EngineApi, hosts: Sequence[Target], access: Access, deadline: Deadline) -> Survey:
         """Read the swarm from a manager. Nodes are asked later, and only if needed. Raises SwarmError."""
-        snapshot = retry_until(lambda: Snapshot.read(engine), limit)
-        return Survey.of(snapshot, records.read(engine, limit), hosts, access)
+        snapshot = retry_until(lambda: Snapshot.read(engine), deadline)
+        return Survey.of(snapshot, records.read(engine, deadline), hosts, access)
 
     @staticmethod
     def of(snapshot: Snapshot, homes: Sequence[Home], hosts: Sequence[Target], access: Access) -> Survey:

@@ -36,24 +36,24 @@ def needed(snapshot: Snapshot, node_id: str) -> list[Service]:
 
 
 @contextmanager
-def running(engine: EngineApi, node_id: str, where: object, limit: Deadline) -> Iterator[None]:
+def running(engine: EngineApi, node_id: str, where: object, deadline: Deadline) -> Iterator[None]:
     """Keep the extra tasks running in the ``with`` block. Raises DrainTimeout before the block if one does not start."""
-    before = retry_until(partial(Snapshot.read, engine), limit)
+    before = retry_until(partial(Snapshot.read, engine), deadline)
     services = needed(before, node_id)
     try:
         for service in services:
-            retry_until(partial(_add, engine, service.id), limit)
+            retry_until(partial(_add, engine, service.id), deadline)
         if services:
-            _wait(engine, services, before, where, limit)
+            _wait(engine, services, before, where, deadline)
         yield
     finally:
         for service in before.services:
             if service in services or EXTRA_TASK in service.spec.labels:
                 with suppress(OperationError):  # The next `up` removes it.
-                    remove(engine, service.id, Deadline.after(MANAGER_TIMEOUT, limit.clock))
+                    remove(engine, service.id, Deadline.after(MANAGER_TIMEOUT, deadline.clock))
 
 
-def remove(engine: EngineApi, service_id: str, limit: Deadline) -> None:
+def remove(engine: EngineApi, service_id: str, deadline: Deadline) -> None:
     """Scale a service back, if it has an extra task. Raises NoManager, EngineError."""
 
     def attempt() -> None:
@@ -61,7 +61,7 @@ def remove(engine: EngineApi, service_id: str, limit: Deadline) -> None:
         if EXTRA_TASK in live.spec.labels:
             engine.service_update(live.id, live.version, without_temporary(live.spec).raw)
 
-    none_if_missing(partial(retry_until, attempt, limit))
+    none_if_missing(partial(retry_until, attempt, deadline))
 
 
 def _add(engine: EngineApi, service_id: str) -> None:
@@ -72,10 +72,10 @@ def _add(engine: EngineApi, service_id: str) -> None:
         engine.service_update(live.id, live.version, scaled.raw)
 
 
-def _wait(engine: EngineApi, services: list[Service], before: Snapshot, where: object, limit: Deadline) -> None:
+def _wait(engine: EngineApi, services: list[Service], before: Snapshot, where: object, deadline: Deadline) -> None:
     earlier = {task.id for task in before.tasks if task.has_ended}
     while True:
-        now = retry_until(partial(Snapshot.read, engine), limit)
+        now = retry_until(partial(Snapshot.read, engine), deadline)
         # Several extra tasks may not fit together. A service without room then waits for the node, as without one.
         statuses = {
             s.service_id: s for s in health.compute_statuses(now.services, now.tasks, now.nodes) if not s.unschedulable
@@ -86,7 +86,7 @@ def _wait(engine: EngineApi, services: list[Service], before: Snapshot, where: o
         for service in waiting:
             failed = [task for task in now.tasks_of(service) if task.has_failed and task.id not in earlier]
             misplaced = len(now.serving(service)) > without_temporary(service.spec).replicas
-            if limit.over or misplaced or len(failed) >= CRASH_LOOP_FAILURES:
+            if deadline.over or misplaced or len(failed) >= CRASH_LOOP_FAILURES:
                 reason = statuses[service.id].reason or next(
                     map(health.error_of, failed), "the scheduler chose the same node"
                 )
@@ -96,5 +96,5 @@ def _wait(engine: EngineApi, services: list[Service], before: Snapshot, where: o
                     cause=f"{service.name} does not start on another node: {reason}",
                     hint="The node was not drained. Fix the service or stop its stack, then run this command again.",
                 )
-        limit.clock.sleep(0.5)
-    limit.clock.sleep(DISCOVERY)
+        deadline.clock.sleep(0.5)
+    deadline.clock.sleep(DISCOVERY)

@@ -29,7 +29,7 @@ def settle(
     spec: ServiceSpec,
     hosts: Sequence[Target],
     proposed: Sequence[Home],
-    limit: Deadline,
+    deadline: Deadline,
 ) -> list[Home]:
     """Record the homes of a declared service's data, and return them. No task that runs with its data restarts.
 
@@ -38,8 +38,8 @@ def settle(
     """
     if not needing_home(spec):
         return []
-    with homes.locked(limit):
-        survey = Survey.read(engine, hosts, swarm.access, limit)
+    with homes.locked(deadline):
+        survey = Survey.read(engine, hosts, swarm.access, deadline)
         choice = in_live_swarm([spec], survey, proposed)
         if choice.conflicts:
             cause = "\n".join(conflict.describe() for conflict in choice.conflicts)
@@ -48,26 +48,26 @@ def settle(
         if any(home not in survey.homes for home in held) and _lacks_folder(spec, held[0].node, survey):
             # The tasks will fail. The user may create the folder on any node, which the next run then finds.
             held = [home for home in held if home in survey.homes]
-        homes.write(engine, held, hosts, limit)
-    _constrain(engine, spec.name, held, survey, limit)
+        homes.write(engine, held, hosts, deadline)
+    _constrain(engine, spec.name, held, survey, deadline)
     return held
 
 
-def hold(swarm: Swarm, engine: EngineApi, node: Node, target: Target, limit: Deadline) -> None:
+def hold(swarm: Swarm, engine: EngineApi, node: Node, target: Target, deadline: Deadline) -> None:
     """Give their homes to the Docker stacks' services on a node that is about to be drained. Raises SwarmError.
 
     Services that an earlier release deployed have none until their next deployment.
     """
-    specs = [service.spec for service in retry_until(engine.services, limit)]
+    specs = [service.spec for service in retry_until(engine.services, deadline)]
     specs = [s for s in specs if STACK in s.labels and needing_home(s) and not s.is_job]
     if not (specs := [spec for spec in specs if not homes.is_constrained(spec)]):
         return
-    with homes.locked(limit):
-        survey = Survey.read(engine, [target], swarm.access, limit)
+    with homes.locked(deadline):
+        survey = Survey.read(engine, [target], swarm.access, deadline)
         here = {placed.service for placed in survey.tasks if placed.current and placed.task.node_id == node.id}
         for name, held in in_live_swarm([spec for spec in specs if spec.name in here], survey).held.items():
-            homes.write(engine, held, [target], limit)
-            _constrain(engine, name, held, survey, limit)
+            homes.write(engine, held, [target], deadline)
+            _constrain(engine, name, held, survey, deadline)
 
 
 def in_live_swarm(specs: Sequence[ServiceSpec], survey: Survey, proposed: Sequence[Home] = ()) -> Choice:
@@ -77,14 +77,14 @@ def in_live_swarm(specs: Sequence[ServiceSpec], survey: Survey, proposed: Sequen
     return Choice(specs, allowed, survey.nodes, survey, proposed).decide()
 
 
-def in_force(engine: EngineApi, spec: ServiceSpec, limit: Deadline) -> list[Home]:
+def in_force(engine: EngineApi, spec: ServiceSpec, deadline: Deadline) -> list[Home]:
     """Return the homes that hold a live service, except those whose node has lost its label. Raises SwarmError."""
     if not homes.is_constrained(spec):
         return []
-    by_name = nodes.by_name(nodes.list_nodes(engine, limit))
+    by_name = nodes.by_name(nodes.list_nodes(engine, deadline))
     return [
         home
-        for home in homes.holding(spec, homes.read(engine, limit))
+        for home in homes.holding(spec, homes.read(engine, deadline))
         if home.moving_to or (home.node in by_name and home.label in by_name[home.node].labels)
     ]
 
@@ -94,8 +94,8 @@ def other_copies(swarm: Swarm, hosts: Sequence[Target]) -> dict[Home, list[str]]
 
     After the swarm was restored from a backup, such a copy may come from a later move, and then is the current one.
     """
-    limit = swarm.deadline(MANAGER_TIMEOUT)
-    survey = Survey.read(swarm.manager(limit).engine, hosts, swarm.access, limit)
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
+    survey = Survey.read(swarm.manager(deadline).engine, hosts, swarm.access, deadline)
     survey.hosts = hosts  # A restored swarm lists nodes as down until they have reconnected.
     wanted = {home: Mount.of_key(home.key) for home in survey.homes}
     survey.expected = [*wanted.values()]
@@ -109,7 +109,7 @@ def _lacks_folder(spec: ServiceSpec, node: str, survey: Survey) -> bool:
     return any(not found.exists for mount in folders for found in survey.locate(mount, [node]).values())
 
 
-def _constrain(engine: EngineApi, name: str, held: Sequence[Home], survey: Survey, limit: Deadline) -> None:
+def _constrain(engine: EngineApi, name: str, held: Sequence[Home], survey: Survey, deadline: Deadline) -> None:
     """Add the homes of the data that a live service already mounts to its constraints, and change nothing else.
 
     The engine keeps a task whose node meets the new constraints (swarmkit manager/orchestrator/task.go, IsTaskDirty).
@@ -125,4 +125,4 @@ def _constrain(engine: EngineApi, name: str, held: Sequence[Home], survey: Surve
             engine.service_update(live.id, live.version, wanted.raw)
 
     if held and name in survey.services:
-        none_if_missing(lambda: retry_until(attempt, limit))
+        none_if_missing(lambda: retry_until(attempt, deadline))

@@ -49,9 +49,9 @@ def prepare_restart(swarm: Swarm, names: Collection[str], hosts: Sequence[Target
 
     Return the data that each service's new tasks may lack nevertheless.
     """
-    limit = swarm.deadline(MANAGER_TIMEOUT)
-    engine = swarm.manager(limit).engine
-    survey = Survey.read(engine, hosts, swarm.access, limit)
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
+    engine = swarm.manager(deadline).engine
+    survey = Survey.read(engine, hosts, swarm.access, deadline)
     running = {name: survey.nodes_running(name) for name in names}
     used = [host for host in survey.hosts if any(host.node in on for on in running.values())]
     for host in used:

@@ -21,9 +21,9 @@ def remove(swarm: Swarm, owned: Mapping[str, str], kept: Iterable[str], hosts: S
     """
     if not owned:
         return []
-    limit = swarm.deadline(MANAGER_TIMEOUT)
-    manager = swarm.manager(limit).engine
-    services = retry_until(manager.services, limit)
+    deadline = swarm.deadline(MANAGER_TIMEOUT)
+    manager = swarm.manager(deadline).engine
+    services = retry_until(manager.services, deadline)
     kept = {*kept, *(name for service in services for name in volume_names.mounted_by(service.spec))}
 
     def clear(host: Target) -> bool:
@@ -42,9 +42,9 @@ def remove(swarm: Swarm, owned: Mapping[str, str], kept: Iterable[str], hosts: S
         return not volumes.remove(sorted(names), [host], access=swarm.access)
 
     unreachable = [host for host, answered in zip(hosts, map_parallel(clear, hosts), strict=True) if not answered]
-    limit, skipped = swarm.deadline(MANAGER_TIMEOUT), {host.node for host in unreachable}
+    deadline, skipped = swarm.deadline(MANAGER_TIMEOUT), {host.node for host in unreachable}
     deleted = [
-        home for home in homes.read(manager, limit) if home.key in owned.keys() - kept and home.node not in skipped
+        home for home in homes.read(manager, deadline) if home.key in owned.keys() - kept and home.node not in skipped
     ]
-    homes.write(manager, deleted, hosts, limit, remove=True)
+    homes.write(manager, deleted, hosts, deadline, remove=True)
     return unreachable

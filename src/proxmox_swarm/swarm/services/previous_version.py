@@ -38,17 +38,17 @@ def services(engine: EngineApi) -> list[Service]:
     return [_restored(engine, service) for service in engine.services()]
 
 
-def prepare_rollback(engine: EngineApi, service_id: str, limit: Deadline) -> None:
+def prepare_rollback(engine: EngineApi, service_id: str, deadline: Deadline) -> None:
     """Give the saved version back to the engine. This starts replacing tasks, so the rollback must follow at once."""
 
     def write(spec: ServiceSpec) -> None:
         if (live := engine.service(service_id)).spec != spec:
             engine.service_update(service_id, live.version, spec.raw)
 
-    service = retry_until(partial(engine.service, service_id), limit)
+    service = retry_until(partial(engine.service, service_id), deadline)
     if (saved := _restored(engine, service).previous_spec) and saved != service.previous_spec:
         for spec in (saved, without_temporary(service.spec)):
-            retry_until(partial(write, spec), limit)
+            retry_until(partial(write, spec), deadline)
 
 
 def remove_outdated(engine: EngineApi, live: Sequence[Service]) -> None:

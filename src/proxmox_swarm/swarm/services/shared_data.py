@@ -23,21 +23,21 @@ def is_shared(one: ServiceSpec, other: ServiceSpec) -> bool:
     return not _writable_data(mounts.of_service(one)).isdisjoint(_writable_data(mounts.of_service(other)))
 
 
-def wait_for_removed(engine: EngineApi, spec: ServiceSpec, limit: Deadline) -> None:
+def wait_for_removed(engine: EngineApi, spec: ServiceSpec, deadline: Deadline) -> None:
     """Wait until no task of a removed service writes to the data of ``spec``. Nodes that are down are ignored.
 
     Raises SwarmError at the deadline, EngineError.
     """
     data = _writable_data(mounts.of_service(spec))
-    while data and (nodes := retry_until(lambda: _nodes_still_writing(engine, data), limit)):
-        if limit.over:
+    while data and (nodes := retry_until(lambda: _nodes_still_writing(engine, data), deadline)):
+        if deadline.over:
             raise SwarmError(
                 f"deploying service {spec.name}",
                 target=engine.where,
                 cause=f"a container of a removed service is still writing to the same data on {', '.join(nodes)}",
                 hint="Run `up` again after that container has stopped; `docker ps` on that node shows it.",
             )
-        limit.clock.sleep(0.5)
+        deadline.clock.sleep(0.5)
 
 
 def _nodes_still_writing(engine: EngineApi, data: set[str]) -> list[str]:

@@ -187,8 +187,8 @@ def _other_managers(declared: Sequence[ExpectedNode], answers: Mapping[tuple[str
 
 
 def _read_lists(swarm: Swarm, deployed: Sequence[ExpectedService], hosts: Sequence[Target], *, spread: bool) -> _Lists:
-    limit = swarm.deadline(REPORT_TIMEOUT)
-    engine = swarm.manager(limit).engine
+    deadline = swarm.deadline(REPORT_TIMEOUT)
+    engine = swarm.manager(deadline).engine
 
     def attempt() -> _Lists:
         inspected, snapshot = engine.swarm_inspect(), Snapshot.read(engine)
@@ -208,7 +208,7 @@ def _read_lists(swarm: Swarm, deployed: Sequence[ExpectedService], hosts: Sequen
             engine,
         )
 
-    return retry_until(attempt, limit)
+    return retry_until(attempt, deadline)
 
 
 def _node_status(

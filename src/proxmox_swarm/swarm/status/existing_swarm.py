@@ -44,7 +44,7 @@ class FoundSwarm:
 
 def read_swarm(manager: Target, *, access: Access = SSH) -> FoundSwarm:
     """Read the swarm from a manager. Raises SwarmError if the node is not a manager, EngineError, HostError."""
-    limit = Deadline.after(READ_TIMEOUT, access.clock)
+    deadline = Deadline.after(READ_TIMEOUT, access.clock)
     engine = access.engine(manager)
     local = engine.info()
     if local.state != "active" or not local.control:
@@ -54,7 +54,7 @@ def read_swarm(manager: Target, *, access: Access = SSH) -> FoundSwarm:
             cause=f"the node is not a working manager: {local.state} {local.error}".strip(),
             hint=f"Use the address of a manager: {', '.join(local.managers) or '`docker info` on any node lists them'}.",
         )
-    swarm = retry_until(engine.swarm_inspect, limit)
+    swarm = retry_until(engine.swarm_inspect, deadline)
     found = [
         FoundNode(
             name=node.hostname,
@@ -70,7 +70,7 @@ def read_swarm(manager: Target, *, access: Access = SSH) -> FoundSwarm:
             engine_labels=node.engine_labels,
             drained_manually=manual_drain.reason_of(node) is not None,
         )
-        for node in retry_until(engine.nodes, limit)
+        for node in retry_until(engine.nodes, deadline)
     ]
     return FoundSwarm(
         cluster_id=swarm.id,

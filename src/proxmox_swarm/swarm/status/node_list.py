@@ -28,9 +28,9 @@ class NodeList:
 
 def read_node_list(swarm: Swarm, *, timeout: float = 10) -> NodeList:
     """Return the nodes, sorted by host name, from any working manager. Raises NoManager, EngineError."""
-    limit = swarm.deadline(timeout)
-    manager = swarm.manager(limit)
-    return NodeList.of(swarm.id, nodes.list_nodes(manager.engine, limit))
+    deadline = swarm.deadline(timeout)
+    manager = swarm.manager(deadline)
+    return NodeList.of(swarm.id, nodes.list_nodes(manager.engine, deadline))
 
 
 def unreachable_managers(swarm: Swarm) -> list[str]:

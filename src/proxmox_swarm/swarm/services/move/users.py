@@ -168,7 +168,7 @@ def wait(cluster: Cluster, services: Sequence[Service], node: str, timeout: floa
 
     ``Convergence`` cannot be used here: it judges a service's last update, which may have been rolled back long ago.
     """
-    limit, ids = cluster.swarm.deadline(timeout), {service.id for service in services}
+    deadline, ids = cluster.swarm.deadline(timeout), {service.id for service in services}
     earlier = {task.id for task in cluster.snapshot().tasks if task.has_ended}
     failures: dict[str, set[str]] = {service_id: set() for service_id in ids}
     steady = cluster.swarm.deadline(MONITOR + POLL)
@@ -181,9 +181,9 @@ def wait(cluster: Cluster, services: Sequence[Service], node: str, timeout: floa
         tasks = [t for t in now.tasks if not (node and t.is_running) or t.node_id == cluster.nodes[node].id]
         down = [status for status in health.compute_statuses(current, tasks, now.nodes) if not status.healthy]
         have_failed = all(len(failures[one.service_id]) >= (1 if one.stopped else CRASH_LOOP_FAILURES) for one in down)
-        if limit.over or (have_failed if down else steady.over):
+        if deadline.over or (have_failed if down else steady.over):
             return down
         if down:
             steady = cluster.swarm.deadline(MONITOR + POLL)
-        limit.clock.sleep(POLL)
+        deadline.clock.sleep(POLL)
     return []
