@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -20,6 +19,7 @@ from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.host.target import Target
 from tests import golden
 from tests.unit.host import declared_state
+from tests.unit.host.fake_host import FakeHost, Response
 
 #: Output of `apt-cache madison`, which lists the newest version first, from Docker's and the distribution's repositories.
 TRIXIE = """\
@@ -34,74 +34,61 @@ UBUNTU = {"ID": "ubuntu", "ID_LIKE": "debian", "VERSION_CODENAME": "noble"}
 PACKAGES = ["docker-ce", "docker-ce-cli", "containerd.io"]
 
 
-class Host:
-    """A machine's packages and services. ``fails`` maps a command prefix to its error output."""
+class InstallHost(FakeHost):
+    """A machine's packages and services."""
 
-    def __init__(self, root: Path) -> None:
-        self.root = root
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__(root, monkeypatch)
         self.mark = root / "unfinished"
-        self.commands: list[list[str]] = []
         self.installed = False
         self.state = "inactive"
         self.starts = True
         self.madison = TRIXIE
         self.release = DEBIAN
         self.owner = ""
-        self.fails: dict[str, str] = {}
         self.on_install: Callable[[], None] = lambda: None
+        self.programs |= {
+            "apt-get": self.apt_get,
+            "apt-cache": lambda *_: self.madison,
+            "dpkg-query": lambda *words: f"{words[-1]} 5:29.8.2-1",
+            "dpkg-query --search": lambda path, *_: self.owner and f"{self.owner}: {path}",
+            "systemctl is-active": lambda *_: (0 if self.state == "active" else 3, self.state, ""),
+            "systemctl start": self.start,
+            "systemctl restart": self.start,
+            "journalctl": "noise\nfailed to start daemon: unknown log driver\nExit",
+            "dockerd": "Docker version 29.8.2, build 1234567",
+        }
 
-    def run(self, argv: Any, **_: Any) -> subprocess.CompletedProcess[str]:
-        words = list(argv)
-        self.commands.append(words)
-        line = " ".join(words)
-        for start, stderr in self.fails.items():
-            if line.startswith(start):
-                return subprocess.CompletedProcess(words, 100, "", stderr)
-        out, code = "", 0
-        if words[0] == "apt-get" and "install" in words:
-            assert self.mark.exists(), "a kill during the installation must be seen"
-            self.on_install()
-            self.installed = True
-            self.state = "active" if self.starts else "failed"
-        elif words[:2] == ["dpkg-query", "--search"]:
-            out = f"{self.owner}: {words[2]}" if self.owner else ""
-        elif words[0] == "dpkg-query":
-            out = f"{words[-1]} 5:29.8.2-1"
-        elif words[0] == "apt-cache":
-            out = self.madison
-        elif words[:2] == ["systemctl", "is-active"]:
-            out, code = self.state, 0 if self.state == "active" else 3
-        elif words[:2] in (["systemctl", "start"], ["systemctl", "restart"]):
-            self.state = "active" if self.starts else "failed"
-        elif words[0] == "journalctl":
-            out = "noise\nfailed to start daemon: unknown log driver\nExit"
-        elif words[0].endswith("dockerd"):
-            out = "Docker version 29.8.2, build 1234567"
-        return subprocess.CompletedProcess(words, code, out, "")
+    def apt_get(self, *words: str) -> Response:
+        if "install" not in words:
+            return ""
+        assert self.mark.exists(), "a kill during the installation must be seen"
+        self.on_install()
+        self.installed = True
+        return self.start()
 
-    def lines(self, *starts: str) -> list[str]:
-        """The commands that begin with one of these words."""
-        return [" ".join(words) for words in self.commands if words[0] in starts]
+    def start(self, *_: str) -> Response:
+        self.state = "active" if self.starts else "failed"
+        return ""
 
     def install(self, version: str | None = None) -> dict[str, Any]:
         return docker_install.main({"version": version, "timeout": 5})
 
     def install_args(self) -> list[str]:
-        (words,) = [words for words in self.commands if words[0] == "apt-get" and "install" in words]
+        (words,) = [words for words in map(str.split, self.calls("apt-get")) if "install" in words]
         return words[words.index("install") + 1 :]
 
 
 @pytest.fixture
-def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
-    fake = Host(tmp_path)
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> InstallHost:
+    fake = InstallHost(tmp_path, monkeypatch)
     monkeypatch.setattr(docker_install, "UNFINISHED", fake.mark)
     monkeypatch.setattr(docker_install, "CLOUD_INIT", tmp_path / "none")
     monkeypatch.setattr(apt, "ETC", tmp_path / "apt")
     monkeypatch.setattr(packages, "release", lambda: fake.release)
-    monkeypatch.setattr(docker_install, "add_repository", lambda *_: fake.commands.append(["repository"]))
+    monkeypatch.setattr(docker_install, "add_repository", lambda *_: fake.commands.append("repository"))
     monkeypatch.setattr(docker_install, "dockerd", lambda: "/usr/bin/dockerd" if fake.installed else None)
     monkeypatch.setattr(docker_install, "is_responding", lambda: fake.state == "active")
-    monkeypatch.setattr(subprocess, "run", fake.run)
     return fake
 
 
@@ -116,47 +103,47 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     ],
 )
 def test_an_engine_version_selects_the_matching_package_version(
-    host: Host, release: dict[str, str], madison: str, version: str, package: str
+    host: InstallHost, release: dict[str, str], madison: str, version: str, package: str
 ) -> None:
     host.release, host.madison = release, madison
     host.install(version)
     requested = [word for word in host.install_args() if not word.startswith("-")]
     assert requested == [f"docker-ce={package}", f"docker-ce-cli={package}", "containerd.io"]
-    assert host.lines("apt-cache") == ["apt-cache madison docker-ce"]
+    assert host.calls("apt-cache") == ["apt-cache madison docker-ce"]
 
 
-def test_the_latest_version_is_installed_by_default(host: Host) -> None:
+def test_the_latest_version_is_installed_by_default(host: InstallHost) -> None:
     assert host.install() == {"version": "29.8.2"}
     assert [word for word in host.install_args() if not word.startswith("-")] == PACKAGES
-    assert not host.lines("apt-cache")
+    assert not host.calls("apt-cache")
 
 
-def test_the_repository_is_added_before_the_package_lookup(host: Host) -> None:
+def test_the_repository_is_added_before_the_package_lookup(host: InstallHost) -> None:
     host.install("29.8.2")
-    order = [words[0] if words[0] != "apt-get" else words[-1] for words in host.commands]
+    order = [words[0] if words[0] != "apt-get" else words[-1] for words in map(str.split, host.commands)]
     assert order.index("repository") < order.index("update") < order.index("apt-cache")
 
 
 @pytest.mark.parametrize("version", ["29.8", "29.8.3", "9.8.2"])
-def test_the_error_for_an_unavailable_version_lists_the_available_versions(host: Host, version: str) -> None:
+def test_the_error_for_an_unavailable_version_lists_the_available_versions(host: InstallHost, version: str) -> None:
     with golden.raises(SystemExit, f"docker-ce {version}", "trixie", "29.8.20, 29.8.2, 28.5.2"):
         host.install(version)
     assert not host.installed
 
 
-def test_the_docker_packages_are_held(host: Host) -> None:
+def test_the_docker_packages_are_held(host: InstallHost) -> None:
     host.install("29.8.2")
-    assert host.lines("apt-mark") == [f"apt-mark hold {' '.join(PACKAGES)}"]
+    assert host.calls("apt-mark") == [f"apt-mark hold {' '.join(PACKAGES)}"]
 
 
-def test_an_unsupported_distribution_is_refused_before_any_change(host: Host) -> None:
+def test_an_unsupported_distribution_is_refused_before_any_change(host: InstallHost) -> None:
     host.release = {"ID": "alpine"}
     with golden.raises(SystemExit, "9", "10", "alpine"):
         host.install()
     assert not host.commands and not host.mark.exists()
 
 
-def test_a_failed_engine_start_reports_the_reason(host: Host) -> None:
+def test_a_failed_engine_start_reports_the_reason(host: InstallHost) -> None:
     host.starts = False
     with pytest.raises(SystemExit) as raised:
         host.install()
@@ -166,7 +153,7 @@ def test_a_failed_engine_start_reports_the_reason(host: Host) -> None:
     assert host.mark.exists(), "the next run has to see that it is not done"
 
 
-def test_an_interrupted_installation_is_repeated(host: Host) -> None:
+def test_an_interrupted_installation_is_repeated(host: InstallHost) -> None:
     def kill() -> None:
         host.installed = True
         raise KeyboardInterrupt
@@ -174,32 +161,32 @@ def test_an_interrupted_installation_is_repeated(host: Host) -> None:
     host.on_install = kill
     with pytest.raises(KeyboardInterrupt):
         host.install("29.8.2")
-    assert host.mark.exists() and not host.lines("apt-mark")
+    assert host.mark.exists() and not host.calls("apt-mark")
     host.on_install, host.commands = lambda: None, []
     host.install("29.8.2")
-    assert host.lines("apt-mark") and not host.mark.exists()
-    assert "systemctl restart docker.service" in host.lines("systemctl"), "it may run with an earlier daemon.json"
+    assert host.calls("apt-mark") and not host.mark.exists()
+    assert "systemctl restart docker.service" in host.calls("systemctl"), "it may run with an earlier daemon.json"
 
 
-def test_an_engine_started_by_its_package_is_not_restarted(host: Host) -> None:
+def test_an_engine_started_by_its_package_is_not_restarted(host: InstallHost) -> None:
     host.install()
-    assert not [line for line in host.lines("systemctl") if "restart" in line]
+    assert not [line for line in host.calls("systemctl") if "restart" in line]
     assert not host.mark.exists()
 
 
-def test_packages_left_half_installed_are_finished_first(host: Host) -> None:
+def test_packages_left_half_installed_are_finished_first(host: InstallHost) -> None:
     host.mark.touch()
     host.install()
-    order = [" ".join(words) for words in host.commands]
+    order = host.commands
     finishing = order.index("dpkg --configure -a --force-confold")
     assert finishing < next(i for i, line in enumerate(order) if "install" in line.split())
     host.commands = []
     host.install()
-    assert not host.lines("dpkg"), "and else the package manager is not asked for it"
+    assert not host.calls("dpkg"), "and else the package manager is not asked for it"
 
 
-def test_an_apt_error_is_reported(host: Host) -> None:
-    host.fails = {"apt-get": "E: Unable to locate package"}
+def test_an_apt_error_is_reported(host: InstallHost) -> None:
+    host.programs["apt-get"] = (100, "", "E: Unable to locate package")
     with pytest.raises(SystemExit, match="E: Unable to locate package"):
         host.install()
 
@@ -215,93 +202,100 @@ def test_the_error_for_an_unreachable_repository_names_its_url(tmp_path: Path, m
 
 
 @pytest.fixture
-def running(host: Host) -> Host:
+def running(host: InstallHost) -> InstallHost:
     """A host that runs engine 29.8.2 from Docker's packages."""
     host.installed, host.state = True, "active"
     host.owner = "docker-ce"
     return host
 
 
-def step(host: Host, name: str, version: str, **kwargs: Any) -> Any:
+def step(host: InstallHost, name: str, version: str, **kwargs: Any) -> Any:
     return docker_install.main({"step": name, "version": version, "timeout": 5, **kwargs})
 
 
-def test_the_look_step_returns_the_installed_and_available_versions(running: Host) -> None:
+def test_the_look_step_returns_the_installed_and_available_versions(running: InstallHost) -> None:
     assert step(running, "look", "29.8.20") == {
         "version": "29.8.2",
         "package": ["docker-ce", "5:29.8.2-1"],
         "complete": True,
         "offered": ["29.8.20", "29.8.2", "28.5.2"],
     }
-    assert not running.mark.exists() and not [line for line in running.lines("apt-get") if "install" in line]
+    assert not running.mark.exists() and not [line for line in running.calls("apt-get") if "install" in line]
 
 
 @pytest.mark.parametrize(("owner", "version"), [("docker-ce", "29.8.2"), ("docker.io", "29.9.0"), ("", "29.9.0")])
-def test_the_mirror_is_not_queried_if_no_upgrade_applies(running: Host, owner: str, version: str) -> None:
+def test_the_mirror_is_not_queried_if_no_upgrade_applies(running: InstallHost, owner: str, version: str) -> None:
     running.owner = owner
     found = step(running, "look", version)
-    assert found["offered"] == [] and not running.lines("apt-get")
+    assert found["offered"] == [] and not running.calls("apt-get")
     assert found["package"] == ([owner, "5:29.8.2-1"] if owner else [])
 
 
-def test_the_look_step_returns_no_version_without_an_engine(host: Host) -> None:
+def test_the_look_step_returns_no_version_without_an_engine(host: InstallHost) -> None:
     host.mark.touch()
     assert step(host, "look", "29.8.2") == {"version": None, "package": [], "complete": False, "offered": []}
 
 
-def test_the_repository_is_added_only_if_the_image_has_none(running: Host) -> None:
+def test_the_repository_is_added_only_if_the_image_has_none(running: InstallHost) -> None:
     running.madison = ""
     step(running, "look", "29.9.0")
-    assert [words[0] for words in running.commands].count("repository") == 1
+    assert running.commands.count("repository") == 1
     running.madison, running.commands = TRIXIE, []
     step(running, "look", "29.9.0")
-    assert ["repository"] not in running.commands, "its own may be written otherwise, and apt takes no two"
+    assert "repository" not in running.commands, "its own may be written otherwise, and apt takes no two"
 
 
 @pytest.mark.parametrize(("owner", "written"), [("docker-ce", 1), ("docker.io", 0)])
-def test_only_dockers_own_packages_get_a_new_repository(running: Host, owner: str, written: int) -> None:
+def test_only_dockers_own_packages_get_a_new_repository(running: InstallHost, owner: str, written: int) -> None:
     running.owner = owner
     step(running, "repository", "29.8.2")
-    assert running.commands.count(["repository"]) == written and not running.lines("apt-get", "systemctl")
+    assert running.commands.count("repository") == written and not running.calls("apt-get", "systemctl")
 
 
-def test_packages_are_fetched_while_the_engine_runs(running: Host) -> None:
+def test_packages_are_fetched_while_the_engine_runs(running: InstallHost) -> None:
     running.mark.touch()  # the fake requires the marker for every `apt-get install`
     step(running, "fetch", "29.8.20")
-    (line,) = [line for line in running.lines("apt-get") if " install " in line]
+    (line,) = [line for line in running.calls("apt-get") if " install " in line]
     assert "--download-only" in line and "docker-ce=5:29.8.20-1" in line
-    assert not running.lines("systemctl")
+    assert not running.calls("systemctl")
 
 
-def test_a_locked_package_list_is_retried_until_the_timeout(running: Host, monkeypatch: pytest.MonkeyPatch) -> None:
-    running.fails = {"apt-get": "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt-get)"}
+def test_a_locked_package_list_is_retried_until_the_timeout(
+    running: InstallHost, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    running.programs["apt-get"] = (
+        100,
+        "",
+        "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt-get)",
+    )
     pauses: list[float] = []
 
     def pause(seconds: float) -> None:
         pauses.append(seconds)
-        running.fails = {} if len(pauses) == 2 else running.fails
+        if len(pauses) == 2:
+            running.programs["apt-get"] = running.apt_get
 
     monkeypatch.setattr(docker_install.time, "sleep", pause)
     assert step(running, "look", "29.8.20")["offered"] and pauses == [1, 1]
-    running.fails = {"apt-get": "E: Could not get lock /var/lib/apt/lists/lock"}
+    running.programs["apt-get"] = (100, "", "E: Could not get lock /var/lib/apt/lists/lock")
     with pytest.raises(SystemExit, match="Could not get lock"):
         docker_install.main({"step": "look", "version": "29.8.20", "timeout": -1})
 
 
-def test_an_engine_from_another_package_is_not_replaced(running: Host) -> None:
+def test_an_engine_from_another_package_is_not_replaced(running: InstallHost) -> None:
     running.owner = "docker.io"
     with golden.raises(SystemExit, "docker.io 5:29.8.2-1"):
         step(running, "fetch", "29.8.20")
-    assert not running.lines("apt-get")
+    assert not running.calls("apt-get")
 
 
-def test_fetched_packages_are_installed_without_network_access(running: Host) -> None:
+def test_fetched_packages_are_installed_without_network_access(running: InstallHost) -> None:
     step(running, "install", "29.8.20", fetched=True)
-    assert ["repository"] not in running.commands
-    (line,) = running.lines("apt-get")
+    assert "repository" not in running.commands
+    (line,) = running.calls("apt-get")
     assert "docker-ce=5:29.8.20-1" in line and "--force-confold" in line, "a question would end it half-way"
-    assert "systemctl restart docker.service" in running.lines("systemctl")
-    assert running.lines("apt-mark") and not running.mark.exists()
+    assert "systemctl restart docker.service" in running.calls("systemctl")
+    assert running.calls("apt-mark") and not running.mark.exists()
 
 
 def test_a_failed_upgrade_reports_the_node_the_cause_and_the_fix(monkeypatch: pytest.MonkeyPatch) -> None:

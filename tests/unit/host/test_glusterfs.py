@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
@@ -14,9 +13,10 @@ from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.remote.features import gluster_server, gluster_volume
-from proxmox_swarm.host.remote.shared import commands, packages, polling
+from proxmox_swarm.host.remote.shared import packages, polling
 from proxmox_swarm.host.target import Target
 from tests import golden
+from tests.unit.host.fake_host import FakeHost, Response
 
 SERVERS = {"infra-1": "10.0.12.40", "infra-2": "10.0.12.41", "infra-3": "10.0.12.42"}
 BRICKS = tuple(f"{address}:/data/shared/brick" for address in SERVERS.values())
@@ -24,34 +24,27 @@ VOLUME = glusterfs.Volume("shared", BRICKS, (*SERVERS.values(), "10.0.12.30"))
 TARGET = Target("infra-1", "10.0.4.40", "ops", "ssh-ed25519 AAAA")
 
 
-class Node:
-    """A fake systemd and glusterd. ``volume_exists`` is whether the other servers have the volume."""
+class GlusterHost(FakeHost):
+    """A host with glusterd. ``volume_exists`` is whether the other servers have the volume."""
 
-    def __init__(self, root: Path) -> None:
-        self.root, self.log = root, list[str]()
-        self.active, self.volume_exists = False, False
-        self.refusals = 0
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__(root, monkeypatch)
+        self.programs |= {"glusterd --version": "glusterfs 11.1", "gluster": self.gluster}
+        self.volume_exists, self.refusals, self.resets = False, 0, 0
         self.bricks: set[Path] = set()
         server = glusterfs.Server("infra-1", str(root / "data"), SERVERS, {"shared": str(root / "data/shared/brick")})
         self.args = glusterfs._args(server)
         self.args["files"] = {f"{root}{path}": text for path, text in self.args["files"].items()}
         self.brick = root / "data/shared/brick"
 
-    def run(self, *argv: str, timeout: float = 120) -> subprocess.CompletedProcess[str]:
-        code, out = 0, ""
-        if argv[:2] == ("glusterd", "--version"):
-            out = "glusterfs 11.1"
-        elif argv[0] == "systemctl":
-            if argv[1] in ("start", "stop", "disable"):
-                self.log.append(argv[1])
-                self.active = argv[1] == "start"
-            out = "active" if self.active else "inactive"
-        elif "reset-brick" in argv and argv[-1] == "force":
-            self.log.append("renew")
-            code, self.refusals = (1, self.refusals - 1) if self.refusals else (0, 0)
-            if not code:
-                self.bricks.add(self.brick)
-        return subprocess.CompletedProcess(argv, code, out, "Host not connected" if code else "")
+    def gluster(self, *words: str) -> Response:
+        if "reset-brick" in words and words[-1] == "force":
+            self.resets += 1
+            if self.refusals:
+                self.refusals -= 1
+                return 1, "", "Host not connected"
+            self.bricks.add(self.brick)
+        return ""
 
     def apply(self) -> list[str]:
         return list(gluster_server.main({**self.args, "action": "apply", "timeout": 1}))
@@ -61,24 +54,22 @@ class Node:
 
 
 @pytest.fixture
-def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    fake = Node(tmp_path)
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> GlusterHost:
+    fake = GlusterHost(tmp_path, monkeypatch)
     for name, value in {
-        "run": fake.run,
         "OTHERS": tmp_path / "var",
         "exists_on_peer": lambda *_: fake.volume_exists,
         "is_brick": fake.bricks.__contains__,
         "PEER_TIMEOUT": 0,
     }.items():
         monkeypatch.setattr(gluster_server, name, value)
-    monkeypatch.setattr(commands, "run", fake.run)
     monkeypatch.setattr(packages, "need", lambda *_: None)
     monkeypatch.setattr(polling.time, "sleep", lambda _: None)
     return fake
 
 
-def test_peers_are_configured_before_glusterd_starts(node: Node) -> None:
-    assert node.apply() == [] and node.log == ["stop", "start"]
+def test_peers_are_configured_before_glusterd_starts(node: GlusterHost) -> None:
+    assert node.apply() == [] and node.unit_actions == ["stop", "start"] and not node.resets
     state = node.root / "data/glusterd"
     assert (state / "glusterd.info").read_text() == f"UUID={glusterfs.identity('infra-1')}\noperating-version=110000\n"
     peers = {file.name: file.read_text() for file in (state / "peers").iterdir()}
@@ -91,24 +82,24 @@ def test_peers_are_configured_before_glusterd_starts(node: Node) -> None:
     assert f"working-directory {state}\n" in (node.root / glusterfs.SETUP[1:]).read_text()
 
 
-def test_an_unchanged_server_is_not_restarted_and_a_manual_edit_is_detected(node: Node) -> None:
+def test_an_unchanged_server_is_not_restarted_and_a_manual_edit_is_detected(node: GlusterHost) -> None:
     node.apply()
     node.bricks.add(node.brick)
-    node.log.clear()
+    node.commands.clear()
     node.apply()
-    assert node.log == ["start"] and node.is_applied()
+    assert node.unit_actions == ["start"] and not node.resets and node.is_applied()
     info = node.root / "data/glusterd/glusterd.info"
     info.write_text(info.read_text().replace("UUID=", "UUID=0"))
     assert not node.is_applied()
 
 
-def test_only_a_lost_brick_is_reset(node: Node) -> None:
+def test_only_a_lost_brick_is_reset(node: GlusterHost) -> None:
     node.volume_exists = True
-    assert node.apply() == ["shared"] and node.log.count("renew") == 1
-    assert node.apply() == [] and node.log.count("renew") == 1
+    assert node.apply() == ["shared"] and node.resets == 1
+    assert node.apply() == [] and node.resets == 1
 
 
-def test_a_brick_is_not_healthy_until_its_reset_succeeds(node: Node) -> None:
+def test_a_brick_is_not_healthy_until_its_reset_succeeds(node: GlusterHost) -> None:
     node.volume_exists, node.refusals = True, 2
     with golden.raises(SystemExit, "Host not connected"):
         node.apply()
@@ -119,7 +110,7 @@ def test_a_brick_is_not_healthy_until_its_reset_succeeds(node: Node) -> None:
     assert node.apply() == ["shared"] and node.is_applied()
 
 
-def test_unmanaged_files_and_volumes_are_refused(node: Node) -> None:
+def test_unmanaged_files_and_volumes_are_refused(node: GlusterHost) -> None:
     node.volume_exists = True
     node.brick.mkdir(parents=True)
     (node.brick / "letter").touch()
@@ -131,7 +122,7 @@ def test_unmanaged_files_and_volumes_are_refused(node: Node) -> None:
         gluster_server.main(other)
 
 
-def test_remove_stops_the_server_and_keeps_the_bricks(node: Node) -> None:
+def test_remove_stops_the_server_and_keeps_the_bricks(node: GlusterHost) -> None:
     node.apply()
     (node.brick / "page").touch()
     gluster_server.main({**node.args, "action": "remove"})

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,8 +9,9 @@ import pytest
 
 from proxmox_swarm.host.features import ldap
 from proxmox_swarm.host.remote.features import ldap as remote
-from proxmox_swarm.host.remote.shared import commands, manager, packages
+from proxmox_swarm.host.remote.shared import packages
 from tests import golden
+from tests.unit.host.fake_host import FakeHost
 
 DIRECTORY = ldap.Directory(
     uris=["ldaps://ldap-1.example.org", "ldaps://ldap-2.example.org:1636"],
@@ -108,38 +108,15 @@ def test_local_accounts_come_first_in_nsswitch() -> None:
     assert remote.with_sss(fixed) == fixed
 
 
-class Node:
-    """A node with SSSD. ``finds_groups`` is whether group lookups in the directory succeed."""
-
-    def __init__(self) -> None:
-        self.commands: list[str] = []
-        self.finds_groups = True
-
-    def run(self, *argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-        """Simulate the system commands that the program runs."""
-        self.commands.append(" ".join(argv))
-        code = 2 if argv[0] == "getent" and not self.finds_groups else 0
-        return subprocess.CompletedProcess(argv, code, "active" if "is-active" in argv else "", "")
-
-
 @pytest.fixture
-def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    fake = Node()
-    (tmp_path / "nsswitch.conf").write_text(remote.with_sss(NSSWITCH))
-    for name, value in {
-        "CONFIG": tmp_path / "sssd.conf",
-        "NSSWITCH": tmp_path / "nsswitch.conf",
-        "PROFILES": tmp_path,
-        "INSTALLED": tmp_path / "packages",
-        "STATE": tmp_path / "sss",
-        "GROUP_TIMEOUT": 0,
-        "run": fake.run,
-        "pam_uses_sssd": lambda: True,
-    }.items():
-        monkeypatch.setattr(remote, name, value)
-    monkeypatch.setattr(commands, "run", fake.run)
-    monkeypatch.setattr(manager, "run", fake.run)
-    monkeypatch.setattr(packages, "release", lambda: {"ID": "debian"})
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeHost:
+    fake = FakeHost(tmp_path, monkeypatch)
+    fake.programs["systemctl is-active"] = "active"
+    fake.patch(remote, CONFIG=tmp_path / "sssd.conf", NSSWITCH=tmp_path / "nsswitch.conf", PROFILES=tmp_path)
+    fake.patch(remote, INSTALLED=tmp_path / "packages", STATE=tmp_path / "sss")
+    fake.patch(remote, GROUP_TIMEOUT=0, pam_uses_sssd=lambda: True)
+    fake.patch(packages, release=lambda: {"ID": "debian"})
+    remote.NSSWITCH.write_text(remote.with_sss(NSSWITCH))
     return fake
 
 
@@ -147,7 +124,7 @@ def apply_args(text: str) -> dict[str, object]:
     return {"action": "apply", "files": {str(remote.CONFIG): [text, 0o600]}, "groups": ["admins"]}
 
 
-def test_sssd_is_not_restarted_without_a_change(node: Node) -> None:
+def test_sssd_is_not_restarted_without_a_change(node: FakeHost) -> None:
     assert remote.main(apply_args(SSSD)) == []
     assert "systemctl enable --now sssd.service" in node.commands
     node.commands.clear()
@@ -155,7 +132,7 @@ def test_sssd_is_not_restarted_without_a_change(node: Node) -> None:
     assert node.commands == ["systemctl is-active sssd.service"]
 
 
-def test_a_world_readable_sssd_conf_is_detected_and_fixed(node: Node) -> None:
+def test_a_world_readable_sssd_conf_is_detected_and_fixed(node: FakeHost) -> None:
     remote.main(apply_args(SSSD))
     remote.CONFIG.chmod(0o644)
     assert remote.main({**apply_args(SSSD), "action": "check"}) == [str(remote.CONFIG)]
@@ -163,15 +140,15 @@ def test_a_world_readable_sssd_conf_is_detected_and_fixed(node: Node) -> None:
     assert remote.CONFIG.stat().st_mode & 0o777 == 0o600
 
 
-def test_the_configuration_is_rolled_back_if_sssd_finds_no_group(node: Node) -> None:
+def test_the_configuration_is_rolled_back_if_sssd_finds_no_group(node: FakeHost) -> None:
     remote.main(apply_args(SSSD))
-    node.finds_groups = False
+    node.programs["getent"] = (2, "", "")
     with golden.raises(SystemExit, "SSSD", "admins"):
         remote.main(apply_args(SSSD.replace("dc=org", "dc=com")))
     assert remote.CONFIG.read_text() == SSSD and remote.CONFIG.stat().st_mode & 0o777 == 0o600
 
 
-def test_the_credential_cache_is_cleared_only_when_the_directory_changes(node: Node) -> None:
+def test_the_credential_cache_is_cleared_only_when_the_directory_changes(node: FakeHost) -> None:
     remote.main(apply_args(SSSD))
     cache = remote.STATE / "db" / "cache_ldap.ldb"
     cache.parent.mkdir(parents=True)
@@ -182,7 +159,7 @@ def test_the_credential_cache_is_cleared_only_when_the_directory_changes(node: N
     assert not cache.exists()
 
 
-def test_an_unmanaged_sssd_is_not_changed(node: Node) -> None:
+def test_an_unmanaged_sssd_is_not_changed(node: FakeHost) -> None:
     remote.CONFIG.write_text("[sssd]\n")
     with golden.raises(SystemExit):
         remote.main({"action": "install", "files": {}, "timeout": 1})
@@ -190,7 +167,7 @@ def test_an_unmanaged_sssd_is_not_changed(node: Node) -> None:
     assert remote.CONFIG.read_text() == "[sssd]\n" and node.commands == []
 
 
-def test_remove_purges_the_installed_packages(node: Node) -> None:
+def test_remove_purges_the_installed_packages(node: FakeHost) -> None:
     remote.main(apply_args(SSSD))
     remote.INSTALLED.write_text("sssd-ldap\nsssd-common\n")
     remote.main({"action": "remove", "files": {str(remote.CONFIG): [None, 0]}, "timeout": 1})

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import socket
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -13,24 +12,33 @@ import pytest
 from proxmox_swarm.host.features import mount as host_mount
 from proxmox_swarm.host.features.mount import Mount, units
 from proxmox_swarm.host.remote.features import mount as remote
-from proxmox_swarm.host.remote.shared import commands, packages
+from proxmox_swarm.host.remote.shared import packages
 from tests import golden
+from tests.unit.host.fake_host import FakeHost, Response
 
 MEDIA = "nas:/export/media"
 #: A placeholder connection. `Node.run_feature` ignores it.
 CONN: Any = None
 
 
-class Node:
+class MountHost(FakeHost):
     """A fake systemd, kernel and engine. ``mount_error`` is the mount unit's result, or "" on success."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__(root, monkeypatch)
         self.units, self.processes, self.keys = root / "units", root / "proc", root / "keys"
         self.path = str(root / "media")
         self.mounts: dict[str, str] = {}
         self.mount_error, self.containers = "", list[dict[str, Any]]()
         self.journal = "mount.nfs: access denied by server"
-        self.log: list[str] = []
+        self.programs |= {
+            "systemd-escape": lambda *words: "media." + words[1].rpartition("=")[2],
+            "docker": lambda verb, *_: "c1 c2" if verb == "ps" and self.containers else json.dumps(self.containers),
+            "journalctl": lambda *_: self.journal,
+            "systemctl is-active": "active",
+            "systemctl show": lambda *_: f"{self.mount_error}\n0123456789abcdef",
+        }
+        self.log: list[str] = []  # the systemctl commands that change something
         self.installed: list[tuple[object, ...]] = []
         self.units.mkdir()
         self.process(1, self.path)
@@ -56,34 +64,23 @@ class Node:
         ]
         (self.processes / "1/mountinfo").write_text("".join(f"{row}\n" for row in rows))
 
-    def run(self, *argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-        code, out = 0, ""
-        if argv[0] == "systemd-escape":
-            out = "media." + argv[2].rpartition("=")[2]
-        elif argv[0] == "/usr/bin/docker":
-            out = "c1 c2" if argv[1] == "ps" and self.containers else json.dumps(self.containers)
-        elif argv[0] == "journalctl":
-            out = self.journal
-        elif argv[0] == "systemctl":
-            code, out = self.systemctl(argv[1], *argv[2:])
+    def respond(self, *words: str) -> Response:
+        response = super().respond(*words)
         self.write_mountinfo()
-        return subprocess.CompletedProcess(argv, code, out, "")
+        return response
 
     def run_feature(self, _conn: Any, name: str, action: str, args: dict[str, Any], **_: Any) -> dict[str, Any]:
         """Pass the arguments through JSON, as on a real node."""
         assert name == "mount"
         return remote.main(json.loads(json.dumps({**args, "action": action})))
 
-    def systemctl(self, verb: str, *names: str) -> tuple[int, str]:
+    def systemctl(self, *words: str) -> Response:
+        verb, names = words[0], words[1:]
         links = [
             self.units / kind / "media.automount" for kind in ("docker.service.requires", "remote-fs.target.wants")
         ]
-        if verb == "is-active":
-            return 0, "active"
         if verb == "is-enabled":
-            return 0 if all(link.is_symlink() for link in links) else 1, ""
-        if verb == "show":
-            return 0, f"{self.mount_error}\n0123456789abcdef"
+            return 0 if all(link.is_symlink() for link in links) else 1, "", ""
         self.log.append(" ".join((verb, *names)))
         if verb == "enable":
             for link in links:
@@ -98,13 +95,13 @@ class Node:
             Path(self.path).mkdir(exist_ok=True)
             self.mounts["autofs"] = "systemd-1"
         elif verb == "start" and self.mount_error:
-            return 1, ""
+            return 1, "", ""
         elif verb == "start":
             source_line = next(
                 line for line in (self.units / "media.mount").read_text().splitlines() if line.startswith("What=")
             )
             self.mounts["nfs4"] = source_line.removeprefix("What=").replace("%%", "%").replace(" ", "\\040")
-        return 0, ""
+        return ""
 
     def apply(self, source: str = MEDIA, kind: str = "nfs", **fields: Any) -> str:
         return host_mount.apply(CONN, Mount(source, self.path, kind, **fields), install_timeout=5)
@@ -117,12 +114,9 @@ class Node:
 
 
 @pytest.fixture
-def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    fake = Node(tmp_path)
-    overrides = {"UNITS": fake.units, "PROCESSES": fake.processes, "BUSY_TIMEOUT": 0.0, "LOCK": tmp_path / "lock"}
-    for name, value in {**overrides, "run": fake.run}.items():
-        monkeypatch.setattr(remote, name, value)
-    monkeypatch.setattr(commands, "run", fake.run)
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> MountHost:
+    fake = MountHost(tmp_path, monkeypatch)
+    fake.patch(remote, UNITS=fake.units, PROCESSES=fake.processes, BUSY_TIMEOUT=0.0, LOCK=tmp_path / "lock")
     monkeypatch.setattr(packages, "need", lambda *args: fake.installed.append(args[:3]))
     monkeypatch.setattr(host_mount, "run_feature", fake.run_feature)
     monkeypatch.setattr(host_mount, "KEYS", str(fake.keys))
@@ -167,7 +161,7 @@ RequiredBy=docker.service
     }
 
 
-def test_apply_creates_an_automount_and_is_idempotent(node: Node) -> None:
+def test_apply_creates_an_automount_and_is_idempotent(node: MountHost) -> None:
     assert node.apply() == "" and node.is_applied() and not node.is_applied("other:/media")
     assert node.mounts == {"autofs": "systemd-1", "nfs4": MEDIA}
     node.log.clear()
@@ -175,12 +169,12 @@ def test_apply_creates_an_automount_and_is_idempotent(node: Node) -> None:
     assert node.log == ["reset-failed media.mount", "start media.mount"]
 
 
-def test_a_source_with_spaces_shows_no_drift(node: Node) -> None:
+def test_a_source_with_spaces_shows_no_drift(node: MountHost) -> None:
     node.apply("nas:/family photos 100%")
     assert node.is_applied("nas:/family photos 100%")
 
 
-def test_an_offline_server_is_tolerated_and_a_refused_mount_is_an_error(node: Node) -> None:
+def test_an_offline_server_is_tolerated_and_a_refused_mount_is_an_error(node: MountHost) -> None:
     node.mount_error = "timeout"
     assert "access denied" in node.apply()
     assert node.is_applied(), "whoever looks into the folder tries again"
@@ -192,7 +186,7 @@ def test_an_offline_server_is_tolerated_and_a_refused_mount_is_an_error(node: No
 
 
 def test_a_glusterfs_or_ceph_mount_failure_is_an_error_only_if_a_server_is_reachable(
-    node: Node, monkeypatch: pytest.MonkeyPatch
+    node: MountHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     probed, online = list[tuple[str, int]](), {"g3"}
 
@@ -218,7 +212,7 @@ def test_a_glusterfs_or_ceph_mount_failure_is_an_error_only_if_a_server_is_reach
     assert node.is_applied(**volume) and node.installed[0] == ("mount.glusterfs", {"deb": "glusterfs-client"}, 5)
 
 
-def test_a_mount_error_omits_unrelated_keyring_warnings(node: Node) -> None:
+def test_a_mount_error_omits_unrelated_keyring_warnings(node: MountHost) -> None:
     noise = "auth: unable to find a keyring on /etc/ceph/keyring"
     fs: dict[str, Any] = {"source": "10.0.0.1:/", "kind": "ceph", "client": "swarm", "key": "one"}
     node.mount_error, node.journal = "timeout", noise
@@ -229,7 +223,7 @@ def test_a_mount_error_omits_unrelated_keyring_warnings(node: Node) -> None:
         node.apply(**fs)
 
 
-def test_a_key_is_in_a_file_that_only_root_reads(node: Node) -> None:
+def test_a_key_is_in_a_file_that_only_root_reads(node: MountHost) -> None:
     fs: dict[str, Any] = {"source": "10.0.0.1,10.0.0.2:/", "kind": "ceph", "client": "swarm"}
     node.apply(**fs, key="one==", options="noatime")
     [file] = node.keys.iterdir()
@@ -249,7 +243,7 @@ def test_a_key_is_in_a_file_that_only_root_reads(node: Node) -> None:
     assert not node.keys.exists()
 
 
-def test_a_failed_change_is_rolled_back(node: Node) -> None:
+def test_a_failed_change_is_rolled_back(node: MountHost) -> None:
     node.apply()
     node.mount_error = "exit-code"
     with pytest.raises(SystemExit, match="access denied"):
@@ -258,7 +252,7 @@ def test_a_failed_change_is_rolled_back(node: Node) -> None:
     assert node.is_applied() and node.apply() == ""
 
 
-def test_a_non_empty_mount_point_is_refused(node: Node) -> None:
+def test_a_non_empty_mount_point_is_refused(node: MountHost) -> None:
     Path(node.path).mkdir()
     (Path(node.path) / "film").touch()
     with golden.raises(SystemExit, "film"):
@@ -266,7 +260,7 @@ def test_a_non_empty_mount_point_is_refused(node: Node) -> None:
     assert node.log == []
 
 
-def test_a_manual_mount_is_adopted_only_if_its_source_matches(node: Node) -> None:
+def test_a_manual_mount_is_adopted_only_if_its_source_matches(node: MountHost) -> None:
     node.mounts["nfs4"] = "old:/media"
     node.write_mountinfo()
     with golden.raises(SystemExit, "old:/media"):
@@ -280,7 +274,7 @@ def test_a_manual_mount_is_adopted_only_if_its_source_matches(node: Node) -> Non
         node.apply("nas:/other")
 
 
-def test_a_busy_mount_is_kept_and_the_error_names_its_users(node: Node) -> None:
+def test_a_busy_mount_is_kept_and_the_error_names_its_users(node: MountHost) -> None:
     node.apply()
     labels = {"com.docker.swarm.service.name": "shop_web"}
     mounts = [{"Type": "bind", "Source": f"{node.path}/films"}]
@@ -296,7 +290,7 @@ def test_a_busy_mount_is_kept_and_the_error_names_its_users(node: Node) -> None:
     assert node.is_applied()
 
 
-def test_remove_deletes_the_units_and_the_mount_point(node: Node) -> None:
+def test_remove_deletes_the_units_and_the_mount_point(node: MountHost) -> None:
     node.apply()
     node.remove()
     assert node.mounts == {} and [file for file in node.units.rglob("*") if file.is_file()] == []
@@ -304,7 +298,7 @@ def test_remove_deletes_the_units_and_the_mount_point(node: Node) -> None:
     node.remove()
 
 
-def test_remove_keeps_an_unmanaged_mount(node: Node) -> None:
+def test_remove_keeps_an_unmanaged_mount(node: MountHost) -> None:
     node.mounts["nfs4"] = MEDIA
     node.write_mountinfo()
     node.remove()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -12,11 +11,11 @@ from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import firewall
 from proxmox_swarm.host.features.firewall_rules import rules
 from proxmox_swarm.host.remote.features import firewall as remote
-from proxmox_swarm.host.remote.shared import commands
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.settings.schema import Firewall
 from tests import golden
+from tests.unit.host.fake_host import FakeHost
 
 DECLARED = {
     "allow": [{"ports": [80, "53/udp"]}, {"ports": [9443], "from": ["192.168.0.0/16", "2001:db8::7"]}],
@@ -113,27 +112,10 @@ def test_rules_that_block_ssh_are_rolled_back(node: Node, monkeypatch: pytest.Mo
     assert node.actions == ["try", "undo"]
 
 
-class System:
-    """Fakes of the system commands that the remote program calls."""
-
-    def __init__(self) -> None:
-        self.commands: list[str] = []
-        self.failing = ""
-        self.interface = "ens18"
-
-    def run(self, *argv: str) -> subprocess.CompletedProcess[str]:
-        command = " ".join(Path(word).name if word.startswith("/") else word for word in argv)
-        self.commands.append(command)
-        listed = f'[{{"ifname": "{self.interface}", "addr_info": [{{"local": "10.0.4.30"}}]}}]'
-        failed = bool(self.failing) and command.startswith(self.failing)
-        return subprocess.CompletedProcess(argv, int(failed), listed if argv[0] == "ip" else "", "no such match\n")
-
-
 @pytest.fixture
-def system(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> System:
-    fake = System()
-    monkeypatch.setattr(commands, "run", fake.run)
-    monkeypatch.setattr(remote, "run", fake.run)
+def system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeHost:
+    fake = FakeHost(tmp_path, monkeypatch)
+    fake.set_address("ens18", "10.0.4.30")
     for name, file in (("LOADER", "load"), ("RULES", "kept"), ("TRIAL", "trial"), ("UNIT", "boot.service")):
         monkeypatch.setattr(remote, name, tmp_path / file)
     return fake
@@ -142,34 +124,34 @@ def system(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> System:
 TRY = {"action": "try", "rules": RULES, "loader": "#!/bin/sh\n", "address": "10.0.4.30", "timeout": 60}
 
 
-def test_the_rollback_timer_starts_before_the_trial_rules_are_loaded(system: System) -> None:
+def test_the_rollback_timer_starts_before_the_trial_rules_are_loaded(system: FakeHost) -> None:
     remote.main(TRY)
     timer, trial = system.commands[-2:]
     assert "--on-active=60" in timer and timer.endswith("load kept") and trial == "load trial"
     assert not remote.RULES.exists(), "nothing is kept yet"
 
 
-def test_rules_that_the_kernel_rejects_are_rolled_back(system: System) -> None:
-    system.failing = "load trial"
+def test_rules_that_the_kernel_rejects_are_rolled_back(system: FakeHost) -> None:
+    system.programs["load trial"] = (1, "", "no such match\n")
     with golden.raises(SystemExit, "no such match"):
         remote.main(TRY)
     assert system.commands[-2:] == ["systemctl stop proxmox-swarm-firewall-undo.timer", "load kept"]
 
 
-def test_no_rules_are_loaded_if_the_rollback_timer_fails(system: System) -> None:
-    system.failing = "systemd-run"
+def test_no_rules_are_loaded_if_the_rollback_timer_fails(system: FakeHost) -> None:
+    system.programs["systemd-run"] = (1, "", "no such match\n")
     with golden.raises(SystemExit):
         remote.main(TRY)
     assert "load trial" not in system.commands
 
 
-def test_a_node_interface_named_like_a_docker_bridge_is_refused(system: System) -> None:
-    system.interface = "br-lan"
+def test_a_node_interface_named_like_a_docker_bridge_is_refused(system: FakeHost) -> None:
+    system.set_address("br-lan", "10.0.4.30")
     with pytest.raises(SystemExit, match="br-lan"):
         remote.main(TRY)
 
 
-def test_applied_rules_are_enabled_at_boot_and_remove_deletes_all_files(system: System, tmp_path: Path) -> None:
+def test_applied_rules_are_enabled_at_boot_and_remove_deletes_all_files(system: FakeHost, tmp_path: Path) -> None:
     remote.main(TRY)
     remote.main({"action": "apply", "unit": "[Unit]\n"})
     assert remote.read_rules(remote.RULES) == RULES and "systemctl enable boot.service" in system.commands
@@ -177,16 +159,12 @@ def test_applied_rules_are_enabled_at_boot_and_remove_deletes_all_files(system: 
     assert "load kept" in system.commands and list(tmp_path.iterdir()) == []
 
 
-def test_check_detects_drift_in_the_saved_and_the_loaded_rules(system: System, monkeypatch: Any) -> None:
+def test_check_detects_drift_in_the_saved_and_the_loaded_rules(system: FakeHost) -> None:
     remote.main(TRY)
     remote.main({"action": "apply", "unit": "[Unit]\n"})
     check_args = {"action": "check", "rules": RULES}
     assert remote.main(check_args) == []
     assert remote.main({**check_args, "rules": {"iptables": "other"}}) == ["rules"]
-
-    def run(*argv: str) -> subprocess.CompletedProcess[str]:
-        output = "-A PREROUTING -j PROXMOX-SWARM\n" if argv[0] == "unshare" else ":PREROUTING ACCEPT [5:300]\n"
-        return subprocess.CompletedProcess(argv, 0, output, "")
-
-    monkeypatch.setattr(remote, "run", run)
+    system.programs["unshare"] = "-A PREROUTING -j PROXMOX-SWARM\n"
+    system.programs["sh"] = ":PREROUTING ACCEPT [5:300]\n"
     assert remote.main(check_args) == ["rules"], "flushed by hand"

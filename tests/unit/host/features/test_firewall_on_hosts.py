@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from types import SimpleNamespace
 
 import pytest
 
 from proxmox_swarm.host.features import firewall
 from proxmox_swarm.host.remote.features import firewall as remote
-from proxmox_swarm.host.remote.shared import commands
+from tests.unit.host.fake_host import FakeHost
 
 # In the format of `ss -Hlntup` (iproute2 6.1).
 SS = """\
@@ -28,7 +27,7 @@ def container(name, address, port, labels=None):
 
 
 @pytest.fixture
-def engine(monkeypatch):
+def engine(tmp_path, monkeypatch):
     objects = {
         "container": [
             container("camera", "::", "8080"),
@@ -37,13 +36,8 @@ def engine(monkeypatch):
         ],
         "network": [{"Name": "bridge", "Options": {"com.docker.network.bridge.name": "docker0"}}, {"Name": "none"}],
     }
-
-    def run(*argv, **_):
-        output = SS if argv[0] == "ss" else "id" if argv[2] == "ls" else json.dumps(objects[argv[1]])
-        return subprocess.CompletedProcess(argv, 0, output, "")
-
-    monkeypatch.setattr(commands, "run", run)
-    monkeypatch.setattr(remote, "run", run)
+    host = FakeHost(tmp_path, monkeypatch)
+    host.programs |= {"ss": SS, "docker": lambda kind, verb, *_: "id" if verb == "ls" else json.dumps(objects[kind])}
     monkeypatch.setattr(firewall, "run_feature", lambda _, __, action, *a, **k: remote.main({"action": action}))
     return objects
 

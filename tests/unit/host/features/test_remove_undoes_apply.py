@@ -5,9 +5,7 @@ from __future__ import annotations
 import importlib
 import json
 import shutil
-import subprocess
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -16,6 +14,7 @@ from proxmox_swarm.host.features import firewall, glusterfs, ldap, mount, virtua
 from proxmox_swarm.host.remote.shared import commands, engine, packages, undo
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target
+from tests.unit.host.fake_host import FakeHost, operands
 
 ADDRESS = "10.0.4.30"
 SSH = Connection(Target("app-1", ADDRESS, "ops", "ssh-ed25519 AAAA"))
@@ -24,14 +23,13 @@ PROGRAMS |= {"glusterd": "glusterfs-server"}
 NSSWITCH = "passwd: files systemd  # ours\ngroup: files systemd\nshadow: files\n"
 
 
-class Node:
+class DebianHost(FakeHost):
     """A Debian node in a folder. It answers the commands of the real remote programs."""
 
-    def __init__(self, root):
-        self.root, self.units = root, root / "etc/systemd/system"
-        self.packages, self.enabled, self.active, self.rules = {"libc6"}, set(), set(), {}
-        #: Units that have hit systemd's start limit. It refuses to start them until `reset-failed` (systemd.unit(5)).
-        self.limited = set()
+    def __init__(self, root, monkeypatch):
+        super().__init__(root, monkeypatch)
+        self.units, self.packages, self.rules = root / "etc/systemd/system", {"libc6"}, {}
+        self.set_address("eth0", ADDRESS)
         folders = "etc/systemd/system etc/sudoers.d etc/pam.d usr/local/lib usr/share/pam-configs"
         for folder in f"{folders} var/lib run mnt proc/self/ns".split():
             (root / folder).mkdir(parents=True)
@@ -45,14 +43,9 @@ class Node:
         files.pop(f"{self.root}/run/proxmox-swarm-mount.lock", None)
         return files, set(self.packages), set(self.enabled), set(self.active), dict(self.rules)
 
-    def run(self, argv, **_):
-        program, *words = argv
-        names, out = [word for word in words if not word.startswith("-")], ""
-        if program == "systemctl":
-            return subprocess.CompletedProcess(argv, *self.systemctl(names[0], names[1:], "--now" in words), "")
-        if program == "ip":
-            out = json.dumps([{"ifname": "eth0", "addr_info": [{"local": ADDRESS}]}])
-        elif program == "systemd-escape":
+    def respond(self, program, *words):
+        names, out = operands(words), ""
+        if program == "systemd-escape":
             out = f"{Path(names[0]).name}.{words[1].rpartition('=')[2]}"
         elif program == "apt-get" and names[0] == "install":
             new = {*names[1:], f"lib{names[1]}", names[1].replace("-server", "-client")} - self.packages
@@ -64,27 +57,19 @@ class Node:
             for name in ("auth", "account", "session"):
                 file = self.root / f"etc/pam.d/common-{name}"
                 file.write_text("pam_sss.so pam_mkhomedir.so\n") if "--enable" in words else file.unlink()
-        elif program.endswith("/firewall"):
+        elif program == "firewall":
             self.rules = {file.name: file.read_text() for file in Path(words[0]).glob("*")}
-        return subprocess.CompletedProcess(argv, 0, out, "")
+        return out or super().respond(program, *words)
 
-    def systemctl(self, verb, units, now):
-        if verb in ("is-active", "is-enabled"):
-            return (0, f"{verb[3:]}\n") if units[0] in getattr(self, verb[3:]) else (1, "no\n")
+    def systemctl(self, *words):
+        verb, *units = operands(words)
         if verb == "enable" and units[0].endswith(".automount"):
             for folder in ("docker.service.requires", "remote-fs.target.wants"):
                 (self.units / folder).mkdir(exist_ok=True)
                 (self.units / folder / units[0]).symlink_to(self.units / units[0])
             Path((self.units / units[0]).read_text().split("Where=")[1].split()[0]).mkdir(parents=True, exist_ok=True)
-        elif verb in ("enable", "disable"):
-            self.enabled = self.enabled | {*units} if verb == "enable" else self.enabled - {*units}
-        if verb == "start" or (verb == "enable" and now):
-            self.active |= {*units} - self.limited
-        elif verb == "reset-failed":
-            self.limited -= {*units}
-        elif verb == "stop" or (verb == "disable" and now):
-            self.active -= {*units}
-        return 0, ""
+            return ""
+        return super().systemctl(*words)
 
     def which(self, program, path=None):
         return program if PROGRAMS.get(program) in self.packages else None
@@ -92,7 +77,7 @@ class Node:
 
 @pytest.fixture
 def node(tmp_path, monkeypatch):
-    fake = Node(tmp_path)
+    fake = DebianHost(tmp_path, monkeypatch)
     remote = "proxmox_swarm.host.remote."
     names = ("firewall", "gluster_server", "ldap", "mount", "route_wait", "virtual_ip")
     for module in (undo, *(importlib.import_module(f"{remote}features.{name}") for name in names)):
@@ -110,7 +95,6 @@ def node(tmp_path, monkeypatch):
     monkeypatch.setattr(script, "run_script", run_script)
     monkeypatch.setattr(ldap, "run_script", lambda *_, **__: {"away": []})
     monkeypatch.setattr(firewall, "verify_login", lambda *_: None)
-    monkeypatch.setattr(commands, "subprocess", SimpleNamespace(run=fake.run, DEVNULL=None))
     monkeypatch.setattr(engine, "request", lambda path: {"DockerRootDir": "/var/lib/docker"})
     monkeypatch.setattr(shutil, "which", fake.which)
     monkeypatch.setattr(packages, "release", lambda: {"ID": "debian"})

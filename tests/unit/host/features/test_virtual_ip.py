@@ -2,58 +2,31 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from proxmox_swarm.host.features import virtual_ip
 from proxmox_swarm.host.remote.features import virtual_ip as remote
-from proxmox_swarm.host.remote.shared import commands
 from tests import golden
+from tests.unit.host.fake_host import FakeHost
 
 ADDRESS, NODE_ADDRESSES = "10.0.4.31", ["10.0.4.30", "10.0.4.31", "10.0.4.32"]
 TEXTS = (virtual_ip.configuration(ADDRESS, NODE_ADDRESSES, "10.0.4.20", 24), virtual_ip.health_check(ADDRESS, 443))
 APPLY = {"action": "apply", "address": ADDRESS, "config": TEXTS[0], "script": TEXTS[1], "timeout": 1}
 
 
-class Node:
-    """A node whose second interface has the address. ``starts`` controls whether keepalived starts."""
-
-    def __init__(self) -> None:
-        self.actions: list[str] = []
-        self.active, self.starts = False, True
-
-    def run(self, *argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-        """Simulate the system commands that the program runs."""
-        command = " ".join(argv)
-        if argv[0] == "ip":
-            listed = [{"ifname": "lo"}, {"ifname": "ens19", "addr_info": [{"local": ADDRESS, "prefixlen": 22}]}]
-            return subprocess.CompletedProcess(argv, 0, json.dumps(listed), "")
-        if argv[1] in ("start", "stop", "disable"):
-            self.actions.append(argv[1])
-            self.active = argv[1] == "start" and self.starts
-        return subprocess.CompletedProcess(
-            argv, 0, "active" if "is-active" in command and self.active else "reason", ""
-        )
-
-
 @pytest.fixture
-def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    fake = Node()
-    for name, value in {
-        "CONFIG": tmp_path / "keepalived.conf",
-        "CHECK": tmp_path / "answers",
-        "run": fake.run,
-    }.items():
-        monkeypatch.setattr(remote, name, value)
-    monkeypatch.setattr(commands, "run", fake.run)
-    monkeypatch.setattr(remote.packages, "need", lambda *_: None)
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeHost:
+    fake = FakeHost(tmp_path, monkeypatch)
+    fake.set_address("ens19", ADDRESS)
+    fake.programs["journalctl"] = "reason"
+    fake.patch(remote, CONFIG=tmp_path / "keepalived.conf", CHECK=tmp_path / "answers")
+    fake.patch(remote.packages, need=lambda *_: None)
     return fake
 
 
-def test_keepalived_uses_the_interface_that_has_the_node_address(node: Node) -> None:
+def test_keepalived_uses_the_interface_that_has_the_node_address(node: FakeHost) -> None:
     remote.main(APPLY)
     text = remote.CONFIG.read_text()
     assert "interface ens19\n" in text and "unicast_src_ip 10.0.4.31\n" in text
@@ -61,7 +34,7 @@ def test_keepalived_uses_the_interface_that_has_the_node_address(node: Node) -> 
     assert remote.main({**APPLY, "action": "check"}) == []
 
 
-def test_the_prefix_length_defaults_to_that_of_the_node_address(node: Node) -> None:
+def test_the_prefix_length_defaults_to_that_of_the_node_address(node: FakeHost) -> None:
     args = {**APPLY, "config": virtual_ip.configuration(ADDRESS, NODE_ADDRESSES, "10.0.5.20", None)}
     remote.main(args)
     assert " 10.0.5.20/22\n" in remote.CONFIG.read_text()
@@ -69,44 +42,44 @@ def test_the_prefix_length_defaults_to_that_of_the_node_address(node: Node) -> N
 
 
 @pytest.mark.parametrize("address", ["10.0.8.20", "10.0.4.0", "10.0.7.255"])
-def test_an_address_outside_the_node_subnet_is_refused(node: Node, address: str) -> None:
+def test_an_address_outside_the_node_subnet_is_refused(node: FakeHost, address: str) -> None:
     with pytest.raises(SystemExit, match=r"10\.0\.4\.0/22"):
         remote.main({**APPLY, "config": virtual_ip.configuration(ADDRESS, NODE_ADDRESSES, address, None)})
     assert not remote.CONFIG.exists()
 
 
-def test_keepalived_restarts_only_if_its_files_change(node: Node) -> None:
+def test_keepalived_restarts_only_if_its_files_change(node: FakeHost) -> None:
     remote.main(APPLY)
-    node.actions.clear()
+    node.commands.clear()
     remote.main(APPLY)
-    assert "stop" not in node.actions
+    assert "stop" not in node.unit_actions
     other = {**APPLY, "script": virtual_ip.health_check(ADDRESS, 80)}
     remote.main(other)
-    assert node.actions == ["start", "stop", "start"]
+    assert node.unit_actions == ["start", "stop", "start"]
 
 
-def test_check_detects_a_manual_edit(node: Node) -> None:
+def test_check_detects_a_manual_edit(node: FakeHost) -> None:
     remote.main(APPLY)
     remote.CONFIG.write_text(remote.CONFIG.read_text().replace("nopreempt\n", ""))
     assert remote.main({**APPLY, "action": "check"}) == [str(remote.CONFIG)]
 
 
-def test_an_unmanaged_keepalived_is_not_changed(node: Node) -> None:
+def test_an_unmanaged_keepalived_is_not_changed(node: FakeHost) -> None:
     remote.CONFIG.write_text("vrrp_instance mine {}\n")
     with golden.raises(SystemExit):
         remote.main(APPLY)
     remote.main({"action": "remove"})
-    assert remote.CONFIG.read_text() == "vrrp_instance mine {}\n" and node.actions == []
+    assert remote.CONFIG.read_text() == "vrrp_instance mine {}\n" and node.unit_actions == []
 
 
-def test_a_failed_keepalived_start_reports_the_reason(node: Node) -> None:
-    node.starts = False
+def test_a_failed_keepalived_start_reports_the_reason(node: FakeHost) -> None:
+    node.programs["systemctl start"] = ""  # keepalived exits immediately
     with golden.raises(SystemExit, "reason", "keepalived"):
         remote.main(APPLY)
 
 
 def test_with_selinux_the_health_check_is_installed_in_the_unconfined_folder(
-    node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    node: FakeHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     script = tmp_path / "libexec/answers"
     monkeypatch.setattr(remote.packages, "release", lambda: {"ID": "rocky", "VERSION_ID": "9.6"})

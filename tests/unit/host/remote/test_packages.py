@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +14,7 @@ from proxmox_swarm.host.remote import docker_install, guest_agent, system_update
 from proxmox_swarm.host.remote.features import gluster_server, ldap
 from proxmox_swarm.host.remote.shared import apt, dnf, manager, packages
 from tests import golden
+from tests.unit.host.fake_host import FakeHost, Response, operands
 from tests.unit.host.remote.test_remote_programs import FINGERPRINT, KEY
 
 BOOKWORM = 'ID=debian\nVERSION_ID="12"\nVERSION_CODENAME=bookworm\n'
@@ -24,22 +24,23 @@ ALMA = 'ID="almalinux"\nID_LIKE="rhel centos fedora"\nVERSION_ID="10.0"\n'
 DOCKER = "https://download.docker.com/linux"
 
 
-class Node:
+class PackageHost(FakeHost):
     """Commands succeed, once ``errors`` are used up."""
 
-    def __init__(self, root: Path) -> None:
-        self.root = root
-        self.commands: list[str] = []
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__(root, monkeypatch)
         self.errors: list[str] = []
 
     def set_release(self, release: str) -> None:
         (self.root / "os-release").write_text(release)
 
-    def run(self, argv: tuple[str, ...], *, env: dict[str, str], **_: Any) -> subprocess.CompletedProcess[str]:
-        assert env["NEEDRESTART_SUSPEND"] and env["DEBIAN_FRONTEND"] == "noninteractive"
-        self.commands.append(" ".join(word for word in argv if not word.startswith("-")))
+    @property
+    def without_options(self) -> list[str]:
+        return [" ".join(operands(line.split())) for line in self.commands]
+
+    def respond(self, *words: str) -> Response:
         error = self.errors.pop(0) if self.errors else ""
-        return subprocess.CompletedProcess(argv, int(bool(error) and not error.startswith("W:")), "", error)
+        return int(bool(error) and not error.startswith("W:")), "", error
 
     def add_repository(self, key: str, fingerprints: dict[str, str]) -> None:
         (self.root / "gpg").write_text(key)
@@ -48,8 +49,8 @@ class Node:
 
 
 @pytest.fixture
-def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    fake = Node(tmp_path)
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> PackageHost:
+    fake = PackageHost(tmp_path, monkeypatch)
     monkeypatch.setattr(packages, "RELEASE", tmp_path / "os-release")
     monkeypatch.setattr(packages, "PATH", str(tmp_path))
     for module, name in (
@@ -60,7 +61,6 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
         (gluster_server, "OTHERS"),
     ):
         monkeypatch.setattr(module, name, tmp_path / "etc")
-    monkeypatch.setattr(subprocess, "run", fake.run)
     monkeypatch.setattr(manager.time, "sleep", lambda _: None)
     return fake
 
@@ -75,7 +75,7 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     ],
 )
 def test_each_distribution_gets_its_repository_only_with_the_pinned_key(
-    node: Node, release: str, kind: str, file: str, text: str
+    node: PackageHost, release: str, kind: str, file: str, text: str
 ) -> None:
     node.set_release(release)
     with golden.raises(SystemExit, FINGERPRINT, FINGERPRINTS[kind]):
@@ -100,7 +100,7 @@ def test_each_distribution_gets_its_repository_only_with_the_pinned_key(
     ],
 )
 def test_a_mirror_is_trusted_with_its_declared_key(
-    node: Node, release: str, file: str, text: str, keyring: str
+    node: PackageHost, release: str, file: str, text: str, keyring: str
 ) -> None:
     node.set_release(release)
     docker_install.add_repository(packages.find(), source({"url": "http://mirror/linux", "key": KEY}))
@@ -108,7 +108,7 @@ def test_a_mirror_is_trusted_with_its_declared_key(
     assert (node.root / "etc" / keyring).read_text() == KEY
 
 
-def test_a_mirror_without_a_declared_key_must_serve_the_docker_key(node: Node) -> None:
+def test_a_mirror_without_a_declared_key_must_serve_the_docker_key(node: PackageHost) -> None:
     node.set_release(BOOKWORM)
     (node.root / "debian").mkdir()
     (node.root / "debian/gpg").write_text(KEY)
@@ -117,7 +117,7 @@ def test_a_mirror_without_a_declared_key_must_serve_the_docker_key(node: Node) -
     assert not (node.root / "etc").exists()
 
 
-def test_an_offline_mirror_is_not_replaced_by_dockers_repository(node: Node) -> None:
+def test_an_offline_mirror_is_not_replaced_by_dockers_repository(node: PackageHost) -> None:
     node.set_release(BOOKWORM)
     docker_install.add_repository(packages.find(), source({"url": "http://mirror/linux", "key": KEY}))
     docker_install.update_lists(packages.find(), source({"url": "http://other/linux", "key": KEY}))
@@ -129,7 +129,7 @@ def test_an_offline_mirror_is_not_replaced_by_dockers_repository(node: Node) -> 
     [(socket.gaierror(-3, "Temporary failure"), "os.dns"), (ConnectionRefusedError(), "docker.repository")],
 )
 def test_a_failed_key_download_names_the_relevant_setting(
-    node: Node, monkeypatch: pytest.MonkeyPatch, error: OSError, setting: str
+    node: PackageHost, monkeypatch: pytest.MonkeyPatch, error: OSError, setting: str
 ) -> None:
     def connect(*_: Any, **__: Any) -> None:
         raise error
@@ -155,7 +155,7 @@ def test_a_failed_key_download_names_the_relevant_setting(
     ],
 )
 def test_a_package_mirror_that_does_not_resolve_names_the_dns_setting(
-    node: Node, release: str, errors: list[str]
+    node: PackageHost, release: str, errors: list[str]
 ) -> None:
     node.set_release(release)
     node.errors = errors
@@ -164,31 +164,31 @@ def test_a_package_mirror_that_does_not_resolve_names_the_dns_setting(
 
 
 @pytest.mark.parametrize("lock", ["lib/apt/lists/lock", "lib/dpkg/lock-frontend", "cache/apt/archives/lock"])
-def test_an_install_waits_for_each_apt_lock(node: Node, lock: str) -> None:
+def test_an_install_waits_for_each_apt_lock(node: PackageHost, lock: str) -> None:
     node.set_release(NOBLE)
     node.errors = [f"E: Could not get lock /var/{lock}. It is held by process 7 (apt-get)"]
     packages.need(*PROGRAMS["nfs"], 5)
-    assert node.commands == ["apt-get update", "apt-get update", "apt-get install nfs-common"]
+    assert node.without_options == ["apt-get update", "apt-get update", "apt-get install nfs-common"]
 
 
-def test_the_guest_agent_is_installed_and_started_only_where_it_is_missing(node: Node) -> None:
+def test_the_guest_agent_is_installed_and_started_only_where_it_is_missing(node: PackageHost) -> None:
     node.set_release(BOOKWORM)
     assert guest_agent.main({"timeout": 5}) == {"installed": True}
     (node.root / "qemu-ga").touch(mode=0o755)
     assert guest_agent.main({"timeout": 5}) == {"installed": False}
-    assert node.commands == [
+    assert node.without_options == [
         "apt-get update", "apt-get install qemu-guest-agent", "systemctl start qemu-guest-agent.service",
     ]  # fmt: skip
 
 
-def test_a_failure_has_command_and_reason_in_its_last_line(node: Node) -> None:
+def test_a_failure_has_command_and_reason_in_its_last_line(node: PackageHost) -> None:
     node.set_release(ALMA)
     node.errors = ["", "noise\nError: \n Problem: conflicting requests\n  - nothing provides rpcbind\n"]
     with golden.raises(SystemExit, "dnf install nfs-utils", "rpcbind"):
         packages.need(*PROGRAMS["nfs4"], 5)
 
 
-def test_features_unavailable_on_rhel_derivatives_are_refused_before_any_command(node: Node) -> None:
+def test_features_unavailable_on_rhel_derivatives_are_refused_before_any_command(node: PackageHost) -> None:
     node.set_release(ROCKY)
     for install in (
         lambda: packages.need(*PROGRAMS["ceph"], 5),
@@ -200,10 +200,10 @@ def test_features_unavailable_on_rhel_derivatives_are_refused_before_any_command
             install()
     (node.root / "mount.ceph").touch(mode=0o755)
     packages.need(*PROGRAMS["ceph"], 5)  # an image may include it
-    assert node.commands == []
+    assert node.without_options == []
 
 
-def test_an_unsupported_release_is_not_updated(node: Node) -> None:
+def test_an_unsupported_release_is_not_updated(node: PackageHost) -> None:
     node.set_release(ROCKY.replace("9.6", "8.10"))
     with golden.raises(SystemExit, "rocky 8.10"):
         system_update.main({"timeout": 5})

@@ -20,6 +20,7 @@ from proxmox_swarm.host.remote import raft_position, swarm_files
 from proxmox_swarm.host.script import ARGV
 from proxmox_swarm.swarm.recovery.state_files import position_in
 from tests import golden
+from tests.unit.host.fake_host import FakeHost, Response
 
 
 def varint(number: int) -> bytes:
@@ -196,20 +197,18 @@ def test_the_position_is_read_from_an_archive(raft: Path) -> None:
     assert (found.node_id, found.commit, found.term, found.index) == ("n1", 8, 2, 9)
 
 
-class Systemd:
+class ManagerHost(FakeHost):
     """A fake systemd and dockerd."""
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.log: list[str] = []
+        super().__init__(root, monkeypatch)
         self.state = "active"
         self.guarded = False
         self.failing_step = ""
         self.containers: dict[str, dict] = {}
         monkeypatch.setattr(swarm_files, "request", self.request)
-        monkeypatch.setattr(swarm_files, "run", self.run)
         monkeypatch.setattr(swarm_files, "is_responding", lambda deadline: self.state == "active")
         monkeypatch.setattr(swarm_files.signal, "signal", lambda *_: None)
-        self.root = root
         self.swarm = root / "swarm"
         for name in ("certificates/swarm-node.key", "raft/wal-v3-encrypted/0.wal", "raft/wal-v3-encrypted/0.tmp"):
             (self.swarm / name).parent.mkdir(parents=True, exist_ok=True)
@@ -217,8 +216,7 @@ class Systemd:
         (self.swarm / "certificates/swarm-node.key").chmod(0o600)
         (self.swarm / "docker-state.json").write_text("{}")
 
-    def run(self, *argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-        self.log.append(" ".join(argv[:2]))
+    def respond(self, *argv: str) -> Response:
         out, code = "", 0
         if argv[0] == "systemd-run":
             self.guarded, code = True, 1 if self.failing_step == "guard" else 0
@@ -233,7 +231,7 @@ class Systemd:
             out = self.state
         elif argv[0] == "journalctl":
             out = "failed to start daemon: no such driver"
-        return subprocess.CompletedProcess(argv, code, out, "no bus" if code else "")
+        return code, out, "no bus" if code else ""
 
     def request(self, path: str, method: str = "GET") -> object:
         name = path.split("/")[2].partition("?")[0]
@@ -246,8 +244,8 @@ class Systemd:
 
 
 @pytest.fixture
-def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Systemd:
-    return Systemd(tmp_path / "docker", monkeypatch)
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ManagerHost:
+    return ManagerHost(tmp_path / "docker", monkeypatch)
 
 
 class CapturedStdout:
@@ -257,7 +255,7 @@ class CapturedStdout:
         self.buffer = io.BytesIO()
 
 
-def save_state(host: Systemd, monkeypatch: pytest.MonkeyPatch, **args: object) -> tuple[bytes, dict]:
+def save_state(host: ManagerHost, monkeypatch: pytest.MonkeyPatch, **args: object) -> tuple[bytes, dict]:
     out = CapturedStdout()
     with monkeypatch.context() as patch:
         patch.setattr(sys, "stdout", out)
@@ -270,7 +268,7 @@ def names(packed: bytes) -> set[str]:
         return {member.name for member in archive if member.isreg()}
 
 
-def test_save_archives_the_state_and_leaves_dockerd_running(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_save_archives_the_state_and_leaves_dockerd_running(host: ManagerHost, monkeypatch: pytest.MonkeyPatch) -> None:
     (host.swarm / "proxmox-swarm-recovery").touch()
     packed, result = save_state(host, monkeypatch)
     assert names(packed) == {"./certificates/swarm-node.key", "./raft/wal-v3-encrypted/0.wal", "./docker-state.json"}
@@ -281,7 +279,7 @@ def test_save_archives_the_state_and_leaves_dockerd_running(host: Systemd, monke
 
 @pytest.mark.parametrize("failing_step", ["guard", "stop", "start"])
 def test_a_failed_save_leaves_dockerd_running_or_reports_its_log(
-    host: Systemd, monkeypatch: pytest.MonkeyPatch, failing_step: str
+    host: ManagerHost, monkeypatch: pytest.MonkeyPatch, failing_step: str
 ) -> None:
     host.failing_step = failing_step
     with pytest.raises(SystemExit, match="no such driver" if failing_step == "start" else "dockerd"):
@@ -293,7 +291,7 @@ def test_a_failed_save_leaves_dockerd_running_or_reports_its_log(
 
 
 def test_detached_state_is_marked_for_recovery_and_can_be_saved_again(
-    host: Systemd, monkeypatch: pytest.MonkeyPatch
+    host: ManagerHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     save_state(host, monkeypatch, detach=True)
     packed, _ = save_state(host, monkeypatch, detach=True)
@@ -302,7 +300,7 @@ def test_detached_state_is_marked_for_recovery_and_can_be_saved_again(
     assert (host.swarm / "proxmox-swarm-recovery").exists()
 
 
-def test_a_detached_swarm_is_attached_again_by_an_undo(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_detached_swarm_is_attached_again_by_an_undo(host: ManagerHost, monkeypatch: pytest.MonkeyPatch) -> None:
     save_state(host, monkeypatch, detach=True)
     assert host.main(undo=True)["aside"] is None
     assert (host.swarm / "docker-state.json").read_text() == "{}"
@@ -310,13 +308,13 @@ def test_a_detached_swarm_is_attached_again_by_an_undo(host: Systemd, monkeypatc
 
 
 def test_finishing_a_recovery_restarts_dockerd_and_removes_the_marker(
-    host: Systemd, monkeypatch: pytest.MonkeyPatch
+    host: ManagerHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     save_state(host, monkeypatch, detach=True)
     (host.swarm / "docker-state.json").write_text("new")
-    host.log.clear()
+    host.commands.clear()
     host.main(finish=True)
-    assert "systemctl start" in host.log and (host.state, host.guarded) == ("active", False)
+    assert "systemctl start" in host.verbs and (host.state, host.guarded) == ("active", False)
     assert sorted(p.name for p in host.swarm.iterdir()) == ["certificates", "docker-state.json", "raft"]
 
 
@@ -325,7 +323,7 @@ BEFORE, AFTER, NEVER = "2020-01-02T03:04:05.678901234Z", "2200-01-02T03:04:05Z",
 
 
 @pytest.mark.parametrize("operation", ["finish", "detach", "start", "resume"])
-def test_only_task_containers_that_the_previous_dockerd_did_not_start_are_removed(host: Systemd, operation) -> None:
+def test_only_task_containers_that_the_previous_dockerd_did_not_start_are_removed(host: ManagerHost, operation) -> None:
     task = {"com.docker.swarm.task.id": "x"}
     for name, labels, created, status, started in [
         ("waiting", task, BEFORE, "created", NEVER),
@@ -347,14 +345,14 @@ def test_only_task_containers_that_the_previous_dockerd_did_not_start_are_remove
     assert sorted(host.containers) == ["history", "new", "standalone"]
 
 
-def put(host: Systemd, monkeypatch: pytest.MonkeyPatch, data: bytes, sha256: str = "") -> dict:
+def put(host: ManagerHost, monkeypatch: pytest.MonkeyPatch, data: bytes, sha256: str = "") -> dict:
     with monkeypatch.context() as patch:
         patch.setattr(sys, "stdin", type("In", (), {"buffer": io.BytesIO(data)}))
         return host.main(put=True, sha256=sha256 or hashlib.sha256(data).hexdigest())
 
 
 def test_put_restores_the_state_detached_and_keeps_the_previous_state(
-    host: Systemd, monkeypatch: pytest.MonkeyPatch
+    host: ManagerHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     packed, _ = save_state(host, monkeypatch)
     (host.swarm / "raft" / "wal-v3-encrypted" / "0.wal").write_text("later")
@@ -367,14 +365,14 @@ def test_put_restores_the_state_detached_and_keeps_the_previous_state(
     assert host.swarm.stat().st_mode & 0o777 == 0o700
 
 
-def test_undo_moves_restored_state_aside(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_undo_moves_restored_state_aside(host: ManagerHost, monkeypatch: pytest.MonkeyPatch) -> None:
     packed, _ = save_state(host, monkeypatch)
     put(host, monkeypatch, packed)
     aside = host.main(undo=True)["aside"]
     assert aside and not host.swarm.exists()
 
 
-def test_a_damaged_or_unsafe_archive_changes_nothing(host: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_damaged_or_unsafe_archive_changes_nothing(host: ManagerHost, monkeypatch: pytest.MonkeyPatch) -> None:
     packed, _ = save_state(host, monkeypatch)
     with golden.raises(SystemExit):
         put(host, monkeypatch, packed[:-1], sha256="0")

@@ -18,11 +18,12 @@ from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.state import RELOADABLE
 from proxmox_swarm.swarm.engine import port_check
 from tests import golden
+from tests.unit.host.fake_host import FakeHost, Response
 from tests.unit.host.ssh_server import Server
 
 OLD = files.daemon_text({"log-driver": "json-file"})
 NEW = files.daemon_text({"log-driver": "local"})
-RELOAD = ["systemctl reload", "/usr/bin/docker events"]
+RELOAD = ["systemctl reload", "docker events"]
 
 
 @pytest.fixture
@@ -49,51 +50,44 @@ def test_a_kernel_parameter_that_is_refused_changes_nothing(kernel: Path) -> Non
     assert (kernel / "vm" / "swappiness").read_text() == "60" and not (kernel / "sysctl.conf").exists()
 
 
-class Host:
+class DaemonHost(FakeHost):
     """The environment of ``set_daemon``: daemon.json, the pending marker and systemctl."""
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__(root, monkeypatch)
         self.daemon, self.pending = root / "daemon.json", root / "pending"
-        self.log: list[str] = []
         self.state = "active"
         self.starts_with: list[str] = [OLD, NEW]
         self.invalid = ""
         self.reloads = True
         self.reload_event = False  # whether dockerd emits a reload event; systemctl hides a failed reload
         self.engine: dict[str, object] = {}  # the effective configuration
-        for name, value in {
-            "DAEMON": self.daemon,
-            "PENDING": self.pending,
-            "run": self.run,
-            "dockerd": lambda: "/usr/sbin/dockerd",
-            "is_responding": lambda deadline: self.state == "active",
-            "RELOAD_TIMEOUT": 0.0,
-        }.items():
-            monkeypatch.setattr(host_state, name, value, raising=False)
+        self.patch(host_state, DAEMON=self.daemon, PENDING=self.pending, RELOAD_TIMEOUT=0.0)
+        self.patch(host_state, dockerd=lambda: "/usr/sbin/dockerd", is_responding=lambda _: self.state == "active")
+        self.programs |= {
+            "systemctl is-active": lambda *_: self.state,
+            "systemctl show": str(os.getpid()),  # dockerd started when this test run did
+            "systemctl restart": self.restart,
+            "systemctl reload": self.reload,
+            "docker events": lambda *words: (
+                "reload\n" if self.reload_event and "--filter=event=reload" in words else ""
+            ),
+            "journalctl": "noise\nfailed to start daemon: no such driver\nstopped",
+            "dockerd": lambda *_: (1, "", self.invalid) if self.invalid else "",
+        }
 
-    def run(self, *argv: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-        self.log.append(" ".join(argv[:2]))
-        out, code = "", 0
-        if argv[:2] == ("systemctl", "is-active"):
-            out = self.state
-        elif argv[:2] == ("systemctl", "show"):
-            out = str(os.getpid())  # dockerd started when this test run did
-        elif argv[:2] == ("systemctl", "restart"):
-            assert self.pending.exists(), "a kill between the two steps must be seen"
-            good = self.daemon.exists() and self.daemon.read_text() in self.starts_with
-            self.state, code = ("active", 0) if good else ("failed", 1)
-        elif argv[:2] == ("systemctl", "reload"):
-            assert self.pending.exists(), "a kill between the two steps must be seen"
-            self.reload_event = self.reloads
-            if self.reloads:  # an omitted key keeps its value (moby daemon/reload.go)
-                self.engine |= json.loads(self.daemon.read_text())
-        elif argv[:2] == ("/usr/bin/docker", "events"):
-            out = "reload\n" if self.reload_event and "--filter=event=reload" in argv else ""
-        elif argv[0] == "journalctl":
-            out = "noise\nfailed to start daemon: no such driver\nstopped"
-        elif argv[0] == "/usr/sbin/dockerd":
-            return subprocess.CompletedProcess(argv, 1 if self.invalid else 0, "", self.invalid)
-        return subprocess.CompletedProcess(argv, code, out, "")
+    def restart(self, _unit: str) -> Response:
+        assert self.pending.exists(), "a kill between the two steps must be seen"
+        good = self.daemon.exists() and self.daemon.read_text() in self.starts_with
+        self.state = "active" if good else "failed"
+        return int(not good), "", ""
+
+    def reload(self, _unit: str) -> Response:
+        assert self.pending.exists(), "a kill between the two steps must be seen"
+        self.reload_event = self.reloads
+        if self.reloads:  # an omitted key keeps its value (moby daemon/reload.go)
+            self.engine |= json.loads(self.daemon.read_text())
+        return ""
 
     def set(self, text: str, **options: object) -> dict:
         args = {
@@ -110,37 +104,37 @@ class Host:
 
 
 @pytest.fixture
-def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
-    host = Host(tmp_path, monkeypatch)
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DaemonHost:
+    host = DaemonHost(tmp_path, monkeypatch)
     host.daemon.write_text(OLD)
     return host
 
 
-def test_an_equivalent_daemon_json_changes_nothing(host: Host) -> None:
+def test_an_equivalent_daemon_json_changes_nothing(host: DaemonHost) -> None:
     assert host.set('{"log-driver":"json-file"}') == {}
-    assert not host.log and host.daemon.read_text() == OLD
+    assert not host.verbs and host.daemon.read_text() == OLD
 
 
-def test_a_daemon_json_written_after_dockerd_started_needs_a_restart(host: Host) -> None:
+def test_a_daemon_json_written_after_dockerd_started_needs_a_restart(host: DaemonHost) -> None:
     assert host.set(OLD, first=True, may_restart=False) == {"restart_needed": True}
     assert host.set(OLD, first=True) == {}
-    assert "systemctl restart" in host.log
+    assert "systemctl restart" in host.verbs
 
 
-def test_a_daemon_json_that_dockerd_started_with_needs_no_restart(host: Host) -> None:
+def test_a_daemon_json_that_dockerd_started_with_needs_no_restart(host: DaemonHost) -> None:
     os.utime(host.daemon, (0, 0))
     assert host.set(OLD, first=True) == {}
-    assert "systemctl restart" not in host.log
+    assert "systemctl restart" not in host.verbs
 
 
-def test_a_change_of_reloadable_keys_is_reloaded(host: Host) -> None:
+def test_a_change_of_reloadable_keys_is_reloaded(host: DaemonHost) -> None:
     text = files.daemon_text({"log-driver": "json-file", "debug": True, "labels": ["a=b"]})
     assert host.set(text, may_restart=False) == {}
-    assert host.log[-2:] == RELOAD and host.daemon.read_text() == text
+    assert host.verbs[-2:] == RELOAD and host.daemon.read_text() == text
     assert not host.pending.exists()
 
 
-def test_a_removed_key_is_reset_to_the_engine_default(host: Host) -> None:
+def test_a_removed_key_is_reset_to_the_engine_default(host: DaemonHost) -> None:
     declared = {
         "debug": True,
         "default-runtime": "crun",
@@ -163,16 +157,16 @@ def test_a_removed_key_is_reset_to_the_engine_default(host: Host) -> None:
         "runtimes": {},
         "shutdown-timeout": 15,
     }
-    assert host.daemon.read_text() == OLD and not host.pending.exists() and "systemctl restart" not in host.log
+    assert host.daemon.read_text() == OLD and not host.pending.exists() and "systemctl restart" not in host.verbs
 
 
-def test_the_features_key_needs_a_restart(host: Host) -> None:
+def test_the_features_key_needs_a_restart(host: DaemonHost) -> None:
     text = files.daemon_text({"log-driver": "json-file", "features": {"containerd-snapshotter": True}})
     assert host.set(text, may_restart=False) == {"restart_needed": True}
-    assert host.daemon.read_text() == OLD and "systemctl reload" not in host.log
+    assert host.daemon.read_text() == OLD and "systemctl reload" not in host.verbs
 
 
-def test_a_failed_reload_falls_back_to_a_restart(host: Host) -> None:
+def test_a_failed_reload_falls_back_to_a_restart(host: DaemonHost) -> None:
     host.reloads = False
     text = files.daemon_text({"log-driver": "json-file", "debug": True})
     assert host.set(text, may_restart=False) == {"restart_needed": True}
@@ -181,36 +175,36 @@ def test_a_failed_reload_falls_back_to_a_restart(host: Host) -> None:
     host.starts_with.append(text)
     assert host.set(text, may_restart=False) == {"restart_needed": True}
     assert host.set(text) == {}
-    assert host.log[-1] == "systemctl restart" and not host.pending.exists()
+    assert host.verbs[-1] == "systemctl restart" and not host.pending.exists()
 
 
-def test_a_change_that_needs_a_restart_is_applied_only_with_may_restart(host: Host) -> None:
+def test_a_change_that_needs_a_restart_is_applied_only_with_may_restart(host: DaemonHost) -> None:
     assert host.set(NEW, may_restart=False) == {"restart_needed": True}
-    assert host.daemon.read_text() == OLD and "systemctl restart" not in host.log
+    assert host.daemon.read_text() == OLD and "systemctl restart" not in host.verbs
     assert host.set(NEW) == {}
     assert host.daemon.read_text() == NEW and not host.pending.exists()
 
 
-def test_an_adopted_machine_keeps_undeclared_keys(host: Host) -> None:
+def test_an_adopted_machine_keeps_undeclared_keys(host: DaemonHost) -> None:
     host.daemon.write_text('{"log-driver": "journald", "mtu": 1400, "debug": false}')
     merged = files.daemon_text({"log-driver": "journald", "mtu": 1400, "debug": True})
     assert host.set('{"debug": true}', keep=True, may_restart=False) == {}
-    assert host.daemon.read_text() == merged and host.log[-2:] == RELOAD
+    assert host.daemon.read_text() == merged and host.verbs[-2:] == RELOAD
     assert host.set('{"debug": true}', keep=True) == {}
-    assert host.log[-2:] == RELOAD
+    assert host.verbs[-2:] == RELOAD
     assert host.set('{"mtu": 1500}', keep=True, may_restart=False) == {"restart_needed": True}
     assert host.daemon.read_text() == merged
 
 
-def test_an_invalid_daemon_json_on_an_adopted_machine_is_replaced(host: Host) -> None:
+def test_an_invalid_daemon_json_on_an_adopted_machine_is_replaced(host: DaemonHost) -> None:
     host.daemon.write_text("{broken")
     assert host.set(NEW, keep=True) == {}
     assert host.daemon.read_text() == NEW
 
 
-def test_adoption_changes_neither_the_running_engine_nor_daemon_json(host: Host) -> None:
+def test_adoption_changes_neither_the_running_engine_nor_daemon_json(host: DaemonHost) -> None:
     assert host.set(NEW, adopting=True) == {}
-    assert host.daemon.read_text() == OLD and not host.log
+    assert host.daemon.read_text() == OLD and not host.verbs
 
 
 @pytest.mark.parametrize(
@@ -218,7 +212,7 @@ def test_adoption_changes_neither_the_running_engine_nor_daemon_json(host: Host)
     [("#!/bin/sh\nexec podman\n", True), (files.WRAPPER_TEXT.replace("exec", "exec  "), False), (None, False)],
 )
 def test_an_unmanaged_docker_wrapper_is_not_overwritten(
-    host: Host, tmp_path: Path, existing: str | None, kept: bool, monkeypatch: pytest.MonkeyPatch
+    host: DaemonHost, tmp_path: Path, existing: str | None, kept: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(host_state, "set_daemon", lambda _: {})
     monkeypatch.setattr(host_state, "set_names", lambda *_: None)
@@ -241,52 +235,52 @@ def test_an_unmanaged_docker_wrapper_is_not_overwritten(
     assert files.is_foreign(existing) == kept
 
 
-def test_a_timer_is_enabled_updated_and_disabled_with_its_file(host: Host, tmp_path: Path) -> None:
+def test_a_timer_is_enabled_updated_and_disabled_with_its_file(host: DaemonHost, tmp_path: Path) -> None:
     timer = tmp_path / "some.timer"
     host.pending.touch()  # for the fake's assertion; dockerd is not restarted here
     host_state.set_timer(timer, None)
-    assert host.log == []
+    assert host.verbs == []
     host_state.set_timer(timer, "weekly")
-    assert (timer.read_text(), host.log) == ("weekly", ["systemctl --root=/", "systemctl restart"])
+    assert (timer.read_text(), host.verbs) == ("weekly", ["systemctl --root=/", "systemctl restart"])
     host_state.set_timer(timer, "daily")  # systemd has loaded it, so it has to reload
-    assert (timer.read_text(), host.log[2:]) == ("daily", ["systemctl enable", "systemctl restart"])
+    assert (timer.read_text(), host.verbs[2:]) == ("daily", ["systemctl enable", "systemctl restart"])
     host_state.set_timer(timer, None)
-    assert not timer.exists() and host.log[4:] == ["systemctl disable"]
+    assert not timer.exists() and host.verbs[4:] == ["systemctl disable"]
 
 
 @pytest.mark.parametrize("state", ["inactive", "deactivating", "activating", "failed"])
-def test_a_stopped_engine_is_restarted_without_may_restart_only_in_the_first_run(host: Host, state: str) -> None:
+def test_a_stopped_engine_is_restarted_without_may_restart_only_in_the_first_run(host: DaemonHost, state: str) -> None:
     """In later runs, a user may have stopped the engine for maintenance."""
     host.state = state
     assert host.set(NEW, may_restart=False) == {"restart_needed": True}
     assert host.daemon.read_text() == OLD
     assert host.set(NEW, may_restart=False, first=True) == {}
-    assert host.log[-1] == "systemctl restart"
+    assert host.verbs[-1] == "systemctl restart"
 
 
-def test_a_configuration_that_fails_validation_is_not_written(host: Host) -> None:
+def test_a_configuration_that_fails_validation_is_not_written(host: DaemonHost) -> None:
     host.invalid = "the following directives don't match any configuration option: nonsense"
     assert host.set(NEW) == {"refused": host.invalid}
     assert host.daemon.read_text() == OLD and list(host.daemon.parent.iterdir()) == [host.daemon]
 
 
-def test_validation_is_skipped_on_an_engine_without_the_validate_flag(host: Host) -> None:
+def test_validation_is_skipped_on_an_engine_without_the_validate_flag(host: DaemonHost) -> None:
     host.invalid = "unknown flag: --validate"
     assert host.set(NEW) == {}
 
 
-def test_a_configuration_that_stops_dockerd_from_starting_is_rolled_back(host: Host) -> None:
+def test_a_configuration_that_stops_dockerd_from_starting_is_rolled_back(host: DaemonHost) -> None:
     host.starts_with = [OLD]
     result = host.set(NEW)
     assert result["refused"].splitlines()[0] == "failed to start daemon: no such driver"
     assert (host.state, host.daemon.read_text(), host.pending.exists()) == ("active", OLD, False)
 
 
-def test_a_restart_pending_from_a_killed_run_is_completed(host: Host) -> None:
+def test_a_restart_pending_from_a_killed_run_is_completed(host: DaemonHost) -> None:
     host.pending.touch()
     assert host.set(OLD, may_restart=False) == {"restart_needed": True}
     assert host.set(OLD) == {}
-    assert "systemctl restart" in host.log and not host.pending.exists()
+    assert "systemctl restart" in host.verbs and not host.pending.exists()
 
 
 def test_write_returns_whether_the_file_changed_and_leaves_no_temporary_file(tmp_path: Path) -> None:
@@ -303,7 +297,7 @@ def test_write_returns_whether_the_file_changed_and_leaves_no_temporary_file(tmp
 
 
 def test_a_plain_resolv_conf_is_backed_up_and_restored(
-    host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    host: DaemonHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     resolv, before = tmp_path / "resolv.conf", tmp_path / "before"
     monkeypatch.setattr(host_state, "RESOLV", resolv)
@@ -315,7 +309,7 @@ def test_a_plain_resolv_conf_is_backed_up_and_restored(
     for text in ("one\n", "two\n"):
         host_state.set_names(None, text, running=False)
         assert (resolv.read_text(), before.read_text()) == (text, "nameserver 10.0.0.1\n")
-    assert "dns=none" in nm_config.read_text() and host.log == ["systemctl reload"]
+    assert "dns=none" in nm_config.read_text() and host.verbs == ["systemctl reload"]
     host_state.set_names(None, None, running=False)
     assert not nm_config.exists()
     assert resolv.read_text() == "nameserver 10.0.0.1\n" and not before.exists()
