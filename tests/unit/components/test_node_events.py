@@ -20,6 +20,7 @@ from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.node_data import ALL_DISKS, Event, NodeData
 from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared, state
+from tests.unit.swarm.fake.cluster import FakeCluster
 from tests.unit.swarm.fake.world import World
 
 MANAGER, REBUILD, STRICT = "docker-app-1", {"generation": 2}, {"volumeLoss": False}
@@ -27,12 +28,12 @@ NFS = {"type": "nfs", "o": "addr=10.0.0.9", "device": ":/data"}
 BOUND = {"type": "none", "o": "bind", "device": "/srv/db"}
 
 
-class Site:
+class DataCluster(FakeCluster):
     """Services that are not in the state, like those of a second project."""
 
     def __init__(self, monkeypatch):
-        self.world = world = World([MANAGER, PLAIN, WITH_DISK])
-        self.swarm = world.build([MANAGER], [PLAIN, WITH_DISK])
+        world = World([MANAGER, PLAIN, WITH_DISK])
+        super().__init__(world, [MANAGER], [PLAIN, WITH_DISK])
         world[WITH_DISK].file_systems = {"/var/lib/data": "data", "/var/lib/docker/volumes": "data"}
         self.homes, self.effects, self.state, self.vm_deleted = [], [], state(), False
         monkeypatch.setattr(provider_run, "current", provider_run.ProviderRun())
@@ -81,8 +82,8 @@ class Site:
 
 
 @pytest.fixture
-def site(monkeypatch):
-    return Site(monkeypatch)
+def cluster(monkeypatch):
+    return DataCluster(monkeypatch)
 
 
 @pytest.mark.parametrize("reachable", [True, False])
@@ -95,13 +96,13 @@ def site(monkeypatch):
         ("", None, PLAIN, "db:/data"),
     ],
 )
-def test_a_rebuild_needs_permission_for_its_node(site, source, options, node, name, reachable):
-    site.service(source, node, options=options)
-    site.world[node].on = reachable
-    assert f"--allow-data-loss {node}" in site.refusal({node: REBUILD}, allow=(MANAGER,))
-    assert site.lost == {name: "deleted"}
-    assert not site.refusal({node: REBUILD}, allow=(node,))
-    assert site.lost == {name: "deleted"}
+def test_a_rebuild_needs_permission_for_its_node(cluster, source, options, node, name, reachable):
+    cluster.service(source, node, options=options)
+    cluster.world[node].on = reachable
+    assert f"--allow-data-loss {node}" in cluster.refusal({node: REBUILD}, allow=(MANAGER,))
+    assert cluster.lost == {name: "deleted"}
+    assert not cluster.refusal({node: REBUILD}, allow=(node,))
+    assert cluster.lost == {name: "deleted"}
 
 
 @pytest.mark.parametrize("reachable", [True, False])
@@ -115,127 +116,127 @@ def test_a_rebuild_needs_permission_for_its_node(site, source, options, node, na
         ("/var/run/docker.sock", None),
     ],
 )
-def test_data_that_survives_is_not_listed(site, source, options, reachable):
-    site.service(source, WITH_DISK, options=options)
-    site.world[WITH_DISK].on = reachable
-    assert not site.refusal({WITH_DISK: REBUILD}, guards=STRICT) and not site.effects
+def test_data_that_survives_is_not_listed(cluster, source, options, reachable):
+    cluster.service(source, WITH_DISK, options=options)
+    cluster.world[WITH_DISK].on = reachable
+    assert not cluster.refusal({WITH_DISK: REBUILD}, guards=STRICT) and not cluster.effects
 
 
 @pytest.mark.parametrize(("source", "name"), [("files", "files"), ("files-{{.Task.Slot}}", "files-1")])
 @pytest.mark.parametrize(("node", "change"), [(PLAIN, REBUILD), (WITH_DISK, {"data": 0})])
-def test_named_volumes_are_guarded_only_with_the_setting(site, node, change, source, name):
-    site.service(source, node)
-    assert not site.refusal({node: change}) and site.lost == {name: "deleted"}
-    assert name in site.refusal({node: change}, guards=STRICT)
+def test_named_volumes_are_guarded_only_with_the_setting(cluster, node, change, source, name):
+    cluster.service(source, node)
+    assert not cluster.refusal({node: change}) and cluster.lost == {name: "deleted"}
+    assert name in cluster.refusal({node: change}, guards=STRICT)
 
 
 @pytest.mark.parametrize(
     ("node", "empty", "outcome"), [(PLAIN, False, "deleted"), (PLAIN, True, None), (WITH_DISK, False, "starts")]
 )
-def test_an_image_volume_blocks_a_rebuild_only_if_its_data_would_be_deleted(site, node, empty, outcome):
-    site.service(None, node, empty=empty)
-    assert bool(site.refusal({node: REBUILD})) == (outcome == "deleted")
-    assert site.lost.get("db:/data") == outcome
+def test_an_image_volume_blocks_a_rebuild_only_if_its_data_would_be_deleted(cluster, node, empty, outcome):
+    cluster.service(None, node, empty=empty)
+    assert bool(cluster.refusal({node: REBUILD})) == (outcome == "deleted")
+    assert cluster.lost.get("db:/data") == outcome
 
 
-def test_caches_old_copies_and_data_without_a_service_are_only_listed(site):
-    site.service("/srv/cache", name="cache")["Labels"] = {"proxmox-swarm.volumes": "anywhere"}
-    site.service("files", MANAGER)
-    site.world[PLAIN].volumes["files"] = {"Driver": "local"}
-    site.world[PLAIN].folders["/srv/down"] = True
-    site.homes += [Home("files", MANAGER), Home("/srv/down", PLAIN)]
+def test_caches_old_copies_and_data_without_a_service_are_only_listed(cluster):
+    cluster.service("/srv/cache", name="cache")["Labels"] = {"proxmox-swarm.volumes": "anywhere"}
+    cluster.service("files", MANAGER)
+    cluster.world[PLAIN].volumes["files"] = {"Driver": "local"}
+    cluster.world[PLAIN].folders["/srv/down"] = True
+    cluster.homes += [Home("files", MANAGER), Home("/srv/down", PLAIN)]
     for change in (REBUILD, None):
-        assert not site.refusal({PLAIN: change}, guards=STRICT)
-        assert site.lost.keys() == {"/srv/cache", "files", "/srv/down"}
+        assert not cluster.refusal({PLAIN: change}, guards=STRICT)
+        assert cluster.lost.keys() == {"/srv/cache", "files", "/srv/down"}
 
 
 @pytest.mark.parametrize("homes", [[], [Home("/srv/db", PLAIN)]])
-def test_data_of_a_service_without_tasks_blocks_a_rebuild(site, homes):
-    site.service("/srv/db", replicas=0)
-    site.homes += homes
-    assert "/srv/db" in site.refusal({PLAIN: REBUILD})
+def test_data_of_a_service_without_tasks_blocks_a_rebuild(cluster, homes):
+    cluster.service("/srv/db", replicas=0)
+    cluster.homes += homes
+    assert "/srv/db" in cluster.refusal({PLAIN: REBUILD})
 
 
 @pytest.mark.parametrize("homes", [[], [Home("/srv/my db", PLAIN)]])
-def test_a_home_cannot_be_removed(site, homes):
-    site.service("/srv/my db")
-    site.homes += homes
-    assert "volumes move '/srv/my db' --to" in site.refusal({PLAIN: None}, allow=(PLAIN,))
+def test_a_home_cannot_be_removed(cluster, homes):
+    cluster.service("/srv/my db")
+    cluster.homes += homes
+    assert "volumes move '/srv/my db' --to" in cluster.refusal({PLAIN: None}, allow=(PLAIN,))
 
 
-def test_a_home_can_be_removed_together_with_its_service(site):
-    site.service("files", name=next(iter(site.state.services)))
-    site.homes.append(Home("files", PLAIN))
-    assert not site.refusal({PLAIN: None}) and site.lost == {"files": "deleted"}
+def test_a_home_can_be_removed_together_with_its_service(cluster):
+    cluster.service("files", name=next(iter(cluster.state.services)))
+    cluster.homes.append(Home("files", PLAIN))
+    assert not cluster.refusal({PLAIN: None}) and cluster.lost == {"files": "deleted"}
 
 
-def test_a_deleted_vm_needs_no_permission_but_its_data_disk_does(site):
-    site.service("/srv/db", WITH_DISK)
-    site.service("/var/lib/data/web", WITH_DISK, name="web")
-    site.world[WITH_DISK].on, site.vm_deleted = False, True
-    assert not site.refusal({WITH_DISK: REBUILD}) and site.lost == {"/srv/db": "starts"}
-    assert "/var/lib/data/web" in site.refusal({WITH_DISK: {"data": 0}})
+def test_a_deleted_vm_needs_no_permission_but_its_data_disk_does(cluster):
+    cluster.service("/srv/db", WITH_DISK)
+    cluster.service("/var/lib/data/web", WITH_DISK, name="web")
+    cluster.world[WITH_DISK].on, cluster.vm_deleted = False, True
+    assert not cluster.refusal({WITH_DISK: REBUILD}) and cluster.lost == {"/srv/db": "starts"}
+    assert "/var/lib/data/web" in cluster.refusal({WITH_DISK: {"data": 0}})
 
 
-def test_a_deleted_holder_vm_needs_no_permission(site):
-    site.service("files", WITH_DISK)
-    site.world[WITH_DISK].on = False
-    site.state.remove(lambda resource: resource.name == f"{WITH_DISK}-data")
-    assert not site.refusal({WITH_DISK: REBUILD}, guards=STRICT) and site.lost == {"files": "starts"}
+def test_a_deleted_holder_vm_needs_no_permission(cluster):
+    cluster.service("files", WITH_DISK)
+    cluster.world[WITH_DISK].on = False
+    cluster.state.remove(lambda resource: resource.name == f"{WITH_DISK}-data")
+    assert not cluster.refusal({WITH_DISK: REBUILD}, guards=STRICT) and cluster.lost == {"files": "starts"}
 
 
 @pytest.mark.parametrize("replicas", [0, 1])
-def test_empty_volumes_of_an_added_host_are_not_reported_as_lost(site, replicas):
-    site.service("files", empty=True, replicas=replicas)
-    data = NodeData(PLAIN, site.survey()).read(site.world.target(PLAIN))
+def test_empty_volumes_of_an_added_host_are_not_reported_as_lost(cluster, replicas):
+    cluster.service("files", empty=True, replicas=replicas)
+    data = NodeData(PLAIN, cluster.survey()).read(cluster.world.target(PLAIN))
     assert "files" in data.items and not data.effects(Event(missing=ALL_DISKS))
 
 
-def test_a_declared_network_mount_is_shared_while_its_server_is_offline(site):
-    site.service("/mnt/nas/db")
-    site.world[PLAIN].file_systems["/mnt/nas"] = "autofs"
-    assert NodeData(PLAIN, site.survey()).read(site.world.target(PLAIN)).items
-    assert not NodeData(PLAIN, site.survey(), shared=["/mnt/nas"]).read(site.world.target(PLAIN)).items
+def test_a_declared_network_mount_is_shared_while_its_server_is_offline(cluster):
+    cluster.service("/mnt/nas/db")
+    cluster.world[PLAIN].file_systems["/mnt/nas"] = "autofs"
+    assert NodeData(PLAIN, cluster.survey()).read(cluster.world.target(PLAIN)).items
+    assert not NodeData(PLAIN, cluster.survey(), shared=["/mnt/nas"]).read(cluster.world.target(PLAIN)).items
 
 
-def test_without_credentials_the_state_names_the_data(site, monkeypatch):
+def test_without_credentials_the_state_names_the_data(cluster, monkeypatch):
     monkeypatch.setattr(node_events, "has_credentials", lambda _: False)
     monkeypatch.setattr(live_swarm, "survey", lambda *_, **__: None)
-    assert not site.refusal({"docker-infra-1": REBUILD}, guards=STRICT)
-    assert "storage_" in site.refusal({"docker-infra-1": {"data": 0}}, guards=STRICT) and site.lost
+    assert not cluster.refusal({"docker-infra-1": REBUILD}, guards=STRICT)
+    assert "storage_" in cluster.refusal({"docker-infra-1": {"data": 0}}, guards=STRICT) and cluster.lost
 
 
-def test_volumes_that_the_next_up_moves_to_the_data_disk_are_always_guarded(site):
-    del site.state.hosts[WITH_DISK].outputs["disk"]["volumes"]
-    site.world[WITH_DISK].file_systems.clear()
-    site.service("files", WITH_DISK)
-    assert "files" in site.refusal({WITH_DISK: REBUILD})
+def test_volumes_that_the_next_up_moves_to_the_data_disk_are_always_guarded(cluster):
+    del cluster.state.hosts[WITH_DISK].outputs["disk"]["volumes"]
+    cluster.world[WITH_DISK].file_systems.clear()
+    cluster.service("files", WITH_DISK)
+    assert "files" in cluster.refusal({WITH_DISK: REBUILD})
 
 
 @pytest.mark.parametrize(
     ("change", "drains"), [({"availability": "drain"}, True), ({"hardware": {}}, True), ({"labels": {}}, False)]
 )
-def test_a_drain_names_the_data_of_tasks_and_replicas(site, change, drains):
-    site.service(None)
-    site.service("uploads", name="web", replicas=2)
-    site.service("files", name="single")
-    member = site.state.members[PLAIN].outputs
+def test_a_drain_names_the_data_of_tasks_and_replicas(cluster, change, drains):
+    cluster.service(None)
+    cluster.service("uploads", name="web", replicas=2)
+    cluster.service("files", name="single")
+    member = cluster.state.members[PLAIN].outputs
     node_data.announce_member_change(member, {**member, **change})
-    assert site.lost == ({"db:/data": "starts", "uploads": "may"} if drains else {})
+    assert cluster.lost == ({"db:/data": "starts", "uploads": "may"} if drains else {})
 
 
-def test_the_provider_guards_a_rebuild_that_the_program_did_not_predict(site, monkeypatch):
-    site.service("/srv/db")
-    host = site.state.hosts[PLAIN].outputs
+def test_the_provider_guards_a_rebuild_that_the_program_did_not_predict(cluster, monkeypatch):
+    cluster.service("/srv/db")
+    host = cluster.state.hosts[PLAIN].outputs
     with pytest.raises(OperationError, match=f"--allow-data-loss {PLAIN}"):
         node_data.check_rebuild(host)
     monkeypatch.setenv(ALLOW_DATA_LOSS, PLAIN)
     node_data.check_rebuild(host)
-    site.effects.clear()
+    cluster.effects.clear()
     news = {"node": PLAIN, "data_guard": node_data.guard_input(declared(), examined=True)}
     assert FirstBootProvider().check({"node": PLAIN}, news).inputs == {"node": PLAIN}
     node_data.check_rebuild(host)
-    assert not site.effects
+    assert not cluster.effects
 
 
 @pytest.mark.parametrize(

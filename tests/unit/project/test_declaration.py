@@ -24,17 +24,18 @@ from proxmox_swarm.swarm.services import overview
 from proxmox_swarm.swarm.status import collect
 from tests import golden
 from tests.unit.state.records import state_of
+from tests.unit.swarm.fake.cluster import FakeCluster
 from tests.unit.swarm.fake.world import World, in_world
 
 STACK = "urn:pulumi:prod::p::swarm:index:Workloads$swarm:index:Stack::web"
 
 
-class Site:
+class DeployedCluster(FakeCluster):
     """A manager a and a worker b, with stack web deployed: two replicas of web_page."""
 
     def __init__(self, monkeypatch, tmp_path):
-        world = self.world = World(["a", "b"])
-        self.swarm = world.build(["a"], ["b"])
+        world = World(["a", "b"])
+        super().__init__(world, ["a"], ["b"])
         self.live = world.add_service(self.swarm, "web_page", {"a": 1, "b": 1})
         self.live["Spec"]["Labels"] = {"com.docker.stack.namespace": "web"}
         self.files = {"web_page": {"Name": "web_page", "Mode": {"Replicated": {"Replicas": 2}}}}
@@ -120,166 +121,176 @@ class Site:
 
 
 @pytest.fixture
-def site(monkeypatch, tmp_path):
-    return Site(monkeypatch, tmp_path)
+def cluster(monkeypatch, tmp_path):
+    return DeployedCluster(monkeypatch, tmp_path)
 
 
-def test_a_removed_service_is_unhealthy_and_status_suggests_up(site):
-    assert site.exit_codes() == (0, 0)
-    site.remove()
-    assert site.exit_codes() == (1, 1)
-    found = site.run_json()
+def test_a_removed_service_is_unhealthy_and_status_suggests_up(cluster):
+    assert cluster.exit_codes() == (0, 0)
+    cluster.remove()
+    assert cluster.exit_codes() == (1, 1)
+    found = cluster.run_json()
     assert [(p["kind"], p["subject"]) for p in found["problems"]] == [("service", "web_page")]
     assert found["next"].startswith("proxmox-swarm up --stack prod")
     assert [(s["id"], s["running"], s["wanted"]) for s in found["services"]] == [(None, 0, 2)]
 
 
-def test_one_missing_service_fails_the_stacks_command(site):
-    site.files["web_new"] = {"Name": "web_new"}
-    assert site.exit_codes() == (1, 1)
-    assert {s["name"]: s["whole"] for s in site.run_json("stacks")["services"]} == {"web_new": False, "web_page": True}
+def test_one_missing_service_fails_the_stacks_command(cluster):
+    cluster.files["web_new"] = {"Name": "web_new"}
+    assert cluster.exit_codes() == (1, 1)
+    assert {s["name"]: s["whole"] for s in cluster.run_json("stacks")["services"]} == {
+        "web_new": False,
+        "web_page": True,
+    }
 
 
-def test_a_service_removed_from_the_files_is_not_reported_missing(site):
-    site.files.clear()
-    site.remove()
-    assert site.run_json()["exit"] == 0
+def test_a_service_removed_from_the_files_is_not_reported_missing(cluster):
+    cluster.files.clear()
+    cluster.remove()
+    assert cluster.run_json()["exit"] == 0
 
 
 @pytest.mark.parametrize("later_up", [False, True])
-def test_a_stack_that_is_down_is_not_reported_missing(site, later_up):
-    site.remove()
-    del site.resources[1:]
+def test_a_stack_that_is_down_is_not_reported_missing(cluster, later_up):
+    cluster.remove()
+    del cluster.resources[1:]
     if later_up:  # `stacks up` of another stack
-        site.outputs |= {"stacks": {}, "stacksDown": ["web"]}
-    found = site.run_json()
+        cluster.outputs |= {"stacks": {}, "stacksDown": ["web"]}
+    found = cluster.run_json()
     assert (found["exit"], found["stacksDown"]) == (0, ["web"])
 
 
-def test_a_stack_that_was_never_deployed_is_reported_missing(site):
-    site.remove()
-    del site.resources[1:]
-    site.outputs["stacks"] = {}
-    assert site.exit_codes() == (1, 1)
+def test_a_stack_that_was_never_deployed_is_reported_missing(cluster):
+    cluster.remove()
+    del cluster.resources[1:]
+    cluster.outputs["stacks"] = {}
+    assert cluster.exit_codes() == (1, 1)
 
 
 @pytest.mark.parametrize("broken", [set(), {"compose"}])
 @pytest.mark.parametrize(("replicas", "external", "code"), [(1, False, 1), (0, False, 1), (0, True, 0)])
-def test_manual_scale_down_is_unhealthy_unless_replicas_are_external(site, broken, replicas, external, code):
-    site.broken = broken
+def test_manual_scale_down_is_unhealthy_unless_replicas_are_external(cluster, broken, replicas, external, code):
+    cluster.broken = broken
     if external:
-        site.files["web_page"]["Labels"] = site.service["inputs"]["labels"] = {"proxmox-swarm.replicas": "external"}
-    site.scale(replicas)
-    assert site.exit_codes() == (code, code)
+        cluster.files["web_page"]["Labels"] = cluster.service["inputs"]["labels"] = {
+            "proxmox-swarm.replicas": "external"
+        }
+    cluster.scale(replicas)
+    assert cluster.exit_codes() == (code, code)
 
 
-def test_more_replicas_than_declared_are_a_note(site):
-    site.files["web_page"]["Mode"]["Replicated"]["Replicas"] = 1
-    found = site.run_json()
+def test_more_replicas_than_declared_are_a_note(cluster):
+    cluster.files["web_page"]["Mode"]["Replicated"]["Replicas"] = 1
+    found = cluster.run_json()
     assert found["exit"] == 0 and found["services"][0]["note"]
 
 
-def test_a_long_running_service_whose_tasks_complete_is_unhealthy(site):
-    site.live["Spec"]["TaskTemplate"]["RestartPolicy"] = {"Condition": "on-failure"}
-    for task in site.tasks():
+def test_a_long_running_service_whose_tasks_complete_is_unhealthy(cluster):
+    cluster.live["Spec"]["TaskTemplate"]["RestartPolicy"] = {"Condition": "on-failure"}
+    for task in cluster.tasks():
         task["DesiredState"], task["Status"]["State"] = "shutdown", "complete"
-    assert site.exit_codes() == (0, 0)
-    site.service["outputs"] = {"written": {"deployed": {"running": True}}}
-    assert site.exit_codes() == (1, 1)
-    assert site.run_json()["next"].startswith("proxmox-swarm up --stack prod")
+    assert cluster.exit_codes() == (0, 0)
+    cluster.service["outputs"] = {"written": {"deployed": {"running": True}}}
+    assert cluster.exit_codes() == (1, 1)
+    assert cluster.run_json()["next"].startswith("proxmox-swarm up --stack prod")
 
 
-def test_a_service_declared_in_python_is_reported_missing_after_a_refresh(site):
-    site.files.clear()
-    site.resources[1] |= {"urn": "urn:pulumi:prod::p::swarm:index:Stack::web", "outputs": {"services": ["web_page"]}}
-    site.remove()
-    site.resources.pop()
-    assert site.run_json()["exit"] == 1
+def test_a_service_declared_in_python_is_reported_missing_after_a_refresh(cluster):
+    cluster.files.clear()
+    cluster.resources[1] |= {"urn": "urn:pulumi:prod::p::swarm:index:Stack::web", "outputs": {"services": ["web_page"]}}
+    cluster.remove()
+    cluster.resources.pop()
+    assert cluster.run_json()["exit"] == 1
 
 
 @pytest.mark.parametrize("broken", [{"compose"}, {"settings"}, {"state"}, {"settings", "state"}])
-def test_unreadable_sources_are_reported_and_the_last_up_is_used(site, broken):
-    site.service["inputs"]["env"] = {SIGNATURE: "1b47061264138c4ac30d75fd1eb44270", "ciphertext": "v1:abc"}
-    assert site.run_json()["warnings"] == []
-    site.broken = broken
+def test_unreadable_sources_are_reported_and_the_last_up_is_used(cluster, broken):
+    cluster.service["inputs"]["env"] = {SIGNATURE: "1b47061264138c4ac30d75fd1eb44270", "ciphertext": "v1:abc"}
+    assert cluster.run_json()["warnings"] == []
+    cluster.broken = broken
     for command in ("status", "stacks"):
-        found = site.run_json(command)
+        found = cluster.run_json(command)
         assert found["exit"] == (0 if broken == {"compose"} else 3)
         assert [(s["name"], s["whole"]) for s in found["services"]] == [("web_page", True)]
         assert {warning.rpartition("broken-")[2] for warning in found["warnings"]} == broken
-    site.remove()
-    assert site.exit_codes() == (1, 1)
+    cluster.remove()
+    assert cluster.exit_codes() == (1, 1)
 
 
-def test_without_state_or_local_copy_the_status_is_unknown(site):
-    site.broken = {"state"}
-    assert site.exit_codes() == (3, 3)
+def test_without_state_or_local_copy_the_status_is_unknown(cluster):
+    cluster.broken = {"state"}
+    assert cluster.exit_codes() == (3, 3)
 
 
-def test_the_local_copy_is_private_and_deleted_with_the_cluster(site, tmp_path):
-    site.run_json()
+def test_the_local_copy_is_private_and_deleted_with_the_cluster(cluster, tmp_path):
+    cluster.run_json()
     (copy,) = (tmp_path / "state").rglob("*.json")
     assert copy.stat().st_mode & 0o777 == 0o600
-    site.resources.clear()
-    assert site.run_json()["exit"] == 3 and not copy.exists()
+    cluster.resources.clear()
+    assert cluster.run_json()["exit"] == 3 and not copy.exists()
 
 
-def test_reading_from_a_hanging_backend_times_out(site, monkeypatch):
-    site.run_json()
+def test_reading_from_a_hanging_backend_times_out(cluster, monkeypatch):
+    cluster.run_json()
     release = threading.Event()
     monkeypatch.setattr(inventory, "STATE_TIMEOUT", 0.5)
-    site.stack.state = lambda: release.wait(30) and State()
+    cluster.stack.state = lambda: release.wait(30) and State()
     try:
-        found = site.run_json()
+        found = cluster.run_json()
     finally:
         release.set()
     assert found["exit"] == 3 and found["warnings"] and found["services"]
 
 
-def test_a_node_is_contacted_at_its_recorded_address(site):
-    site.settings.nodes["a"].address = "10.0.0.35"
-    found = site.run_json()
+def test_a_node_is_contacted_at_its_recorded_address(cluster):
+    cluster.settings.nodes["a"].address = "10.0.0.35"
+    found = cluster.run_json()
     assert (found["exit"], found["quorum"]["reachable"]) == (1, 1)
     assert [(p["kind"], p["subject"]) for p in found["problems"]] == [("drifted", "a")]
     assert "10.0.0.35" in found["problems"][0]["text"]
     assert found["next"].startswith("proxmox-swarm plan --stack prod")
-    site.remove()
-    assert site.run_json()["next"].startswith("proxmox-swarm plan --stack prod"), "`up` would also change the address"
+    cluster.remove()
+    assert cluster.run_json()["next"].startswith("proxmox-swarm plan --stack prod"), (
+        "`up` would also change the address"
+    )
 
 
-def test_a_manager_renamed_in_the_settings_still_counts_for_the_quorum(site):
-    site.settings.nodes["a"].name = "m"
-    found = site.run_json()
+def test_a_manager_renamed_in_the_settings_still_counts_for_the_quorum(cluster):
+    cluster.settings.nodes["a"].name = "m"
+    found = cluster.run_json()
     assert (found["exit"], found["quorum"]["reachable"]) == (1, 1)
     assert found["next"].startswith("proxmox-swarm plan --stack prod")
 
 
-def test_a_changed_host_name_takes_priority_over_the_service_that_it_stopped(site):
-    site.world.set_hostname(site.world.target("b"), "db-old")
-    site.tasks()[1]["Status"] = {"State": "pending", "Err": "no suitable node (scheduling constraints not satisfied)"}
-    found = site.run_json()
+def test_a_changed_host_name_takes_priority_over_the_service_that_it_stopped(cluster):
+    cluster.world.set_hostname(cluster.world.target("b"), "db-old")
+    cluster.tasks()[1]["Status"] = {
+        "State": "pending",
+        "Err": "no suitable node (scheduling constraints not satisfied)",
+    }
+    found = cluster.run_json()
     assert [node["verdict"] for node in found["nodes"]] == ["ok", "drifted"]
     assert found["next"].startswith("proxmox-swarm up --stack prod")
 
 
-def test_status_quotes_the_dockerd_error_of_the_only_manager_and_suggests_up(site):
-    manager = site.world["a"]
+def test_status_quotes_the_dockerd_error_of_the_only_manager_and_suggests_up(cluster):
+    manager = cluster.world["a"]
     manager.engine_up, manager.unit, manager.said = (
         False,
         "failed",
         "invalid character after top-level value: daemon.json",
     )
-    found = site.run_json()
+    found = cluster.run_json()
     assert found["exit"] == 2
     assert manager.said in found["problems"][1]["text"]
     assert found["next"].startswith("proxmox-swarm up --stack prod")
 
 
-def test_the_summary_omits_running_tasks_when_no_node_is_reachable(site):
-    site.world["a"].on = False
-    assert "running" in site.run_json()["summary"]
-    site.world["b"].on = False
-    assert "running" not in site.run_json()["summary"]
+def test_the_summary_omits_running_tasks_when_no_node_is_reachable(cluster):
+    cluster.world["a"].on = False
+    assert "running" in cluster.run_json()["summary"]
+    cluster.world["b"].on = False
+    assert "running" not in cluster.run_json()["summary"]
 
 
 @pytest.mark.parametrize(
@@ -291,44 +302,44 @@ def test_the_summary_omits_running_tasks_when_no_node_is_reachable(site):
         ("failed", 900, "DEGRADED"),
     ],
 )
-def test_up_waits_for_tasks_that_are_starting(site, capsys, state, seconds, verdict):
-    status, start = site.tasks()[1]["Status"], site.world.now
+def test_up_waits_for_tasks_that_are_starting(cluster, capsys, state, seconds, verdict):
+    status, start = cluster.tasks()[1]["Status"], cluster.world.now
     status["State"] = state
-    site.world.events.append((start + seconds, lambda: status.update(State="running")))
-    nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
+    cluster.world.events.append((start + seconds, lambda: status.update(State="running")))
+    nodes_table.print_cluster(cluster.stack, cluster.settings, cluster.world.clock)
     lines = capsys.readouterr().out.splitlines()
     assert verdict in [line.split()[0] for line in lines]
-    assert site.world.now - start < (30 if verdict == "DEGRADED" else 130)
+    assert cluster.world.now - start < (30 if verdict == "DEGRADED" else 130)
     assert any("web_page" in line for line in lines) or verdict == "HEALTHY"
 
 
 @pytest.mark.parametrize("seconds", [60, 900])
-def test_up_retries_a_busy_manager_before_it_fails(site, capsys, seconds):
-    start = site.world.now
-    for machine in site.world.machines.values():
+def test_up_retries_a_busy_manager_before_it_fails(cluster, capsys, seconds):
+    start = cluster.world.now
+    for machine in cluster.world.machines.values():
         machine.on = False
-        site.world.events.append((start + seconds, lambda machine=machine: setattr(machine, "on", True)))
+        cluster.world.events.append((start + seconds, lambda machine=machine: setattr(machine, "on", True)))
     if seconds < status_operation.STARTING_TIMEOUT:
-        nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
+        nodes_table.print_cluster(cluster.stack, cluster.settings, cluster.world.clock)
         assert "NODE" in capsys.readouterr().out
     else:
         with golden.raises(CommandError, "status"):
-            nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
-    assert site.world.now - start < 140
+            nodes_table.print_cluster(cluster.stack, cluster.settings, cluster.world.clock)
+    assert cluster.world.now - start < 140
 
 
-def test_up_names_the_docker_context_once_and_a_next_step_only_for_a_problem(site, capsys):
+def test_up_names_the_docker_context_once_and_a_next_step_only_for_a_problem(cluster, capsys):
     def ending():
-        nodes_table.print_cluster(site.stack, site.settings, site.world.clock)
+        nodes_table.print_cluster(cluster.stack, cluster.settings, cluster.world.clock)
         printed = capsys.readouterr().out
-        return site.outputs["dockerContext"] in printed, "next:" in printed
+        return cluster.outputs["dockerContext"] in printed, "next:" in printed
 
     assert [ending(), ending()] == [(True, False), (False, False)]
-    site.tasks()[1]["Status"]["State"] = "failed"
+    cluster.tasks()[1]["Status"]["State"] = "failed"
     assert ending() == (False, True)
 
 
-def test_an_empty_lab_suggests_the_real_stack_instead_of_up(site, monkeypatch, tmp_path):
+def test_an_empty_lab_suggests_the_real_stack_instead_of_up(cluster, monkeypatch, tmp_path):
     monkeypatch.setattr(inventory, "_read_state", lambda *_: None)
     monkeypatch.setattr("proxmox_swarm.common.default_stack.real", lambda: ["prod"])
     with pytest.raises(CommandError) as refused:
@@ -336,10 +347,10 @@ def test_an_empty_lab_suggests_the_real_stack_instead_of_up(site, monkeypatch, t
     assert "--stack prod" in str(refused.value) and " up" not in str(refused.value)
 
 
-def test_labels_of_rules_are_compared_with_the_last_up(site):
-    site.settings.nodes["b"].label_rules = {"CPU_COUNT": {"fact": "cpus"}}
-    site.outputs["nodes"][1]["labels"] = {"CPU_COUNT": "4"}
-    node = site.world.node_of(site.world["b"])
+def test_labels_of_rules_are_compared_with_the_last_up(cluster):
+    cluster.settings.nodes["b"].label_rules = {"CPU_COUNT": {"fact": "cpus"}}
+    cluster.outputs["nodes"][1]["labels"] = {"CPU_COUNT": "4"}
+    node = cluster.world.node_of(cluster.world["b"])
     for value, verdict in (("4", "ok"), ("8", "drifted")):
         node.spec["Labels"] = {"CPU_COUNT": value}
-        assert [found["verdict"] for found in site.run_json()["nodes"]] == ["ok", verdict]
+        assert [found["verdict"] for found in cluster.run_json()["nodes"]] == ["ok", verdict]

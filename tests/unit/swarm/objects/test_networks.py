@@ -9,13 +9,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.objects import network_spec, networks
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, network_fields
 from tests import golden
+from tests.unit.swarm.fake.cluster import FakeCluster
 from tests.unit.swarm.fake.objects import VXLAN
-from tests.unit.swarm.fake.world import FakeSwarm, World
+from tests.unit.swarm.fake.world import World
 
 FULL = network_fields(
     {
@@ -44,14 +44,8 @@ BODIES = st.fixed_dictionaries(
 )
 
 
-class Site:
+class NetworkCluster(FakeCluster):
     """The functions under test, for one swarm."""
-
-    def __init__(self, world: World) -> None:
-        self.world = world
-        self.swarm: FakeSwarm = world.build(["a", "b", "c"], ["d"])
-        self.handle = Swarm(world.targets("a", "b", "c"), self.swarm.id, world)
-        self.engine = world.engine(world.target("a"))
 
     def make(self, name: str = "web", **body: Any) -> str:
         return networks.make(self.handle, name, network_fields(body))
@@ -70,8 +64,8 @@ class Site:
 
 
 @pytest.fixture
-def site(world: World) -> Site:
-    return Site(world)
+def cluster(world: World) -> NetworkCluster:
+    return NetworkCluster(world, ["a", "b", "c"], ["d"])
 
 
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])  # timing is unreliable on a busy machine
@@ -90,142 +84,144 @@ def test_invalid_network_fields_are_refused() -> None:
         network_fields({"gateway": "10.0.0.1"})
 
 
-def test_a_created_network_matches_its_declaration(site: Site) -> None:
-    plain = site.make()
-    assert site.make() == plain, "it is there"
-    full = site.make("full", **FULL)
-    live = site.swarm.objects["networks"][full]
+def test_a_created_network_matches_its_declaration(cluster: NetworkCluster) -> None:
+    plain = cluster.make()
+    assert cluster.make() == plain, "it is there"
+    full = cluster.make("full", **FULL)
+    live = cluster.swarm.objects["networks"][full]
     assert live["Options"]["encrypted"] == ""
     assert live["Options"]["com.docker.network.driver.mtu"] == "1450"
     assert live["IPAM"]["Config"] == [{"Subnet": "10.9.0.0/24", "Gateway": "10.9.0.254"}]
     for name, network_id, fields in (("web", plain, network_fields({})), ("full", full, FULL)):
-        assert networks.observe(site.handle, name, fields) == (network_id, fields)
+        assert networks.observe(cluster.handle, name, fields) == (network_id, fields)
 
 
-def test_a_network_uses_the_declared_ipam_driver(site: Site) -> None:
+def test_a_network_uses_the_declared_ipam_driver(cluster: NetworkCluster) -> None:
     """The Docker CLI sends an IPAM driver for every Compose network: the default, unless the file sets another."""
     sent = {"Driver": "overlay", "IPAM": {"Driver": "infoblox", "Config": None}}
-    network_id = site.make(**network_spec.read(Network(sent)))
-    assert site.swarm.objects["networks"][network_id]["IPAM"]["Driver"] == "infoblox"
+    network_id = cluster.make(**network_spec.read(Network(sent)))
+    assert cluster.swarm.objects["networks"][network_id]["IPAM"]["Driver"] == "infoblox"
     assert "ipam_driver" not in network_spec.read(Network({**sent, "IPAM": {"Driver": "default", "Config": None}}))
     with golden.raises(SwarmError, "ipam_driver default", "infoblox"):
-        site.engine.make("networks", {"Name": "other", "Driver": "overlay", "Ingress": False})
-        site.make("other", ipam_driver="infoblox")
+        cluster.engine.make("networks", {"Name": "other", "Driver": "overlay", "Ingress": False})
+        cluster.make("other", ipam_driver="infoblox")
 
 
-def test_observe_detects_a_removed_or_manually_changed_network(site: Site) -> None:
-    network_id = site.make(mtu=1450, labels={"team": "a"})
-    site.engine.remove("networks", network_id)
-    site.world.pass_time(2)
+def test_observe_detects_a_removed_or_manually_changed_network(cluster: NetworkCluster) -> None:
+    network_id = cluster.make(mtu=1450, labels={"team": "a"})
+    cluster.engine.remove("networks", network_id)
+    cluster.world.pass_time(2)
     declared = network_fields({"mtu": 1450, "labels": {"team": "a"}})
-    assert networks.observe(site.handle, "web", declared) == ("", declared)
-    manual_id = site.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
-    observed = networks.observe(site.handle, "web", declared)
+    assert networks.observe(cluster.handle, "web", declared) == ("", declared)
+    manual_id = cluster.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
+    observed = networks.observe(cluster.handle, "web", declared)
     assert observed == (manual_id, {**declared, "mtu": 0}), "labels, which can only be given at the start, are no drift"
     for manager in "abc":
-        site.world[manager].on = False
-    assert networks.observe(site.handle, "web", declared) is None
+        cluster.world[manager].on = False
+    assert networks.observe(cluster.handle, "web", declared) is None
 
 
-def test_an_existing_network_is_adopted_or_refused_with_the_differences(site: Site) -> None:
-    manual_id = site.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False, "Attachable": True})
-    assert site.make(attachable=True) == manual_id
+def test_an_existing_network_is_adopted_or_refused_with_the_differences(cluster: NetworkCluster) -> None:
+    manual_id = cluster.engine.make(
+        "networks", {"Name": "web", "Driver": "overlay", "Ingress": False, "Attachable": True}
+    )
+    assert cluster.make(attachable=True) == manual_id
     with golden.raises(SwarmError, "attachable", "mtu 0", "1450"):
-        site.make(mtu=1450)
-    assert site.names() == {"ingress", "web"}
+        cluster.make(mtu=1450)
+    assert cluster.names() == {"ingress", "web"}
 
 
-def test_a_differing_network_left_by_a_killed_run_is_recreated(site: Site) -> None:
-    network_id = site.make()
-    assert site.make(subnet="10.9.0.0/24") != network_id
-    assert site.names() == {"ingress", "web"}
+def test_a_differing_network_left_by_a_killed_run_is_recreated(cluster: NetworkCluster) -> None:
+    network_id = cluster.make()
+    assert cluster.make(subnet="10.9.0.0/24") != network_id
+    assert cluster.names() == {"ingress", "web"}
 
 
-def test_the_ingress_network_is_replaced_while_no_service_publishes_on_it(site: Site) -> None:
-    assert site.make("ingress", ingress=True) == "i0"
-    network_id = site.make("ingress", ingress=True, mtu=1450)
-    assert set(site.swarm.objects["networks"]) == {network_id}
-    service = site.world.add_service(site.swarm, "edge", {"d": 1})
+def test_the_ingress_network_is_replaced_while_no_service_publishes_on_it(cluster: NetworkCluster) -> None:
+    assert cluster.make("ingress", ingress=True) == "i0"
+    network_id = cluster.make("ingress", ingress=True, mtu=1450)
+    assert set(cluster.swarm.objects["networks"]) == {network_id}
+    service = cluster.world.add_service(cluster.swarm, "edge", {"d": 1})
     service["Spec"]["EndpointSpec"] = {"Ports": [{"PublishedPort": 80}]}
     with golden.raises(SwarmError, "ingress", "a", "edge"):
-        site.make("ingress", ingress=True, mtu=1400)
+        cluster.make("ingress", ingress=True, mtu=1400)
     service["Spec"]["EndpointSpec"]["Ports"][0]["PublishMode"] = "host"
-    assert site.make("ingress", ingress=True, mtu=1400) != network_id
+    assert cluster.make("ingress", ingress=True, mtu=1400) != network_id
 
 
-def test_removal_does_not_wait_for_a_task_that_was_never_assigned(site: Site) -> None:
-    network_id = site.make()
-    del site.swarm.services[site.join(network_id)["ID"]]
-    (task,) = site.world.node_of(site.world["d"]).tasks
+def test_removal_does_not_wait_for_a_task_that_was_never_assigned(cluster: NetworkCluster) -> None:
+    network_id = cluster.make()
+    del cluster.swarm.services[cluster.join(network_id)["ID"]]
+    (task,) = cluster.world.node_of(cluster.world["d"]).tasks
     task.update(DesiredState="shutdown", Status={"State": "pending"})
-    start_time = site.world.now
-    site.remove(network_id)
-    assert site.world.now - start_time < 5
+    start_time = cluster.world.now
+    cluster.remove(network_id)
+    assert cluster.world.now - start_time < 5
 
 
-def test_removal_waits_for_stopping_tasks_and_names_attached_services(site: Site) -> None:
-    network_id = site.make()
-    service = site.join(network_id)
-    start_time = site.world.now
+def test_removal_waits_for_stopping_tasks_and_names_attached_services(cluster: NetworkCluster) -> None:
+    network_id = cluster.make()
+    service = cluster.join(network_id)
+    start_time = cluster.world.now
     with golden.raises(SwarmError, "web", "a", "10.0.0.1", "shop"):
-        site.remove(network_id)
-    assert site.world.now - start_time < 5, "a service does not go by itself"
+        cluster.remove(network_id)
+    assert cluster.world.now - start_time < 5, "a service does not go by itself"
 
-    del site.swarm.services[service["ID"]]
-    (task,) = site.world.node_of(site.world["d"]).tasks  # type: ignore[union-attr]
+    del cluster.swarm.services[service["ID"]]
+    (task,) = cluster.world.node_of(cluster.world["d"]).tasks  # type: ignore[union-attr]
     task["DesiredState"] = "remove"
-    site.world.events.append((site.world.now + 20, lambda: task.update(Status={"State": "shutdown"})))
-    start_time = site.world.now
-    site.remove(network_id)
-    assert 20 <= site.world.now - start_time < 25
-    assert site.names() == {"ingress"}
-    site.remove(network_id)
+    cluster.world.events.append((cluster.world.now + 20, lambda: task.update(Status={"State": "shutdown"})))
+    start_time = cluster.world.now
+    cluster.remove(network_id)
+    assert 20 <= cluster.world.now - start_time < 25
+    assert cluster.names() == {"ingress"}
+    cluster.remove(network_id)
 
 
-def test_a_container_that_blocks_removal_is_reported_with_its_node(site: Site) -> None:
-    network_id = site.make(attachable=True)
-    service = site.join(network_id)
-    del site.swarm.services[service["ID"]]
+def test_a_container_that_blocks_removal_is_reported_with_its_node(cluster: NetworkCluster) -> None:
+    network_id = cluster.make(attachable=True)
+    service = cluster.join(network_id)
+    del cluster.swarm.services[service["ID"]]
     with golden.raises(SwarmError, "d"):
-        site.remove(network_id)
-    assert site.names() == {"ingress", "web"}
+        cluster.remove(network_id)
+    assert cluster.names() == {"ingress", "web"}
 
 
-def test_tasks_on_offline_nodes_do_not_block_network_removal(site: Site) -> None:
-    network_id = site.make()
-    service = site.join(network_id)
-    del site.swarm.services[service["ID"]]
-    (task,) = site.world.node_of(site.world["d"]).tasks  # type: ignore[union-attr]
+def test_tasks_on_offline_nodes_do_not_block_network_removal(cluster: NetworkCluster) -> None:
+    network_id = cluster.make()
+    service = cluster.join(network_id)
+    del cluster.swarm.services[service["ID"]]
+    (task,) = cluster.world.node_of(cluster.world["d"]).tasks  # type: ignore[union-attr]
     task["DesiredState"] = "remove"
-    site.world["d"].on = False
-    site.world.pass_time(20)
-    start_time = site.world.now
-    site.remove(network_id)
-    assert site.world.now - start_time < 5
+    cluster.world["d"].on = False
+    cluster.world.pass_time(20)
+    start_time = cluster.world.now
+    cluster.remove(network_id)
+    assert cluster.world.now - start_time < 5
 
 
 @pytest.mark.parametrize("version", ["26.1.5+dfsg1", "29.8.1", "20.10.24+dfsg1"])
-def test_encryption_is_refused_on_unsafe_engine_versions(site: Site, version: str) -> None:
-    site.make("safe", encrypted=True)
-    site.world.engine_version = version
+def test_encryption_is_refused_on_unsafe_engine_versions(cluster: NetworkCluster, version: str) -> None:
+    cluster.make("safe", encrypted=True)
+    cluster.world.engine_version = version
     with pytest.raises(SwarmError) as raised:
-        site.make(encrypted=True)
+        cluster.make(encrypted=True)
     golden.check(raised.value, "29.8.2")
     assert f"a ({version}), b ({version})" in str(raised.value)
-    assert site.names() == {"ingress", "safe"}
-    site.make()
+    assert cluster.names() == {"ingress", "safe"}
+    cluster.make()
 
 
-def test_a_network_replacement_waits_until_an_attached_service_is_deleted(site: Site) -> None:
-    network_id = site.make()
-    service = site.join(network_id)
+def test_a_network_replacement_waits_until_an_attached_service_is_deleted(cluster: NetworkCluster) -> None:
+    network_id = cluster.make()
+    service = cluster.join(network_id)
     with pytest.raises(SwarmError, match="shop"):
-        networks.remove(site.handle, network_id, wait_for_services=True)
+        networks.remove(cluster.handle, network_id, wait_for_services=True)
 
     def delete() -> None:
-        del site.swarm.services[service["ID"]]
-        site.world.node_of(site.world["d"]).tasks.clear()  # type: ignore[union-attr]
+        del cluster.swarm.services[service["ID"]]
+        cluster.world.node_of(cluster.world["d"]).tasks.clear()  # type: ignore[union-attr]
 
-    site.world.events.append((site.world.now + 100, delete))
-    networks.remove(site.handle, network_id, wait_for_services=True)
-    assert site.names() == {"ingress"}
+    cluster.world.events.append((cluster.world.now + 100, delete))
+    networks.remove(cluster.handle, network_id, wait_for_services=True)
+    assert cluster.names() == {"ingress"}

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.swarm.engine.errors import EngineError, NoManager, SwarmError
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.objects import secrets_configs
 from proxmox_swarm.swarm.objects.secrets_configs import Kind, SecretOrConfig
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL, engine_name
 from tests import golden
-from tests.unit.swarm.fake.world import NO_LEADER, FakeSwarm, World
+from tests.unit.swarm.fake.cluster import FakeCluster
+from tests.unit.swarm.fake.world import NO_LEADER, World
 
 SECRET_DATA = base64.b64encode(b"hunter2").decode()
 
@@ -23,13 +23,8 @@ def version(number: int, kind: Kind = "secrets", **change: Any) -> SecretOrConfi
     return SecretOrConfig(kind, "password", name, SECRET_DATA, {"com.docker.stack.namespace": "lemp"}, **change)
 
 
-class Site:
+class SecretCluster(FakeCluster):
     """The functions under test, for one swarm."""
-
-    def __init__(self, world: World) -> None:
-        self.world = world
-        self.swarm: FakeSwarm = world.build(["a", "b", "c"])
-        self.handle = Swarm(world.targets("a", "b", "c"), self.swarm.id, world)
 
     def put(self, *numbers: int, kind: Kind = "secrets") -> None:
         for number in numbers:
@@ -54,45 +49,45 @@ class Site:
 
 
 @pytest.fixture
-def site(world: World) -> Site:
-    return Site(world)
+def cluster(world: World) -> SecretCluster:
+    return SecretCluster(world, ["a", "b", "c"])
 
 
-def test_a_secret_is_created_once_with_its_labels(site: Site) -> None:
-    site.put(1)
-    (secret,) = site.swarm.objects["secrets"].values()
+def test_a_secret_is_created_once_with_its_labels(cluster: SecretCluster) -> None:
+    cluster.put(1)
+    (secret,) = cluster.swarm.objects["secrets"].values()
     assert secret["Spec"]["Labels"] == {"com.docker.stack.namespace": "lemp", NAME_LABEL: "password"}
-    site.put(1)
-    assert site.world.told == [SECRET_DATA], "sent once"
+    cluster.put(1)
+    assert cluster.world.told == [SECRET_DATA], "sent once"
     name = version(1).engine_name
-    assert secrets_configs.exists(site.handle, "secrets", name) is True
-    assert secrets_configs.exists(site.handle, "secrets", version(2).engine_name) is False
+    assert secrets_configs.exists(cluster.handle, "secrets", name) is True
+    assert secrets_configs.exists(cluster.handle, "secrets", version(2).engine_name) is False
     for manager in "abc":
-        site.world[manager].on = False
-    assert secrets_configs.exists(site.handle, "secrets", name) is None
+        cluster.world[manager].on = False
+    assert secrets_configs.exists(cluster.handle, "secrets", name) is None
     with pytest.raises(NoManager):
-        site.put(1)
+        cluster.put(1)
 
 
-def test_an_existing_config_with_the_same_name_and_different_content_is_refused(site: Site) -> None:
-    site.put(1, kind="configs")
-    site.put(1, kind="configs")
+def test_an_existing_config_with_the_same_name_and_different_content_is_refused(cluster: SecretCluster) -> None:
+    cluster.put(1, kind="configs")
+    cluster.put(1, kind="configs")
     with golden.raises(SwarmError, "docker config rm password-000000000001"):
-        secrets_configs.put(site.handle, version(1, "configs", templating="golang"))
+        secrets_configs.put(cluster.handle, version(1, "configs", templating="golang"))
 
 
-def test_an_unmanaged_secret_is_kept_and_one_with_a_versioned_name_is_refused(site: Site) -> None:
-    engine = site.world.engine(site.world.target("a"))
+def test_an_unmanaged_secret_is_kept_and_one_with_a_versioned_name_is_refused(cluster: SecretCluster) -> None:
+    engine = cluster.world.engine(cluster.world.target("a"))
     engine.make("secrets", {"Name": "password", "Data": "YQ==", "Labels": {}})
-    site.put(1)
-    assert len(site.swarm.objects["secrets"]) == 2
+    cluster.put(1)
+    assert len(cluster.swarm.objects["secrets"]) == 2
     engine.make("secrets", {"Name": version(2).engine_name, "Data": "YQ==", "Labels": None})
     with golden.raises(SwarmError, "docker secret rm password-000000000002"):
-        site.put(2)
+        cluster.put(2)
 
 
-def test_a_write_is_not_repeated_after_a_lost_response(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    engine = type(site.world.engine(site.world.target("a")))
+def test_a_write_is_not_repeated_after_a_lost_response(cluster: SecretCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    engine = type(cluster.world.engine(cluster.world.target("a")))
     make = engine.make
 
     def lossy(self: Any, kind: str, body: dict[str, Any], *, auth: str = "") -> str:
@@ -101,25 +96,27 @@ def test_a_write_is_not_repeated_after_a_lost_response(site: Site, monkeypatch: 
         raise EngineError(500, NO_LEADER)
 
     monkeypatch.setattr(engine, "make", lossy)
-    site.put(1)
-    assert site.versions() == [1]
+    cluster.put(1)
+    assert cluster.versions() == [1]
 
 
-def test_old_versions_are_removed_unless_retained_or_in_use(site: Site) -> None:
-    site.put(1, 2, 3, 4, 5)
-    site.world.engine(site.world.target("a")).make("secrets", {"Name": "by-hand", "Data": SECRET_DATA, "Labels": {}})
-    site.use(2, "web", "api")
-    left = site.collect(besides=(5,), keep=1)
+def test_old_versions_are_removed_unless_retained_or_in_use(cluster: SecretCluster) -> None:
+    cluster.put(1, 2, 3, 4, 5)
+    cluster.world.engine(cluster.world.target("a")).make(
+        "secrets", {"Name": "by-hand", "Data": SECRET_DATA, "Labels": {}}
+    )
+    cluster.use(2, "web", "api")
+    left = cluster.collect(besides=(5,), keep=1)
     assert left == {
         "password-000000000002": "secret 'password-000000000002' is in use by the following services: web, api"
     }
-    names = {one["Spec"]["Name"] for one in site.swarm.objects["secrets"].values()}
+    names = {one["Spec"]["Name"] for one in cluster.swarm.objects["secrets"].values()}
     assert names == {version(n).engine_name for n in (2, 4, 5)} | {"by-hand"}
-    site.swarm.services.clear()
-    assert site.collect(besides=(5,)) == {}
-    assert site.collect() == {}
-    assert {one["Spec"]["Name"] for one in site.swarm.objects["secrets"].values()} == {"by-hand"}
+    cluster.swarm.services.clear()
+    assert cluster.collect(besides=(5,)) == {}
+    assert cluster.collect() == {}
+    assert {one["Spec"]["Name"] for one in cluster.swarm.objects["secrets"].values()} == {"by-hand"}
 
 
-def test_secret_data_is_hidden_in_repr(site: Site) -> None:
+def test_secret_data_is_hidden_in_repr(cluster: SecretCluster) -> None:
     assert SECRET_DATA not in repr(version(1))

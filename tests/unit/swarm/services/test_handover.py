@@ -8,13 +8,13 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.compose import succession
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import networks
 from proxmox_swarm.swarm.objects.network_spec import network_fields
 from proxmox_swarm.swarm.objects.network_users import NetworkInUse
 from proxmox_swarm.swarm.services import deploy, handover
 from proxmox_swarm.swarm.services.service_spec import spec_of
+from tests.unit.swarm.fake.cluster import FakeCluster
 
 DATA = {"/data": {"type": "volume", "source": "data"}}
 
@@ -31,10 +31,10 @@ def objects(services):
     return succession.Objects({name: ServiceSpec(spec_of(fields(name, more))) for name, more in services.items()})
 
 
-class Site:
+class HandoverCluster(FakeCluster):
     def __init__(self, world):
-        self.world, self.swarm, self.messages = world, world.build(["a"], ["b"]), []
-        self.handle = Swarm(world.targets("a"), self.swarm.id, world)
+        super().__init__(world, ["a"], ["b"])
+        self.messages = []
 
     def write(self, name, more):
         deploy.write(self.handle, fields(name, more), deadline=Deadline.after(60, self.world.clock))
@@ -62,50 +62,50 @@ class Site:
 
 
 @pytest.fixture
-def site(world):
-    return Site(world)
+def cluster(world):
+    return HandoverCluster(world)
 
 
-def test_without_a_handover_the_engine_refuses_the_port(site):
-    site.write("web", port(80))
+def test_without_a_handover_the_engine_refuses_the_port(cluster):
+    cluster.write("web", port(80))
     with pytest.raises(SwarmError, match="web"):
-        site.write("front", port(80))
+        cluster.write("front", port(80))
 
 
 @pytest.mark.parametrize("old", ["ingress", "host"])
 @pytest.mark.parametrize("new", ["ingress", "host"])
-def test_a_renamed_service_gets_its_port_and_other_removals_wait(site, old, new):
-    site.change({"web": port(80, mode=old), "other": port(80, protocol="udp")}, {"front": port(80, mode=new)})
-    assert site.ports().keys() == {"front", "other"}
-    (line,) = site.messages
+def test_a_renamed_service_gets_its_port_and_other_removals_wait(cluster, old, new):
+    cluster.change({"web": port(80, mode=old), "other": port(80, protocol="udp")}, {"front": port(80, mode=new)})
+    assert cluster.ports().keys() == {"front", "other"}
+    (line,) = cluster.messages
     assert "web" in line and "front" in line
 
 
-def test_ports_rotate_and_the_others_stay_published(site):
-    site.change({"x": port(1, 9), "y": port(2), "z": port(3)}, {"x": port(2, 9), "y": port(3), "z": port(1)})
-    assert site.ports() == {"x": ["2/tcp", "9/tcp"], "y": ["3/tcp"], "z": ["1/tcp"]}
+def test_ports_rotate_and_the_others_stay_published(cluster):
+    cluster.change({"x": port(1, 9), "y": port(2), "z": port(3)}, {"x": port(2, 9), "y": port(3), "z": port(1)})
+    assert cluster.ports() == {"x": ["2/tcp", "9/tcp"], "y": ["3/tcp"], "z": ["1/tcp"]}
 
 
-def test_a_handover_waits_until_the_engine_releases_the_port(site):
-    site.write("x", port(1))
-    (live,) = site.swarm.services.values()
+def test_a_handover_waits_until_the_engine_releases_the_port(cluster):
+    cluster.write("x", port(1))
+    (live,) = cluster.swarm.services.values()
     live["Endpoint"] = {"Ports": live["Spec"]["EndpointSpec"]["Ports"]}
-    site.world.events.append((site.world.now + 3, live["Endpoint"].clear))
-    handover.prepare_service(site.handle, "y", {"ports": {"x": ["1/tcp"]}}, site.messages.append)
-    site.write("y", port(1))
-    assert site.ports() == {"x": [], "y": ["1/tcp"]}
+    cluster.world.events.append((cluster.world.now + 3, live["Endpoint"].clear))
+    handover.prepare_service(cluster.handle, "y", {"ports": {"x": ["1/tcp"]}}, cluster.messages.append)
+    cluster.write("y", port(1))
+    assert cluster.ports() == {"x": [], "y": ["1/tcp"]}
 
 
-def test_a_service_keeps_a_host_port_that_it_still_declares(site):
-    site.change({"x": port(80)}, {"x": port(80, mode="host"), "y": port(80, mode="host")})
-    assert site.ports() == {"x": ["80/tcp (host)"], "y": ["80/tcp (host)"]}
+def test_a_service_keeps_a_host_port_that_it_still_declares(cluster):
+    cluster.change({"x": port(80)}, {"x": port(80, mode="host"), "y": port(80, mode="host")})
+    assert cluster.ports() == {"x": ["80/tcp (host)"], "y": ["80/tcp (host)"]}
 
 
-def test_a_service_that_is_not_in_the_state_keeps_its_port(site):
-    site.write("by_hand", port(80))
+def test_a_service_that_is_not_in_the_state_keeps_its_port(cluster):
+    cluster.write("by_hand", port(80))
     with pytest.raises(SwarmError, match="by_hand"):
-        site.change({}, {"front": port(80)})
-    assert site.ports() == {"by_hand": ["80/tcp"]}
+        cluster.change({}, {"front": port(80)})
+    assert cluster.ports() == {"by_hand": ["80/tcp"]}
 
 
 def test_only_a_new_writer_of_a_volume_takes_over():
@@ -122,20 +122,20 @@ def test_a_service_is_removed_first_only_if_its_reservation_is_needed(gib, expec
     assert succession.of_services(before, after, [node]) == expected
 
 
-def test_a_network_handover_removes_the_old_network_and_its_services(site):
-    network_id = site.network()
-    site.write("db", {"networks": {"back": {}}})
-    site.write("moved_already", {})
-    site.free(network_id, "db", "moved_already")
-    assert site.ports().keys() == {"moved_already"}
-    assert network_id not in site.swarm.objects["networks"]
+def test_a_network_handover_removes_the_old_network_and_its_services(cluster):
+    network_id = cluster.network()
+    cluster.write("db", {"networks": {"back": {}}})
+    cluster.write("moved_already", {})
+    cluster.free(network_id, "db", "moved_already")
+    assert cluster.ports().keys() == {"moved_already"}
+    assert network_id not in cluster.swarm.objects["networks"]
 
 
-def test_nothing_is_removed_from_a_network_that_others_use(site):
-    network_id = site.network()
+def test_nothing_is_removed_from_a_network_that_others_use(cluster):
+    network_id = cluster.network()
     for name in ("db", "by_hand"):
-        site.write(name, {"networks": {"back": {}}})
-    site.world.node_of(site.world["b"]).tasks.append(
+        cluster.write(name, {"networks": {"back": {}}})
+    cluster.world.node_of(cluster.world["b"]).tasks.append(
         {
             "ID": "t1",
             "DesiredState": "running",
@@ -145,16 +145,16 @@ def test_nothing_is_removed_from_a_network_that_others_use(site):
         }
     )
     with pytest.raises(NetworkInUse) as refused:
-        site.free(network_id, "db")
+        cluster.free(network_id, "db")
     assert refused.value.users == ("service by_hand", "container c0ffeec0ffee on b")
-    assert site.ports().keys() == {"db", "by_hand"}
+    assert cluster.ports().keys() == {"db", "by_hand"}
 
 
-def test_a_service_is_down_if_it_is_missing_or_runs_none_of_its_replicas(site):
-    site.write("runs", {})
-    site.write("idle", {"replicas": 0})
-    site.world.add_service(site.swarm, "stopped", {})["Spec"]["Mode"] = {"Replicated": {"Replicas": 1}}
-    site.world.pass_time(30)
+def test_a_service_is_down_if_it_is_missing_or_runs_none_of_its_replicas(cluster):
+    cluster.write("runs", {})
+    cluster.write("idle", {"replicas": 0})
+    cluster.world.add_service(cluster.swarm, "stopped", {})["Spec"]["Mode"] = {"Replicated": {"Replicas": 1}}
+    cluster.world.pass_time(30)
     names = ["runs", "idle", "stopped", "gone"]
-    assert handover.down_services(site.handle, names) == ["gone", "stopped"]
-    assert handover.down_services(site.handle, [], missing=names) == ["gone"]
+    assert handover.down_services(cluster.handle, names) == ["gone", "stopped"]
+    assert handover.down_services(cluster.handle, [], missing=names) == ["gone"]
