@@ -38,7 +38,7 @@ pulumi.export("token", pulumi.Output.secret("SWMTKN-only-for-this-test"))
 
 
 @dataclass
-class Site:
+class Workstation:
     """A project and the environment of one user."""
 
     project: Path
@@ -51,7 +51,7 @@ class Site:
 
 
 @pytest.fixture
-def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
+def workstation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Workstation:
     tools = toolchain.ensure(print)
     project = tmp_path / "project"
     project.mkdir()
@@ -68,7 +68,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
         "AWS_ACCESS_KEY_ID": "admin",
         "AWS_SECRET_ACCESS_KEY": servers.SECRET,
     }
-    return Site(project, {**os.environ, **tools.env(), **variables})
+    return Workstation(project, {**os.environ, **tools.env(), **variables})
 
 
 @pytest.fixture(params=["s3", "postgres"])
@@ -78,8 +78,10 @@ def url(request: pytest.FixtureRequest) -> Iterator[str]:
 
 
 @pytest.mark.slow
-def test_a_second_run_reports_the_lock_holder_and_releases_a_stale_lock(site: Site, url: str, tmp_path: Path) -> None:
-    stack = site.stack(url)
+def test_a_second_run_reports_the_lock_holder_and_releases_a_stale_lock(
+    workstation: Workstation, url: str, tmp_path: Path
+) -> None:
+    stack = workstation.stack(url)
     stack.create()
     assert stack.exists()
     assert stack.locks() == []
@@ -87,7 +89,7 @@ def test_a_second_run_reports_the_lock_holder_and_releases_a_stale_lock(site: Si
     words = stack.command("up", "--yes", "--skip-preview")
     first = subprocess.Popen(
         words,
-        cwd=site.project,
+        cwd=workstation.project,
         env={**stack.environment, "GO_ON": str(resume_file)},
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
@@ -119,7 +121,7 @@ def test_a_second_run_reports_the_lock_holder_and_releases_a_stale_lock(site: Si
 
 
 @pytest.mark.slow
-def test_a_state_moves_with_its_secrets(site: Site, tmp_path: Path) -> None:
+def test_a_state_moves_with_its_secrets(workstation: Workstation, tmp_path: Path) -> None:
     (tmp_path / "state").mkdir()
     with ExitStack() as running:
         backends = [
@@ -127,28 +129,28 @@ def test_a_state_moves_with_its_secrets(site: Site, tmp_path: Path) -> None:
             running.enter_context(servers.s3()),
             running.enter_context(servers.postgres()),
         ]
-        stack = site.stack(backends[0])
+        stack = workstation.stack(backends[0])
         stack.create()
         stack.run("up", "--yes", "--skip-preview")
-        settings = (site.project / "Pulumi.prod.yaml").read_text()
+        settings = (workstation.project / "Pulumi.prod.yaml").read_text()
         with pytest.raises(CommandError, match="PGPASSWORD"):
             move(stack, backends[2], print)
-        site.environment["PGPASSWORD"] = servers.SECRET
+        workstation.environment["PGPASSWORD"] = servers.SECRET
         for backend in backends[1:]:
             destination = backend_url.without_password(backend)[0]
-            before, stack = site.stack(stack.backend()), site.stack(destination)
+            before, stack = workstation.stack(stack.backend()), workstation.stack(destination)
             move(before, destination, print)
             assert not before.exists()
             assert destination in (tmp_path / "XDG_CONFIG_HOME/proxmox-swarm/prod.env").read_text()
             assert stack.outputs(secrets=True) == {"token": "SWMTKN-only-for-this-test"}
             stack.run("preview", "--expect-no-changes")
-        assert (site.project / "Pulumi.prod.yaml").read_text() == settings
+        assert (workstation.project / "Pulumi.prod.yaml").read_text() == settings
 
 
-def test_an_unreachable_backend_is_reported_without_its_password(site: Site) -> None:
+def test_an_unreachable_backend_is_reported_without_its_password(workstation: Workstation) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    stack = site.stack(f"postgres://me:{servers.SECRET}@127.0.0.1:{port}/pulumi")
+    stack = workstation.stack(f"postgres://me:{servers.SECRET}@127.0.0.1:{port}/pulumi")
     with pytest.raises(CommandError, match="refused") as refused:
         stack.exists()
     assert servers.SECRET not in str(refused.value)

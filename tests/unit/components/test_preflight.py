@@ -67,7 +67,7 @@ class Requests:
         return self._send(self._path[1:], parameters)
 
 
-class Site:
+class FakeProxmox:
     def __init__(self, folder, monkeypatch):
         self.folder, self.monkeypatch = folder, monkeypatch
         self.vm_hosts = {name: node.host for name, node in declared().nodes.items()}
@@ -128,45 +128,45 @@ def no_credentials(monkeypatch):
 
 
 @pytest.fixture
-def site(tmp_path, monkeypatch):
-    return Site(tmp_path, monkeypatch)
+def pve(tmp_path, monkeypatch):
+    return FakeProxmox(tmp_path, monkeypatch)
 
 
-def test_the_state_of_a_release_passes_without_warnings(site):
-    assert site.check(declared()) == [] and site.warnings == []
+def test_the_state_of_a_release_passes_without_warnings(pve):
+    assert pve.check(declared()) == [] and pve.warnings == []
 
 
-def test_a_migrated_vm_is_reported_and_kept(site):
-    site.vm_hosts[PLAIN] = "pve03"
-    assert site.check(declared({PLAIN: {"labels": {"a": "b"}}})) == []
-    names(site.warnings, PLAIN, "pve03", "pve01", "--refresh")
+def test_a_migrated_vm_is_reported_and_kept(pve):
+    pve.vm_hosts[PLAIN] = "pve03"
+    assert pve.check(declared({PLAIN: {"labels": {"a": "b"}}})) == []
+    names(pve.warnings, PLAIN, "pve03", "pve01", "--refresh")
 
 
-def test_a_migrated_vm_is_not_restarted_where_it_could_not_start(site):
-    site.vm_hosts[PLAIN] = "pve03"
-    names(site.check(declared({PLAIN: {"memory": 2}})), PLAIN, "pve03", "pve01", "local")
-    assert site.check(declared({PLAIN: {"memory": 2, "generation": 2}})) == []
-    assert site.check(declared({PLAIN: {"memory": 2}}), excluded=(PLAIN,)) == []
+def test_a_migrated_vm_is_not_restarted_where_it_could_not_start(pve):
+    pve.vm_hosts[PLAIN] = "pve03"
+    names(pve.check(declared({PLAIN: {"memory": 2}})), PLAIN, "pve03", "pve01", "local")
+    assert pve.check(declared({PLAIN: {"memory": 2, "generation": 2}})) == []
+    assert pve.check(declared({PLAIN: {"memory": 2}}), excluded=(PLAIN,)) == []
 
 
-def test_settings_with_the_old_name_of_a_host_are_refused_with_the_new_one(site):
+def test_settings_with_the_old_name_of_a_host_are_refused_with_the_new_one(pve):
     old = ("pve02", "rack-2")
-    names(site.check(declared(rename=old), state(old), excluded=ON_PVE02), "rack-2", "pve02", "Pulumi.lab.yaml")
+    names(pve.check(declared(rename=old), state(old), excluded=ON_PVE02), "rack-2", "pve02", "Pulumi.lab.yaml")
 
 
 @pytest.mark.parametrize("refreshed", [False, True])
-def test_a_state_with_the_old_name_of_a_host_requires_proxmox_swarm_up(site, refreshed):
+def test_a_state_with_the_old_name_of_a_host_requires_proxmox_swarm_up(pve, refreshed):
     before = state(("pve02", "rack-2"))
     for name in ON_PVE02 if refreshed else ():
         before.vms[name].outputs["nodeName"] = "pve02"
-    names(site.check(declared(), before), "rack-2", "pve02", UP)
+    names(pve.check(declared(), before), "rack-2", "pve02", UP)
 
 
-def test_an_offline_host_is_refused_unless_its_nodes_are_excluded(site):
-    site.down = ["pve02"]
-    names(site.check(declared()), "pve02", UP)
+def test_an_offline_host_is_refused_unless_its_nodes_are_excluded(pve):
+    pve.down = ["pve02"]
+    names(pve.check(declared()), "pve02", UP)
     new = {"pool": "infra", "host": "pve03", "id": 4205, "ip": 45}
-    assert site.check(declared({"new": new, WITH_DISK: {"generation": 2}}), excluded=ON_PVE02) == []
+    assert pve.check(declared({"new": new, WITH_DISK: {"generation": 2}}), excluded=ON_PVE02) == []
 
 
 @pytest.mark.parametrize(
@@ -178,21 +178,21 @@ def test_an_offline_host_is_refused_unless_its_nodes_are_excluded(site):
         ("new", {"pool": "infra", "host": "pve02", "id": 4205, "ip": 45}, ["pve02"]),
     ],
 )
-def test_nodes_cannot_be_added_to_or_removed_from_an_offline_host(site, name, change, words):
-    site.down = ["pve02"]
-    names(site.check(declared({name: change}), excluded=ON_PVE02, prepared=True), name, *words)
+def test_nodes_cannot_be_added_to_or_removed_from_an_offline_host(pve, name, change, words):
+    pve.down = ["pve02"]
+    names(pve.check(declared({name: change}), excluded=ON_PVE02, prepared=True), name, *words)
 
 
-def test_a_start_order_needs_the_sys_modify_privilege(site):
+def test_a_start_order_needs_the_sys_modify_privilege(pve):
     ordered = declared({PLAIN: {"startup": {"order": 1}}})
-    assert site.check(ordered) == []
-    site.missing_privileges = ["Sys.Modify"]
-    assert site.check(declared()) == []
-    names(site.check(ordered), "Sys.Modify", "--roles SwarmStartup --propagate 0")
+    assert pve.check(ordered) == []
+    pve.missing_privileges = ["Sys.Modify"]
+    assert pve.check(declared()) == []
+    names(pve.check(ordered), "Sys.Modify", "--roles SwarmStartup --propagate 0")
 
 
-def test_ha_needs_shared_storage(site):
-    names(site.check(declared({PLAIN: {"ha": {}}})), PLAIN, "first-boot file")
+def test_ha_needs_shared_storage(pve):
+    names(pve.check(declared({PLAIN: {"ha": {}}})), PLAIN, "first-boot file")
 
 
 @pytest.mark.parametrize("token", [None, endpoint.PLACEHOLDER_TOKEN])
@@ -204,7 +204,7 @@ def test_without_credentials_proxmox_is_not_contacted(monkeypatch, token):
 
 
 @pytest.mark.parametrize(("host", "preview", "refused"), [("pve01", False, 0), ("pve03", True, 0), ("pve03", False, 1)])
-def test_an_api_timeout_blocks_only_moving_a_vm_to_another_host(site, monkeypatch, host, preview, refused):
+def test_an_api_timeout_blocks_only_moving_a_vm_to_another_host(pve, monkeypatch, host, preview, refused):
     def time_out(*_, **__):
         raise client.ProxmoxError("timeout")
 
@@ -212,7 +212,7 @@ def test_an_api_timeout_blocks_only_moving_a_vm_to_another_host(site, monkeypatc
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: preview)
     lines = offline(declared({PLAIN: {"host": host}}))
     assert len(lines) == refused
-    names(lines + site.warnings, "timeout")
+    names(lines + pve.warnings, "timeout")
 
 
 @pytest.mark.parametrize(("change", "name"), [(None, WITH_DISK), ({"data": 0}, f"{WITH_DISK}-data")])

@@ -4,6 +4,6 @@ from tests.unit.proxmox.support import serve
 
 
 @pytest.fixture
-def site(tmp_path, monkeypatch):
+def pve(tmp_path, monkeypatch):
     with serve(tmp_path, monkeypatch) as served:
         yield served

@@ -32,7 +32,7 @@ class Killed(BaseException):
     """The process ended before it read the answer to a request."""
 
 
-class Site:
+class ProxmoxServer:
     def __init__(self, api, loop, monkeypatch):
         self.api, self._loop, self.warnings = api, loop, []
         self.recorded, self.node = state(), declared().vms[NAME]
@@ -142,9 +142,9 @@ def serve(folder, monkeypatch):
     thread = threading.Thread(target=Cluster(folder).run, args=(scenario,))
     thread.start()
     try:
-        site = Site(*started.get(timeout=60), monkeypatch)
-        with site.session:
-            yield site
+        pve = ProxmoxServer(*started.get(timeout=60), monkeypatch)
+        with pve.session:
+            yield pve
     finally:
         finished.set()
         thread.join()

@@ -16,7 +16,7 @@ __all__ = ["clean_environment"]
 
 @pytest.fixture
 def beside(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
-    """Runs a scenario on a :class:`~tests.unit.setup.workstation.Machine`, against the lab's hosts or another site."""
+    """Runs a scenario on a :class:`~tests.unit.setup.workstation.Machine`, against the lab's hosts or another topology."""
     from tests.unit.setup import workstation
 
     home, project = tmp_path / "home", tmp_path / "project"

@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.lab.pve.storage.storages import Definition
 from proxmox_swarm.setup import wizard
-from tests.unit.lab.pve.support import Site
+from tests.unit.lab.pve.support import Topology
 from tests.unit.setup.test_setup_clusters import HOST_NETWORK, LOCAL, LVM, ONE, storages, usage
 
 
@@ -25,7 +25,7 @@ def test_every_node_gets_a_data_disk_that_fits(beside, free, nodes, boot, data):
         assert await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"]) == {}
 
     thin = Definition("local-lvm", *LVM, tuple(ONE), usage("pve1", free=free))
-    beside(scenario, Site(ONE, [*storages(ONE, local=LOCAL), thin]))
+    beside(scenario, Topology(ONE, [*storages(ONE, local=LOCAL), thin]))
 
 
 def test_workers_do_not_get_the_ids_of_the_managers_holder_vms(beside, monkeypatch):

@@ -20,7 +20,7 @@ from proxmox_swarm.swarm.membership.enrolled import LABEL_HOST_KEY, LABEL_MANAGE
 from proxmox_swarm.swarm.status.existing_swarm import FoundNode, FoundSwarm
 from tests.unit.setup import test_hosts_add
 
-site = test_hosts_add.site
+ssh_hosts = test_hosts_add.ssh_hosts
 SWARM_ID = "s" * 25
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + "A" * 43
 ROBOT = FoundNode(
@@ -64,33 +64,37 @@ def adopt(manager: str, reported_key: str, *words: str):
         return CliRunner().invoke(app, ["enroll", "adopt", "--manager", manager, *words])
 
 
-def test_a_new_stack_gets_the_init_settings_of_its_swarm(site):
-    manager = site.host("a")
+def test_a_new_stack_gets_the_init_settings_of_its_swarm(ssh_hosts):
+    manager = ssh_hosts.host("a")
     for _ in range(2):
-        result = adopt(manager, "", "--fingerprint", site.fingerprint("a"))
+        result = adopt(manager, "", "--fingerprint", ssh_hosts.fingerprint("a"))
         assert result.exit_code == 0, (result.exception, result.output)
     settings = read_settings(Path.cwd(), "prod")
     cluster = settings.cluster
     assert (cluster.adopt, cluster.subnet_size, cluster.data_path_port) == (SWARM_ID, 26, 4790)
     assert cluster.address_pool == [IPv4Network("10.77.0.0/16")]
-    assert (settings.hosts["a"].host_key, settings.hosts["a"].user, list(settings.stacks)) == (site.key("a"), "pi", [])
+    assert (settings.hosts["a"].host_key, settings.hosts["a"].user, list(settings.stacks)) == (
+        ssh_hosts.key("a"),
+        "pi",
+        [],
+    )
 
 
 @pytest.mark.parametrize("fault", ["unconfirmed manager", "other key", "other stack"])
-def test_nothing_is_written_after_a_refusal(site, fault):
-    manager, other = site.host("a"), site.host("b")
+def test_nothing_is_written_after_a_refusal(ssh_hosts, fault):
+    manager, other = ssh_hosts.host("a"), ssh_hosts.host("b")
     if fault == "other stack":
-        site.added(other)
+        ssh_hosts.added(other)
     before = {file: file.read_bytes() for file in Path().glob("Pulumi*.yaml")}
     words = [] if fault == "unconfirmed manager" else ["--accept-new"]
-    result = adopt(manager, site.key("b" if fault == "other key" else "a"), *words)
+    result = adopt(manager, ssh_hosts.key("b" if fault == "other key" else "a"), *words)
     assert isinstance(result.exception, CommandError)
     assert {file: file.read_bytes() for file in Path().glob("Pulumi*.yaml")} == before
 
 
-def test_an_invalid_reported_host_key_is_ignored(site):
-    manager = site.host("a")
-    result = adopt(manager, "garbage", "--fingerprint", site.fingerprint("a"))
+def test_an_invalid_reported_host_key_is_ignored(ssh_hosts):
+    manager = ssh_hosts.host("a")
+    result = adopt(manager, "garbage", "--fingerprint", ssh_hosts.fingerprint("a"))
     assert result.exit_code == 0, result.exception
     found = addresses_of([replace(ROBOT, engine_labels={LABEL_HOST_KEY: "garbage"})], Choice(), print)
     assert found[0].host_key is None

@@ -20,13 +20,13 @@ from tests.unit.setup import test_hosts_add
 from tests.unit.setup.test_hosts_add import FILE
 from tests.unit.state.records import record, state_of
 
-site = test_hosts_add.site
+ssh_hosts = test_hosts_add.ssh_hosts
 
 
 @pytest.fixture
-def refusals(site, monkeypatch):
+def refusals(ssh_hosts, monkeypatch):
     """Declare host a. The result takes the name of a command and returns its reasons to refuse such a host."""
-    site.added(site.host("a"))
+    ssh_hosts.added(ssh_hosts.host("a"))
     FILE.write_text(edit.with_setting(FILE.read_text(), "swarm", ("docker", "daemon"), {"storage-driver": "overlay2"}))
     settings = read_settings(Path.cwd(), "prod")
     monkeypatch.setattr(doctor, "_backend", lambda *_: Finding("backend"))
@@ -36,7 +36,7 @@ def refusals(site, monkeypatch):
         state = state or State()
         monkeypatch.setattr(claim, "inspect", lambda _: found)
         if command == "hosts add":
-            before, error = FILE.read_text(), site.add(site.host("b"), "--accept-new").exception
+            before, error = FILE.read_text(), ssh_hosts.add(ssh_hosts.host("b"), "--accept-new").exception
             assert (FILE.read_text() == before) == (error is not None)
             return [str(error)] if error else []
         if command == "doctor":
@@ -46,10 +46,10 @@ def refusals(site, monkeypatch):
             return refusals_in(doctor.findings("prod", Path.cwd()))
         if command == "program":
             return refusals_in(stages.examine(stages.Change(settings, state, RunOptions(), "")))
-        login = {"node": "a", "address": "127.0.0.1", "user": "pi", "ssh_port": site.servers["a"].port}
+        login = {"node": "a", "address": "127.0.0.1", "user": "pi", "ssh_port": ssh_hosts.servers["a"].port}
         terms = {"stack": settings.marker, "daemon": dict(settings.docker.daemon), "swarms": [state.swarm_id]}
         try:
-            HostClaimProvider().create({**login, **terms, "host_key": site.key("a"), "timeout": 10})
+            HostClaimProvider().create({**login, **terms, "host_key": ssh_hosts.key("a"), "timeout": 10})
         except Exception as error:
             return [str(error)]
         return []
@@ -84,7 +84,7 @@ def test_a_host_may_be_only_in_the_recorded_swarm(refusals, own, expected):
         assert [SWARM in line for line in refusals(command, MEMBER, state)] == expected, command
 
 
-def test_hosts_add_warns_of_a_swarm_that_the_stack_may_yet_adopt(site, monkeypatch):
+def test_hosts_add_warns_of_a_swarm_that_the_stack_may_yet_adopt(ssh_hosts, monkeypatch):
     monkeypatch.setattr(claim, "inspect", lambda _: MEMBER)
-    result = site.add(site.host("a"), "--accept-new")
+    result = ssh_hosts.add(ssh_hosts.host("a"), "--accept-new")
     assert result.exit_code == 0 and "warning" in result.output and "docs hosts" in result.output

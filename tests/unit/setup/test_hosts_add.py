@@ -39,7 +39,7 @@ esac
 WITHOUT_DOCKER = claim.Inspection(True, "debian trixie", True, "none", {}, {}, [])
 
 
-class Site:
+class SshHosts:
     """A new project, and hosts that are all reached at 127.0.0.1 under names of their own."""
 
     def __init__(self, folder: Path) -> None:
@@ -73,7 +73,7 @@ class Site:
 
 
 @pytest.fixture
-def site(tmp_path, monkeypatch):
+def ssh_hosts(tmp_path, monkeypatch):
 
     (tmp_path / "home/.ssh").mkdir(parents=True)
     asyncssh.generate_private_key("ssh-ed25519").write_private_key(tmp_path / "home/.ssh/id_ed25519")
@@ -92,21 +92,21 @@ def site(tmp_path, monkeypatch):
     monkeypatch.setattr(host_stack, "create_stack", create)
     monkeypatch.setattr(host_stack, "use_tools", lambda *_: None)
     monkeypatch.setattr(claim, "inspect", lambda _: WITHOUT_DOCKER)  # the real script would inspect this computer
-    site = Site(tmp_path)
-    yield site
-    for server in site.servers.values():
+    ssh_hosts = SshHosts(tmp_path)
+    yield ssh_hosts
+    for server in ssh_hosts.servers.values():
         server.stop()
 
 
-def test_a_new_project_gets_a_default_stack_of_hosts(site):
-    settings = site.added(*map(site.host, "abcd"))
+def test_a_new_project_gets_a_default_stack_of_hosts(ssh_hosts):
+    settings = ssh_hosts.added(*map(ssh_hosts.host, "abcd"))
     assert {name: node.role for name, node in settings.nodes.items()} == {
         **dict.fromkeys("abc", "manager"),
         "d": "worker",
     }
     node = settings.hosts["a"]
-    assert (node.address, node.port, node.user) == ("a.test", site.servers["a"].port, "pi")
-    assert node.host_key == site.key("a")
+    assert (node.address, node.port, node.user) == ("a.test", ssh_hosts.servers["a"].port, "pi")
+    assert node.host_key == ssh_hosts.key("a")
     assert settings.cluster.address_pool == [IPv4Network("10.101.0.0/16")], "the hosts have a route into the first"
     assert list(settings.stacks) == ["web"]
     assert default_stack.set_up() == ["prod"]
@@ -114,137 +114,142 @@ def test_a_new_project_gets_a_default_stack_of_hosts(site):
     assert "PULUMI_CONFIG_PASSPHRASE_FILE" in environment and "PROXMOX_VE" not in environment
 
 
-def test_later_hosts_are_workers_and_comments_stay(site):
-    first = site.host("a")
-    assert [node.name for node in site.added(first, site.host("b")).managers] == ["a"]
+def test_later_hosts_are_workers_and_comments_stay(ssh_hosts):
+    first = ssh_hosts.host("a")
+    assert [node.name for node in ssh_hosts.added(first, ssh_hosts.host("b")).managers] == ["a"]
     FILE.write_text(before := FILE.read_text().replace("config:\n", "config: # mine\n"))
-    settings = site.added(first, site.host("c"), site.host("d"))
+    settings = ssh_hosts.added(first, ssh_hosts.host("c"), ssh_hosts.host("d"))
     assert [node.name for node in settings.workers] == ["b", "c", "d"]
     assert set(before.splitlines()) < set(FILE.read_text().splitlines())
 
 
-def test_an_even_number_of_managers_is_not_written(site):
-    site.added(site.host("a"))
+def test_an_even_number_of_managers_is_not_written(ssh_hosts):
+    ssh_hosts.added(ssh_hosts.host("a"))
     before = FILE.read_text()
-    assert isinstance(site.add(site.host("b"), "--managers", "1", "--accept-new").exception, CommandError)
+    assert isinstance(ssh_hosts.add(ssh_hosts.host("b"), "--managers", "1", "--accept-new").exception, CommandError)
     assert FILE.read_text() == before
 
 
-def test_names_are_unique_and_safe(site):
-    given = [site.host("a", "Pi.lan"), site.host("b", "pi"), site.host("c", "x: {y}"), f"db={site.host('d')}"]
-    assert set(site.added(*given).nodes) == {"pi", "pi-2", "x-y", "db"}
+def test_names_are_unique_and_safe(ssh_hosts):
+    given = [
+        ssh_hosts.host("a", "Pi.lan"),
+        ssh_hosts.host("b", "pi"),
+        ssh_hosts.host("c", "x: {y}"),
+        f"db={ssh_hosts.host('d')}",
+    ]
+    assert set(ssh_hosts.added(*given).nodes) == {"pi", "pi-2", "x-y", "db"}
 
 
-def test_print_writes_nothing_and_prints_only_settings(site):
-    result = site.add(site.host("a"), "--print", typed="y\n")
-    assert yaml.safe_load(result.stdout)["swarm:nodes"]["a"]["hostKey"] == site.key("a")
-    assert site.fingerprint("a") in result.stderr
+def test_print_writes_nothing_and_prints_only_settings(ssh_hosts):
+    result = ssh_hosts.add(ssh_hosts.host("a"), "--print", typed="y\n")
+    assert yaml.safe_load(result.stdout)["swarm:nodes"]["a"]["hostKey"] == ssh_hosts.key("a")
+    assert ssh_hosts.fingerprint("a") in result.stderr
     assert not FILE.exists() and not default_stack.config_home().exists()
 
 
 @pytest.mark.parametrize(
     ("words", "typed"), [((), None), ((), "n\n"), ((), ""), (("--fingerprint", "SHA256:x"), "y\n")]
 )
-def test_an_unconfirmed_key_gets_no_login(site, words, typed):
-    result = site.add(site.host("a"), *words, typed=typed)
+def test_an_unconfirmed_key_gets_no_login(ssh_hosts, words, typed):
+    result = ssh_hosts.add(ssh_hosts.host("a"), *words, typed=typed)
     assert isinstance(result.exception, KeysNotConfirmed)
-    assert site.servers["a"].logins == 0 and not FILE.exists()
+    assert ssh_hosts.servers["a"].logins == 0 and not FILE.exists()
 
 
-def test_known_hosts_and_fingerprints_confirm_without_a_terminal(site):
-    given = [site.host("a"), site.host("b")]
-    site.pin("a", site.key("a"))
-    assert site.add(*given).exception.addresses == [given[1].removeprefix("pi@")]
-    assert site.add(*given, "--fingerprint", site.fingerprint("b")).exit_code == 0
+def test_known_hosts_and_fingerprints_confirm_without_a_terminal(ssh_hosts):
+    given = [ssh_hosts.host("a"), ssh_hosts.host("b")]
+    ssh_hosts.pin("a", ssh_hosts.key("a"))
+    assert ssh_hosts.add(*given).exception.addresses == [given[1].removeprefix("pi@")]
+    assert ssh_hosts.add(*given, "--fingerprint", ssh_hosts.fingerprint("b")).exit_code == 0
 
 
-def test_a_changed_key_needs_its_fingerprint(site):
-    address, _ = site.host("a"), site.host("b")
-    site.pin("a", site.key("b"))
-    assert isinstance(site.add(address, "--accept-new", typed="y\n").exception, KeysNotConfirmed)
-    assert site.add(address, "--fingerprint", site.fingerprint("a")).exit_code == 0
+def test_a_changed_key_needs_its_fingerprint(ssh_hosts):
+    address, _ = ssh_hosts.host("a"), ssh_hosts.host("b")
+    ssh_hosts.pin("a", ssh_hosts.key("b"))
+    assert isinstance(ssh_hosts.add(address, "--accept-new", typed="y\n").exception, KeysNotConfirmed)
+    assert ssh_hosts.add(address, "--fingerprint", ssh_hosts.fingerprint("a")).exit_code == 0
 
 
-def test_a_key_that_the_caller_knows_must_match(site):
-    address, _ = Address.parse(site.host("a")), site.host("b")
+def test_a_key_that_the_caller_knows_must_match(ssh_hosts):
+    address, _ = Address.parse(ssh_hosts.host("a")), ssh_hosts.host("b")
     with pytest.raises(CommandError, match=r"a\.test"):
-        hosts.node_entries([Address(address.host, address.port, host_key=site.key("b"))], None, pytest.fail)
+        hosts.node_entries([Address(address.host, address.port, host_key=ssh_hosts.key("b"))], None, pytest.fail)
 
 
-def test_one_host_under_two_addresses_is_refused(site):
-    address = site.host("a")
-    error = site.add(address, address.replace("a.test", "b.test"), "--accept-new").exception
+def test_one_host_under_two_addresses_is_refused(ssh_hosts):
+    address = ssh_hosts.host("a")
+    error = ssh_hosts.add(address, address.replace("a.test", "b.test"), "--accept-new").exception
     assert "a.test" in str(error) and "b.test" in str(error)
 
 
-def test_all_failures_are_reported_and_no_host_is_added(site):
-    given = [site.host(name) for name in "abc"]
-    site.servers["a"].program("sudo", "#!/bin/sh\nexit 1\n")
-    site.servers["b"].stop()
-    site.servers["b"].authorized.write_bytes(asyncssh.generate_private_key("ssh-ed25519").export_public_key())
-    site.servers["b"].start()
-    first, second = site.add(*given, "--accept-new").exception.detail.splitlines()
+def test_all_failures_are_reported_and_no_host_is_added(ssh_hosts):
+    given = [ssh_hosts.host(name) for name in "abc"]
+    ssh_hosts.servers["a"].program("sudo", "#!/bin/sh\nexit 1\n")
+    ssh_hosts.servers["b"].stop()
+    ssh_hosts.servers["b"].authorized.write_bytes(asyncssh.generate_private_key("ssh-ed25519").export_public_key())
+    ssh_hosts.servers["b"].start()
+    first, second = ssh_hosts.add(*given, "--accept-new").exception.detail.splitlines()
     assert "a.test" in first and "NOPASSWD" in first
     assert "pi@b.test" in second and "ssh-copy-id" in second
     assert not FILE.exists()
 
 
-def test_an_offline_host_is_reported(site):
-    address = site.host("a")
-    site.servers.pop("a").stop()
-    assert "a.test" in site.add(address).exception.detail
+def test_an_offline_host_is_reported(ssh_hosts):
+    address = ssh_hosts.host("a")
+    ssh_hosts.servers.pop("a").stop()
+    assert "a.test" in ssh_hosts.add(address).exception.detail
 
 
-def test_a_key_in_the_agent_logs_in(site, monkeypatch):
-    address, key = site.host("a"), Path.home() / ".ssh/id_ed25519"
-    agent = subprocess.Popen(["ssh-agent", "-D", "-a", site.folder / "agent"], stdout=subprocess.PIPE)
+def test_a_key_in_the_agent_logs_in(ssh_hosts, monkeypatch):
+    address, key = ssh_hosts.host("a"), Path.home() / ".ssh/id_ed25519"
+    agent = subprocess.Popen(["ssh-agent", "-D", "-a", ssh_hosts.folder / "agent"], stdout=subprocess.PIPE)
     try:
         agent.stdout.readline()
-        monkeypatch.setenv("SSH_AUTH_SOCK", str(site.folder / "agent"))
+        monkeypatch.setenv("SSH_AUTH_SOCK", str(ssh_hosts.folder / "agent"))
         key.chmod(0o600)
         subprocess.run(["ssh-add", "-q", key], check=True)
         key.unlink()
-        assert list(site.added(address).nodes) == ["a"]
+        assert list(ssh_hosts.added(address).nodes) == ["a"]
     finally:
         agent.terminate()
         agent.communicate()
 
 
-def test_the_state_of_another_project_is_not_taken_over(site, monkeypatch):
-    site.added(site.host("a"))
+def test_the_state_of_another_project_is_not_taken_over(ssh_hosts, monkeypatch):
+    ssh_hosts.added(ssh_hosts.host("a"))
     state = Path.home() / ".local/share/proxmox-swarm/state/.pulumi/stacks/swarm/prod.json"
     state.parent.mkdir(parents=True)
     state.write_text(
         '{"version": 3, "checkpoint": {"latest": {"resources": [{"urn": "urn:pulumi:prod::swarm::t::n"}]}}}'
     )
-    new_project.write(site.folder / "other")
-    monkeypatch.chdir(site.folder / "other")
-    assert "--stack" in str(site.add(site.host("b"), "--accept-new").exception)
+    new_project.write(ssh_hosts.folder / "other")
+    monkeypatch.chdir(ssh_hosts.folder / "other")
+    assert "--stack" in str(ssh_hosts.add(ssh_hosts.host("b"), "--accept-new").exception)
     assert not FILE.exists()
 
 
-def test_a_stack_from_another_machine_gets_no_second_state(site):
-    site.added(address := site.host("a"))
+def test_a_stack_from_another_machine_gets_no_second_state(ssh_hosts):
+    ssh_hosts.added(address := ssh_hosts.host("a"))
     shutil.rmtree(default_stack.config_home())
-    site.added(address)
-    assert list(site.added(site.host("b")).nodes) == ["a", "b"]
+    ssh_hosts.added(address)
+    assert list(ssh_hosts.added(ssh_hosts.host("b")).nodes) == ["a", "b"]
     assert not default_stack.config_home().exists()
 
 
-def test_an_older_project_file_is_reported_and_fixed(site):
-    address, project = site.host("a"), Path("Pulumi.yaml")
-    site.added(address)
+def test_an_older_project_file_is_reported_and_fixed(ssh_hosts):
+    address, project = ssh_hosts.host("a"), Path("Pulumi.yaml")
+    ssh_hosts.added(address)
     current = project.read_text()
     project.write_text(current.replace("    default: {}\n", "", 2))
     with pytest.raises(CommandError, match="networks"):
         project_file.require_optional(Path.cwd(), "prod")
     project_file.require_optional(Path.cwd(), "lab")
-    site.added(address)
+    ssh_hosts.added(address)
     assert project.read_text() == current
 
 
-def test_setup_creates_a_backend_for_a_hosts_only_stack_without_proxmox(site):
-    FILE.write_text(text := f"config:\n{site.add(site.host('a'), '--print', '--accept-new').stdout}")
+def test_setup_creates_a_backend_for_a_hosts_only_stack_without_proxmox(ssh_hosts):
+    FILE.write_text(text := f"config:\n{ssh_hosts.add(ssh_hosts.host('a'), '--print', '--accept-new').stdout}")
     Path("answers.yaml").write_text("{}")
     Path("answers.yaml").chmod(0o600)
     with mock.patch.dict("os.environ"):

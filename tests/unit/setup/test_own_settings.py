@@ -9,9 +9,9 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.setup import host_stack, hosts, wizard
 from proxmox_swarm.setup.new_stack import has_own_settings
-from tests.unit.setup.test_hosts_add import FILE, site
+from tests.unit.setup.test_hosts_add import FILE, ssh_hosts
 
-__all__ = ["site"]
+__all__ = ["ssh_hosts"]
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = (ROOT / FILE).read_text()
@@ -24,24 +24,24 @@ EDITED = {
 
 
 @pytest.mark.parametrize("line_end", ["\n", "\r\n"])
-def test_the_unchanged_example_is_replaced(site, line_end):
+def test_the_unchanged_example_is_replaced(ssh_hosts, line_end):
     FILE.write_text(EXAMPLE, newline=line_end)
     assert not has_own_settings(FILE), "after a change of the example, update EXAMPLE_DIGEST"
-    assert list(site.added(site.host("a")).nodes) == ["a"]
+    assert list(ssh_hosts.added(ssh_hosts.host("a")).nodes) == ["a"]
 
 
 @pytest.mark.parametrize("placeholder", ["# - ssh-ed25519", "- ssh-ed25519"])
-def test_hosts_add_extends_an_edited_example(site, placeholder):
+def test_hosts_add_extends_an_edited_example(ssh_hosts, placeholder):
     text = EXAMPLE.replace("- ssh-ed25519", f"- {OWN_KEY}\n      {placeholder}")
     FILE.write_text(text)
-    assert len(site.added(site.host("a")).nodes) == 8
+    assert len(ssh_hosts.added(ssh_hosts.host("a")).nodes) == 8
     assert set(text.splitlines()) < set(FILE.read_text().splitlines())
 
 
 @pytest.mark.parametrize("edit", EDITED)
-def test_hosts_add_refuses_an_edited_example_without_a_real_key(site, edit):
+def test_hosts_add_refuses_an_edited_example_without_a_real_key(ssh_hosts, edit):
     FILE.write_text(EDITED[edit])
-    done = site.add(site.host("a"), "--accept-new")
+    done = ssh_hosts.add(ssh_hosts.host("a"), "--accept-new")
     assert FILE.read_text() == EDITED[edit]
     assert "access.keys" in str(done.exception)
 
@@ -76,9 +76,9 @@ def test_setup_keeps_a_file_that_was_saved_during_the_dialog(beside, monkeypatch
     beside(scenario)
 
 
-def test_hosts_add_keeps_a_file_that_was_saved_during_the_dialog(site):
-    site.host("a")
-    address = hosts.Address("a.test", site.servers["a"].port, "pi")
+def test_hosts_add_keeps_a_file_that_was_saved_during_the_dialog(ssh_hosts):
+    ssh_hosts.host("a")
+    address = hosts.Address("a.test", ssh_hosts.servers["a"].port, "pi")
     with pytest.raises(CommandError):
         host_stack.add_hosts("prod", [address], lambda _: FILE.write_text("# mine\n"), print)
     assert FILE.read_text() == "# mine\n"

@@ -17,7 +17,7 @@ from proxmox_swarm.lab.pve.vms.properties import TIB
 from proxmox_swarm.proxmox import survey
 from proxmox_swarm.setup import network
 from tests import golden
-from tests.unit.lab.pve.support import GIB, Site
+from tests.unit.lab.pve.support import GIB, Topology
 from tests.unit.setup.workstation import Machine
 
 #: The content types of `local` after installation.
@@ -67,9 +67,9 @@ LVM = ("lvmthin", ("images", "rootdir"))
 ZFS = ("zfspool", ("images", "rootdir"))
 ONE, TWO, THREE = hosts(1), hosts(2), hosts(3)
 
-CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
+CLUSTERS: dict[str, tuple[Topology, dict[str, Any], list[str], ExpectedOutput]] = {
     "one host": (
-        Site(ONE, storages(ONE, local=LOCAL, local_lvm=LVM)),
+        Topology(ONE, storages(ONE, local=LOCAL, local_lvm=LVM)),
         {},
         [
             "pve1: local-lvm, local",
@@ -80,7 +80,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         [("manager", "pve1"), "pvesm set local --content backup,import,iso,snippets,vztmpl"],
     ),
     "two hosts": (
-        Site(TWO, storages(TWO, local=LOCAL, local_zfs=ZFS)),
+        Topology(TWO, storages(TWO, local=LOCAL, local_zfs=ZFS)),
         {},
         [
             *("pve1: local-zfs, local", "pve2: local-zfs, local", "manager: 1 of 4 GiB on pve1"),
@@ -89,13 +89,13 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         [("manager", "pve1")],
     ),
     "a directory alone": (
-        Site(THREE, storages(THREE, local=LOCAL)),
+        Topology(THREE, storages(THREE, local=LOCAL)),
         {"workers": 0},
         ["pve1: local, local", "pve2: local, local", "pve3: local, local", "manager: 3 of 4 GiB on pve1 pve2 pve3"],
         ["pvesm set local --content backup,images,import,iso,snippets,vztmpl"],
     ),
     "Ceph": (
-        Site(
+        Topology(
             THREE,
             storages(
                 THREE,
@@ -109,7 +109,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         [],
     ),
     "Ceph, and local is full": (
-        Site(
+        Topology(
             THREE,
             [
                 Definition("local", "dir", DEFAULT_CONTENT, tuple(THREE), usage(*THREE)),
@@ -121,7 +121,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         ["pvesm set cephfs --content"],
     ),
     "a file server with more room than the hosts' own disks": (
-        Site(
+        Topology(
             THREE,
             [
                 *storages(THREE, local=LOCAL, nas=("nfs", ("images", "backup"))),
@@ -133,13 +133,13 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         [],
     ),
     "disks on a file server alone": (
-        Site(THREE, storages(THREE, local=LOCAL, nas=("nfs", ("images",)), san=("iscsi", ("images",)))),
+        Topology(THREE, storages(THREE, local=LOCAL, nas=("nfs", ("images",)), san=("iscsi", ("images",)))),
         {"workers": 0},
         ["pve1: nas, local", "pve2: nas, local", "pve3: nas, local"],
         [],
     ),
     "a full storage, and others on some hosts only": (
-        Site(
+        Topology(
             THREE,
             [
                 *storages(THREE, local=LOCAL),
@@ -152,7 +152,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         [],
     ),
     "one of four hosts has no room": (
-        Site(
+        Topology(
             (four := hosts(4)),
             [
                 *storages(four, local=LOCAL),
@@ -164,7 +164,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         [],
     ),
     "hosts of different size": (
-        Site(
+        Topology(
             (mixed := {"big": host(11, 100), "nuc": host(12, 8), "old": host(13, 2), "pi": host(14, 40)}),
             storages(mixed, local=LOCAL, local_lvm=LVM),
         ),
@@ -173,25 +173,25 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         [("old", "2.0 GiB")],
     ),
     "more workers than there is memory for": (
-        Site((small := hosts(1, free=8)), storages(small, local=LOCAL, local_lvm=LVM)),
+        Topology((small := hosts(1, free=8)), storages(small, local=LOCAL, local_lvm=LVM)),
         {"workers": 4},
         ["worker: 4 of 2 GiB on pve1"],
         [("pve1", "8 GiB", "12")],
     ),
     "no memory free on any host": (
-        Site((tight := hosts(3, free=1)), storages(tight, local=LOCAL, local_lvm=LVM)),
+        Topology((tight := hosts(3, free=1)), storages(tight, local=LOCAL, local_lvm=LVM)),
         {},
         ["manager: 3 of 2 GiB on pve1 pve2 pve3"],
         [("pve2", "1 GiB", "2")],
     ),
     "Btrfs, where the installer turns `local` off": (
-        Site(ONE, storages(ONE, local_btrfs=("btrfs", ("iso", "vztmpl", "images", "rootdir")))),
+        Topology(ONE, storages(ONE, local_btrfs=("btrfs", ("iso", "vztmpl", "images", "rootdir")))),
         {"workers": 0},
         ["pve1: local-btrfs, local-btrfs"],
         ["pvesm set local-btrfs --content images,import,iso,rootdir,snippets,vztmpl"],
     ),
     "names that a file could take for something else": (
-        Site(
+        Topology(
             (odd := {"1e3": host(11), "no": host(12), "Worker-1": host(13)}),
             storages(odd, local=LOCAL, a1=ZFS),
         ),
@@ -200,7 +200,7 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         ["'1e3': {", "'no': {"],
     ),
     "hosts on a VLAN of their own": (
-        Site(
+        Topology(
             {
                 "pve1": Hardware(
                     [
@@ -225,19 +225,19 @@ CLUSTERS: dict[str, tuple[Site, dict[str, Any], list[str], ExpectedOutput]] = {
         ["addressPool: 10.101.0.0/16"],
     ),
     "a LAN that has all of 10.0.0.0/8": (
-        Site({"pve1": host(cidr="10.3.2.1/8", gateway="10.0.0.1")}, storages(ONE, local=LOCAL, local_lvm=LVM)),
+        Topology({"pve1": host(cidr="10.3.2.1/8", gateway="10.0.0.1")}, storages(ONE, local=LOCAL, local_lvm=LVM)),
         {"workers": 0},
         ["10.0.0.30 on vmbr0"],
         ["addressPool: 172.31.0.0/16"],
     ),
     "IPv6 beside IPv4": (
-        Site(ONE, storages(ONE, local=LOCAL, local_lvm=LVM), {"pve1": "fd00::11"}),
+        Topology(ONE, storages(ONE, local=LOCAL, local_lvm=LVM), {"pve1": "fd00::11"}),
         {"workers": 0},
         ["192.168.1.30 on vmbr0", "ssh fd00::11"],
         ["https://[fd00::11]:8006"],
     ),
     "IPv6 alone": (
-        Site(
+        Topology(
             {"pve1": host(cidr=None, gateway=None, cidr6="fd00::11/64", gateway6="fd00::1")},
             storages(ONE, local=LOCAL, local_lvm=LVM),
             {"pve1": "fd00::11"},
@@ -263,9 +263,9 @@ def summary(settings: Any) -> list[str]:
     return [*lines, f"ssh {settings.proxmox.hosts[settings.managers[0].host].ssh[0]}"]
 
 
-@pytest.mark.parametrize(("site", "answers", "proposed", "expected_output"), CLUSTERS.values(), ids=CLUSTERS)
+@pytest.mark.parametrize(("topology", "answers", "proposed", "expected_output"), CLUSTERS.values(), ids=CLUSTERS)
 def test_each_kind_of_cluster_gets_settings_that_fit_it(
-    site: Site, answers: dict[str, Any], proposed: list[str], expected_output: ExpectedOutput, beside: Any
+    topology: Topology, answers: dict[str, Any], proposed: list[str], expected_output: ExpectedOutput, beside: Any
 ) -> None:
     async def scenario(machine: Machine) -> None:
         done = await machine.setup(**{**HOST_NETWORK, **answers})
@@ -275,7 +275,7 @@ def test_each_kind_of_cluster_gets_settings_that_fit_it(
         check_output(done.output, expected_output)
         assert await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"]) == {}
 
-    beside(scenario, site)
+    beside(scenario, topology)
 
 
 def off(*names: str, kind: Any = "host-down") -> list[Fault]:
@@ -285,30 +285,30 @@ def off(*names: str, kind: Any = "host-down") -> list[Fault]:
 LVM_THREE = storages(THREE, local=LOCAL, local_lvm=LVM)
 VLAN_AWARE = hosts(3, bridge_vlan_aware=1)
 #: Clusters with a problem: whether settings are still written, and the expected output.
-PROBLEMS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, ExpectedOutput]] = {
+PROBLEMS: dict[str, tuple[Topology, list[Fault], dict[str, Any], bool, ExpectedOutput]] = {
     "a host is off": (
-        Site(THREE, LVM_THREE),
+        Topology(THREE, LVM_THREE),
         off("pve3"),
         {},
         True,
         [("pve3",), ("manager", "pve1"), "rename Pulumi.prod.yaml"],
     ),
     "a host's API is dead": (
-        Site(THREE, LVM_THREE),
+        Topology(THREE, LVM_THREE),
         off("pve2", kind="api-down"),
         {},
         True,
         [("pve2", "GET nodes/pve2/storage", "No route to host")],
     ),
     "no majority of the hosts": (
-        Site(TWO, storages(TWO, local=LOCAL, local_lvm=LVM)),
+        Topology(TWO, storages(TWO, local=LOCAL, local_lvm=LVM)),
         off("pve2"),
         {},
         True,
         [("quorum", "pvecm status")],
     ),
     "every storage is full": (
-        Site(
+        Topology(
             ONE,
             [
                 Definition("local", "dir", DEFAULT_CONTENT, ("pve1",), usage("pve1", free=5)),
@@ -321,42 +321,42 @@ PROBLEMS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, ExpectedOutpu
         [("pve1", "20 GiB", "local", "5 GiB"), ("node",)],
     ),
     "no storage of files": (
-        Site(ONE, storages(ONE, tank=ZFS)),
+        Topology(ONE, storages(ONE, tank=ZFS)),
         [],
         {},
         False,
         [("pve1", "1 GiB"), "pvesm set local --disable 0"],
     ),
     "no bridge of one name": (
-        Site({"pve1": host(11), "pve2": host(12, iface="vmbr1")}, storages(TWO, local=LOCAL, local_lvm=LVM)),
+        Topology({"pve1": host(11), "pve2": host(12, iface="vmbr1")}, storages(TWO, local=LOCAL, local_lvm=LVM)),
         [],
         {},
         False,
         [("pve1", "vmbr0", "pve2", "vmbr1")],
     ),
     "a VLAN on a plain bridge without a port": (
-        Site({**VLAN_AWARE, "pve2": host(12)}, LVM_THREE),
+        Topology({**VLAN_AWARE, "pve2": host(12)}, LVM_THREE),
         [],
         {"vlan": 4, "subnet": "192.168.4.0/24", "gateway": "192.168.4.1"},
         False,
         [("vmbr0", "pve2", "ifreload -a"), "`bridge-vlan-aware yes`", "`bridge-vids 2-4094`"],
     ),
     "an address that a host has": (
-        Site(THREE, LVM_THREE),
+        Topology(THREE, LVM_THREE),
         [],
         {"firstAddress": 8},
         False,
         [("192.168.1.11", "6", "pve1")],
     ),
     "a network with too few addresses": (
-        Site({"pve1": host(cidr="192.168.1.2/29")}, storages(ONE, local=LOCAL, local_lvm=LVM)),
+        Topology({"pve1": host(cidr="192.168.1.2/29")}, storages(ONE, local=LOCAL, local_lvm=LVM)),
         [],
         {"workers": 5},
         False,
         [("192.168.1.0/29", "6", "workers")],
     ),
     "another bridge than there is": (
-        Site(THREE, LVM_THREE),
+        Topology(THREE, LVM_THREE),
         [],
         {"bridge": "vmbr1"},
         False,
@@ -366,10 +366,10 @@ PROBLEMS: dict[str, tuple[Site, list[Fault], dict[str, Any], bool, ExpectedOutpu
 
 
 @pytest.mark.parametrize(
-    ("site", "faults", "answers", "is_written", "expected_output"), PROBLEMS.values(), ids=PROBLEMS
+    ("topology", "faults", "answers", "is_written", "expected_output"), PROBLEMS.values(), ids=PROBLEMS
 )
 def test_cluster_problems_are_reported_with_a_fix(
-    site: Site,
+    topology: Topology,
     faults: list[Fault],
     answers: dict[str, Any],
     is_written: bool,
@@ -385,7 +385,7 @@ def test_cluster_problems_are_reported_with_a_fix(
         assert (machine.folder / "Pulumi.prod.yaml").exists() == is_written
         assert is_written or machine.api.pve.state.access.get("users", {}) == {}
 
-    beside(scenario, site)
+    beside(scenario, topology)
 
 
 def test_addresses_in_use_are_skipped(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -399,7 +399,7 @@ def test_addresses_in_use_are_skipped(beside: Any, monkeypatch: pytest.MonkeyPat
         await machine.setup(**HOST_NETWORK)
         assert [node.address for node in machine.settings().nodes.values()] == [f"192.168.1.{n}" for n in range(33, 39)]
 
-    beside(scenario, Site(THREE, LVM_THREE))
+    beside(scenario, Topology(THREE, LVM_THREE))
 
 
 def test_a_firewall_that_responds_on_every_address_is_reported(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -409,7 +409,7 @@ def test_a_firewall_that_responds_on_every_address_is_reported(beside: Any, monk
         done = await machine.setup(**HOST_NETWORK)
         golden.check(str(done.exception), "22")
 
-    beside(scenario, Site(THREE, LVM_THREE))
+    beside(scenario, Topology(THREE, LVM_THREE))
 
 
 def test_a_self_signed_certificate_is_added_to_the_bundle(beside: Any) -> None:
@@ -424,7 +424,7 @@ def test_a_self_signed_certificate_is_added_to_the_bundle(beside: Any) -> None:
         }
         for issuer in ("/CN=a", "/CN=b")
     )
-    site = {
+    hardware = {
         "pve1": dataclasses.replace(host(11), certificates=[own]),
         "pve2": dataclasses.replace(host(12), certificates=[signed]),
     }
@@ -435,7 +435,7 @@ def test_a_self_signed_certificate_is_added_to_the_bundle(beside: Any) -> None:
         authority = machine.api.pve.certificates["pve-root-ca.pem"].strip()
         assert [bundle.count(pem) for pem in (authority, "PEM /CN=a", "PEM /CN=b")] == [1, 1, 0]
 
-    beside(scenario, Site(site, storages(TWO, local=LOCAL, local_lvm=LVM)))
+    beside(scenario, Topology(hardware, storages(TWO, local=LOCAL, local_lvm=LVM)))
 
 
 @pytest.mark.parametrize(

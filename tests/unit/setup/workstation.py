@@ -30,7 +30,7 @@ from proxmox_swarm.proxmox.doctor import examine
 from proxmox_swarm.proxmox.survey import bracketed
 from proxmox_swarm.runner.environment import stored_variables
 from proxmox_swarm.settings import load, read_stack_file
-from tests.unit.lab.pve.support import GIB, IMAGE_SHA, IMAGE_URL, SCHEMA, SECRET, TOKEN_ID, Api, Cluster, Site
+from tests.unit.lab.pve.support import GIB, IMAGE_SHA, IMAGE_URL, SCHEMA, SECRET, TOKEN_ID, Api, Cluster, Topology
 
 PASSWORD = "correct horse"
 IMAGE = {"url": IMAGE_URL, "sha512": IMAGE_SHA, "size": 3}
@@ -43,7 +43,7 @@ NETWORK = {
 
 
 #: The lab's hosts, with memory that does not depend on the machine that tests run on.
-LAB = Site(dict.fromkeys(HOSTS, Hardware(memory={"total": 64 * GIB, "used": 4 * GIB})))
+LAB = Topology(dict.fromkeys(HOSTS, Hardware(memory={"total": 64 * GIB, "used": 4 * GIB})))
 
 
 class Machine:
@@ -107,11 +107,11 @@ class Machine:
         return [pool["poolid"] for pool in found]
 
 
-def run(folder: Path, scenario: Callable[[Machine], Awaitable[None]], site: Site = LAB) -> None:
+def run(folder: Path, scenario: Callable[[Machine], Awaitable[None]], topology: Topology = LAB) -> None:
     """Run a scenario on the workstation, whose project is the current directory."""
     paths = Paths(folder / "lab")
     paths.make()
-    addresses = {host: site.addresses.get(host, f"127.0.0.{n}") for n, host in enumerate(site.hosts, 1)}
+    addresses = {host: topology.addresses.get(host, f"127.0.0.{n}") for n, host in enumerate(topology.hosts, 1)}
     credentials = Credentials(paths, addresses)
     credentials.ensure()
     keys = Path.home() / ".ssh"
@@ -122,7 +122,7 @@ def run(folder: Path, scenario: Callable[[Machine], Awaitable[None]], site: Site
     )
     (keys / "known_hosts").write_text("".join(pins))
     routes = {address: host for host, address in addresses.items()}
-    for host, hardware in site.hosts.items():
+    for host, hardware in topology.hosts.items():
         interfaces = hardware.network if hardware else ()
         routes |= {entry["cidr"].partition("/")[0]: host for entry in interfaces if "cidr" in entry}
     ports: dict[tuple[str | None, int], tuple[str, int]] = {}
@@ -139,7 +139,7 @@ def run(folder: Path, scenario: Callable[[Machine], Awaitable[None]], site: Site
 
     async def serve(api: Api) -> None:
         api.pve.certificates = {"pve-root-ca.pem": paths.ca.read_text()}
-        listening = {host: f"127.0.0.{n}" for n, host in enumerate(site.hosts, 1)}
+        listening = {host: f"127.0.0.{n}" for n, host in enumerate(topology.hosts, 1)}
         with mock.patch.object(api.pve, "addresses", listening):
             server = Server(api.pve, SCHEMA, TOKEN_ID, SECRET, PASSWORD)
             ssh = HypervisorSsh(api.pve, credentials.host_key, credentials.public_key)
@@ -156,4 +156,4 @@ def run(folder: Path, scenario: Callable[[Machine], Awaitable[None]], site: Site
             await scenario(Machine(api, ssh, routes, Path.cwd()))
 
     with mock.patch.dict("os.environ"):
-        Cluster(folder, site).run(serve)
+        Cluster(folder, topology).run(serve)

@@ -76,7 +76,7 @@ def test_the_rules_match_the_settings() -> None:
     assert "vrrp" not in rules(opened, [], data_path_port=4789, shared_address=False)["iptables"]
 
 
-class Node:
+class FakeFirewallFeature:
     """A fake node that records the firewall actions."""
 
     def __init__(self) -> None:
@@ -89,20 +89,22 @@ class Node:
 
 
 @pytest.fixture
-def node(monkeypatch: pytest.MonkeyPatch) -> Node:
-    fake = Node()
+def node(monkeypatch: pytest.MonkeyPatch) -> FakeFirewallFeature:
+    fake = FakeFirewallFeature()
     monkeypatch.setattr(firewall, "run_feature", fake.run_feature)
     return fake
 
 
-def test_rules_are_persisted_after_a_new_login_succeeds(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rules_are_persisted_after_a_new_login_succeeds(
+    node: FakeFirewallFeature, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(firewall, "verify_login", lambda *_: node.actions.append("login"))
     firewall.apply(Connection(TARGET), RULES)
     firewall.apply(Connection(TARGET), RULES, guests=["10.0.4.32"])
     assert node.actions == ["try", "login", "apply", "try", "login", "apply", "admit"]
 
 
-def test_rules_that_block_ssh_are_rolled_back(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rules_that_block_ssh_are_rolled_back(node: FakeFirewallFeature, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise Unreachable("connecting by SSH", cause="port 22 does not answer within 15 s")
 

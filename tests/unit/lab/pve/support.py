@@ -173,7 +173,7 @@ Scenario = Callable[[Api], Awaitable[Any]]
 
 
 @dataclasses.dataclass(frozen=True)
-class Site:
+class Topology:
     """Hosts and storages of a cluster. Hosts default to the lab's hardware."""
 
     hosts: Mapping[str, Hardware | None] = dataclasses.field(default_factory=lambda: dict.fromkeys(HOSTS))
@@ -185,9 +185,9 @@ class Site:
 class Cluster:
     """Runs scenarios against one cluster; then asserts that no response violated the official schema."""
 
-    def __init__(self, directory: Path, site: Site | None = None) -> None:
+    def __init__(self, directory: Path, topology: Topology | None = None) -> None:
         self.directory = directory
-        self.site = site or Site()
+        self.topology = topology or Topology()
         self.image = directory / "image.raw"
         with self.image.open("wb") as stream:
             stream.truncate(3 * GIB)
@@ -196,16 +196,16 @@ class Cluster:
         return asyncio.run(self._run(scenario))
 
     async def _run(self, scenario: Scenario) -> Any:
-        hosts = self.site.hosts
+        hosts = self.topology.hosts
         machines, faults = FakeMachines(), Faults(hosts)
         record = Record(self.directory / "api.jsonl")
         state = State.load(self.directory / "state.json")
         for host in hosts:
             state.dns.setdefault(host, {"search": "lab", "dns1": "192.168.2.4"})
-        storages = Storages(self.directory / "storage", state, self.site.storages)
+        storages = Storages(self.directory / "storage", state, self.topology.storages)
         pve = Pve(
             state, storages, Power(state, storages, machines), Tasks(record, faults), faults, record,
-            {host: self.site.addresses.get(host, f"127.0.0.{n}") for n, host in enumerate(hosts, 1)},
+            {host: self.topology.addresses.get(host, f"127.0.0.{n}") for n, host in enumerate(hosts, 1)},
             {IMAGE_URL: Download(IMAGE_URL, self.image, IMAGE_SHA)},
             hardware={host: found for host, found in hosts.items() if found},
         )  # fmt: skip

@@ -10,7 +10,7 @@ import pytest
 
 from proxmox_swarm.lab.pve.faults import Fault
 from proxmox_swarm.lab.pve.hosts.ssh import HypervisorSsh, snippet_target
-from tests.unit.lab.pve.support import Api, Cluster, Site
+from tests.unit.lab.pve.support import Api, Cluster, Topology
 
 # As the Proxmox VE provider 0.111.1 sends them (recorded).
 PROBE = (
@@ -51,11 +51,11 @@ def test_other_commands_are_not_recognised(command: str) -> None:
     assert snippet_target(command) is None
 
 
-class Host:
+class HypervisorServer:
     """One SSH server on loopback."""
 
     def __init__(self, directory: Path) -> None:
-        self.cluster = Cluster(directory, Site({"pve01": None}))
+        self.cluster = Cluster(directory, Topology({"pve01": None}))
         self.snippets = directory / "storage" / "pve01" / "local" / "snippets"
         self.snippets.mkdir(parents=True)
         (self.snippets.parent / "secret").write_text("no")
@@ -81,11 +81,11 @@ class Host:
 
 
 @pytest.fixture
-def host(tmp_path: Path) -> Host:
-    return Host(tmp_path)
+def host(tmp_path: Path) -> HypervisorServer:
+    return HypervisorServer(tmp_path)
 
 
-def test_a_snippet_can_be_uploaded_with_tee_or_sftp(host: Host) -> None:
+def test_a_snippet_can_be_uploaded_with_tee_or_sftp(host: HypervisorServer) -> None:
     async def scenario(connection: asyncssh.SSHClientConnection) -> None:
         assert (await connection.run(PROBE)).stdout == "0\n"
         done = await connection.run(TEE, input="#cloud-config\n")
@@ -102,7 +102,7 @@ def test_a_snippet_can_be_uploaded_with_tee_or_sftp(host: Host) -> None:
     assert (host.snippets / "two.yaml").read_text() == "two"
 
 
-def test_other_commands_and_paths_are_refused(host: Host) -> None:
+def test_other_commands_and_paths_are_refused(host: HypervisorServer) -> None:
     async def scenario(connection: asyncssh.SSHClientConnection) -> None:
         refused = await connection.run("cat /etc/passwd")
         assert (refused.exit_status, refused.stdout) == (126, "")
@@ -119,7 +119,7 @@ def test_other_commands_and_paths_are_refused(host: Host) -> None:
     assert list(host.snippets.iterdir()) == []
 
 
-def test_login_fails_with_wrong_credentials_or_the_ssh_refused_fault(host: Host) -> None:
+def test_login_fails_with_wrong_credentials_or_the_ssh_refused_fault(host: HypervisorServer) -> None:
     async def scenario(connection: asyncssh.SSHClientConnection) -> None:
         port = connection.get_extra_info("peername")[1]
         unknown_key = asyncssh.generate_private_key("ssh-ed25519")

@@ -35,7 +35,7 @@ MANIFEST = Manifest("id", "a", "10.0.0.1", "n", "29", "", 5, False, {}, hashlib.
 REMOTE_LOCK = Lock(1, "ci", "runner", "today")
 
 
-class Site:
+class BackupProject:
     """A project, with a stand-in for its Pulumi stack and its swarm. Each copy of the swarm is a day later."""
 
     name = "prod"
@@ -78,154 +78,162 @@ class Site:
 
 
 @pytest.fixture
-def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
-    site = Site(tmp_path)
+def prod(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> BackupProject:
+    prod = BackupProject(tmp_path)
     for name in (*passphrase.VARIABLES, *(kind.variable for kind in receivers.KINDS)):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("PULUMI_CONFIG_PASSPHRASE", "right")
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     monkeypatch.setattr(backup_file, "SCRYPT_COST", 16)
-    monkeypatch.setattr(module, "open_stack", lambda *_: site)
-    nodes = SimpleNamespace(managers=[], swarm=None, settings=read_settings(site.project, "prod"))
+    monkeypatch.setattr(module, "open_stack", lambda *_: prod)
+    nodes = SimpleNamespace(managers=[], swarm=None, settings=read_settings(prod.project, "prod"))
     monkeypatch.setattr(module, "read_inventory", lambda *_: nodes)
-    monkeypatch.setattr(backup, "take", site.take)
-    monkeypatch.setattr(backup_record, "write", lambda _swarm, record, _timeout: site.records.append(record))
-    monkeypatch.setattr(backup_record, "read", lambda *_: max(site.records, default=None))
-    return site
+    monkeypatch.setattr(backup, "take", prod.take)
+    monkeypatch.setattr(backup_record, "write", lambda _swarm, record, _timeout: prod.records.append(record))
+    monkeypatch.setattr(backup_record, "read", lambda *_: max(prod.records, default=None))
+    return prod
 
 
-def test_a_backup_has_the_state_and_the_project_but_no_key(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_backup_has_the_state_and_the_project_but_no_key(
+    prod: BackupProject, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for name, variable in {"own": passphrase.FILE_VARIABLE, "id_ed25519": "PROXMOX_SWARM_SSH_KEY"}.items():
-        (site.project / name).write_text("its own\n")
-        monkeypatch.setenv(variable, str(site.project / name))
-    site.wrong_passphrase = True  # the stack's passphrase is not needed
-    site.back_up()
-    [file] = site.nas.iterdir()
+        (prod.project / name).write_text("its own\n")
+        monkeypatch.setenv(variable, str(prod.project / name))
+    prod.wrong_passphrase = True  # the stack's passphrase is not needed
+    prod.back_up()
+    [file] = prod.nas.iterdir()
     files = read_backup(file, "its own").files
     assert set(files) == {"state.json", "project/Pulumi.yaml", "project/Pulumi.prod.yaml"}
     assert json.loads(files["state.json"].data)["clear"] is False
-    assert site.records[0].file.endswith(file.name)
+    assert prod.records[0].file.endswith(file.name)
 
 
-def test_retention_deletes_only_the_oldest_rotated_backups_of_this_swarm(site: Site) -> None:
-    site.back_up(site.nas / "swarm-prod-a-20260101T033000Z.backup")
-    site.cluster_id = "a swarm of the same name"
-    site.back_up()
-    site.cluster_id = "id"
-    site.back_up()
-    (site.nas / "swarm-prod-a-20260103T033000Z.backup").rename(site.nas / "swarm-prod-a-before-upgrade.backup")
+def test_retention_deletes_only_the_oldest_rotated_backups_of_this_swarm(prod: BackupProject) -> None:
+    prod.back_up(prod.nas / "swarm-prod-a-20260101T033000Z.backup")
+    prod.cluster_id = "a swarm of the same name"
+    prod.back_up()
+    prod.cluster_id = "id"
+    prod.back_up()
+    (prod.nas / "swarm-prod-a-20260103T033000Z.backup").rename(prod.nas / "swarm-prod-a-before-upgrade.backup")
     other = replace(MANIFEST, stack="prod-a", node="x", taken="2026-01-01T00:00:00+00:00", rotated=True)
-    write_backup(site.nas / "swarm-prod-a-x-20260101T000000Z.backup", Contents(other, b"raft"), "right")
-    (site.nas / "swarm-prod-notes").write_text("no backup")
+    write_backup(prod.nas / "swarm-prod-a-x-20260101T000000Z.backup", Contents(other, b"raft"), "right")
+    (prod.nas / "swarm-prod-notes").write_text("no backup")
     for _ in range(4):
-        site.back_up()
-    assert site.days == [1, 1, 2, 3, 6, 7] and (site.nas / "swarm-prod-notes").exists()
+        prod.back_up()
+    assert prod.days == [1, 1, 2, 3, 6, 7] and (prod.nas / "swarm-prod-notes").exists()
 
 
-def test_retention_keeps_the_new_backup_after_the_clock_is_set_back(site: Site) -> None:
-    site.copies = 20
-    site.back_up(), site.back_up()
-    site.copies = 0
-    site.back_up()
-    assert site.days == [1, 22]
+def test_retention_keeps_the_new_backup_after_the_clock_is_set_back(prod: BackupProject) -> None:
+    prod.copies = 20
+    prod.back_up(), prod.back_up()
+    prod.copies = 0
+    prod.back_up()
+    assert prod.days == [1, 22]
 
 
 @pytest.mark.parametrize("fault", ["passphrase", "disk"])
-def test_a_failure_deletes_and_records_nothing(site: Site, monkeypatch: pytest.MonkeyPatch, fault: str) -> None:
+def test_a_failure_deletes_and_records_nothing(
+    prod: BackupProject, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
     def full(_: int) -> None:
         raise OSError(28, "No space left on device")
 
-    site.back_up(), site.back_up()
-    site.wrong_passphrase = fault == "passphrase"
+    prod.back_up(), prod.back_up()
+    prod.wrong_passphrase = fault == "passphrase"
     if fault == "disk":
         monkeypatch.setattr(os, "fsync", full)
     with pytest.raises(CommandError):
-        site.back_up()
-    assert site.days == [1, 2] and len(site.records) == len(list(site.nas.iterdir())) == 2
+        prod.back_up()
+    assert prod.days == [1, 2] and len(prod.records) == len(list(prod.nas.iterdir())) == 2
 
 
 @pytest.mark.parametrize("scheduled", [True, False])
-def test_a_folder_that_is_not_mounted_is_not_created(site: Site, scheduled: bool) -> None:
-    site.nas.rmdir()
+def test_a_folder_that_is_not_mounted_is_not_created(prod: BackupProject, scheduled: bool) -> None:
+    prod.nas.rmdir()
     with pytest.raises(CommandError, match="nas"):
-        site.back_up(scheduled=scheduled)
-    assert not site.nas.exists()
+        prod.back_up(scheduled=scheduled)
+    assert not prod.nas.exists()
 
 
-def test_earlier_backups_are_excluded_by_content_and_not_by_name(site: Site) -> None:
-    (site.project / "db.backup").mkdir()
-    (site.project / "db.backup" / "site.conf.backup").write_text("the user's")
-    site.back_up(site.project / "saved" / "monday.tar")
-    site.back_up(site.project / "saved" / "tuesday.tar")
-    assert set(read_backup(site.project / "saved" / "tuesday.tar", "right").files) == {
+def test_earlier_backups_are_excluded_by_content_and_not_by_name(prod: BackupProject) -> None:
+    (prod.project / "db.backup").mkdir()
+    (prod.project / "db.backup" / "site.conf.backup").write_text("the user's")
+    prod.back_up(prod.project / "saved" / "monday.tar")
+    prod.back_up(prod.project / "saved" / "tuesday.tar")
+    assert set(read_backup(prod.project / "saved" / "tuesday.tar", "right").files) == {
         "state.json",
         *(f"project/{name}" for name in ("Pulumi.yaml", "Pulumi.prod.yaml", "db.backup/site.conf.backup")),
     }
 
 
-def test_without_a_passphrase_only_the_old_command_line_works(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_a_passphrase_only_the_old_command_line_works(
+    prod: BackupProject, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PULUMI_CONFIG_PASSPHRASE", "")
     with pytest.raises(CommandError, match=passphrase.FILE_VARIABLE):
-        site.back_up()
-    site.back_up(site.nas / "old.backup", scheduled=False)
-    assert read_backup(site.nas / "old.backup").files == {} and site.records == []
+        prod.back_up()
+    prod.back_up(prod.nas / "old.backup", scheduled=False)
+    assert read_backup(prod.nas / "old.backup").files == {} and prod.records == []
 
 
-def test_backup_waits_for_up_and_names_the_lock_holder_on_timeout(site: Site) -> None:
-    site.locked_until = 600
-    site.back_up()
-    assert (site.now, site.copies) == (600, 1)
-    site.locked_until = 10**6
+def test_backup_waits_for_up_and_names_the_lock_holder_on_timeout(prod: BackupProject) -> None:
+    prod.locked_until = 600
+    prod.back_up()
+    assert (prod.now, prod.copies) == (600, 1)
+    prod.locked_until = 10**6
     with pytest.raises(CommandError, match="runner"):
-        site.back_up()
-    assert site.copies == 1
+        prod.back_up()
+    assert prod.copies == 1
 
 
-def test_a_stale_lock_does_not_block_a_backup(site: Site) -> None:
-    site.lock, site.locked_until = Lock(2**22 + 1, "me", socket.gethostname(), "today"), 10**6
-    site.back_up()
-    assert site.now == 0 and site.days == [1]
+def test_a_stale_lock_does_not_block_a_backup(prod: BackupProject) -> None:
+    prod.lock, prod.locked_until = Lock(2**22 + 1, "me", socket.gethostname(), "today"), 10**6
+    prod.back_up()
+    assert prod.now == 0 and prod.days == [1]
 
 
-def test_backup_starts_again_if_the_state_changes_during_the_copy(site: Site) -> None:
-    site.while_copying = lambda: setattr(site, "state", 2)
-    site.back_up()
-    [file] = site.nas.iterdir()
-    assert site.days == [2]
+def test_backup_starts_again_if_the_state_changes_during_the_copy(prod: BackupProject) -> None:
+    prod.while_copying = lambda: setattr(prod, "state", 2)
+    prod.back_up()
+    [file] = prod.nas.iterdir()
+    assert prod.days == [2]
     assert json.loads(read_backup(file, "right").files["state.json"].data)["deployment"]["resources"] == [{"urn": 2}]
 
 
-def test_only_a_scheduled_backup_waits_for_the_network(site: Site) -> None:
-    site.offline_until = 60
+def test_only_a_scheduled_backup_waits_for_the_network(prod: BackupProject) -> None:
+    prod.offline_until = 60
     with pytest.raises(NoManager):
-        site.back_up(scheduled=False)
-    site.back_up()
-    assert site.days == [1]
+        prod.back_up(scheduled=False)
+    prod.back_up()
+    assert prod.days == [1]
 
 
-def test_restore_refuses_a_non_project_folder_with_other_files(site: Site) -> None:
-    site.back_up()
-    [file] = site.nas.iterdir()
-    (site.nas / "letter.txt").touch()
+def test_restore_refuses_a_non_project_folder_with_other_files(prod: BackupProject) -> None:
+    prod.back_up()
+    [file] = prod.nas.iterdir()
+    (prod.nas / "letter.txt").touch()
     with pytest.raises(CommandError, match=r"Pulumi\.yaml"):
-        restore("prod", site.nas, file, "", Choices(), print, input)
-    assert len(list(site.nas.iterdir())) == 2
+        restore("prod", prod.nas, file, "", Choices(), print, input)
+    assert len(list(prod.nas.iterdir())) == 2
 
 
-def test_a_failure_is_sent_and_a_success_resolves_the_alert(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failure_is_sent_and_a_success_resolves_the_alert(
+    prod: BackupProject, monkeypatch: pytest.MonkeyPatch
+) -> None:
     sent: list[tuple[str, Any]] = []
     monkeypatch.setattr(receivers, "_post", lambda url, body: sent.append((url, body)))
     monkeypatch.setenv("PROXMOX_SWARM_NOTIFY", "http://127.0.0.1/hook")
     monkeypatch.setenv("PROXMOX_SWARM_ALERTMANAGER", "http://127.0.0.1")
-    monkeypatch.chdir(site.project)
+    monkeypatch.chdir(prod.project)
 
     def run(*words: str) -> int:
         return CliRunner().invoke(recovery.app, ["backup", "--stack", "prod", *words]).exit_code
 
-    site.wrong_passphrase = True
+    prod.wrong_passphrase = True
     assert run() == 1 and sent == []
     assert run("--scheduled") == 1
-    site.wrong_passphrase = False
+    prod.wrong_passphrase = False
     assert run("--scheduled") == 0
     (_, message), (_, [fired]), (_, [resolved]) = sent
     assert "incorrect passphrase" in message["text"]
@@ -246,12 +254,12 @@ def test_a_failure_is_sent_and_a_success_resolves_the_alert(site: Site, monkeypa
     ],
 )
 def test_status_warns_of_a_missing_or_overdue_backup(
-    site: Site, declared: dict | None, hours: int | None, warns: bool
+    prod: BackupProject, declared: dict | None, hours: int | None, warns: bool
 ) -> None:
-    declare(site.project, None if declared is None else {"folder": "nas", **declared})
+    declare(prod.project, None if declared is None else {"folder": "nas", **declared})
     if hours is not None:
-        site.records.append(backup_record.Record(datetime.now(UTC) - timedelta(hours=hours), "desk:/nas/a"))
-    warnings = backup_warnings(read_settings(site.project, "prod"), None)
+        prod.records.append(backup_record.Record(datetime.now(UTC) - timedelta(hours=hours), "desk:/nas/a"))
+    warnings = backup_warnings(read_settings(prod.project, "prod"), None)
     assert len(warnings) == warns
     assert not (warns and hours) or "desk:/nas/a" in warnings[0]
 

@@ -201,7 +201,7 @@ def test_reading_the_host_key_of_an_offline_machine_fails(monkeypatch: pytest.Mo
         FirstBootProvider().create(boot(former=manager(2)))
 
 
-class Host:
+class FakeAdoption:
     """A fake host layer that returns the observed state and records the calls."""
 
     def __init__(self) -> None:
@@ -224,7 +224,7 @@ class Host:
 def test_host_drift_is_recorded_at_adoption_and_fixed_by_the_next_run(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    fake, provider = Host(), HostStateProvider()
+    fake, provider = FakeAdoption(), HostStateProvider()
     monkeypatch.setattr(connection, "connect", lambda target, _: Connection(target))
     monkeypatch.setattr(connection, "wait_for_ssh", lambda *_: None)
     for name in ("adopt", "apply", "observe"):

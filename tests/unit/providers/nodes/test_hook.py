@@ -24,7 +24,7 @@ PROPS: dict[str, Any] = {
 }  # fmt: skip
 
 
-class Node:
+class FakeShell:
     """A fake node that records the scripts it runs."""
 
     def __init__(self) -> None:
@@ -32,7 +32,7 @@ class Node:
         self.result = Result(0, b"", b"")
         self.online = True
 
-    def __enter__(self) -> Node:
+    def __enter__(self) -> FakeShell:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -43,20 +43,20 @@ class Node:
         self.scripts.append(input.decode().removeprefix("export NODE_NAME=app-1\nexport NODE_ADDRESS=10.0.4.30\n"))
         return self.result
 
-    def connect(self, *_: object) -> Node:
+    def connect(self, *_: object) -> FakeShell:
         if not self.online:
             raise Unreachable("connecting by SSH", target="app-1")
         return self
 
 
 @pytest.fixture
-def node(monkeypatch: pytest.MonkeyPatch) -> Node:
-    fake = Node()
+def node(monkeypatch: pytest.MonkeyPatch) -> FakeShell:
+    fake = FakeShell()
     monkeypatch.setattr(shell, "connect", fake.connect)
     return fake
 
 
-def test_a_hook_runs_once_and_again_when_its_script_changes(node: Node) -> None:
+def test_a_hook_runs_once_and_again_when_its_script_changes(node: FakeShell) -> None:
     outs = HOOK.create(PROPS).outs or {}
     assert not HOOK.diff("app-1", outs, PROPS).changes
     changed = {**PROPS, "undo": "true"}
@@ -68,7 +68,7 @@ def test_a_hook_runs_once_and_again_when_its_script_changes(node: Node) -> None:
     assert HOOK.diff("app-1", outs, {**PROPS, "machine": "4101"}).replaces == ["machine"]
 
 
-def test_a_failed_hook_reports_the_node_and_its_last_output(node: Node) -> None:
+def test_a_failed_hook_reports_the_node_and_its_last_output(node: FakeShell) -> None:
     node.result = Result(3, b"trying\n", b"out of paper\n")
     with pytest.raises(CommandFailed) as failed:
         HOOK.create(PROPS)
@@ -77,7 +77,7 @@ def test_a_failed_hook_reports_the_node_and_its_last_output(node: Node) -> None:
     assert "trying" in str(failed.value) and "$ tailscale up" in str(failed.value)
 
 
-def test_secrets_are_passed_in_the_environment_and_redacted_in_errors(node: Node) -> None:
+def test_secrets_are_passed_in_the_environment_and_redacted_in_errors(node: FakeShell) -> None:
     props = {**PROPS, "secrets": {"TS_AUTHKEY": "it's a key"}}
     outs = HOOK.create(props).outs or {}
     result = subprocess.run(
@@ -95,7 +95,7 @@ def test_secrets_are_passed_in_the_environment_and_redacted_in_errors(node: Node
 
 @pytest.mark.parametrize("online", [True, False])
 def test_a_failed_before_leave_hook_does_not_block_the_removal(
-    node: Node, online: bool, capsys: pytest.CaptureFixture[str]
+    node: FakeShell, online: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node.result, node.online = Result(1, b"", b"no network"), online
     HOOK.delete("app-1", PROPS)
@@ -112,7 +112,7 @@ def test_a_command_that_reads_stdin_does_not_consume_the_script(tmp_path: Path) 
     assert (failed.returncode, failed.stdout) == (1, "") and not [*tmp_path.iterdir()]
 
 
-def test_a_hook_without_a_script_does_not_connect(node: Node) -> None:
+def test_a_hook_without_a_script_does_not_connect(node: FakeShell) -> None:
     node.online = False
     HOOK.create({**PROPS, "run": None})
     HOOK.delete("app-1", {**PROPS, "undo": None})
@@ -146,13 +146,13 @@ def test_a_timeout_kills_a_local_hook_and_its_child_processes(tmp_path) -> None:
     assert not (tmp_path / "late").exists()
 
 
-def test_removing_the_hooks_of_a_remaining_node_does_not_run_before_leave(node: Node) -> None:
+def test_removing_the_hooks_of_a_remaining_node_does_not_run_before_leave(node: FakeShell) -> None:
     MemberProvider().check({}, {"node": "app-1"})
     HOOK.delete("app-1", PROPS)
     assert node.scripts == []
 
 
-def test_a_changed_timeout_is_recorded_without_running_the_hook(node: Node) -> None:
+def test_a_changed_timeout_is_recorded_without_running_the_hook(node: FakeShell) -> None:
     longer_timeout = {**PROPS, "timeout": 3600.0}
     assert HOOK.diff("app-1", PROPS, longer_timeout).changes
     assert HOOK.update("app-1", PROPS, longer_timeout).outs["timeout"] == 3600.0 and node.scripts == []

@@ -37,7 +37,7 @@ MOUNTED = ("disk", "data-app-2", "/srv/data", None)
 AS_DECLARED = {**plain(host()["wanted"]), "apt_cache": None}
 
 
-class Host:
+class FakeHostLayer:
     """A fake host layer that records the steps in order and holds the host's actual settings."""
 
     def __init__(self) -> None:
@@ -112,8 +112,8 @@ class Host:
 
 
 @pytest.fixture
-def machine(monkeypatch: pytest.MonkeyPatch) -> Host:
-    fake = Host()
+def machine(monkeypatch: pytest.MonkeyPatch) -> FakeHostLayer:
+    fake = FakeHostLayer()
     monkeypatch.setattr(connection, "connect", fake.connect)
     monkeypatch.setattr(connection, "wait_for_ssh", fake.wait_for_ssh)
     monkeypatch.setattr(first_boot, "wait", fake.wait_for_ssh)
@@ -152,7 +152,7 @@ def needs_update(olds: Any, news: dict[str, Any]) -> bool:
     return bool(result.changes)
 
 
-def test_create_waits_for_ssh_mounts_the_disk_applies_settings_and_installs_docker(machine: Host) -> None:
+def test_create_waits_for_ssh_mounts_the_disk_applies_settings_and_installs_docker(machine: FakeHostLayer) -> None:
     machine.has_docker = False
     result = PROVIDER.create(host(disk=DISK, docker="29.8.2"))
     assert result.id == "app-2"
@@ -160,38 +160,38 @@ def test_create_waits_for_ssh_mounts_the_disk_applies_settings_and_installs_dock
     assert not needs_update(result.outs, host(disk=DISK))
 
 
-def test_docker_is_installed_from_the_declared_mirror(machine: Host) -> None:
+def test_docker_is_installed_from_the_declared_mirror(machine: FakeHostLayer) -> None:
     machine.has_docker = False
     PROVIDER.create(host(repository=MIRROR))
     assert ("docker", None, 300.0, MIRROR) in machine.steps
 
 
 @pytest.mark.parametrize(("old", "new"), [(None, MIRROR), (MIRROR, None)])
-def test_a_changed_repository_is_applied_without_a_drain(machine: Host, old: Any, new: Any) -> None:
+def test_a_changed_repository_is_applied_without_a_drain(machine: FakeHostLayer, old: Any, new: Any) -> None:
     assert needs_update(host(repository=old), host(repository=new))
     outs = PROVIDER.update("app-2", host(repository=old), host(repository=new)).outs
     assert machine.steps == [("apply", SPEC), ("repository", new)]
     assert not needs_update(outs, host(repository=new))
 
 
-def test_integers_are_not_written_to_daemon_json_as_floats(machine: Host) -> None:
+def test_integers_are_not_written_to_daemon_json_as_floats(machine: FakeHostLayer) -> None:
     PROVIDER.create(host())
     (spec,) = [step[1] for step in machine.steps if step[0] == "apply"]
     assert '"size": 24}' in json.dumps(spec.daemon)
 
 
-def test_create_skips_an_undeclared_data_disk_and_keeps_an_installed_engine(machine: Host) -> None:
+def test_create_skips_an_undeclared_data_disk_and_keeps_an_installed_engine(machine: FakeHostLayer) -> None:
     PROVIDER.create(host())
     assert [step[0] for step in machine.steps] == ["wait", "apply"]
 
 
-def test_docker_is_installed_without_a_version_by_default(machine: Host) -> None:
+def test_docker_is_installed_without_a_version_by_default(machine: FakeHostLayer) -> None:
     machine.has_docker = False
     PROVIDER.create(host())
     assert machine.steps[-1] == ("docker", None, 300.0)
 
 
-def test_read_finds_no_change_on_a_host_without_drift(machine: Host) -> None:
+def test_read_finds_no_change_on_a_host_without_drift(machine: FakeHostLayer) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     result = PROVIDER.read("app-2", outputs)
     assert (result.id, result.outs) == ("app-2", outputs)
@@ -208,7 +208,7 @@ def test_read_finds_no_change_on_a_host_without_drift(machine: Host) -> None:
         {"extra": {"/etc/docker/daemon.json": "(not loaded yet: dockerd has to restart)"}},
     ],
 )
-def test_drift_is_reported_by_field_and_fixed(machine: Host, found: dict[str, Any]) -> None:
+def test_drift_is_reported_by_field_and_fixed(machine: FakeHostLayer, found: dict[str, Any]) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     machine.actual = {**AS_DECLARED, **found}
     result = PROVIDER.read("app-2", outputs)
@@ -231,7 +231,7 @@ def test_drift_is_reported_by_field_and_fixed(machine: Host, found: dict[str, An
     ],
 )
 def test_read_keeps_the_recorded_state_of_an_unreachable_host(
-    machine: Host, capsys: pytest.CaptureFixture[str], error: OperationError
+    machine: FakeHostLayer, capsys: pytest.CaptureFixture[str], error: OperationError
 ) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     capsys.readouterr()
@@ -245,14 +245,14 @@ def test_read_keeps_the_recorded_state_of_an_unreachable_host(
     assert stderr.count("\n") == 1
 
 
-def test_the_first_flag_is_set_on_create_but_not_on_update(machine: Host) -> None:
+def test_the_first_flag_is_set_on_create_but_not_on_update(machine: FakeHostLayer) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     PROVIDER.update("app-2", outputs, host(wanted={"daemon": {"debug": True}}))
     assert machine.first_flags == [True, False]
 
 
 def test_an_engine_restart_drains_the_node_and_gets_the_retiring_managers(
-    machine: Host, monkeypatch: pytest.MonkeyPatch
+    machine: FakeHostLayer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     machine.steps.clear()
@@ -264,7 +264,7 @@ def test_an_engine_restart_drains_the_node_and_gets_the_retiring_managers(
 
 
 def test_an_engine_upgrade_fetches_the_packages_before_the_drain(
-    machine: Host, capsys: pytest.CaptureFixture[str]
+    machine: FakeHostLayer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     outputs = PROVIDER.create(host(docker="29.8.2")).outs or {}
     machine.steps.clear()
@@ -284,7 +284,7 @@ def test_an_engine_upgrade_fetches_the_packages_before_the_drain(
     assert not needs_update(updated, host(docker="29.9.0"))
 
 
-def test_a_new_version_without_a_planned_upgrade_is_neither_applied_nor_recorded(machine: Host) -> None:
+def test_a_new_version_without_a_planned_upgrade_is_neither_applied_nor_recorded(machine: FakeHostLayer) -> None:
     """The program decides on upgrades for all nodes together. It keeps an engine from another package."""
     outputs = PROVIDER.create(host(docker="29.8.2")).outs or {}
     assert not needs_update(outputs, host(docker="29.9.0"))
@@ -293,7 +293,7 @@ def test_a_new_version_without_a_planned_upgrade_is_neither_applied_nor_recorded
 
 
 def test_a_rebuilt_machine_installs_the_new_engine_without_an_upgrade_message(
-    machine: Host, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    machine: FakeHostLayer, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     outputs = PROVIDER.create(host(docker="29.8.2")).outs or {}
     capsys.readouterr()
@@ -306,7 +306,7 @@ def test_a_rebuilt_machine_installs_the_new_engine_without_an_upgrade_message(
     assert machine.steps[1:] == [("apply", SPEC), ("docker", "29.9.0", 300.0)] and not outputs["replaced_engine"]
 
 
-def test_a_new_data_disk_is_mounted_by_an_update(machine: Host) -> None:
+def test_a_new_data_disk_is_mounted_by_an_update(machine: FakeHostLayer) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     machine.steps.clear()
     assert needs_update(outputs, host(disk=DISK))
@@ -315,7 +315,7 @@ def test_a_new_data_disk_is_mounted_by_an_update(machine: Host) -> None:
 
 
 def test_a_new_data_disk_that_the_guest_does_not_detect_causes_a_drain_and_a_power_cycle(
-    machine: Host,
+    machine: FakeHostLayer,
 ) -> None:
     outputs = PROVIDER.create(host()).outs or {}
     machine.steps.clear()
@@ -326,7 +326,7 @@ def test_a_new_data_disk_that_the_guest_does_not_detect_causes_a_drain_and_a_pow
     ]  # fmt: skip
 
 
-def test_volumes_move_to_the_data_disk_with_the_node_drained(machine: Host) -> None:
+def test_volumes_move_to_the_data_disk_with_the_node_drained(machine: FakeHostLayer) -> None:
     """This includes a node whose data disk was added before volumes were stored on it."""
     outputs = PROVIDER.create(host(disk={**DISK, "volumes": None})).outs or {}
     machine.steps.clear()
@@ -336,7 +336,7 @@ def test_volumes_move_to_the_data_disk_with_the_node_drained(machine: Host) -> N
     assert machine.steps[:-1] == [MOUNTED, "drain", "volumes", "activate"]
 
 
-def test_a_node_of_an_earlier_version_is_converted_once_although_no_input_changes(machine: Host) -> None:
+def test_a_node_of_an_earlier_version_is_converted_once_although_no_input_changes(machine: FakeHostLayer) -> None:
     legacy_outputs = PROVIDER.read("app-2", host(disk=DISK)).outs
     assert needs_update(legacy_outputs, host(disk=DISK))
     outputs = PROVIDER.update("app-2", legacy_outputs, host(disk=DISK)).outs
@@ -345,7 +345,7 @@ def test_a_node_of_an_earlier_version_is_converted_once_although_no_input_change
 
 
 def test_the_guest_agent_is_installed_after_the_dns_settings_and_a_failure_is_only_reported(
-    machine: Host, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    machine: FakeHostLayer, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def fail(*_: Any, **__: Any) -> bool:
         machine.steps.append("agent")
@@ -358,7 +358,7 @@ def test_the_guest_agent_is_installed_after_the_dns_settings_and_a_failure_is_on
     assert machine.steps.count("agent") == 1
 
 
-def test_a_new_machine_without_its_data_disk_is_not_power_cycled(machine: Host) -> None:
+def test_a_new_machine_without_its_data_disk_is_not_power_cycled(machine: FakeHostLayer) -> None:
     machine.shows_disk = False
     with pytest.raises(DiskAbsent):
         PROVIDER.create(host(disk=DISK))
@@ -368,7 +368,7 @@ def test_a_new_machine_without_its_data_disk_is_not_power_cycled(machine: Host) 
 @pytest.mark.parametrize(
     ("mount", "step"), [("/data", ("disk", "data-app-2", "/data", "/srv/data")), ("/srv/data", MOUNTED)]
 )
-def test_the_former_mount_point_is_passed_only_if_it_changed(machine: Host, mount: str, step: object) -> None:
+def test_the_former_mount_point_is_passed_only_if_it_changed(machine: FakeHostLayer, mount: str, step: object) -> None:
     outputs = PROVIDER.create(host(disk=DISK)).outs or {}
     machine.steps.clear()
     PROVIDER.update("app-2", outputs, host(disk={**DISK, "mount": mount}))
@@ -392,14 +392,14 @@ def test_a_preview_names_the_data_of_a_node_that_is_drained(machine, monkeypatch
     assert len(drained) == drains
 
 
-def test_recreating_a_data_disk_in_another_location_is_refused(machine: Host) -> None:
+def test_recreating_a_data_disk_in_another_location_is_refused(machine: FakeHostLayer) -> None:
     """Pulumi calls diff with the old inputs, and marks those that come from the replaced VM as unknown."""
     outputs = PROVIDER.create(host(disk=DISK)).outs or {}
     with pytest.raises(HostError, match=r"data disk of app-2.*in tank on pve01 .*`data: 0`"):
         PROVIDER.diff("app-2", outputs, host(disk=UNKNOWN))
 
 
-def test_domain_errors_propagate_unchanged(machine: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_domain_errors_propagate_unchanged(machine: FakeHostLayer, monkeypatch: pytest.MonkeyPatch) -> None:
     error = EngineConfigRefused("loading the new daemon.json", target="app-2 (10.0.4.2)", cause="bad", hint="Mend.")
 
     def refuse(*_: Any, **__: Any) -> None:
@@ -413,7 +413,7 @@ def test_domain_errors_propagate_unchanged(machine: Host, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("booting", [True, False], ids=["started by this run", "dead"])
-def test_a_change_waits_for_a_machine_that_has_just_been_started(machine: Host, booting: bool) -> None:
+def test_a_change_waits_for_a_machine_that_has_just_been_started(machine: FakeHostLayer, booting: bool) -> None:
     """A stopped machine is started by the run that updates it, and needs time to boot."""
     outputs = PROVIDER.create(host()).outs or {}
     machine.steps.clear()
@@ -428,7 +428,7 @@ def test_a_change_waits_for_a_machine_that_has_just_been_started(machine: Host, 
         assert machine.steps == []
 
 
-def test_delete_syncs_the_data_disk(machine: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_delete_syncs_the_data_disk(machine: FakeHostLayer, monkeypatch: pytest.MonkeyPatch) -> None:
     """Delete does nothing else, and skips the sync without a data disk or on an unreachable machine."""
     monkeypatch.setattr(Connection, "check", lambda _, argv, timeout: machine.steps.append((*argv, timeout)))
     PROVIDER.delete("app-2", host())
@@ -439,7 +439,7 @@ def test_delete_syncs_the_data_disk(machine: Host, monkeypatch: pytest.MonkeyPat
     PROVIDER.delete("app-2", host(disk=DISK))
 
 
-def test_a_recreated_machine_is_set_up_even_after_an_interrupted_run(machine: Host) -> None:
+def test_a_recreated_machine_is_set_up_even_after_an_interrupted_run(machine: FakeHostLayer) -> None:
     declared = host(disk=DISK)
     outputs = PROVIDER.create(declared).outs
     machine.error, machine.power = Unreachable("connecting by SSH", target="app-2"), "absent"

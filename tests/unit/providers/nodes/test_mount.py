@@ -22,7 +22,7 @@ PROPS: dict[str, Any] = {
 }  # fmt: skip
 
 
-class Node:
+class FakeMountFeature:
     """One node; ``error`` is raised on connecting, ``unmount_error`` on unmounting."""
 
     Mount = Mount
@@ -33,12 +33,12 @@ class Node:
         self.unmount_error: HostError | None = None
         self.unmounted: list[str] = []
 
-    def connect(self, *_: object) -> Node:
+    def connect(self, *_: object) -> FakeMountFeature:
         if self.error:
             raise self.error
         return self
 
-    def __enter__(self) -> Node:
+    def __enter__(self) -> FakeMountFeature:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -58,21 +58,23 @@ class Node:
 
 
 @pytest.fixture
-def node(monkeypatch: pytest.MonkeyPatch) -> Node:
-    fake = Node()
+def node(monkeypatch: pytest.MonkeyPatch) -> FakeMountFeature:
+    fake = FakeMountFeature()
     monkeypatch.setattr(connection, "connect", fake.connect)
     monkeypatch.setattr(features, "mount", fake, raising=False)
     monkeypatch.setattr(provider_run.current.declared, "members", {"app-2"})
     return fake
 
 
-def test_an_offline_server_is_reported_and_does_not_fail_create(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_offline_server_is_reported_and_does_not_fail_create(
+    node: FakeMountFeature, capsys: pytest.CaptureFixture[str]
+) -> None:
     node.offline_reason = "mount.nfs: Connection timed out"
     PROVIDER.create(PROPS)
     golden.check(capsys.readouterr().err, "nas:/media", "app-2", "/mnt/media", node.offline_reason)
 
 
-def test_a_manual_change_is_drift_and_an_offline_node_is_not(node: Node) -> None:
+def test_a_manual_change_is_drift_and_an_offline_node_is_not(node: FakeMountFeature) -> None:
     node.is_applied = False
     outs = PROVIDER.read("a", PROPS).outs or {}
     assert PROVIDER.diff("a", outs, PROPS).changes
@@ -82,7 +84,7 @@ def test_a_manual_change_is_drift_and_an_offline_node_is_not(node: Node) -> None
     assert PROVIDER.diff("a", PROPS, {**PROPS, "options": "ro"}).changes
 
 
-def test_a_new_key_is_a_change_and_older_nfs_state_without_a_key_is_not(node: Node) -> None:
+def test_a_new_key_is_a_change_and_older_nfs_state_without_a_key_is_not(node: FakeMountFeature) -> None:
     fs = {**PROPS, "type": "ceph", "client": "swarm", "key": "one"}
     assert not PROVIDER.diff("a", fs, {**fs}).changes
     assert PROVIDER.diff("a", fs, {**fs, "key": "two"}).changes
@@ -91,19 +93,21 @@ def test_a_new_key_is_a_change_and_older_nfs_state_without_a_key_is_not(node: No
     assert node.last_applied == Mount("nas:/media", "/mnt/media", "ceph", "", "swarm", "one")
 
 
-def test_delete_unmounts_the_path(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_delete_unmounts_the_path(node: FakeMountFeature, capsys: pytest.CaptureFixture[str]) -> None:
     PROVIDER.delete("a", PROPS)
     assert node.unmounted == ["/mnt/media"]
     assert capsys.readouterr().err == ""
 
 
-def test_delete_fails_while_the_node_is_offline(node: Node) -> None:
+def test_delete_fails_while_the_node_is_offline(node: FakeMountFeature) -> None:
     node.error = Unreachable("connecting by SSH", target="app-2", cause="no route to host")
     with pytest.raises(Unreachable):
         PROVIDER.delete("a", PROPS)
 
 
-def test_a_busy_mount_blocks_its_removal_but_not_a_rebuild(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_busy_mount_blocks_its_removal_but_not_a_rebuild(
+    node: FakeMountFeature, capsys: pytest.CaptureFixture[str]
+) -> None:
     node.unmount_error = HostError("unmounting /mnt/media", target="app-2", cause="used by service shop_web")
     with pytest.raises(HostError) as refused:
         PROVIDER.delete("a", PROPS)

@@ -22,7 +22,7 @@ RULES = {"CPUS": {"fact": "cpus"}, "DB": {"fact": "data", "path": "/db"}}
 NAME = member()["node"]
 
 
-class Node:
+class LabeledMember:
     """One host, and the labels that the swarm has for it."""
 
     def __init__(self):
@@ -49,7 +49,7 @@ class Node:
 
 @pytest.fixture
 def node(monkeypatch):
-    node = Node()
+    node = LabeledMember()
     monkeypatch.setattr(label_facts, "read", node.read)
     monkeypatch.setattr(lifecycle, "reconcile", node.reconcile)
     monkeypatch.setattr(fact_labels.pulumi.log, "warn", node.warnings.append)
