@@ -7,7 +7,7 @@ import os
 import tempfile
 from collections import Counter
 
-from tests.unit.swarm.membership.test_calls import ALLOWED, calls_to_add_a_worker
+from tests.unit.swarm.membership.test_calls import MAX_CALL_RATIO, calls_to_add_a_worker
 
 
 def main(_: argparse.Namespace) -> None:
@@ -22,4 +22,4 @@ def main(_: argparse.Namespace) -> None:
     for nodes, calls in found.items():
         methods = Counter(method for _, method in calls)
         print(f"   {nodes:2} nodes: {len(calls)} calls ({', '.join(f'{m} {n}' for m, n in sorted(methods.items()))})")
-    print(f"30/7 {len(found[30]) / len(found[7]):.2f} (aim {ALLOWED})")
+    print(f"30/7 {len(found[30]) / len(found[7]):.2f} (aim {MAX_CALL_RATIO})")

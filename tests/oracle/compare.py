@@ -18,7 +18,7 @@ from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
 from proxmox_swarm.project.catalog import own_folder
 from proxmox_swarm.settings.schema import Stack
 from proxmox_swarm.toolchain import docker_cli, store
-from tests.oracle import meaning
+from tests.oracle import normalize
 
 VERSION = "5.5.1"
 STACK = "shop"
@@ -86,8 +86,8 @@ def compare(folder, root, nodes=()):
 def differences(project, stack, folder, root):
     folders = {f"{STACK}_{one.volume}": os.path.normpath(folder / one.path) for one in stack.folders}
     for name in project["services"]:
-        from_spec = meaning.of_spec(stack, stack.services[f"{STACK}_{name}"], folders)
-        for key, expected in meaning.of_compose(project, name, root).items():
+        from_spec = normalize.of_spec(stack, stack.services[f"{STACK}_{name}"], folders)
+        for key, expected in normalize.of_compose(project, name, root).items():
             sides = [side or {} for side in (from_spec.get(key), expected)]
             if key not in from_spec or not all(isinstance(side, dict) for side in sides):
                 sides = [{"": side} for side in sides]

@@ -19,7 +19,7 @@ from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS, RunOptions
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.node_data import ALL_DISKS, Event, NodeData
-from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared, state
+from tests.unit.components.test_preflight import WITH_DISK, WITHOUT_DISK, declared, state
 from tests.unit.swarm.fake.cluster import FakeCluster
 from tests.unit.swarm.fake.world import World
 
@@ -32,24 +32,26 @@ class DataCluster(FakeCluster):
     """Services that are not in the state, like those of a second project."""
 
     def __init__(self, monkeypatch):
-        world = World([MANAGER, PLAIN, WITH_DISK])
-        super().__init__(world, [MANAGER], [PLAIN, WITH_DISK])
+        world = World([MANAGER, WITHOUT_DISK, WITH_DISK])
+        super().__init__(world, [MANAGER], [WITHOUT_DISK, WITH_DISK])
         world[WITH_DISK].file_systems = {"/var/lib/data": "data", "/var/lib/docker/volumes": "data"}
         self.homes, self.effects, self.state, self.vm_deleted = [], [], state(), False
         monkeypatch.setattr(provider_run, "current", provider_run.ProviderRun())
         monkeypatch.setattr(node_events, "has_credentials", lambda _: True)
         monkeypatch.setattr(node_events, "is_deleted", lambda _: self.vm_deleted)
         monkeypatch.setattr(live_swarm, "survey", self.survey)
-        monkeypatch.setattr(node_data, "login_of", lambda p: world.target(p["node"]) if world[p["node"]].on else None)
+        monkeypatch.setattr(
+            node_data, "login_of", lambda p: world.target(p["node"]) if world[p["node"]].online else None
+        )
         for module in (node_events, node_data):
             monkeypatch.setattr(module, "announce", self.effects.append)
 
     def survey(self, *_, **__):
-        world, hosts = self.world, self.world.targets(MANAGER, PLAIN, WITH_DISK)
+        world, hosts = self.world, self.world.targets(MANAGER, WITHOUT_DISK, WITH_DISK)
         found = Survey.read(world.engine(hosts[0]), hosts, world, Deadline.after(5, world.clock))
         return replace(found, homes=self.homes)
 
-    def service(self, source, node=PLAIN, *, name="db", options=None, replicas=1, empty=False):
+    def service(self, source, node=WITHOUT_DISK, *, name="db", options=None, replicas=1, empty=False):
         """Run a service with one mount. The source "" is an anonymous volume, and None is the image's volume."""
         machine, is_path = self.world[node], str(source).startswith("/")
         mount = {"Type": "bind" if is_path else "volume", "Source": source, "Target": "/data"}
@@ -90,15 +92,15 @@ def cluster(monkeypatch):
 @pytest.mark.parametrize(
     ("source", "options", "node", "name"),
     [
-        ("/srv/db", None, PLAIN, "/srv/db"),
+        ("/srv/db", None, WITHOUT_DISK, "/srv/db"),
         ("/srv/db", None, WITH_DISK, "/srv/db"),
         ("files", BOUND, WITH_DISK, "/srv/db"),
-        ("", None, PLAIN, "db:/data"),
+        ("", None, WITHOUT_DISK, "db:/data"),
     ],
 )
 def test_a_rebuild_needs_permission_for_its_node(cluster, source, options, node, name, reachable):
     cluster.service(source, node, options=options)
-    cluster.world[node].on = reachable
+    cluster.world[node].online = reachable
     assert f"--allow-data-loss {node}" in cluster.refusal({node: REBUILD}, allow=(MANAGER,))
     assert cluster.lost == {name: "deleted"}
     assert not cluster.refusal({node: REBUILD}, allow=(node,))
@@ -118,12 +120,12 @@ def test_a_rebuild_needs_permission_for_its_node(cluster, source, options, node,
 )
 def test_data_that_survives_is_not_listed(cluster, source, options, reachable):
     cluster.service(source, WITH_DISK, options=options)
-    cluster.world[WITH_DISK].on = reachable
+    cluster.world[WITH_DISK].online = reachable
     assert not cluster.refusal({WITH_DISK: REBUILD}, guards=STRICT) and not cluster.effects
 
 
 @pytest.mark.parametrize(("source", "name"), [("files", "files"), ("files-{{.Task.Slot}}", "files-1")])
-@pytest.mark.parametrize(("node", "change"), [(PLAIN, REBUILD), (WITH_DISK, {"data": 0})])
+@pytest.mark.parametrize(("node", "change"), [(WITHOUT_DISK, REBUILD), (WITH_DISK, {"data": 0})])
 def test_named_volumes_are_guarded_only_with_the_setting(cluster, node, change, source, name):
     cluster.service(source, node)
     assert not cluster.refusal({node: change}) and cluster.lost == {name: "deleted"}
@@ -131,7 +133,8 @@ def test_named_volumes_are_guarded_only_with_the_setting(cluster, node, change, 
 
 
 @pytest.mark.parametrize(
-    ("node", "empty", "outcome"), [(PLAIN, False, "deleted"), (PLAIN, True, None), (WITH_DISK, False, "starts")]
+    ("node", "empty", "outcome"),
+    [(WITHOUT_DISK, False, "deleted"), (WITHOUT_DISK, True, None), (WITH_DISK, False, "starts")],
 )
 def test_an_image_volume_blocks_a_rebuild_only_if_its_data_would_be_deleted(cluster, node, empty, outcome):
     cluster.service(None, node, empty=empty)
@@ -142,45 +145,45 @@ def test_an_image_volume_blocks_a_rebuild_only_if_its_data_would_be_deleted(clus
 def test_caches_old_copies_and_data_without_a_service_are_only_listed(cluster):
     cluster.service("/srv/cache", name="cache")["Labels"] = {"proxmox-swarm.volumes": "anywhere"}
     cluster.service("files", MANAGER)
-    cluster.world[PLAIN].volumes["files"] = {"Driver": "local"}
-    cluster.world[PLAIN].folders["/srv/down"] = True
-    cluster.homes += [Home("files", MANAGER), Home("/srv/down", PLAIN)]
+    cluster.world[WITHOUT_DISK].volumes["files"] = {"Driver": "local"}
+    cluster.world[WITHOUT_DISK].folders["/srv/down"] = True
+    cluster.homes += [Home("files", MANAGER), Home("/srv/down", WITHOUT_DISK)]
     for change in (REBUILD, None):
-        assert not cluster.refusal({PLAIN: change}, guards=STRICT)
+        assert not cluster.refusal({WITHOUT_DISK: change}, guards=STRICT)
         assert cluster.lost.keys() == {"/srv/cache", "files", "/srv/down"}
 
 
-@pytest.mark.parametrize("homes", [[], [Home("/srv/db", PLAIN)]])
+@pytest.mark.parametrize("homes", [[], [Home("/srv/db", WITHOUT_DISK)]])
 def test_data_of_a_service_without_tasks_blocks_a_rebuild(cluster, homes):
     cluster.service("/srv/db", replicas=0)
     cluster.homes += homes
-    assert "/srv/db" in cluster.refusal({PLAIN: REBUILD})
+    assert "/srv/db" in cluster.refusal({WITHOUT_DISK: REBUILD})
 
 
-@pytest.mark.parametrize("homes", [[], [Home("/srv/my db", PLAIN)]])
+@pytest.mark.parametrize("homes", [[], [Home("/srv/my db", WITHOUT_DISK)]])
 def test_a_home_cannot_be_removed(cluster, homes):
     cluster.service("/srv/my db")
     cluster.homes += homes
-    assert "volumes move '/srv/my db' --to" in cluster.refusal({PLAIN: None}, allow=(PLAIN,))
+    assert "volumes move '/srv/my db' --to" in cluster.refusal({WITHOUT_DISK: None}, allow=(WITHOUT_DISK,))
 
 
 def test_a_home_can_be_removed_together_with_its_service(cluster):
     cluster.service("files", name=next(iter(cluster.state.services)))
-    cluster.homes.append(Home("files", PLAIN))
-    assert not cluster.refusal({PLAIN: None}) and cluster.lost == {"files": "deleted"}
+    cluster.homes.append(Home("files", WITHOUT_DISK))
+    assert not cluster.refusal({WITHOUT_DISK: None}) and cluster.lost == {"files": "deleted"}
 
 
 def test_a_deleted_vm_needs_no_permission_but_its_data_disk_does(cluster):
     cluster.service("/srv/db", WITH_DISK)
     cluster.service("/var/lib/data/web", WITH_DISK, name="web")
-    cluster.world[WITH_DISK].on, cluster.vm_deleted = False, True
+    cluster.world[WITH_DISK].online, cluster.vm_deleted = False, True
     assert not cluster.refusal({WITH_DISK: REBUILD}) and cluster.lost == {"/srv/db": "starts"}
     assert "/var/lib/data/web" in cluster.refusal({WITH_DISK: {"data": 0}})
 
 
 def test_a_deleted_holder_vm_needs_no_permission(cluster):
     cluster.service("files", WITH_DISK)
-    cluster.world[WITH_DISK].on = False
+    cluster.world[WITH_DISK].online = False
     cluster.state.remove(lambda resource: resource.name == f"{WITH_DISK}-data")
     assert not cluster.refusal({WITH_DISK: REBUILD}, guards=STRICT) and cluster.lost == {"files": "starts"}
 
@@ -188,15 +191,17 @@ def test_a_deleted_holder_vm_needs_no_permission(cluster):
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_empty_volumes_of_an_added_host_are_not_reported_as_lost(cluster, replicas):
     cluster.service("files", empty=True, replicas=replicas)
-    data = NodeData(PLAIN, cluster.survey()).read(cluster.world.target(PLAIN))
+    data = NodeData(WITHOUT_DISK, cluster.survey()).read(cluster.world.target(WITHOUT_DISK))
     assert "files" in data.items and not data.effects(Event(missing=ALL_DISKS))
 
 
 def test_a_declared_network_mount_is_shared_while_its_server_is_offline(cluster):
     cluster.service("/mnt/nas/db")
-    cluster.world[PLAIN].file_systems["/mnt/nas"] = "autofs"
-    assert NodeData(PLAIN, cluster.survey()).read(cluster.world.target(PLAIN)).items
-    assert not NodeData(PLAIN, cluster.survey(), shared=["/mnt/nas"]).read(cluster.world.target(PLAIN)).items
+    cluster.world[WITHOUT_DISK].file_systems["/mnt/nas"] = "autofs"
+    assert NodeData(WITHOUT_DISK, cluster.survey()).read(cluster.world.target(WITHOUT_DISK)).items
+    assert (
+        not NodeData(WITHOUT_DISK, cluster.survey(), shared=["/mnt/nas"]).read(cluster.world.target(WITHOUT_DISK)).items
+    )
 
 
 def test_without_credentials_the_state_names_the_data(cluster, monkeypatch):
@@ -220,21 +225,21 @@ def test_a_drain_names_the_data_of_tasks_and_replicas(cluster, change, drains):
     cluster.service(None)
     cluster.service("uploads", name="web", replicas=2)
     cluster.service("files", name="single")
-    member = cluster.state.members[PLAIN].outputs
+    member = cluster.state.members[WITHOUT_DISK].outputs
     node_data.announce_member_change(member, {**member, **change})
     assert cluster.lost == ({"db:/data": "starts", "uploads": "may"} if drains else {})
 
 
 def test_the_provider_guards_a_rebuild_that_the_program_did_not_predict(cluster, monkeypatch):
     cluster.service("/srv/db")
-    host = cluster.state.hosts[PLAIN].outputs
-    with pytest.raises(OperationError, match=f"--allow-data-loss {PLAIN}"):
+    host = cluster.state.hosts[WITHOUT_DISK].outputs
+    with pytest.raises(OperationError, match=f"--allow-data-loss {WITHOUT_DISK}"):
         node_data.check_rebuild(host)
-    monkeypatch.setenv(ALLOW_DATA_LOSS, PLAIN)
+    monkeypatch.setenv(ALLOW_DATA_LOSS, WITHOUT_DISK)
     node_data.check_rebuild(host)
     cluster.effects.clear()
-    news = {"node": PLAIN, "data_guard": node_data.guard_input(declared(), examined=True)}
-    assert FirstBootProvider().check({"node": PLAIN}, news).inputs == {"node": PLAIN}
+    news = {"node": WITHOUT_DISK, "data_guard": node_data.guard_input(declared(), examined=True)}
+    assert FirstBootProvider().check({"node": WITHOUT_DISK}, news).inputs == {"node": WITHOUT_DISK}
     node_data.check_rebuild(host)
     assert not cluster.effects
 
@@ -253,14 +258,14 @@ def test_the_provider_guards_a_rebuild_that_the_program_did_not_predict(cluster,
     ],
 )
 def test_rebuilds_are_predicted(change, rename, expected):
-    settings, recorded = declared({PLAIN: change}, rename), state()
-    next(node for node in recorded.outputs.values["nodes"] if node["name"] == PLAIN)["datastore"] = "tank"
-    assert reasons(settings, settings.vms[PLAIN], recorded) == expected
+    settings, recorded = declared({WITHOUT_DISK: change}, rename), state()
+    next(node for node in recorded.outputs.values["nodes"] if node["name"] == WITHOUT_DISK)["datastore"] = "tank"
+    assert reasons(settings, settings.vms[WITHOUT_DISK], recorded) == expected
 
 
 def test_manual_changes_of_a_vm_predict_no_rebuild():
     settings, recorded = declared(), state()
-    vm = recorded.vms[PLAIN].outputs
+    vm = recorded.vms[WITHOUT_DISK].outputs
     vm["nodeName"], vm["disks"][0]["datastoreId"] = "pve02", "local-lvm"
     vm["networkDevices"][0] |= {"macAddress": "BC:24:11:00:00:01", "vlanId": 9}
     vm["initialization"]["ipConfigs"][0]["ipv4"]["address"] = "dhcp"

@@ -27,7 +27,7 @@ from tests.upgrade.released import RECORD
 
 UP = "`proxmox-swarm up --stack lab"
 #: On pve01 without a data disk, and on pve02 with one.
-PLAIN, WITH_DISK = "swarmpit-mgmt", "docker-infra-2"
+WITHOUT_DISK, WITH_DISK = "swarmpit-mgmt", "docker-infra-2"
 ON_PVE02 = ("docker-app-2", WITH_DISK)
 STATE = {
     r["urn"]: {"type": r["type"], "outputs": plain(r.get("outputs", {}))}
@@ -112,12 +112,12 @@ async def refusal(settings, recorded=None, **run):
     return []
 
 
-def offline(settings, recorded=None, **run):
+def refusal_without_proxmox(settings, recorded=None, **run):
     """Run the preflight checks without Proxmox VE and return the lines of the refusal."""
     return asyncio.run(refusal(settings, recorded, **run))
 
 
-def names(lines, *words):
+def assert_one_line_mentions(lines, *words):
     assert len(lines) == 1 and all(word in lines[0] for word in words), lines
 
 
@@ -137,21 +137,25 @@ def test_the_state_of_a_release_passes_without_warnings(pve):
 
 
 def test_a_migrated_vm_is_reported_and_kept(pve):
-    pve.vm_hosts[PLAIN] = "pve03"
-    assert pve.check(declared({PLAIN: {"labels": {"a": "b"}}})) == []
-    names(pve.warnings, PLAIN, "pve03", "pve01", "--refresh")
+    pve.vm_hosts[WITHOUT_DISK] = "pve03"
+    assert pve.check(declared({WITHOUT_DISK: {"labels": {"a": "b"}}})) == []
+    assert_one_line_mentions(pve.warnings, WITHOUT_DISK, "pve03", "pve01", "--refresh")
 
 
 def test_a_migrated_vm_is_not_restarted_where_it_could_not_start(pve):
-    pve.vm_hosts[PLAIN] = "pve03"
-    names(pve.check(declared({PLAIN: {"memory": 2}})), PLAIN, "pve03", "pve01", "local")
-    assert pve.check(declared({PLAIN: {"memory": 2, "generation": 2}})) == []
-    assert pve.check(declared({PLAIN: {"memory": 2}}), excluded=(PLAIN,)) == []
+    pve.vm_hosts[WITHOUT_DISK] = "pve03"
+    assert_one_line_mentions(
+        pve.check(declared({WITHOUT_DISK: {"memory": 2}})), WITHOUT_DISK, "pve03", "pve01", "local"
+    )
+    assert pve.check(declared({WITHOUT_DISK: {"memory": 2, "generation": 2}})) == []
+    assert pve.check(declared({WITHOUT_DISK: {"memory": 2}}), excluded=(WITHOUT_DISK,)) == []
 
 
 def test_settings_with_the_old_name_of_a_host_are_refused_with_the_new_one(pve):
     old = ("pve02", "rack-2")
-    names(pve.check(declared(rename=old), state(old), excluded=ON_PVE02), "rack-2", "pve02", "Pulumi.lab.yaml")
+    assert_one_line_mentions(
+        pve.check(declared(rename=old), state(old), excluded=ON_PVE02), "rack-2", "pve02", "Pulumi.lab.yaml"
+    )
 
 
 @pytest.mark.parametrize("refreshed", [False, True])
@@ -159,12 +163,12 @@ def test_a_state_with_the_old_name_of_a_host_requires_proxmox_swarm_up(pve, refr
     before = state(("pve02", "rack-2"))
     for name in ON_PVE02 if refreshed else ():
         before.vms[name].outputs["nodeName"] = "pve02"
-    names(pve.check(declared(), before), "rack-2", "pve02", UP)
+    assert_one_line_mentions(pve.check(declared(), before), "rack-2", "pve02", UP)
 
 
 def test_an_offline_host_is_refused_unless_its_nodes_are_excluded(pve):
     pve.down = ["pve02"]
-    names(pve.check(declared()), "pve02", UP)
+    assert_one_line_mentions(pve.check(declared()), "pve02", UP)
     new = {"pool": "infra", "host": "pve03", "id": 4205, "ip": 45}
     assert pve.check(declared({"new": new, WITH_DISK: {"generation": 2}}), excluded=ON_PVE02) == []
 
@@ -174,25 +178,25 @@ def test_an_offline_host_is_refused_unless_its_nodes_are_excluded(pve):
     [
         (WITH_DISK, None, ["forget-host pve02"]),
         (WITH_DISK, {"host": "pve03"}, ["pve03", "forget-host pve02"]),
-        (PLAIN, {"host": "pve02"}, ["pve02"]),
+        (WITHOUT_DISK, {"host": "pve02"}, ["pve02"]),
         ("new", {"pool": "infra", "host": "pve02", "id": 4205, "ip": 45}, ["pve02"]),
     ],
 )
 def test_nodes_cannot_be_added_to_or_removed_from_an_offline_host(pve, name, change, words):
     pve.down = ["pve02"]
-    names(pve.check(declared({name: change}), excluded=ON_PVE02, prepared=True), name, *words)
+    assert_one_line_mentions(pve.check(declared({name: change}), excluded=ON_PVE02, prepared=True), name, *words)
 
 
 def test_a_start_order_needs_the_sys_modify_privilege(pve):
-    ordered = declared({PLAIN: {"startup": {"order": 1}}})
+    ordered = declared({WITHOUT_DISK: {"startup": {"order": 1}}})
     assert pve.check(ordered) == []
     pve.missing_privileges = ["Sys.Modify"]
     assert pve.check(declared()) == []
-    names(pve.check(ordered), "Sys.Modify", "--roles SwarmStartup --propagate 0")
+    assert_one_line_mentions(pve.check(ordered), "Sys.Modify", "--roles SwarmStartup --propagate 0")
 
 
 def test_ha_needs_shared_storage(pve):
-    names(pve.check(declared({PLAIN: {"ha": {}}})), PLAIN, "first-boot file")
+    assert_one_line_mentions(pve.check(declared({WITHOUT_DISK: {"ha": {}}})), WITHOUT_DISK, "first-boot file")
 
 
 @pytest.mark.parametrize("token", [None, endpoint.PLACEHOLDER_TOKEN])
@@ -200,7 +204,7 @@ def test_without_credentials_proxmox_is_not_contacted(monkeypatch, token):
     if token:
         monkeypatch.setenv("PROXMOX_VE_API_TOKEN", token)
     monkeypatch.setattr(host_checks, "Client", lambda *_, **__: pytest.fail("asked"))
-    assert offline(declared({PLAIN: {"ha": {}}})) == []
+    assert refusal_without_proxmox(declared({WITHOUT_DISK: {"ha": {}}})) == []
 
 
 @pytest.mark.parametrize(("host", "preview", "refused"), [("pve01", False, 0), ("pve03", True, 0), ("pve03", False, 1)])
@@ -210,65 +214,71 @@ def test_an_api_timeout_blocks_only_moving_a_vm_to_another_host(pve, monkeypatch
 
     monkeypatch.setattr(host_checks, "Client", time_out)
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: preview)
-    lines = offline(declared({PLAIN: {"host": host}}))
+    lines = refusal_without_proxmox(declared({WITHOUT_DISK: {"host": host}}))
     assert len(lines) == refused
-    names(lines + pve.warnings, "timeout")
+    assert_one_line_mentions(lines + pve.warnings, "timeout")
 
 
 @pytest.mark.parametrize(("change", "name"), [(None, WITH_DISK), ({"data": 0}, f"{WITH_DISK}-data")])
 def test_deleting_a_protected_node_or_disk_requires_the_remove_option(change, name):
-    names(offline(declared({WITH_DISK: change})), f"{UP} --remove {name}`")
-    assert offline(declared({WITH_DISK: change}), prepared=True) == []
+    assert_one_line_mentions(refusal_without_proxmox(declared({WITH_DISK: change})), f"{UP} --remove {name}`")
+    assert refusal_without_proxmox(declared({WITH_DISK: change}), prepared=True) == []
     unprotected = state()
     for component in unprotected.named(Kind.VIRTUAL_MACHINE).values():
         component.record["outputs"][protection.OUTPUT] = False
-    assert offline(declared({WITH_DISK: change}, protect=False), unprotected) == []
+    assert refusal_without_proxmox(declared({WITH_DISK: change}, protect=False), unprotected) == []
 
 
 @pytest.mark.parametrize("change", [{"host": "pve03"}, {"dataId": 4790}])
 def test_moving_a_data_disk_is_refused(change):
-    names(offline(declared({WITH_DISK: change}), prepared=True), WITH_DISK, "pve02", "4701")
+    assert_one_line_mentions(
+        refusal_without_proxmox(declared({WITH_DISK: change}), prepared=True), WITH_DISK, "pve02", "4701"
+    )
 
 
 def test_replacing_all_managers_with_new_nodes_is_refused():
     guards = {"fewerManagers": True}
     demoted = {f"docker-app-{number}": {"role": "worker"} for number in (1, 2, 3)}
     new = {"new": {"pool": "app", "host": "pve03", "id": 4109, "ip": 39}}
-    names(offline(declared({**demoted, **new}, guards=guards), prepared=True), "new", "docker-app-1")
-    assert offline(declared({**demoted, PLAIN: {"role": "manager"}}, guards=guards)) == []
+    assert_one_line_mentions(
+        refusal_without_proxmox(declared({**demoted, **new}, guards=guards), prepared=True), "new", "docker-app-1"
+    )
+    assert refusal_without_proxmox(declared({**demoted, WITHOUT_DISK: {"role": "manager"}}, guards=guards)) == []
 
 
 def test_a_failed_rebuild_may_be_finished_but_not_undone():
     failed = state()
-    failed.first_boots[PLAIN].outputs.update(generation=2, digest="0" * 12)
-    failed.snippets[PLAIN].outputs["id"] = re.sub("[0-9a-f]{12}", "0" * 12, failed.snippets[PLAIN].outputs["id"])
-    assert offline(declared({PLAIN: {"generation": 2}}), failed) == []
-    names(offline(declared(), failed), PLAIN, UP)
-    assert offline(declared(), failed, prepared=True) == []
-    assert offline(declared({PLAIN: {"generation": 2}})) == []
+    failed.first_boots[WITHOUT_DISK].outputs.update(generation=2, digest="0" * 12)
+    failed.snippets[WITHOUT_DISK].outputs["id"] = re.sub(
+        "[0-9a-f]{12}", "0" * 12, failed.snippets[WITHOUT_DISK].outputs["id"]
+    )
+    assert refusal_without_proxmox(declared({WITHOUT_DISK: {"generation": 2}}), failed) == []
+    assert_one_line_mentions(refusal_without_proxmox(declared(), failed), WITHOUT_DISK, UP)
+    assert refusal_without_proxmox(declared(), failed, prepared=True) == []
+    assert refusal_without_proxmox(declared({WITHOUT_DISK: {"generation": 2}})) == []
 
 
 def test_a_first_boot_file_has_another_name_after_each_move():
-    home, relocated = (declared({PLAIN: {"host": host}}).nodes[PLAIN] for host in ("pve01", "pve03"))
+    home, relocated = (declared({WITHOUT_DISK: {"host": host}}).nodes[WITHOUT_DISK] for host in ("pve01", "pve03"))
     before, moved = state(), state()
     ending = rebuild.file_ending(relocated, before)
     assert rebuild.file_ending(home, before) == ".yaml" != ending
-    snippet = moved.snippets[PLAIN].outputs
+    snippet = moved.snippets[WITHOUT_DISK].outputs
     snippet.update(nodeName="pve03", id=snippet["id"].replace(".yaml", ending))
     assert (rebuild.file_ending(relocated, moved), rebuild.file_ending(home, moved)) == (ending, ".yaml")
-    assert rebuild.digest_in(snippet["id"]) == before.first_boots[PLAIN].outputs["digest"]
+    assert rebuild.digest_in(snippet["id"]) == before.first_boots[WITHOUT_DISK].outputs["digest"]
 
 
 def test_an_earlier_generation_does_not_get_its_old_file_name_back():
     rebuilt = state()
-    rebuilt.first_boots[PLAIN].outputs["generation"] = 2
-    nodes = [declared({PLAIN: {"generation": number}}).nodes[PLAIN] for number in (1, 2, 3)]
+    rebuilt.first_boots[WITHOUT_DISK].outputs["generation"] = 2
+    nodes = [declared({WITHOUT_DISK: {"generation": number}}).nodes[WITHOUT_DISK] for number in (1, 2, 3)]
     assert [rebuild.file_ending(node, rebuilt) == ".yaml" for node in nodes] == [False, True, True]
 
 
 def test_only_this_stacks_leftover_uploads_are_deleted(tmp_path, monkeypatch):
     monkeypatch.setenv("PROXMOX_VE_TMPDIR", str(tmp_path))
-    user_data = state().first_boots[PLAIN].outputs["user_data"]
+    user_data = state().first_boots[WITHOUT_DISK].outputs["user_data"]
     for name, text in {"raw1": user_data, "raw2": "#cloud-config\nhostname: other\n", "notes": user_data}.items():
         (tmp_path / name).write_text(text)
     stale_uploads.remove(state())

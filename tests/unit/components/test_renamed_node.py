@@ -9,7 +9,14 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.runner.scope import renamed_nodes
 from proxmox_swarm.state import Resource, State
-from tests.unit.components.test_preflight import PLAIN, UP, WITH_DISK, declared, names, offline
+from tests.unit.components.test_preflight import (
+    UP,
+    WITH_DISK,
+    WITHOUT_DISK,
+    assert_one_line_mentions,
+    declared,
+    refusal_without_proxmox,
+)
 from tests.upgrade.compare import recorded
 from tests.upgrade.engine import plain
 
@@ -34,23 +41,27 @@ def deployment():
 @pytest.mark.parametrize("change", [{}, {"id": 4299}, {"ip": 99}])
 def test_a_new_name_is_refused_with_a_renamed_from_hint(change):
     for prepared in (False, True):
-        names(offline(renamed(**change), prepared=prepared), "db1", f"renamedFrom: {WITH_DISK}")
+        assert_one_line_mentions(
+            refusal_without_proxmox(renamed(**change), prepared=prepared), "db1", f"renamedFrom: {WITH_DISK}"
+        )
     with pytest.raises(CommandError, match="renamedFrom"):
         renamed_nodes.require_no_conflict(renamed(**change), State(deployment()))
 
 
 def test_swapped_addresses_are_refused():
     one, other = "docker-app-1", "docker-app-2"
-    lines = offline(declared({one: {"ip": 31}, other: {"ip": 30}}))
+    lines = refusal_without_proxmox(declared({one: {"ip": 31}, other: {"ip": 30}}))
     assert len(lines) == 2 and all(one in line and other in line and "renamedFrom" not in line for line in lines)
 
 
 def test_a_rename_requires_proxmox_swarm_up():
-    names(offline(renamed(renamedFrom=WITH_DISK)), "db1", WITH_DISK, UP)
+    assert_one_line_mentions(refusal_without_proxmox(renamed(renamedFrom=WITH_DISK)), "db1", WITH_DISK, UP)
 
 
 def test_a_rename_that_changes_the_vm_id_is_refused():
-    names(offline(renamed(renamedFrom=WITH_DISK, id=4299, ip=99)), "db1", str(OLD.vm_id), "4299")
+    assert_one_line_mentions(
+        refusal_without_proxmox(renamed(renamedFrom=WITH_DISK, id=4299, ip=99)), "db1", str(OLD.vm_id), "4299"
+    )
 
 
 @pytest.mark.parametrize("written", [WITH_DISK, "its-first-name"])
@@ -66,8 +77,12 @@ def test_a_rename_updates_the_state_and_then_passes_preflight(written):
     after = State.from_invoke(
         {"outputs": {r["urn"]: {"outputs": plain(r.get("outputs", {}))} for r in state["resources"]}}
     )
-    assert offline(settings, after) == offline(renamed(), after) == []
-    assert [rebuild.file_stem(settings, name, after) for name in ("db1", PLAIN, "new")] == [WITH_DISK, PLAIN, "new"]
+    assert refusal_without_proxmox(settings, after) == refusal_without_proxmox(renamed(), after) == []
+    assert [rebuild.file_stem(settings, name, after) for name in ("db1", WITHOUT_DISK, "new")] == [
+        WITH_DISK,
+        WITHOUT_DISK,
+        "new",
+    ]
 
 
 def test_a_services_own_values_are_not_renamed():

@@ -17,7 +17,7 @@ from proxmox_swarm.state.urn import DYNAMIC
 from proxmox_swarm.swarm.objects import live_subnets, network_spec, versioned_names
 from proxmox_swarm.swarm.services import drift
 from proxmox_swarm.swarm.services.service_spec import fields_of
-from tests.unit.components.test_preflight import STATE, declared, names
+from tests.unit.components.test_preflight import STATE, assert_one_line_mentions, declared
 from tests.unit.settings.test_existing_hosts import only_hosts
 
 CLUSTER = {urn: entry for urn, entry in STATE.items() if "Workloads" not in urn}
@@ -80,7 +80,7 @@ def refused(*stacks, before=(), settings=SETTINGS):
 
 def test_overlapping_stacks_are_refused_with_both_names():
     big, small = stack("big", "10.78.0.0/16"), stack("small", "10.78.1.0/24")
-    names(refused(big, small, before=[big]), "big_net", "small_net", "10.78.0.0/16", "10.78.1.0/24")
+    assert_one_line_mentions(refused(big, small, before=[big]), "big_net", "small_net", "10.78.0.0/16", "10.78.1.0/24")
     assert refused(big, stack("small", "10.79.0.0/24")) == []
 
 
@@ -89,7 +89,7 @@ def test_overlapping_stacks_are_refused_with_both_names():
     [("192.168.4.128/25", "192.168.4.0/24"), ("172.20.0.0/16", "default-address-pools"), ("10.201.0.0/24", "ingress")],
 )
 def test_a_subnet_that_the_nodes_or_the_swarm_use_is_refused(subnet, other):
-    names(refused(stack(subnet=subnet)), "a_net", subnet, other)
+    assert_one_line_mentions(refused(stack(subnet=subnet)), "a_net", subnet, other)
 
 
 @pytest.mark.parametrize(("readable", "is_new"), [(False, False), (True, True)])
@@ -108,7 +108,7 @@ def test_a_broken_daemon_json_does_not_prevent_its_repair(readable, is_new):
 
 def test_a_subnet_that_overlaps_a_declared_overlay_is_refused():
     settings = declared(overlays={"shared": {"subnet": "10.78.0.0/24"}})
-    names(refused(stack(subnet="10.78.0.0/24"), settings=settings), "a_net", "shared")
+    assert_one_line_mentions(refused(stack(subnet="10.78.0.0/24"), settings=settings), "a_net", "shared")
 
 
 def test_a_subnet_in_the_address_pool_is_refused_only_if_it_is_allocated(monkeypatch):
@@ -116,7 +116,7 @@ def test_a_subnet_in_the_address_pool_is_refused_only_if_it_is_allocated(monkeyp
     monkeypatch.setattr(workload_checks, "has_credentials", lambda _: True)
     live = {"by_hand": network_spec.network_fields({"subnet": "10.201.9.0/24"})}
     monkeypatch.setattr(live_subnets, "live_subnets", lambda *_: live)
-    names(refused(stack(subnet="10.201.9.0/25")), "a_net", "by_hand")
+    assert_one_line_mentions(refused(stack(subnet="10.201.9.0/25")), "a_net", "by_hand")
 
 
 def test_a_pool_without_a_free_subnet_is_refused():
@@ -127,7 +127,7 @@ def test_a_pool_without_a_free_subnet_is_refused():
 
 
 def test_a_gateway_outside_of_its_subnet_is_refused():
-    names(refused(stack(subnet="10.77.0.0/24", gateway="10.78.0.1")), "a_net", "10.78.0.1")
+    assert_one_line_mentions(refused(stack(subnet="10.77.0.0/24", gateway="10.78.0.1")), "a_net", "10.78.0.1")
 
 
 @pytest.mark.parametrize(
@@ -136,7 +136,7 @@ def test_a_gateway_outside_of_its_subnet_is_refused():
 )
 def test_a_subnet_needs_an_address_for_each_task_node_and_virtual_ip(max_replicas, options):
     assert refused(stack(subnet="10.77.0.0/29", replicas=max_replicas, **options)) == []
-    names(
+    assert_one_line_mentions(
         refused(stack(subnet="10.77.0.0/29", replicas=max_replicas + 1, **options)),
         "a_net",
         "a_web",
@@ -147,22 +147,24 @@ def test_a_subnet_needs_an_address_for_each_task_node_and_virtual_ip(max_replica
 
 def test_address_capacity_is_checked_for_pool_subnets_and_the_ingress_network():
     assert refused(stack(replicas=253 - NODES)) == []
-    names(refused(stack(replicas=254 - NODES)), "a_net", "/24")
+    assert_one_line_mentions(refused(stack(replicas=254 - NODES)), "a_net", "/24")
     routed = [{**PORT, "PublishMode": "ingress"}]
-    names(refused(stack(subnet="10.77.0.0/20", replicas=250, vip=True, ports=routed)), "ingress", "a_web")
+    assert_one_line_mentions(
+        refused(stack(subnet="10.77.0.0/20", replicas=250, vip=True, ports=routed)), "ingress", "a_web"
+    )
 
 
 @pytest.mark.parametrize("running", [stack(subnet="192.168.4.0/24"), stack(subnet="10.77.0.0/29", replicas=3)])
 def test_a_problem_with_a_deployed_subnet_is_only_a_warning(running, warnings):
     assert refused(running, stack("other"), before=[running]) == []
-    names(warnings, "a_net")
+    assert_one_line_mentions(warnings, "a_net")
 
 
 def test_new_nodes_for_which_a_global_service_has_no_addresses_are_refused():
     running = stack(subnet="10.77.0.0/28", replicas=None, Placement={"Constraints": ["node.role == manager"]})
     more = {f"m{n}": {"pool": "app", "host": f"pve0{n % 3 + 1}", "id": 4110 + n, "ip": 60 + n} for n in range(4)}
     assert refused(running, before=[running]) == []
-    names(refused(running, before=[running], settings=declared(more)), "a_net", "10.77.0.0/28")
+    assert_one_line_mentions(refused(running, before=[running], settings=declared(more)), "a_net", "10.77.0.0/28")
 
 
 FULL = {
@@ -180,7 +182,9 @@ FULL = {
 @pytest.mark.parametrize("options", FULL.values(), ids=FULL)
 def test_a_start_first_update_without_spare_capacity_is_refused(options):
     old = stack(order="start-first", **options)
-    names(refused(stack(order="start-first", env="2", **options), before=[old]), "a_web", "stop-first")
+    assert_one_line_mentions(
+        refused(stack(order="start-first", env="2", **options), before=[old]), "a_web", "stop-first"
+    )
     assert refused(old) == refused(old, before=[old]) == []
     assert refused(stack(order="stop-first", env="2", **options), before=[old]) == []
 
@@ -189,7 +193,7 @@ def test_host_ports_of_other_services_reduce_the_spare_capacity():
     def both(env, others):
         return stack(order="start-first", env=env, ports=[PORT]), stack("b", replicas=others, ports=[PORT])
 
-    names(refused(*both("2", NODES - 1), before=both("1", NODES - 1)), "a_web", "b_web", "8085")
+    assert_one_line_mentions(refused(*both("2", NODES - 1), before=both("1", NODES - 1)), "a_web", "b_web", "8085")
     assert refused(*both("2", NODES - 2), before=both("1", NODES - 2)) == []
 
 
@@ -198,7 +202,7 @@ def test_a_preview_compares_with_the_live_service(monkeypatch):
     monkeypatch.setattr(workload_checks, "has_credentials", lambda _: True)
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
     monkeypatch.setattr(drift, "observe", lambda *_, **__: drift.Observed(fields_of(new.services["a_web"])))
-    names(refused(old, before=[old]), "a_web", "stop-first")
+    assert_one_line_mentions(refused(old, before=[old]), "a_web", "stop-first")
     monkeypatch.setattr(drift, "observe", lambda *_, **__: drift.Observed(None))
     assert refused(new, before=[old]) == []
 
@@ -206,7 +210,7 @@ def test_a_preview_compares_with_the_live_service(monkeypatch):
 def test_a_changed_config_is_an_update_too():
     old, new = (stack(order="start-first", config=text, **FULL["host port"]) for text in (b"1", b"2"))
     assert refused(old, before=[old]) == []
-    names(refused(new, before=[old]), "a_web", "8085")
+    assert_one_line_mentions(refused(new, before=[old]), "a_web", "8085")
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from proxmox_swarm.common.errors import CommandError, Unreachable
 from proxmox_swarm.operations.enroll import serve
 from tests.unit.swarm import conftest
 
-private, world = conftest.private, conftest.world
+isolated_locks, world = conftest.isolated_locks, conftest.world
 
 
 @pytest.fixture(autouse=True)

@@ -27,7 +27,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import enrolled
 from tests.unit.swarm import conftest
 
-private, world = conftest.private, conftest.world
+isolated_locks, world = conftest.isolated_locks, conftest.world
 CODE_LIFETIME = 600
 TLS, PIN = server_context()
 
@@ -165,10 +165,10 @@ def test_a_join_timeout_rotates_the_token_and_admits_the_next_manager(served):
 
 def test_stopping_rotates_or_names_the_token_that_is_still_valid(served):
     _, grant = served.redeem("b", served.codes.create("worker"))
-    served.world["a"].on = False
+    served.world["a"].online = False
     with pytest.raises(CommandError, match="--rotate worker"):
         served.admission.close()
-    served.world["a"].on = True
+    served.world["a"].online = True
     served.admission.close()
     assert served.swarm.token("worker") != grant["token"]
     assert served.redeem("c", served.codes.create("worker"))[0] == 503
@@ -176,9 +176,9 @@ def test_stopping_rotates_or_names_the_token_that_is_still_valid(served):
 
 def test_a_code_survives_an_outage_of_the_managers(served):
     code = served.codes.create("worker")
-    served.world["a"].on = False
+    served.world["a"].online = False
     assert served.redeem("b", code)[0] == 503
-    served.world["a"].on = True
+    served.world["a"].online = True
     assert served.redeem("b", code)[0] == 200
 
 

@@ -9,9 +9,14 @@ from proxmox_swarm.common.finding import Finding, refusals_in
 from proxmox_swarm.operations import doctor
 from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.state import State
-from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared, no_credentials, offline  # noqa: F401
+from tests.unit.components.test_preflight import (
+    WITH_DISK,
+    WITHOUT_DISK,
+    declared,
+    refusal_without_proxmox,
+)
 from tests.unit.lab.pve.support import Cluster
-from tests.unit.lab.pve.test_doctor import NODE, SETTINGS, look
+from tests.unit.lab.pve.test_doctor import NODE, SETTINGS, run_doctor
 from tests.upgrade.compare import recorded
 
 
@@ -38,8 +43,8 @@ def stack(monkeypatch):
     ("generation", "nodes", "count"), [(1, {}, 0), (2, {}, 1), (1, {WITH_DISK: {"dataId": 4790}}, 1)]
 )
 def test_doctor_reports_the_changes_that_up_refuses(stack, generation, nodes, count):
-    stack.state.first_boots[PLAIN].outputs["generation"] = generation
-    up_refusals = offline(declared(nodes), stack.state)
+    stack.state.first_boots[WITHOUT_DISK].outputs["generation"] = generation
+    up_refusals = refusal_without_proxmox(declared(nodes), stack.state)
     assert len(up_refusals) == count
     assert [f"{line}. Nothing was changed" for line in stack.refusals(declared(nodes))] == up_refusals
 
@@ -49,14 +54,14 @@ def test_doctor_accepts_a_renamed_host_which_up_records(stack):
 
 
 def test_doctor_checks_a_node_at_its_deployed_address(stack):
-    stack.refusals(declared({PLAIN: {"ip": 59}}))
+    stack.refusals(declared({WITHOUT_DISK: {"ip": 59}}))
     assert stack.visited == {name: node.address for name, node in declared().nodes.items()}
 
 
 @pytest.mark.parametrize(("owner", "taken"), [("prod", False), ("staging", True), (None, True)])
 def test_a_vm_with_the_name_of_a_node_needs_the_marker_of_the_stack(tmp_path, owner, taken):
     notes = str(Marker("swarm", owner, NODE, "c")) if owner else "made by hand"
-    found = look(Cluster(tmp_path), guest={"vmid": SETTINGS.vms[NODE].vm_id, "name": NODE, "description": notes})
+    found = run_doctor(Cluster(tmp_path), guest={"vmid": SETTINGS.vms[NODE].vm_id, "name": NODE, "description": notes})
     assert [finding.what for finding in found if finding.blocks] == ["VM ids"] * taken
 
 
@@ -71,17 +76,17 @@ def test_an_offline_host_blocks_only_if_a_vm_must_be_created_on_it(tmp_path, bui
             [{**e, "status": "offline"} if e["node"] == "pve03" else e for e in answer] if path == "nodes" else answer
         )
 
-    found = {finding.what: finding.blocks for finding in look(Cluster(tmp_path), answers) if finding.problem}
+    found = {finding.what: finding.blocks for finding in run_doctor(Cluster(tmp_path), answers) if finding.problem}
     assert found == {"host pve03": not built}
 
 
 @pytest.mark.parametrize("in_use", [False, True])
 def test_a_missing_device_blocks_only_a_node_that_changes(stack, tmp_path, monkeypatch, in_use):
     def checks(settings, _renew, **options):
-        found = look(Cluster(tmp_path), settings=settings, **options)
+        found = run_doctor(Cluster(tmp_path), settings=settings, **options)
         [device] = [finding for finding in found if finding.what.startswith("USB") and finding.problem]
         return [device]
 
     monkeypatch.setattr(doctor.preflight, "checks", checks)
-    stack.state.vms[PLAIN].outputs["usbs"] = [{"mapping": "zigbee"}] * in_use
-    assert bool(stack.refusals(declared({PLAIN: {"usb": ["zigbee"]}}))) != in_use
+    stack.state.vms[WITHOUT_DISK].outputs["usbs"] = [{"mapping": "zigbee"}] * in_use
+    assert bool(stack.refusals(declared({WITHOUT_DISK: {"usb": ["zigbee"]}}))) != in_use

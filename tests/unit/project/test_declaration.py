@@ -275,21 +275,21 @@ def test_a_changed_host_name_takes_priority_over_the_service_that_it_stopped(clu
 
 def test_status_quotes_the_dockerd_error_of_the_only_manager_and_suggests_up(cluster):
     manager = cluster.world["a"]
-    manager.engine_up, manager.unit, manager.said = (
+    manager.engine_up, manager.unit, manager.last_log_line = (
         False,
         "failed",
         "invalid character after top-level value: daemon.json",
     )
     found = cluster.run_json()
     assert found["exit"] == 2
-    assert manager.said in found["problems"][1]["text"]
+    assert manager.last_log_line in found["problems"][1]["text"]
     assert found["next"].startswith("proxmox-swarm up --stack prod")
 
 
 def test_the_summary_omits_running_tasks_when_no_node_is_reachable(cluster):
-    cluster.world["a"].on = False
+    cluster.world["a"].online = False
     assert "running" in cluster.run_json()["summary"]
-    cluster.world["b"].on = False
+    cluster.world["b"].online = False
     assert "running" not in cluster.run_json()["summary"]
 
 
@@ -317,8 +317,8 @@ def test_up_waits_for_tasks_that_are_starting(cluster, capsys, state, seconds, v
 def test_up_retries_a_busy_manager_before_it_fails(cluster, capsys, seconds):
     start = cluster.world.now
     for machine in cluster.world.machines.values():
-        machine.on = False
-        cluster.world.events.append((start + seconds, lambda machine=machine: setattr(machine, "on", True)))
+        machine.online = False
+        cluster.world.events.append((start + seconds, lambda machine=machine: setattr(machine, "online", True)))
     if seconds < status_operation.STARTING_TIMEOUT:
         nodes_table.print_cluster(cluster.stack, cluster.settings, cluster.world.clock)
         assert "NODE" in capsys.readouterr().out

@@ -10,7 +10,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.project import saved_files
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.swarm.recovery.backup_file import SavedFile
-from tests.unit.operations.recovery.backed_up import declare
+from tests.unit.operations.recovery.backup_project import declare
 
 
 def write(folder: Path, *names: str) -> None:

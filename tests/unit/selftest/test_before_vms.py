@@ -34,12 +34,12 @@ async def selftest(messages: list[str]) -> str:
 
 
 def assert_anonymous(machine, text: str) -> None:
-    token = machine.kept()["PROXMOX_VE_API_TOKEN"]
+    token = machine.saved_variables()["PROXMOX_VE_API_TOKEN"]
     private = (*HOSTS, "192.168", "127.0.0.2", "tank", "nas", "payroll", *token.split("="), str(Path.home()))
     assert [word for word in private if re.search(rf"(?<![a-z]){re.escape(word)}", text)] == []
 
 
-def test_selftest_skips_an_address_that_responds_only_to_arp(beside) -> None:
+def test_selftest_skips_an_address_that_responds_only_to_arp(run_on_workstation) -> None:
     async def scenario(machine) -> None:
         await machine.setup()
         last = max(int(node.address.rpartition(".")[2]) for node in machine.settings().nodes.values())
@@ -49,7 +49,7 @@ def test_selftest_skips_an_address_that_responds_only_to_arp(beside) -> None:
             await selftest(messages)
         assert re.findall(r"192\.168\.2\.(\d+)", messages[-1]) == [str(last + 2), str(last + 3)]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,7 @@ def test_selftest_skips_an_address_that_responds_only_to_arp(beside) -> None:
     ],
     ids=lambda value: getattr(value, "kind", ""),
 )
-def test_a_fault_is_shown_before_the_prompt_and_written_to_the_report(beside, fault, named) -> None:
+def test_a_fault_is_shown_before_the_prompt_and_written_to_the_report(run_on_workstation, fault, named) -> None:
     async def scenario(machine) -> None:
         await machine.setup()
         machine.api.pve.faults.add(fault)
@@ -70,10 +70,10 @@ def test_a_fault_is_shown_before_the_prompt_and_written_to_the_report(beside, fa
         assert_anonymous(machine, text := await asyncio.to_thread(Path("report.yaml").read_text))
         assert [step["result"] for step in yaml.safe_load(text)["steps"]][:2] == ["failed", "not run"]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_doctor_reports_neither_other_guests_nor_storages_that_the_token_cannot_see(beside) -> None:
+def test_doctor_reports_neither_other_guests_nor_storages_that_the_token_cannot_see(run_on_workstation) -> None:
     async def scenario(machine) -> None:
         await machine.setup()
         await machine.api.download()
@@ -88,4 +88,4 @@ def test_doctor_reports_neither_other_guests_nor_storages_that_the_token_cannot_
         assert_anonymous(machine, file.read_text())
         assert [line for line in yaml.safe_load(file.read_text())["checks"] if "WRONG" in line and "guest-1" in line]
 
-    beside(scenario)
+    run_on_workstation(scenario)

@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.settings import Settings, SettingsError, resolve
 from tests import golden
-from tests.unit.settings.test_resolve import SMALLEST
+from tests.unit.settings.test_resolve import MINIMAL
 
 HOSTS = {name: {"datastore": "tank"} for name in ("pve01", "pve02", "pve03")}
 HOST_NAMES = list(HOSTS)
@@ -17,7 +17,7 @@ WORKERS = {"count": 4, "memory": "8G", "id": 4200, "ip": 40, "hosts": HOST_NAMES
 
 
 def resolved(pools: dict[str, Any], nodes: dict[str, Any] | None = None) -> Settings:
-    config = {**SMALLEST, "proxmox": {**SMALLEST["proxmox"], "hosts": HOSTS}, "pools": pools, "nodes": nodes}
+    config = {**MINIMAL, "proxmox": {**MINIMAL["proxmox"], "hosts": HOSTS}, "pools": pools, "nodes": nodes}
     return resolve({key: value for key, value in config.items() if value is not None}, project="swarm", stack="home")
 
 
@@ -60,7 +60,7 @@ def test_node_settings_override_generated_values() -> None:
 
 def test_a_pool_may_omit_hosts_if_there_is_only_one() -> None:
     pool = {"role": "manager", "count": 1, "id": 100, "ip": 10}
-    settings = resolve({**SMALLEST, "pools": {"app": pool}, "nodes": {}}, project="swarm", stack="home")
+    settings = resolve({**MINIMAL, "pools": {"app": pool}, "nodes": {}}, project="swarm", stack="home")
     assert placements(settings) == {"app-1": ("pve", 100, "192.168.1.10")}
 
 
@@ -85,6 +85,6 @@ def test_an_invalid_pool_is_refused_with_its_key(pools: dict[str, Any], names: l
     ("written", "gib"), [("512M", 0.5), ("8G", 8), ("8GiB", 8), ("1.5 GB", 1.5), ("2048MB", 2), (4, 4)]
 )
 def test_sizes_with_a_unit_are_converted_to_gib(written: Any, gib: float) -> None:
-    node = {**SMALLEST["nodes"]["one"], "memory": written, "boot": "50G"}
-    settings = resolve({**SMALLEST, "nodes": {"one": node}}, project="swarm", stack="home")
+    node = {**MINIMAL["nodes"]["one"], "memory": written, "boot": "50G"}
+    settings = resolve({**MINIMAL, "nodes": {"one": node}}, project="swarm", stack="home")
     assert (settings.nodes["one"].memory, settings.nodes["one"].boot) == (gib, 50)

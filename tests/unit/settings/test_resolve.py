@@ -13,7 +13,7 @@ from proxmox_swarm.settings.daemon import merged
 from proxmox_swarm.settings.errors import show
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAKYnp5dx6trJn0rTM0UWOuFSqsr5+X12QS2CeTCtPs6"
-SMALLEST: dict[str, Any] = {
+MINIMAL: dict[str, Any] = {
     "proxmox": {
         "endpoints": ["https://pve:8006/"],
         "hosts": {"pve": {"datastore": "local-zfs"}},
@@ -25,17 +25,17 @@ SMALLEST: dict[str, Any] = {
 }
 
 
-def settled(config: dict[str, Any]) -> Settings:
+def resolved(config: dict[str, Any]) -> Settings:
     return resolve(config, project="swarm", stack="home")
 
 
 def test_a_seed_separates_the_macs_of_stacks_with_equal_ids() -> None:
-    configs = [SMALLEST, *({**SMALLEST, "proxmox": {**SMALLEST["proxmox"], "macSeed": seed}} for seed in ("a", "b"))]
-    assert len({settled(config).nodes["one"].nics[0].mac for config in configs}) == 3
+    configs = [MINIMAL, *({**MINIMAL, "proxmox": {**MINIMAL["proxmox"], "macSeed": seed}} for seed in ("a", "b"))]
+    assert len({resolved(config).nodes["one"].nics[0].mac for config in configs}) == 3
 
 
 def test_minimal_settings_get_the_defaults() -> None:
-    settings = settled(SMALLEST)
+    settings = resolved(MINIMAL)
     node = settings.nodes["one"]
     assert settings.proxmox.endpoints == ["https://pve:8006"]
     assert settings.proxmox.image.sha512 == "ab" * 64
@@ -66,42 +66,42 @@ def test_minimal_settings_get_the_defaults() -> None:
     ],
 )
 def test_the_image_format_comes_from_the_url_or_the_format_key(image: dict[str, str], kind: str) -> None:
-    proxmox = {**SMALLEST["proxmox"], "image": {**SMALLEST["proxmox"]["image"], **image}}
-    assert settled({**SMALLEST, "proxmox": proxmox}).proxmox.image.kind == kind
+    proxmox = {**MINIMAL["proxmox"], "image": {**MINIMAL["proxmox"]["image"], **image}}
+    assert resolved({**MINIMAL, "proxmox": proxmox}).proxmox.image.kind == kind
 
 
 def test_a_node_name_may_have_63_characters_or_58_with_a_data_disk() -> None:
-    node = SMALLEST["nodes"]["one"]
-    settled({**SMALLEST, "nodes": {"a" * 63: node}})
-    settled({**SMALLEST, "nodes": {"a" * 58: {**node, "data": 1}}})
+    node = MINIMAL["nodes"]["one"]
+    resolved({**MINIMAL, "nodes": {"a" * 63: node}})
+    resolved({**MINIMAL, "nodes": {"a" * 58: {**node, "data": 1}}})
 
 
 def test_the_docker_version_is_optional() -> None:
-    assert settled(SMALLEST).docker.version is None
-    assert settled({**SMALLEST, "docker": {"version": "29.8.2"}}).docker.version == "29.8.2"
+    assert resolved(MINIMAL).docker.version is None
+    assert resolved({**MINIMAL, "docker": {"version": "29.8.2"}}).docker.version == "29.8.2"
 
 
 def test_a_single_manager_needs_no_guard_setting() -> None:
-    assert [n.name for n in settled(SMALLEST).managers] == ["one"]
+    assert [n.name for n in resolved(MINIMAL).managers] == ["one"]
 
 
 @pytest.mark.parametrize(("count", "guards"), [(3, {"managersOnOneHost": True}), (2, {"evenManagers": True})])
 def test_guard_settings_allow_risky_manager_layouts(count: int, guards: dict[str, bool]) -> None:
     nodes = {f"m{i}": {"host": "pve", "id": 100 + i, "ip": 10 + i, "role": "manager"} for i in range(count)}
-    settings = settled({**SMALLEST, "nodes": nodes, "guards": guards})
+    settings = resolved({**MINIMAL, "nodes": nodes, "guards": guards})
     assert len(settings.managers) == count
 
 
 def test_max_unavailable_and_fewer_managers_have_safe_defaults_and_can_be_set() -> None:
-    settings = settled(SMALLEST)
+    settings = resolved(MINIMAL)
     assert (settings.rolling.max_unavailable, settings.guards.fewer_managers) == (1, False)
     workers = {f"w{i}": {"host": "pve", "id": 200 + i, "ip": 20 + i} for i in range(2)}
     overrides = {
-        "nodes": {**SMALLEST["nodes"], **workers},
+        "nodes": {**MINIMAL["nodes"], **workers},
         "rolling": {"maxUnavailable": 2},
         "guards": {"fewerManagers": True},
     }
-    settings = settled({**SMALLEST, **overrides})
+    settings = resolved({**MINIMAL, **overrides})
     assert (settings.rolling.max_unavailable, settings.guards.fewer_managers) == (2, True)
 
 
@@ -119,7 +119,7 @@ def test_a_node_overrides_its_pool_and_the_pool_default(good: dict[str, Any]) ->
         "networks": ["storage"],
         "labels": {"tier": "high"},
     }
-    nodes = settled(good).nodes
+    nodes = resolved(good).nodes
     one, two = nodes["docker-infra-1"], nodes["docker-infra-2"]
     assert (one.memory, one.cpu, one.data, one.address, one.availability) == (2, 1, None, "192.168.12.40", "pause")
     assert dict(one.labels) == {"site": "bn", "storage": "ssd", "tier": "high"}
@@ -133,7 +133,7 @@ def test_a_node_overrides_its_pool_and_the_pool_default(good: dict[str, Any]) ->
 def test_an_address_may_be_a_last_octet_or_a_full_address(good: dict[str, Any]) -> None:
     good["networks"]["storage"]["subnet"] = "192.168.12.0/22"
     good["nodes"]["docker-app-1"]["ip"] = {"main": 33, "storage": "192.168.14.7"}
-    nics = settled(good).nodes["docker-app-1"].nics
+    nics = resolved(good).nodes["docker-app-1"].nics
     assert [(nic.address, nic.prefix) for nic in nics] == [("192.168.4.33", 24), ("192.168.14.7", 22)]
 
 
@@ -147,7 +147,7 @@ def test_declared_holder_id_datastores_and_mac_are_used(good: dict[str, Any]) ->
         "macs": {"storage": "bc-24-11-00-00-01"},
         "generation": 3,
     }
-    node = settled(good).nodes["docker-infra-1"]
+    node = resolved(good).nodes["docker-infra-1"]
     assert node.data is not None
     assert (node.data.holder_id, node.data.datastore, node.data.mount) == (9000, "ceph", "/srv/data")
     assert node.data.serial == "data-9000"
@@ -168,7 +168,7 @@ def test_overlay_traffic_uses_the_first_network_by_default(
     good: dict[str, Any], cluster: dict[str, str], network: str, addresses: set[str]
 ) -> None:
     good["cluster"] |= cluster
-    settings = settled(good)
+    settings = resolved(good)
     assert settings.cluster.data_path == network
     found = {settings.nodes[name].data_path_address(network) for name in ("docker-app-1", "docker-app-2")}
     assert found == addresses
@@ -176,15 +176,15 @@ def test_overlay_traffic_uses_the_first_network_by_default(
 
 def test_nodes_with_different_first_networks_have_no_common_data_path(good: dict[str, Any]) -> None:
     good["nodes"]["docker-infra-1"]["networks"] = ["storage", "main"]
-    settings = settled(good)
+    settings = resolved(good)
     assert settings.cluster.data_path == ""
     assert {node.data_path_address("") for node in settings.nodes.values()} == {""}
 
 
 def test_undeclared_swarm_labels_are_unmanaged(good: dict[str, Any]) -> None:
-    assert settled(good).cluster.labels is None
+    assert resolved(good).cluster.labels is None
     good["cluster"]["labels"] = {}
-    assert settled(good).cluster.labels == {}
+    assert resolved(good).cluster.labels == {}
 
 
 def test_every_cluster_setting_is_resolved(good: dict[str, Any]) -> None:
@@ -206,7 +206,7 @@ def test_every_cluster_setting_is_resolved(good: dict[str, Any]) -> None:
         "rotate": {"worker": 2, "unlockKey": 3},
         "undeclared": "report",
     }
-    cluster = settled(good).cluster
+    cluster = resolved(good).cluster
     assert cluster.address_pool == [IPv4Network("10.201.0.0/16"), IPv4Network("10.202.0.0/16")]
     assert (cluster.subnet_size, cluster.data_path_port, cluster.election_tick, cluster.heartbeat_tick) == (
         25,
@@ -233,14 +233,14 @@ def test_an_ssh_address_is_parsed_into_host_and_port(
     written: str, found: tuple[str, int], good: dict[str, Any]
 ) -> None:
     good["proxmox"]["hosts"]["pve01"]["ssh"] = written
-    assert settled(good).proxmox.hosts["pve01"].ssh == found
+    assert resolved(good).proxmox.hosts["pve01"].ssh == found
 
 
 @pytest.mark.parametrize("written", ["fd00::11", "[fd00::11]x", "[fd00::11]:0", "[::]]", "[pve01]"])
 def test_an_invalid_ssh_address_is_refused(written: str, good: dict[str, Any]) -> None:
     good["proxmox"]["hosts"]["pve01"]["ssh"] = written
     with pytest.raises(SettingsError, match=r"proxmox\.hosts\.pve01\.ssh"):
-        settled(good)
+        resolved(good)
 
 
 def test_nodes_are_sorted_in_natural_order(good: dict[str, Any]) -> None:
@@ -248,12 +248,12 @@ def test_nodes_are_sorted_in_natural_order(good: dict[str, Any]) -> None:
         f"n-{i}": {"pool": "app" if i == 10 else "infra", "host": "pve01", "id": 4000 + i, "ip": 100 + i}
         for i in (10, 9, 2, 1)
     }
-    assert list(settled(good).nodes) == ["n-1", "n-2", "n-9", "n-10"]
+    assert list(resolved(good).nodes) == ["n-1", "n-2", "n-9", "n-10"]
 
 
 def test_secrets_are_readable_but_hidden_in_repr(good: dict[str, Any]) -> None:
     good["secrets"] = {"token": "a hidden value", "password": {"generate": 3}}
-    found = settled(good)
+    found = resolved(good)
     assert found.secrets["token"].get_secret_value() == "a hidden value"
     assert found.secrets["password"].generate == 3
     assert "hidden" not in repr(found)
@@ -267,7 +267,7 @@ def test_stacks_and_overlays_get_their_defaults(good: dict[str, Any]) -> None:
         "shop": {"after": ["db"], "timeout": "15m", "env": {"PORT": "80"}, "file": "x/shop.yaml"},
         "wiki": {"files": ["wiki.yaml", "prod.yaml"], "envFile": "wiki.env"},
     }
-    found = settled(good)
+    found = resolved(good)
     assert found.overlays["data"].subnet == IPv4Network("10.201.9.0/24")
     assert found.stacks["db"].file == "stacks/db/compose.yaml"
     assert found.stacks["db"].files == ["stacks/db/compose.yaml"]
@@ -292,15 +292,15 @@ def test_daemon_keys_of_newer_engines_and_harmless_values_pass(good: dict[str, A
         "firewall-backend": "iptables",
         "brand-new-thing": 1,
     }
-    daemon = settled(good).docker.daemon_json
+    daemon = resolved(good).docker.daemon_json
     assert daemon["live-restore"] is False
     assert daemon["brand-new-thing"] == 1
 
 
 def test_daemon_defaults_are_not_shared(good: dict[str, Any]) -> None:
-    first = settled(good).docker.daemon_json
+    first = resolved(good).docker.daemon_json
     first["log-opts"]["max-file"] = "9"  # type: ignore[index]
-    assert settled(good).docker.daemon_json["log-opts"] == {"max-size": "100m", "max-file": "3"}
+    assert resolved(good).docker.daemon_json["log-opts"] == {"max-size": "100m", "max-file": "3"}
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("90s", 90), ("5m", 300), ("1h30m", 5400), ("90d", 7_776_000)])
@@ -327,25 +327,25 @@ def test_long_values_are_truncated() -> None:
 
 
 def test_a_node_with_a_host_key_is_adopted_until_its_generation_is_raised() -> None:
-    node = {**SMALLEST["nodes"]["one"], "hostKey": f"{KEY}  root@one", "macs": {"lan": "BC:24:11:00:41:00"}}
-    found = settled({**SMALLEST, "nodes": {"one": node}}).nodes["one"]
+    node = {**MINIMAL["nodes"]["one"], "hostKey": f"{KEY}  root@one", "macs": {"lan": "BC:24:11:00:41:00"}}
+    found = resolved({**MINIMAL, "nodes": {"one": node}}).nodes["one"]
     assert (found.host_key, found.adopted, found.discard) == (KEY, True, [])
     assert (found.nics[0].mac, found.nics[0].declared_mac) == ("BC:24:11:00:41:00", True)
     rebuilt = {**node, "generation": 2, "data": 5, "discard": ["scsi1", "unused0"]}
-    found = settled({**SMALLEST, "nodes": {"one": rebuilt}}).nodes["one"]
+    found = resolved({**MINIMAL, "nodes": {"one": rebuilt}}).nodes["one"]
     assert (found.host_key, found.adopted, found.discard) == (KEY, False, ["scsi1", "unused0"])
-    not_adopted = settled(SMALLEST).nodes["one"]
+    not_adopted = resolved(MINIMAL).nodes["one"]
     assert (not_adopted.host_key, not_adopted.adopted, not_adopted.nics[0].declared_mac) == (None, False, False)
 
 
 def test_declared_daemon_keys_are_kept_separate_from_the_defaults() -> None:
-    assert settled(SMALLEST).docker.daemon == {}
-    assert settled({**SMALLEST, "docker": {"daemon": {"mtu": 1400}}}).docker.daemon == {"mtu": 1400}
+    assert resolved(MINIMAL).docker.daemon == {}
+    assert resolved({**MINIMAL, "docker": {"daemon": {"mtu": 1400}}}).docker.daemon == {"mtu": 1400}
 
 
 def test_a_guard_setting_allows_an_overlapping_address_pool() -> None:
     networks = {"lan": {"subnet": "10.1.0.0/24", "gateway": "10.1.0.1"}}
     guards = {"overlappingAddressPool": True}
-    assert settled({**SMALLEST, "networks": networks, "guards": guards}).cluster.address_pool == [
+    assert resolved({**MINIMAL, "networks": networks, "guards": guards}).cluster.address_pool == [
         IPv4Network("10.0.0.0/8")
     ]

@@ -15,7 +15,7 @@ __all__ = ["clean_environment"]
 
 
 @pytest.fixture
-def beside(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
+def run_on_workstation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
     """Runs a scenario on a :class:`~tests.unit.setup.workstation.Machine`, against the lab's hosts or another topology."""
     from tests.unit.setup import workstation
 

@@ -23,15 +23,15 @@ from tests.unit.setup.workstation import PASSWORD, Machine
 DEAD = "https://127.0.0.1:1"
 
 
-def test_a_healthy_host_is_chosen_after_a_dead_one(beside: Any) -> None:
+def test_a_healthy_host_is_chosen_after_a_dead_one(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         alive = f"https://{machine.host}"
         assert await asyncio.to_thread(first_answering, [DEAD, alive]) == alive
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_no_probe_waits_for_a_401(beside: Any, tmp_path: Any, monkeypatch: Any) -> None:
+def test_no_probe_waits_for_a_401(run_on_workstation: Any, tmp_path: Any, monkeypatch: Any) -> None:
     async def scenario(machine: Machine) -> None:
         for name in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"):
             monkeypatch.setenv(name, str(tmp_path / "lab" / "ca.pem"))
@@ -40,7 +40,7 @@ def test_no_probe_waits_for_a_401(beside: Any, tmp_path: Any, monkeypatch: Any) 
         assert await asyncio.to_thread(is_trusted, alive)
         assert '"status": 401' not in (tmp_path / "api.jsonl").read_text()
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.fixture
@@ -57,7 +57,7 @@ def strict(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("login", ["token", "password"])
 def test_a_ca_without_key_usage_is_accepted(
-    login: str, beside: Any, credentials: None, strict: None, monkeypatch: pytest.MonkeyPatch
+    login: str, run_on_workstation: Any, credentials: None, strict: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if login == "password":
         monkeypatch.delenv("PROXMOX_VE_API_TOKEN")
@@ -76,10 +76,10 @@ def test_a_ca_without_key_usage_is_accepted(
         await asyncio.to_thread(use, f"https://{machine.host}")
         assert machine.api.pve.state.vms[100].config["description"].strip() == "written"
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_the_name_in_the_certificate_is_still_checked(beside: Any, credentials: None) -> None:
+def test_the_name_in_the_certificate_is_still_checked(run_on_workstation: Any, credentials: None) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("stale-certificate"))
         with pytest.raises(ProxmoxError, match="mismatch"):
@@ -87,11 +87,11 @@ def test_the_name_in_the_certificate_is_still_checked(beside: Any, credentials: 
         (found,) = await asyncio.to_thread(lambda: list(check_endpoint(f"https://{machine.host}")))
         assert "pvecm updatecerts --force" in found.fix
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 def test_a_refused_token_is_reported_after_one_attempt(
-    beside: Any, credentials: None, monkeypatch: pytest.MonkeyPatch
+    run_on_workstation: Any, credentials: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PROXMOX_VE_API_TOKEN", f"{TOKEN_ID}=wrong-secret")
 
@@ -101,10 +101,10 @@ def test_a_refused_token_is_reported_after_one_attempt(
         assert machine.api.pve.record.counts["requests"] == 1
         assert TOKEN_ID in str(refused.value) and not re.search("wrong-secret|errors", str(refused.value))
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_an_offline_storage_is_waited_for(beside: Any, credentials: None) -> None:
+def test_an_offline_storage_is_waited_for(run_on_workstation: Any, credentials: None) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("storage-offline", seconds=10.5))
         endpoint = f"https://{machine.host}"
@@ -116,12 +116,12 @@ def test_an_offline_storage_is_waited_for(beside: Any, credentials: None) -> Non
         )
         assert [listed[-1]["storage"] for listed in lists] == ["nas", "nas"]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize(("offline", "unreferenced"), [(False, True), (True, False), (True, True)])
 def test_an_unfinished_vm_is_never_partially_removed(
-    offline: bool, unreferenced: bool, beside: Any, credentials: None
+    offline: bool, unreferenced: bool, run_on_workstation: Any, credentials: None
 ) -> None:
     def remove(endpoint: str) -> None:
         client = Client([endpoint])
@@ -143,14 +143,14 @@ def test_an_unfinished_vm_is_never_partially_removed(
         await asyncio.to_thread(remove, f"https://{machine.host}")
         assert (pve.state.vms, pve.state.volumes) == ({}, [])
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_file_is_deleted(beside: Any, credentials: None) -> None:
+def test_a_file_is_deleted(run_on_workstation: Any, credentials: None) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.api.download()
         client = await asyncio.to_thread(Client, [f"https://{machine.host}"])
         await asyncio.to_thread(client.delete_file, "pve01", "local:import/debian-13.raw", timeout=10)
         assert await machine.api.get("nodes/pve01/storage/local/content") == []
 
-    beside(scenario)
+    run_on_workstation(scenario)

@@ -31,7 +31,7 @@ def mode(file: Path | str) -> int:
     return Path(file).stat().st_mode & 0o777
 
 
-def test_setup_writes_settings_and_creates_a_token_with_the_required_privileges(beside: Any) -> None:
+def test_setup_writes_settings_and_creates_a_token_with_the_required_privileges(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.state.contents["local"] = ["iso", "vztmpl"]
         done = await machine.setup()
@@ -44,7 +44,7 @@ def test_setup_writes_settings_and_creates_a_token_with_the_required_privileges(
         assert {name: host.datastore for name, host in settings.proxmox.hosts.items()}["pve02"] == "local-lvm"
         assert "pvesm set local --content import,iso,snippets,vztmpl" in done.output
 
-        variables = machine.kept()
+        variables = machine.saved_variables()
         assert await machine.findings(variables["PROXMOX_VE_API_TOKEN"]) == {}
         assert [mode(environment_file("prod")), mode(variables["PROXMOX_SWARM_SSH_KEY"])] == [0o600, 0o600]
         assert ssl.create_default_context(cafile=variables["SSL_CERT_FILE"]).get_ca_certs()
@@ -52,10 +52,10 @@ def test_setup_writes_settings_and_creates_a_token_with_the_required_privileges(
         assert PASSWORD not in done.output and secret not in done.output
         assert PASSWORD not in environment_file("prod").read_text()
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_setup_warns_if_the_shell_sets_ssl_cert_file(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_setup_warns_if_the_shell_sets_ssl_cert_file(run_on_workstation: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """The shell's bundle would override the bundle that has the cluster's CA."""
 
     async def scenario(machine: Machine) -> None:
@@ -64,15 +64,15 @@ def test_setup_warns_if_the_shell_sets_ssl_cert_file(beside: Any, monkeypatch: p
         monkeypatch.setenv("SSL_CERT_FILE", "/etc/ssl/mine.pem")
         assert "unset SSL_CERT_FILE" in (await machine.setup()).output
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_second_setup_applies_only_the_differences(beside: Any) -> None:
+def test_a_second_setup_applies_only_the_differences(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
-        before = machine.kept(), machine.settings()
+        before = machine.saved_variables(), machine.settings()
         again = await machine.setup()
-        assert "nothing to change" in again.output and (machine.kept(), machine.settings()) == before
+        assert "nothing to change" in again.output and (machine.saved_variables(), machine.settings()) == before
         machine.api.pve.access.roles["SwarmMachines"].remove("VM.Audit")
         machine.api.pve.access.entries[:] = [e for e in machine.api.pve.access.entries if e["path"] != "/nodes"]
         golden.check((await machine.findings(before[0]["PROXMOX_VE_API_TOKEN"]))["privileges on /vms"], "VM.Audit")
@@ -84,25 +84,25 @@ def test_a_second_setup_applies_only_the_differences(beside: Any) -> None:
         ]
         assert await machine.findings(before[0]["PROXMOX_VE_API_TOKEN"]) == {}
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_an_invalid_token_is_created_again(beside: Any) -> None:
+def test_an_invalid_token_is_created_again(run_on_workstation: Any) -> None:
     """The stored token no longer works: it was removed, or Proxmox VE was reinstalled."""
 
     async def scenario(machine: Machine) -> None:
         await machine.setup()
-        before = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        before = machine.saved_variables()["PROXMOX_VE_API_TOKEN"]
         machine.api.pve.access.users["swarm@pve"]["tokens"]["pulumi"]["value"] = "another"
         await machine.setup()
-        after = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        after = machine.saved_variables()["PROXMOX_VE_API_TOKEN"]
         assert after != before and await machine.findings(after) == {}
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 def test_an_unreachable_image_server_fails_setup_before_the_network_questions(
-    beside: Any, monkeypatch: pytest.MonkeyPatch
+    run_on_workstation: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def unreachable(url: str) -> str:
         raise requests.ConnectionError(f"no way to {url}")
@@ -113,7 +113,7 @@ def test_an_unreachable_image_server_fails_setup_before_the_network_questions(
         done = await machine.setup(image=None, vlan=4, subnet=None)
         golden.check(done.exception, "no way to https://cloud.debian.org")
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize(
@@ -127,45 +127,45 @@ def test_an_invalid_image_url_prompts_again(typed, more, monkeypatch):
     assert image == {"url": typed.split()[0], "sha512": "ab" * 64, "size": 2, **more}
 
 
-def test_another_workstation_gets_its_own_token(beside: Any) -> None:
+def test_another_workstation_gets_its_own_token(run_on_workstation: Any) -> None:
     """A colleague's workstation, a CI runner or another stack must not replace an existing token."""
 
     async def scenario(machine: Machine) -> None:
         await machine.setup()
-        first = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        first = machine.saved_variables()["PROXMOX_VE_API_TOKEN"]
         environment_file("prod").unlink()
         printed = await machine.setup("--print")
         assert "pveum user token add swarm@pve pulumi-2 --privsep 0" in printed.output
         await machine.setup()
-        second = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        second = machine.saved_variables()["PROXMOX_VE_API_TOKEN"]
         assert second.startswith("swarm@pve!pulumi-2=")
         assert [await machine.findings(token) for token in (first, second)] == [{}, {}]
         await machine.setup()
-        assert machine.kept()["PROXMOX_VE_API_TOKEN"] == second
+        assert machine.saved_variables()["PROXMOX_VE_API_TOKEN"] == second
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_misspelled_storage_is_reported(beside: Any) -> None:
+def test_a_misspelled_storage_is_reported(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         file = machine.folder / "Pulumi.prod.yaml"
         file.write_text(file.read_text().replace("datastore: local-lvm", "datastore: local-lmv"))
         again = await machine.setup()
         assert isinstance(again.exception, CommandError) and "WRONG  storage local-lmv of pve02" in again.output
-        found = await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"])
+        found = await machine.findings(machine.saved_variables()["PROXMOX_VE_API_TOKEN"])
         golden.check(found["storage local-lmv of pve02"])
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_setup_grants_privileges_on_the_resource_pool(beside: Any) -> None:
+def test_setup_grants_privileges_on_the_resource_pool(run_on_workstation: Any) -> None:
     """Without the privileges, the provider sees the VMs in no pool and adds them again on every run."""
 
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         await machine.api.call("POST", "pools", poolid="swarm")
-        token = machine.kept()["PROXMOX_VE_API_TOKEN"]
+        token = machine.saved_variables()["PROXMOX_VE_API_TOKEN"]
         file = machine.folder / "Pulumi.prod.yaml"
         file.write_text(file.read_text().replace("  swarm:proxmox:\n", "  swarm:proxmox:\n    resourcePool: swarm\n"))
         assert await machine.findings(token) == {"privileges on /pool/swarm": "lacks Pool.Allocate, Pool.Audit"}
@@ -175,17 +175,17 @@ def test_setup_grants_privileges_on_the_resource_pool(beside: Any) -> None:
         assert await machine.findings(token) == {}
         assert await machine.pools(token) == ["swarm"]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_print_shows_the_commands_and_changes_nothing(beside: Any) -> None:
+def test_print_shows_the_commands_and_changes_nothing(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         done = await machine.setup("--print")
         assert done.exit_code == 0, done.output
         assert "pveum user token add swarm@pve pulumi --privsep 0" in done.output
         assert machine.api.pve.state.access.get("roles", {}) == {}
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ def test_print_shows_the_commands_and_changes_nothing(beside: Any) -> None:
     ],
 )
 def test_invalid_answers_are_reported_and_no_user_is_created(
-    beside: Any, answers: dict[str, Any], expected: list[str]
+    run_on_workstation: Any, answers: dict[str, Any], expected: list[str]
 ) -> None:
     async def scenario(machine: Machine) -> None:
         done = await machine.setup(**answers)
@@ -211,11 +211,11 @@ def test_invalid_answers_are_reported_and_no_user_is_created(
         golden.check(done.exception, *expected, volatile=r"(?:[0-9A-F]{2}:){31}[0-9A-F]{2}")
         assert machine.api.pve.state.access.get("users", {}) == {}
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize("fingerprint", [":".join(["AB"] * 32), None])
-def test_an_untrusted_server_gets_no_password(beside: Any, fingerprint: str | None) -> None:
+def test_an_untrusted_server_gets_no_password(run_on_workstation: Any, fingerprint: str | None) -> None:
     async def scenario(machine: Machine) -> None:
         def log_in() -> None:
             with pytest.raises(ProxmoxError, match=r"(?i)fingerprint|certificate"):
@@ -224,10 +224,10 @@ def test_an_untrusted_server_gets_no_password(beside: Any, fingerprint: str | No
         await asyncio.to_thread(log_in)
         assert machine.api.pve.record.counts["requests"] == 0
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_the_example_answers_file_works(beside: Any) -> None:
+def test_the_example_answers_file_works(run_on_workstation: Any) -> None:
     answers = yaml.safe_load((Path(__file__).parents[3] / "examples" / "answers.yaml").read_text())
     site_specific = {"host", "fingerprint"}
 
@@ -241,7 +241,7 @@ def test_the_example_answers_file_works(beside: Any) -> None:
         assert settings.managers[0].address == f"192.168.4.{answers['firstAddress']}"
 
     assert set(answers) >= site_specific
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize(
@@ -291,7 +291,7 @@ def test_the_newest_dated_image_is_chosen_with_its_digest(tmp_path: Path, monkey
 
 
 @pytest.mark.parametrize("in_lab", [True, False])
-def test_nodes_pull_from_the_lab_registry_only_in_the_lab(beside, monkeypatch, in_lab):
+def test_nodes_pull_from_the_lab_registry_only_in_the_lab(run_on_workstation, monkeypatch, in_lab):
     monkeypatch.setattr("proxmox_swarm.setup.wizard.hints", SimpleNamespace(**vars(hints) | {"in_lab": lambda: in_lab}))
     lab_docker = yaml.safe_load((Path(__file__).parents[3] / "Pulumi.lab.yaml").read_text())["config"]["swarm:docker"]
     daemon = {key: lab_docker["daemon"][key] for key in ("insecure-registries", "registry-mirrors")}
@@ -303,4 +303,4 @@ def test_nodes_pull_from_the_lab_registry_only_in_the_lab(beside, monkeypatch, i
         assert written.get("swarm:docker") == ({"daemon": daemon} if in_lab else None)
         assert ("`lab images " in done.output) == in_lab
 
-    beside(scenario)
+    run_on_workstation(scenario)

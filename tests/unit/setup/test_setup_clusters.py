@@ -265,7 +265,11 @@ def summary(settings: Any) -> list[str]:
 
 @pytest.mark.parametrize(("topology", "answers", "proposed", "expected_output"), CLUSTERS.values(), ids=CLUSTERS)
 def test_each_kind_of_cluster_gets_settings_that_fit_it(
-    topology: Topology, answers: dict[str, Any], proposed: list[str], expected_output: ExpectedOutput, beside: Any
+    topology: Topology,
+    answers: dict[str, Any],
+    proposed: list[str],
+    expected_output: ExpectedOutput,
+    run_on_workstation: Any,
 ) -> None:
     async def scenario(machine: Machine) -> None:
         done = await machine.setup(**{**HOST_NETWORK, **answers})
@@ -273,9 +277,9 @@ def test_each_kind_of_cluster_gets_settings_that_fit_it(
         found = summary(machine.settings())
         assert [line for line in proposed if line not in found] == [], found
         check_output(done.output, expected_output)
-        assert await machine.findings(machine.kept()["PROXMOX_VE_API_TOKEN"]) == {}
+        assert await machine.findings(machine.saved_variables()["PROXMOX_VE_API_TOKEN"]) == {}
 
-    beside(scenario, topology)
+    run_on_workstation(scenario, topology)
 
 
 def off(*names: str, kind: Any = "host-down") -> list[Fault]:
@@ -374,7 +378,7 @@ def test_cluster_problems_are_reported_with_a_fix(
     answers: dict[str, Any],
     is_written: bool,
     expected_output: ExpectedOutput,
-    beside: Any,
+    run_on_workstation: Any,
 ) -> None:
     async def scenario(machine: Machine) -> None:
         for fault in faults:
@@ -385,10 +389,10 @@ def test_cluster_problems_are_reported_with_a_fix(
         assert (machine.folder / "Pulumi.prod.yaml").exists() == is_written
         assert is_written or machine.api.pve.state.access.get("users", {}) == {}
 
-    beside(scenario, topology)
+    run_on_workstation(scenario, topology)
 
 
-def test_addresses_in_use_are_skipped(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_addresses_in_use_are_skipped(run_on_workstation: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """A printer or a NAS is not in the guest list of Proxmox VE."""
     in_use = {"192.168.1.32", "192.168.1.40"}
     monkeypatch.setattr(
@@ -399,20 +403,22 @@ def test_addresses_in_use_are_skipped(beside: Any, monkeypatch: pytest.MonkeyPat
         await machine.setup(**HOST_NETWORK)
         assert [node.address for node in machine.settings().nodes.values()] == [f"192.168.1.{n}" for n in range(33, 39)]
 
-    beside(scenario, Topology(THREE, LVM_THREE))
+    run_on_workstation(scenario, Topology(THREE, LVM_THREE))
 
 
-def test_a_firewall_that_responds_on_every_address_is_reported(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_firewall_that_responds_on_every_address_is_reported(
+    run_on_workstation: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(network, "responding_addresses", lambda asked: asked)
 
     async def scenario(machine: Machine) -> None:
         done = await machine.setup(**HOST_NETWORK)
         golden.check(str(done.exception), "22")
 
-    beside(scenario, Topology(THREE, LVM_THREE))
+    run_on_workstation(scenario, Topology(THREE, LVM_THREE))
 
 
-def test_a_self_signed_certificate_is_added_to_the_bundle(beside: Any) -> None:
+def test_a_self_signed_certificate_is_added_to_the_bundle(run_on_workstation: Any) -> None:
     """A CA-signed certificate is not added: its CA may be withdrawn, and not every library would accept it."""
     own, signed = (
         {
@@ -431,11 +437,11 @@ def test_a_self_signed_certificate_is_added_to_the_bundle(beside: Any) -> None:
 
     async def scenario(machine: Machine) -> None:
         await machine.setup(**HOST_NETWORK)
-        bundle = await asyncio.to_thread(Path(machine.kept()["SSL_CERT_FILE"]).read_text)
+        bundle = await asyncio.to_thread(Path(machine.saved_variables()["SSL_CERT_FILE"]).read_text)
         authority = machine.api.pve.certificates["pve-root-ca.pem"].strip()
         assert [bundle.count(pem) for pem in (authority, "PEM /CN=a", "PEM /CN=b")] == [1, 1, 0]
 
-    beside(scenario, Topology(hardware, storages(TWO, local=LOCAL, local_lvm=LVM)))
+    run_on_workstation(scenario, Topology(hardware, storages(TWO, local=LOCAL, local_lvm=LVM)))
 
 
 @pytest.mark.parametrize(

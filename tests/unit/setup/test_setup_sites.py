@@ -34,18 +34,20 @@ def marked(done: Any, mark: str) -> list[str]:
     return [line[7:].partition(": ")[0] for line in done.output.splitlines() if line.startswith(f"{mark:<6} ")]
 
 
-def test_setup_accepts_a_password_from_the_environment(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_setup_accepts_a_password_from_the_environment(
+    run_on_workstation: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PROXMOX_VE_PASSWORD", PASSWORD)
 
     async def scenario(machine: Machine) -> None:
         succeeded(await machine.setup(password=None))
-        assert "PULUMI_BACKEND_URL" in machine.kept()
+        assert "PULUMI_BACKEND_URL" in machine.saved_variables()
         succeeded(await machine.doctor())
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_refused_key_fails_setup_and_doctor(beside: Any) -> None:
+def test_a_refused_key_fails_setup_and_doctor(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("ssh-refused", host="pve02"))
         for done in (await machine.setup(), await machine.doctor()):
@@ -54,29 +56,31 @@ def test_a_refused_key_fails_setup_and_doctor(beside: Any) -> None:
         machine.api.pve.faults.clear()
         succeeded(await machine.doctor())
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_the_key_that_the_hosts_accept_is_kept_and_no_other_is_tried(beside: Any) -> None:
+def test_the_key_that_the_hosts_accept_is_kept_and_no_other_is_tried(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         accepted, other = Path.home() / ".ssh" / "id_ecdsa", asyncssh.generate_private_key("ecdsa-sha2-nistp256")
         accepted.touch(0o600)
         other.write_private_key(accepted)
         usual, machine.ssh.authorized = machine.ssh.authorized, [other.convert_to_public()]
         succeeded(await machine.setup())
-        assert machine.kept()["PROXMOX_SWARM_SSH_KEY"] == str(accepted)
+        assert machine.saved_variables()["PROXMOX_SWARM_SSH_KEY"] == str(accepted)
         machine.ssh.authorized = usual  # plain ssh would get in with id_ed25519; the provider does not
         assert len(marked(await machine.doctor(), "WRONG")) == 3
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_an_agent_is_used_as_the_provider_uses_it(beside: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_agent_is_used_as_the_provider_uses_it(
+    run_on_workstation: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def scenario(machine: Machine) -> None:
         monkeypatch.setenv("SSH_AUTH_SOCK", str(tmp_path / "agent"))
         await asyncio.to_thread(subprocess.run, ["ssh-add", "-q", Path.home() / ".ssh" / "id_ed25519"], check=True)
         succeeded(await machine.setup())
-        assert machine.kept()["PROXMOX_VE_SSH_AGENT"] == "true"
+        assert machine.saved_variables()["PROXMOX_VE_SSH_AGENT"] == "true"
         agent.terminate()
         agent.wait()
         assert len(marked(await machine.doctor(), "WRONG")) == 3
@@ -84,12 +88,12 @@ def test_an_agent_is_used_as_the_provider_uses_it(beside: Any, tmp_path: Path, m
     with subprocess.Popen(["ssh-agent", "-D", "-a", "agent"], cwd=tmp_path, stdout=subprocess.PIPE) as agent:
         try:
             agent.stdout.readline()
-            beside(scenario)
+            run_on_workstation(scenario)
         finally:
             agent.terminate()
 
 
-def test_a_changed_host_key_is_an_error_and_an_unknown_key_is_a_note(beside: Any) -> None:
+def test_a_changed_host_key_is_an_error_and_an_unknown_key_is_a_note(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         other = asyncssh.generate_private_key("ssh-ed25519").export_public_key().decode()
@@ -98,10 +102,10 @@ def test_a_changed_host_key_is_an_error_and_an_unknown_key_is_a_note(beside: Any
         assert marked(done, "WRONG") == ["SSH to pve02"] and "ssh-keygen -R 127.0.0.2" in done.output
         assert marked(done, "note") == ["host key of pve01", "host key of pve03"]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_stale_address_is_replaced_by_the_one_that_works(beside: Any) -> None:
+def test_a_stale_address_is_replaced_by_the_one_that_works(run_on_workstation: Any) -> None:
     """The first host is known by the address that was typed, the second by a name in its certificate, the third by its
     bridge's. The second's former address now belongs to the first.
     """
@@ -115,10 +119,10 @@ def test_a_stale_address_is_replaced_by_the_one_that_works(beside: Any) -> None:
         assert [host.ssh[0] for host in proxmox.hosts.values()] == ["127.0.0.1", "pve02.lab", "127.0.0.3"]
         assert proxmox.endpoints == ["https://127.0.0.1:8006", "https://pve02.lab:8006", "https://127.0.0.3:8006"]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_an_endpoint_with_a_stale_certificate_is_left_out(beside: Any) -> None:
+def test_an_endpoint_with_a_stale_certificate_is_left_out(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("stale-certificate", host="pve01"))
         done = await machine.setup()
@@ -126,10 +130,10 @@ def test_an_endpoint_with_a_stale_certificate_is_left_out(beside: Any) -> None:
         assert machine.settings().proxmox.endpoints == ["https://127.0.0.2:8006", "https://127.0.0.3:8006"]
         assert "pvecm updatecerts --force" in done.output
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_with_only_stale_certificates_setup_fails_until_they_are_renewed(beside: Any) -> None:
+def test_with_only_stale_certificates_setup_fails_until_they_are_renewed(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("stale-certificate"))
         done = await machine.setup()
@@ -138,7 +142,7 @@ def test_with_only_stale_certificates_setup_fails_until_they_are_renewed(beside:
         machine.api.pve.faults.clear()
         succeeded(await machine.doctor())
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize(
@@ -146,7 +150,7 @@ def test_with_only_stale_certificates_setup_fails_until_they_are_renewed(beside:
     [("100.100.100.100", ["192.168.2.1"]), ("127.0.0.1 9.9.9.9", ["9.9.9.9"]), ("192.168.2.4", None)],
 )
 def test_name_servers_are_proposed_if_those_of_the_hosts_are_unreachable(
-    inherited: str, proposed: list[str] | None, beside: Any
+    inherited: str, proposed: list[str] | None, run_on_workstation: Any
 ) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("name-servers", value=inherited))
@@ -154,7 +158,7 @@ def test_name_servers_are_proposed_if_those_of_the_hosts_are_unreachable(
         dns = machine.settings().os.dns
         assert (dns and [str(server) for server in dns.servers]) == proposed
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize(
@@ -170,7 +174,7 @@ def test_name_servers_are_proposed_if_those_of_the_hosts_are_unreachable(
     ids=lambda value: value.kind if isinstance(value, Fault) else "",
 )
 def test_doctor_reports_a_fault_using_the_token_from_setup(
-    fault: Fault, mark: str, what: str, named: str, beside: Any
+    fault: Fault, mark: str, what: str, named: str, run_on_workstation: Any
 ) -> None:
     async def scenario(machine: Machine) -> None:
         succeeded(await machine.setup(**VLAN, workers=0))
@@ -179,20 +183,20 @@ def test_doctor_reports_a_fault_using_the_token_from_setup(
         assert (marked(done, mark), done.exit_code) == ([what], mark == "WRONG"), done.output
         assert named in done.output
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_an_offline_host_is_reported_once(beside: Any) -> None:
+def test_an_offline_host_is_reported_once(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         machine.api.pve.faults.add(Fault("host-down", host="pve03"))
         await machine.ssh.shut("pve03")
         assert marked(await machine.doctor(), "WRONG") == ["host pve03"]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_without_backend_or_api_ssh_is_still_checked(beside: Any) -> None:
+def test_without_backend_or_api_ssh_is_still_checked(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         file = environment_file("prod")
@@ -202,15 +206,15 @@ def test_without_backend_or_api_ssh_is_still_checked(beside: Any) -> None:
         assert {"Pulumi's backend", "Proxmox VE API"} < set(marked(done, "WRONG"))
         assert "SSH to pve03" in marked(done, "ok")
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_tagged_network_on_a_plain_bridge_is_accepted(beside: Any) -> None:
+def test_a_tagged_network_on_a_plain_bridge_is_accepted(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("plain-bridge"))
         succeeded(await machine.setup(**VLAN))
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize(
@@ -225,7 +229,7 @@ def test_a_tagged_network_on_a_plain_bridge_is_accepted(beside: Any) -> None:
     ids=["old version", "VLAN not allowed", "no code", "silent device", "DHCP range"],
 )
 def test_blocking_problems_are_refused_before_any_change(
-    fault: Fault, answers: dict[str, Any], named: str, beside: Any
+    fault: Fault, answers: dict[str, Any], named: str, run_on_workstation: Any
 ) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(fault)
@@ -233,30 +237,30 @@ def test_blocking_problems_are_refused_before_any_change(
         assert isinstance(done.exception, CommandError) and named in str(done.exception), done.output
         assert not machine.api.pve.access.users and not (machine.folder / "Pulumi.prod.yaml").exists()
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_setup_works_on_version_8_4_with_totp(beside: Any) -> None:
+def test_setup_works_on_version_8_4_with_totp(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.power.pve_version = "8.4"
         machine.api.pve.faults.add(Fault("totp"))
         succeeded(await machine.setup(totp=totp.code()))
         assert "VM.Monitor" in machine.api.pve.access.roles["SwarmMachines"]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 @pytest.mark.parametrize("dhcp", ["20-200", "192.168.2.20 - 192.168.2.99, 100-200"])
-def test_the_proposal_avoids_the_dhcp_range_and_silent_devices(dhcp: str, beside: Any) -> None:
+def test_the_proposal_avoids_the_dhcp_range_and_silent_devices(dhcp: str, run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("address-taken", value="192.168.2.203"))
         succeeded(await machine.setup(dhcp=dhcp))
         assert machine.settings().managers[0].address == "192.168.2.204"
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_each_new_stack_gets_distinct_mac_addresses(beside: Any) -> None:
+def test_each_new_stack_gets_distinct_mac_addresses(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         macs = []
         for is_new in (True, False, True):
@@ -266,10 +270,12 @@ def test_each_new_stack_gets_distinct_mac_addresses(beside: Any) -> None:
             macs.append(machine.settings().managers[0].nics[0].mac)
         assert macs[0] == macs[1] != macs[2]
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_setup_prompts_again_after_each_invalid_answer(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_setup_prompts_again_after_each_invalid_answer(
+    run_on_workstation: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("proxmox_swarm.lab.pve.server.UNAUTHORIZED_DELAY", 0)
     known_hosts = Path.home() / ".ssh" / "known_hosts"
 
@@ -292,10 +298,10 @@ def test_setup_prompts_again_after_each_invalid_answer(beside: Any, monkeypatch:
         ]
         assert marked(await machine.doctor(), "note") == [], "the host keys are pinned"
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_refused_key_is_copied_and_tried_again(beside: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_refused_key_is_copied_and_tried_again(run_on_workstation: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """The first ssh-copy-id fails, as after a wrong password."""
     key = Path.home() / ".ssh" / "id_ed25519"
 
@@ -315,19 +321,19 @@ def test_a_refused_key_is_copied_and_tried_again(beside: Any, monkeypatch: pytes
         assert await asyncio.to_thread(ssh_access.open_hosts, [shell], person, change=True) == [shell]
         assert copies == [["ssh-copy-id", "-i", str(key), "root@127.0.0.1"]] * 2
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_wrong_code_is_not_reported_as_a_wrong_password(beside: Any) -> None:
+def test_a_wrong_code_is_not_reported_as_a_wrong_password(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         machine.api.pve.faults.add(Fault("totp"))
         done = await machine.setup(totp=totp.code(0))
         assert isinstance(done.exception, LoginRefused) and "TOTP" in str(done.exception)
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_bridge_that_the_token_cannot_see_is_not_reported_as_missing(beside: Any) -> None:
+def test_a_bridge_that_the_token_cannot_see_is_not_reported_as_missing(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         await machine.setup()
         entries = machine.api.pve.access.entries
@@ -336,22 +342,22 @@ def test_a_bridge_that_the_token_cannot_see_is_not_reported_as_missing(beside: A
         assert "proxmox-swarm setup" in after.splitlines()[1]
         succeeded(await machine.setup())
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_second_run_asks_only_for_the_login(beside: Any) -> None:
+def test_a_second_run_asks_only_for_the_login(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         succeeded(await machine.setup())
         succeeded(await machine.setup_interactive("", "", PASSWORD))  # the host, the user
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_a_new_stack_runs_the_first_docker_stack_and_has_its_own_account(beside: Any) -> None:
+def test_a_new_stack_runs_the_first_docker_stack_and_has_its_own_account(run_on_workstation: Any) -> None:
     async def scenario(machine: Machine) -> None:
         shutil.copytree(new_project.FILES / "stacks", machine.folder / "stacks")
         succeeded(await machine.setup())
         assert (list(machine.settings().stacks), machine.settings().access.user) == (["web"], "swarm")
         assert machine.settings().cluster.keep_old_versions == 1
 
-    beside(scenario)
+    run_on_workstation(scenario)

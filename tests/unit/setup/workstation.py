@@ -82,7 +82,7 @@ class Machine:
         file = self.folder / "Pulumi.prod.yaml"
         return load(read_stack_file(file, "swarm"), project="swarm", stack="prod", base=self.folder)
 
-    def kept(self) -> dict[str, str]:
+    def saved_variables(self) -> dict[str, str]:
         return dict(stored_variables("prod"))
 
     async def findings(self, token: str) -> dict[str, str]:

@@ -5,7 +5,15 @@ import json
 import pytest
 
 from proxmox_swarm.state import Kind, State, protection, rebuilds, renamed_hosts
-from tests.unit.components.test_preflight import ON_PVE02, PLAIN, WITH_DISK, declared, names, no_credentials, offline
+from tests.unit.components.test_preflight import (
+    ON_PVE02,
+    WITH_DISK,
+    WITHOUT_DISK,
+    assert_one_line_mentions,
+    declared,
+    no_credentials,
+    refusal_without_proxmox,
+)
 from tests.unit.runner.scope.test_rebuilds import fail_rebuild
 from tests.upgrade.compare import recorded
 from tests.upgrade.engine import plain
@@ -39,40 +47,44 @@ def in_program(state):
 def test_turning_protection_off_in_the_same_edit_does_not_allow_a_removal(change, name, with_output):
     settings, state = declared({WITH_DISK: change}, protect=False), deployed(protect=True, with_output=with_output)
     assert protection.removals(settings, state) == protection.removals(settings, in_program(state)) == {name: WITH_DISK}
-    names(offline(settings, in_program(state)), f"--remove {name}`")
-    assert offline(settings, in_program(state), prepared=True) == []
+    assert_one_line_mentions(refusal_without_proxmox(settings, in_program(state)), f"--remove {name}`")
+    assert refusal_without_proxmox(settings, in_program(state), prepared=True) == []
 
 
 @pytest.mark.parametrize("change", [None, {"data": 0}])
 def test_a_removal_is_allowed_after_an_up_without_protection(change):
     settings, state = declared({WITH_DISK: change}, protect=False), deployed(protect=False)
     assert protection.removals(settings, state) == {}
-    assert offline(settings, in_program(state)) == []
+    assert refusal_without_proxmox(settings, in_program(state)) == []
 
 
 def test_protection_holds_if_the_run_that_turned_it_on_failed_before_recording_it():
-    settings, state = declared({PLAIN: None}), deployed(protect=False)
-    state.claims[PLAIN].protected = True
-    assert protection.removals(settings, state) == protection.removals(settings, in_program(state)) == {PLAIN: PLAIN}
+    settings, state = declared({WITHOUT_DISK: None}), deployed(protect=False)
+    state.claims[WITHOUT_DISK].protected = True
+    assert (
+        protection.removals(settings, state)
+        == protection.removals(settings, in_program(state))
+        == {WITHOUT_DISK: WITHOUT_DISK}
+    )
 
 
 def test_an_unprotected_node_whose_vm_was_never_created_can_be_removed():
     state = released()
-    state.remove(lambda r: (r.type, r.name) == (Kind.VM, PLAIN))
-    assert protection.removals(declared({PLAIN: None}, protect=False), in_program(state)) == {}
+    state.remove(lambda r: (r.type, r.name) == (Kind.VM, WITHOUT_DISK))
+    assert protection.removals(declared({WITHOUT_DISK: None}, protect=False), in_program(state)) == {}
 
 
 def test_an_excluded_node_keeps_its_recorded_protection():
     settings, state = declared(protect=False), in_program(deployed(protect=True))
-    assert protection.to_record(settings, state, PLAIN, ()) is False
-    assert protection.to_record(settings, state, PLAIN, [PLAIN]) is True
-    assert protection.to_record(settings, in_program(released()), PLAIN, [PLAIN]) is None
+    assert protection.to_record(settings, state, WITHOUT_DISK, ()) is False
+    assert protection.to_record(settings, state, WITHOUT_DISK, [WITHOUT_DISK]) is True
+    assert protection.to_record(settings, in_program(released()), WITHOUT_DISK, [WITHOUT_DISK]) is None
 
 
-@pytest.mark.parametrize(("generation", "expected"), [(1, [PLAIN]), (2, []), (3, [PLAIN])])
+@pytest.mark.parametrize(("generation", "expected"), [(1, [WITHOUT_DISK]), (2, []), (3, [WITHOUT_DISK])])
 def test_the_command_and_the_program_find_an_abandoned_rebuild(generation, expected):
     failed, _ = fail_rebuild(released())
-    settings = declared({PLAIN: {"generation": generation}})
+    settings = declared({WITHOUT_DISK: {"generation": generation}})
     for state in (failed, in_program(failed)):
         assert [found.node for found in rebuilds.abandoned(settings, state)] == expected
 

@@ -10,7 +10,7 @@ from tests.unit.swarm.fake.world import World
 
 
 @pytest.fixture(autouse=True)
-def private(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def isolated_locks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Give each test its own locks and caches."""
     monkeypatch.setenv("PROXMOX_SWARM_LOCKS", str(tmp_path))
     monkeypatch.setenv("HOME", str(tmp_path))

@@ -30,7 +30,7 @@ ON_TANK = sum(
 Override = Callable[[str, Any], Any]
 
 
-def look(
+def run_doctor(
     cluster: Cluster,
     override: Override = lambda _path, response: response,
     version: str = "9.2.1",
@@ -69,7 +69,7 @@ def with_fields(path: str, **keys: Any) -> Override:
 
 
 def test_a_correctly_configured_cluster_has_no_problems(cluster: Cluster) -> None:
-    found = look(cluster)
+    found = run_doctor(cluster)
     assert problems(found) == {}
     assert {"host", "privileges", "storage", "bridge"} - {finding.what.split()[0] for finding in found} == {"host"}
 
@@ -139,7 +139,7 @@ def test_a_correctly_configured_cluster_has_no_problems(cluster: Cluster) -> Non
 def test_each_problem_is_reported_with_its_fix(
     override: Override, subject: str, problem: list[str], fix: list[str], cluster: Cluster
 ) -> None:
-    found = problems(look(cluster, override))
+    found = problems(run_doctor(cluster, override))
     golden.check(found[subject][0], *problem)
     golden.check(found[subject][1], *fix)
 
@@ -159,7 +159,7 @@ def test_each_problem_is_reported_with_its_fix(
 def test_a_vm_id_or_address_in_use_is_reported(
     guest: dict[str, Any], subject: str, problem: list[str], fix: list[str], cluster: Cluster
 ) -> None:
-    found = problems(look(cluster, guest={"name": "mail", **guest}))
+    found = problems(run_doctor(cluster, guest={"name": "mail", **guest}))
     assert list(found) == [subject]
     golden.check(found[subject][0], *problem)
     golden.check(found[subject][1], *fix)
@@ -178,7 +178,7 @@ def test_a_role_that_lacks_a_privilege_is_reported_with_the_command_to_fix_it(cl
             else response
         )
 
-    assert problems(look(cluster, override)) == {
+    assert problems(run_doctor(cluster, override)) == {
         "privileges on /vms": (
             "lacks VM.PowerMgmt",
             'pveum role modify SwarmMachines --append 1 --privs "VM.PowerMgmt" && '
@@ -194,7 +194,7 @@ def test_a_missing_privilege_is_reported_by_its_version_specific_name(
     def override(path: str, response: Any) -> Any:
         return {at: {"VM.Allocate": 1} for at in response} if path == "access/permissions" else response
 
-    found = problems(look(cluster, override, version))
+    found = problems(run_doctor(cluster, override, version))
     assert name in found["privileges on /vms"][0] and "VM.Allocate," not in found["privileges on /vms"][0]
     assert (
         "pveum acl modify /storage/tank --users swarm@pve --roles SwarmDisks" in found["privileges on /storage/tank"][1]
@@ -209,7 +209,7 @@ def test_a_custom_cpu_type_needs_a_privilege(version: str, path: str, name: str,
     def override(requested: str, response: Any) -> Any:
         return {at: {"Sys.AccessNetwork": 1} for at in response} if requested == "access/permissions" else response
 
-    found = problems(look(cluster, override, version, settings=node_settings(cpuType="custom-mine")))
+    found = problems(run_doctor(cluster, override, version, settings=node_settings(cpuType="custom-mine")))
     golden.check(found[f"privileges on {path}"][0], name)
     assert f'pveum role add SwarmModels --privs "{name}"' in found[f"privileges on {path}"][1]
 
@@ -220,7 +220,7 @@ def test_a_denied_storage_listing_is_reported_and_the_other_checks_continue(clus
             raise ProxmoxError("403 Permission check failed")
         return response
 
-    assert list(problems(look(cluster, override))) == ["storages of pve01"]
+    assert list(problems(run_doctor(cluster, override))) == ["storages of pve01"]
 
 
 def test_the_manual_setup_page_creates_the_required_roles() -> None:
@@ -241,12 +241,12 @@ def under_ha(ha: dict[str, Any]) -> Settings:
 
 
 def test_ha_needs_shared_storage(cluster: Cluster) -> None:
-    [(subject, (problem, fix))] = problems(look(cluster, settings=under_ha({}))).items()
+    [(subject, (problem, fix))] = problems(run_doctor(cluster, settings=under_ha({}))).items()
     assert subject == "HA of docker-infra-1"
     golden.check(problem, "tank", "local")
     golden.check(fix)
     shared = with_fields("cluster/resources", shared=1)
-    assert problems(look(cluster, shared, settings=under_ha({}))) == {}
+    assert problems(run_doctor(cluster, shared, settings=under_ha({}))) == {}
 
 
 @pytest.mark.parametrize(
@@ -257,7 +257,7 @@ def test_an_ha_group_is_required_on_version_8_and_refused_on_version_9(
     cluster: Cluster, version: str, ha: dict[str, Any], problem: list[str]
 ) -> None:
     shared = with_fields("cluster/resources", shared=1)
-    found = problems(look(cluster, shared, version, settings=under_ha(ha)))
+    found = problems(run_doctor(cluster, shared, version, settings=under_ha(ha)))
     golden.check(found["HA of docker-infra-1"][0], *problem)
 
 
@@ -286,7 +286,7 @@ def test_ha_privileges_are_requested_on_the_root_path_without_propagation(cluste
     def override(path: str, response: Any) -> Any:
         return {} if path == "access/permissions" and "/" in response else response
 
-    found = problems(look(cluster, override, settings=under_ha({})))
+    found = problems(run_doctor(cluster, override, settings=under_ha({})))
     assert found["privileges on /"] == (
         "lacks Sys.Audit, Sys.Console",
         'pveum role add SwarmHA --privs "Sys.Audit Sys.Console" && '
@@ -298,8 +298,8 @@ def test_sys_modify_is_required_only_with_a_startup_order(cluster: Cluster) -> N
     def override(path: str, response: Any) -> Any:
         return {} if path == "access/permissions" and "/" in response else response
 
-    assert problems(look(cluster, override)) == {}
-    assert problems(look(cluster, override, settings=node_settings(startup={"order": 2})))["privileges on /"] == (
+    assert problems(run_doctor(cluster, override)) == {}
+    assert problems(run_doctor(cluster, override, settings=node_settings(startup={"order": 2})))["privileges on /"] == (
         "lacks Sys.Modify",
         'pveum role add SwarmStartup --privs "Sys.Modify" && '
         "pveum acl modify / --users swarm@pve --roles SwarmStartup --propagate 0",
@@ -336,9 +336,9 @@ def test_the_datacenter_firewall_must_be_enabled(cluster: Cluster) -> None:
         return response
 
     settings = prod(os=lambda _: {"firewall": {"proxmox": True}})
-    golden.check(problems(look(cluster, settings=settings))["datacenter firewall"][0])
-    found = look(cluster, deny_firewall_options, settings=settings)
+    golden.check(problems(run_doctor(cluster, settings=settings))["datacenter firewall"][0])
+    found = run_doctor(cluster, deny_firewall_options, settings=settings)
     assert problems(found) == {}
     golden.check([finding.what for finding in found if "firewall" in finding.what])
     cluster.run(lambda api: api.call("PUT", "cluster/firewall/options", enable=1))
-    assert problems(look(cluster, settings=settings)) == {}
+    assert problems(run_doctor(cluster, settings=settings)) == {}

@@ -25,7 +25,7 @@ from proxmox_swarm.swarm.recovery import force_new_cluster as steps
 from proxmox_swarm.swarm.recovery import restore as restoring
 from proxmox_swarm.swarm.recovery.backup_file import Contents, Manifest, write_backup
 from tests.unit.state.records import record, state_of
-from tests.unit.swarm.fake.lost import Disks
+from tests.unit.swarm.fake.quorum_loss import Disks
 from tests.unit.swarm.fake.world import FakeSwarm, World, in_world
 
 ROOT = Path(__file__).parents[4]
@@ -44,7 +44,7 @@ class Lost:
         self.disks = Disks(self.world)
         self.swarm: FakeSwarm = self.world.build(MANAGERS, ["docker-infra-1"])
         for name in (FIRST, SECOND):
-            self.world[name].on = False
+            self.world[name].online = False
         self.power = dict.fromkeys(VM_ID.values(), "stopped")
         self.recorded = {name: {"role": "manager", "vmId": vm_id} for name, vm_id in VM_ID.items()}
         self.keys = {name: self.world.target(name).host_key for name in self.settings.nodes}

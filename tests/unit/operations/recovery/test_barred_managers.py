@@ -26,7 +26,7 @@ def test_the_only_survivor_is_refused_if_it_may_not_manage(lost):
 
 
 def test_another_manager_is_chosen_although_its_state_is_older(lost):
-    lost.world[SECOND].on = True
+    lost.world[SECOND].online = True
     lost.disks.positions = {SECOND: (70, 2, 70), THIRD: (71, 2, 71)}
     found = module.survey(Swarm(lost.world.targets(SECOND, THIRD), lost.swarm.id))
     assert [found.survivor(barred).target.node for barred in ((), {THIRD})] == [THIRD, SECOND]

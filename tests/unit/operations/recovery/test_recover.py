@@ -103,7 +103,7 @@ def test_the_cluster_lock_is_not_held_during_the_prompt(lost: Lost) -> None:
 
 def test_recover_is_refused_if_managers_return_during_the_prompt(lost: Lost) -> None:
     def start_managers() -> None:
-        lost.world[FIRST].on = lost.world[SECOND].on = True
+        lost.world[FIRST].online = lost.world[SECOND].online = True
 
     lost.during_prompt = start_managers
     with golden.raises(RecoveryRefused, "docker-app-1", "192.168.4.30"):
@@ -112,7 +112,7 @@ def test_recover_is_refused_if_managers_return_during_the_prompt(lost: Lost) -> 
 
 
 def test_recover_is_refused_if_the_survivor_changes_during_the_prompt(lost: Lost) -> None:
-    lost.world[SECOND].on, lost.world[SECOND].engine_up = True, False
+    lost.world[SECOND].online, lost.world[SECOND].engine_up = True, False
     lost.world.quorate = lambda _: False
     lost.disks.positions = {THIRD: (60, 2, 60)}
 
@@ -196,7 +196,7 @@ def test_recover_checks_both_the_old_and_the_new_address_of_a_manager(lost: Lost
         lost.recover(yes=True)
     assert f"{FIRST} (192.168.4.99)" in str(refused.value) and f"{FIRST} (192.168.4.30)" in str(refused.value)
     assert f"{THIRD} (" not in str(refused.value), "it answers where it was brought up"
-    lost.world[FIRST].on = True
+    lost.world[FIRST].online = True
     with golden.raises(RecoveryRefused, "docker-app-1", "192.168.4.30"):
         lost.recover(yes=True)
     assert lost.disks.log == []

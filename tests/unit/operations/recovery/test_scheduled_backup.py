@@ -29,7 +29,7 @@ from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.recovery import backup, backup_file, backup_record
 from proxmox_swarm.swarm.recovery.backup_file import Contents, Manifest, read_backup, read_manifest, write_backup
-from tests.unit.operations.recovery.backed_up import declare
+from tests.unit.operations.recovery.backup_project import declare
 
 MANIFEST = Manifest("id", "a", "10.0.0.1", "n", "29", "", 5, False, {}, hashlib.sha256(b"raft").hexdigest())
 REMOTE_LOCK = Lock(1, "ci", "runner", "today")

@@ -18,7 +18,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.recovery import timer, timer_files
 from proxmox_swarm.operations.recovery.timer import Scheduler
 from proxmox_swarm.runner.environment import save_variables
-from tests.unit.operations.recovery.backed_up import declare
+from tests.unit.operations.recovery.backup_project import declare
 
 SPECIAL = """a b'c"d\\e\\\\f%h\\%$HOME${X};ü#\\"""
 JOB = timer_files.Job(

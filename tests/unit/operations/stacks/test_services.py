@@ -35,7 +35,7 @@ def names(targets):
 
 def switch_off(site, nodes, seconds=60):
     for node in nodes:
-        site.world[node].on = False
+        site.world[node].online = False
     site.world.pass_time(seconds)
 
 

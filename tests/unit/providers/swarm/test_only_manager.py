@@ -21,7 +21,7 @@ from proxmox_swarm.swarm.engine.errors import RebuildRefused
 from proxmox_swarm.swarm.recovery import rebuild
 from proxmox_swarm.swarm.recovery.state_files import Packed
 from tests.unit.providers.props import member
-from tests.unit.swarm.fake.lost import Disks
+from tests.unit.swarm.fake.quorum_loss import Disks
 from tests.unit.swarm.fake.world import World
 
 SAVED, RESTORED, MEMBER = SavedStateProvider(), RestoredStateProvider(), MemberProvider()
@@ -95,7 +95,7 @@ class Stack:
 
     def delete_vm(self) -> None:
         self.world.rebuild("a")
-        self.world["a"].on = self.vm_exists = False
+        self.world["a"].online = self.vm_exists = False
 
     def refresh(self) -> None:
         self.saved = SAVED.read("a", self.saved).outs
@@ -126,7 +126,7 @@ class Stack:
             done("stopped")
             self.delete_vm()
             done("deleted")
-            self.world["a"].on = self.vm_exists = True
+            self.world["a"].online = self.vm_exists = True
             self.built_from = self.inputs["rebuilt_for"]
             done("created")
         news = self._restored_inputs()
@@ -240,7 +240,7 @@ def test_a_new_machine_that_does_not_boot_is_rebuilt_from_the_same_copy(stack: S
     stack.declare(2)
     with pytest.raises(Killed):
         stack.up(killed_after="created")
-    stack.world["a"].on = False
+    stack.world["a"].online = False
     stack.declare(3)
     stack.up()
     assert stack.identity() == identity
@@ -260,10 +260,10 @@ def test_a_rebuild_is_refused_while_the_manager_is_unreachable(stack: Stack, reb
         stack.declare(2)
         stack.up()
     identity = stack.identity()
-    stack.world["a"].on = False
+    stack.world["a"].online = False
     stack.declare(3)
     assert "proxmox-swarm start a" in assert_refused(stack).hint
-    stack.world["a"].on = True
+    stack.world["a"].online = True
     stack.up()
     assert stack.identity() == identity
 
@@ -314,9 +314,9 @@ def test_the_first_run_on_an_older_stack_may_rebuild(stack: Stack, generation: i
     stack.saved = None
     stack.declare(generation)
     if off_at_first:
-        stack.world["a"].on = False
+        stack.world["a"].online = False
         assert_refused(stack) if generation == 2 else stack.up()
-        stack.world["a"].on = True
+        stack.world["a"].online = True
     stack.up(preview=True)
     stack.up()
     assert (stack.identity(), len(stack.folders.restored)) == (identity, generation - 1)
@@ -326,7 +326,7 @@ def test_the_first_run_on_an_older_stack_may_rebuild(stack: Stack, generation: i
 def test_a_vm_that_is_off_is_refused_before_its_first_boot_file_is_replaced(stack: Stack) -> None:
     stack.declare(2)
     stack.up()
-    stack.world["a"].on, stack.power = False, "stopped"
+    stack.world["a"].online, stack.power = False, "stopped"
     stack.declare(3)
     SAVED.check(stack.saved, stack.inputs)
     with pytest.raises(RebuildRefused):

@@ -122,7 +122,7 @@ def test_a_manually_removed_object_shows_in_the_preview_while_a_service_uses_it(
     assert capsys.readouterr().err == ""
     assert (EXTERNAL.update("shop", read.outs or {}, fewer).outs or {})["missing"] == []
     for name in ("app-1", "app-2", "app-3"):
-        world[name].on = False
+        world[name].online = False
     assert EXTERNAL.read("shop", outs).outs == outs, "no answer is no news"
 
 

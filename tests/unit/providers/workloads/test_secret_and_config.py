@@ -192,7 +192,7 @@ def test_read_detects_a_manually_removed_secret_only_if_a_manager_responds(world
     swarm.objects["secrets"].clear()
     assert not SECRET.read(created.id, outs).id
     for name in ("app-1", "app-2", "app-3"):
-        world[name].on = False
+        world[name].online = False
     assert SECRET.read(created.id, outs).id == created.id
 
 
@@ -247,7 +247,7 @@ def test_a_secret_keeps_its_bytes_and_templating(world: World, swarm: FakeSwarm,
     assert SECRET.check({}, props).failures == []
     SECRET.create(props)
     (found,) = swarm.objects["secrets"].values()
-    assert world.told == [base64.b64encode(data).decode()]
+    assert world.secret_data == [base64.b64encode(data).decode()]
     assert found["Spec"]["Templating"] == {"Name": "golang"}
 
 

@@ -193,7 +193,7 @@ def test_a_refresh_reports_a_service_whose_tasks_failed(
 def test_read_keeps_the_recorded_outputs_if_no_manager_responds(swarm: FakeSwarm, world: World) -> None:
     outs = SERVICE.create(service(swarm)).outs or {}
     for machine in world.machines.values():
-        machine.on = False
+        machine.online = False
     assert SERVICE.read("lemp_web", outs).outs == outs
 
 
@@ -221,7 +221,7 @@ def test_a_service_that_has_run_keeps_its_digest_in_a_repair(
     outs = SERVICE.create(inputs).outs or {}
     (live,) = swarm.services.values()
     if cause == "node away":
-        world["app-3"].on = False
+        world["app-3"].online = False
         world.pass_time(60)
     elif cause == "rolled back":
         outs["image"] = "web:2"
@@ -303,7 +303,7 @@ def test_a_missing_image_is_refused_in_a_preview_and_before_a_replacement(swarm,
 
 def test_a_preview_continues_if_no_manager_responds(swarm, world, monkeypatch):
     for machine in world.machines.values():
-        machine.on = False
+        machine.online = False
     assert not SERVICE.check(service(swarm), service(swarm, "web:2", preview=True)).failures
 
 
@@ -326,7 +326,7 @@ def roll_back(world: World, swarm: FakeSwarm) -> None:
 @pytest.fixture
 def defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     """The engine completes a restart policy (moby daemon/cluster/convert/service.go, restartPolicyFromGRPC)."""
-    kept = FakeEngine._kept_spec
+    kept = FakeEngine._stored_spec
 
     def completed(self: FakeEngine, body: dict[str, Any]) -> dict[str, Any]:
         spec = kept(self, body)

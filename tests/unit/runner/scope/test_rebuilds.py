@@ -6,7 +6,7 @@ import pytest
 
 from proxmox_swarm.runner.scope import rebuilds
 from proxmox_swarm.state import Kind, State
-from tests.unit.components.test_preflight import PLAIN, WITH_DISK, declared
+from tests.unit.components.test_preflight import WITH_DISK, WITHOUT_DISK, declared
 from tests.upgrade.compare import recorded
 
 
@@ -16,7 +16,7 @@ def state():
 
 
 def find(state, kind):
-    return state.named(kind)[PLAIN].record
+    return state.named(kind)[WITHOUT_DISK].record
 
 
 def fail_rebuild(state):
@@ -34,7 +34,7 @@ def fail_rebuild(state):
 @pytest.mark.parametrize("generation", [1, 3])
 def test_a_failed_rebuild_is_rolled_back_when_its_settings_change(state, generation):
     (failed, new), unused = fail_rebuild(state), []
-    assert rebuilds.roll_back(declared({PLAIN: {"generation": generation}}), failed, (), unused)
+    assert rebuilds.roll_back(declared({WITHOUT_DISK: {"generation": generation}}), failed, (), unused)
     assert failed == state
     assert unused == [("pve01", new)]
 
@@ -49,9 +49,9 @@ def test_the_ssh_keys_of_the_first_boot_are_rolled_back_with_its_user_data(state
 
 def test_a_continuing_or_excluded_rebuild_is_not_rolled_back(state):
     failed, _ = fail_rebuild(state)
-    assert not rebuilds.roll_back(declared({PLAIN: {"generation": 2}}), failed, (), [])
-    assert not rebuilds.roll_back(declared(), failed, [PLAIN], [])
-    assert not rebuilds.roll_back(declared({PLAIN: {"generation": 2}}), state, (), [])
+    assert not rebuilds.roll_back(declared({WITHOUT_DISK: {"generation": 2}}), failed, (), [])
+    assert not rebuilds.roll_back(declared(), failed, [WITHOUT_DISK], [])
+    assert not rebuilds.roll_back(declared({WITHOUT_DISK: {"generation": 2}}), state, (), [])
 
 
 @pytest.mark.parametrize(

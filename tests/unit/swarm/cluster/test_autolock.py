@@ -122,7 +122,7 @@ def test_all_managers_are_unlocked_after_a_cold_start(world: World, swarm: FakeS
 
 def test_unlock_uses_stored_keys_or_the_key_from_other_managers(world: World, swarm: FakeSwarm) -> None:
     first = apply(world, swarm)
-    world["c"].on = False
+    world["c"].online = False
     second = apply(world, swarm, rotate=True)
     world.restart("c")
     assert world["c"].lock == first
@@ -168,7 +168,7 @@ def test_an_offline_manager_does_not_block_unlocking_the_others(world: World, sw
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
-    world["c"].on = False
+    world["c"].online = False
     assert sorted(unlock(world, swarm, key)) == ["a", "b"]
     assert world.quorate(swarm)
 
@@ -177,7 +177,7 @@ def test_a_minority_of_managers_is_unlocked_but_has_no_quorum(world: World, swar
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
-    world["b"].on = world["c"].on = False
+    world["b"].online = world["c"].online = False
     assert unlock(world, swarm, key) == ["a"]
     with pytest.raises(NoManager):
         autolock.unlock_until_quorum(Swarm(world.targets(*MANAGERS), swarm.id, world), [key], timeout=30)
@@ -187,7 +187,7 @@ def test_a_manager_that_boots_late_is_unlocked(world: World, swarm: FakeSwarm) -
     key = apply(world, swarm)
     for name in MANAGERS:
         world.restart(name)
-    world["b"].on = world["c"].on = False
+    world["b"].online = world["c"].online = False
     world.events.append((world.now + 40, lambda: world.restart("b")))
     names = autolock.unlock_until_quorum(Swarm(world.targets(*MANAGERS), swarm.id, world), [key], timeout=120)
     assert names == ["a", "b"] and world.quorate(swarm)

@@ -19,7 +19,7 @@ from proxmox_swarm.swarm.engine.errors import (
 )
 from proxmox_swarm.swarm.engine.managers import Swarm
 from tests import golden
-from tests.unit.settings.test_resolve import SMALLEST, settled
+from tests.unit.settings.test_resolve import MINIMAL, resolved
 from tests.unit.swarm.fake.world import FakeEngine, World
 
 INIT = InitOptions(("10.0.0.0/8",), 24, 4789)
@@ -47,7 +47,7 @@ def test_the_subnet_size_is_sent_with_an_address_pool(world: World) -> None:
 
     The size applies to each subnet of the pool (moby daemon/libnetwork/cnmallocator/drivers_ipam.go).
     """
-    declared = settled({**SMALLEST, "cluster": {"subnetSize": 26}}).cluster.plain()
+    declared = resolved({**MINIMAL, "cluster": {"subnetSize": 26}}).cluster.plain()
     init = InitOptions(tuple(declared["address_pool"]), declared["subnet_size"], declared["data_path_port"])
     bootstrap.find_or_init(world.targets("a"), init, deadline=30, access=world)
     (body,) = [detail for _, name, detail in world.calls if name == "swarm_init"]
@@ -73,7 +73,7 @@ def test_a_second_bootstrap_finds_the_same_swarm(world: World) -> None:
 def test_the_swarm_is_found_through_any_reachable_manager(world: World, survivors: list[str]) -> None:
     swarm = world.build(["a", "b", "c"])
     for name in {"a", "b", "c"} - set(survivors):
-        world[name].on = False
+        world[name].online = False
     facts = find(world, "a", "b", "c")
     assert (facts.cluster_id, facts.created) == (swarm.id, False)
     assert not inits(world)
@@ -87,7 +87,7 @@ def test_a_rebuilt_first_manager_does_not_lead_to_a_second_swarm(world: World) -
 
 
 def test_no_swarm_is_initialized_while_a_declared_manager_is_unreachable(world: World) -> None:
-    world["c"].on = False
+    world["c"].online = False
     with golden.raises(NoManager, "c", "10.0.0.3") as caught:
         find(world, "a", "b", "c")
     assert "10.0.0.1" not in str(caught.value)
@@ -95,14 +95,14 @@ def test_no_swarm_is_initialized_while_a_declared_manager_is_unreachable(world: 
 
 
 def test_bootstrap_waits_for_a_manager_that_boots_late(world: World) -> None:
-    world["c"].on = False
-    world.events.append((world.now + 12, lambda: setattr(world["c"], "on", True)))
+    world["c"].online = False
+    world.events.append((world.now + 12, lambda: setattr(world["c"], "online", True)))
     assert find(world, "a", "b", "c", deadline=60).created
 
 
 def test_an_existing_swarm_is_found_without_waiting_for_offline_managers(world: World) -> None:
     world.build(["a", "b", "c"])
-    world["c"].on = False
+    world["c"].online = False
     start = world.now
     find(world, "a", "b", "c", deadline=300)
     assert world.now - start < 10
@@ -138,7 +138,7 @@ def test_the_error_names_the_real_manager_if_declared_managers_are_only_workers(
 
 def test_a_swarm_without_quorum_is_not_replaced_by_a_new_one(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
-    world["a"].on = world["b"].on = False
+    world["a"].online = world["b"].online = False
     with golden.raises(NoManager, f"{swarm.id}"):
         find(world, "a", "b", "c")
     with pytest.raises(NoManager):
@@ -181,7 +181,7 @@ def test_reading_the_cluster_gives_a_verdict_and_the_reason(world: World) -> Non
     assert (view.verdict, view.ca_digest) == ("ok", ca_digest36(swarm.pem))
     assert view.require().cluster_id == swarm.id
     for name in "abc":
-        world[name].on = False
+        world[name].online = False
     view = bootstrap.read_cluster(Swarm(world.targets("a", "b", "c"), swarm.id, world))
     assert (view.verdict, view.ca_digest, view.facts) == ("unreachable", "", None)
     with pytest.raises(NoManager, match="no answer"):

@@ -53,7 +53,7 @@ def test_observe_returns_a_manual_change_or_none_if_unreachable(world: World) ->
     swarm.spec["Orchestration"]["TaskHistoryRetentionLimit"] = 99
     observed = cluster_settings.observe(Swarm(world.targets("a"), swarm.id, world), WANTED)
     assert observed == {"task_history": 99, "certificate_expiry": 7_776_000, "labels": {}, "election_tick": None}
-    world["a"].on = False
+    world["a"].online = False
     assert cluster_settings.observe(Swarm(world.targets("a"), swarm.id, world), WANTED) is None
 
 

@@ -58,7 +58,7 @@ def test_an_ignored_token_rotation_is_an_error(world: World) -> None:
 
 def test_token_rotation_fails_without_a_manager(world: World) -> None:
     swarm = world.build(["a"])
-    world["a"].on = False
+    world["a"].online = False
     with pytest.raises(NoManager):
         rotation.rotate_token(Swarm(world.targets("a"), swarm.id, world), "worker")
 
@@ -96,7 +96,7 @@ def test_ca_rotation_can_be_repeated(world: World) -> None:
 
 def test_ca_rotation_is_refused_before_any_change_if_a_node_is_down(world: World) -> None:
     swarm = world.build(MANAGERS, ["d", "e"])
-    world["e"].on = False
+    world["e"].online = False
     world.pass_time(20)
     with golden.raises(RotationFailed, "e", "10.0.0.5") as raised:
         rotate(world, swarm.id)
@@ -127,7 +127,7 @@ def test_a_node_lost_during_ca_rotation_is_reported_and_the_next_run_finishes(wo
     swarm = world.build(MANAGERS, ["d", "e"])
 
     def power_off() -> None:
-        world["e"].on = False
+        world["e"].online = False
 
     world.events.append((world.now + 1, power_off))
     with golden.raises(RotationFailed, "30 s", "e", "down") as raised:
@@ -135,7 +135,7 @@ def test_a_node_lost_during_ca_rotation_is_reported_and_the_next_run_finishes(wo
     golden.check(raised.value.hint, "up")
     wanted = swarm.next_pem
     assert wanted
-    world["e"].on = True
+    world["e"].online = True
     world.events[:] = [(world.now + 3, lambda: world.renew(swarm))]
     digest, _ = rotate(world, swarm.id)
     assert digest == ca_digest36(wanted) and swarm.forced == 1
@@ -143,8 +143,8 @@ def test_a_node_lost_during_ca_rotation_is_reported_and_the_next_run_finishes(wo
 
 def test_ca_rotation_tolerates_a_temporary_manager_outage(world: World) -> None:
     swarm = world.build(MANAGERS)
-    world.events.append((world.now + 1, lambda: setattr(world["a"], "on", False)))
-    world.events.append((world.now + 20, lambda: setattr(world["a"], "on", True)))
+    world.events.append((world.now + 1, lambda: setattr(world["a"], "online", False)))
+    world.events.append((world.now + 20, lambda: setattr(world["a"], "online", True)))
     assert rotate(world, swarm.id)[0] == ca_digest36(swarm.pem)
 
 

@@ -13,7 +13,7 @@ from proxmox_swarm.swarm.engine.local import local_swarm
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.membership import lifecycle
 from proxmox_swarm.swarm.membership.member import MemberSpec
-from tests.unit.swarm.fake.lost import Disks
+from tests.unit.swarm.fake.quorum_loss import Disks
 from tests.unit.swarm.fake.world import FakeEngine, FakeSwarm, Node, World
 from tests.unit.swarm.recovery.test_recovery import power_off, recover
 
@@ -63,7 +63,7 @@ def test_the_heartbeat_timeout_follows_the_heartbeat_period(
 
 def test_an_offline_node_is_removed_after_the_heartbeat_timeout(world: World, swarm: FakeSwarm) -> None:
     node_id = world["d"].certificate[1]
-    world["d"].on = False
+    world["d"].online = False
     spec = MemberSpec(world.target("d"), "worker")
     lifecycle.remove(Swarm(world.targets("a", "b", "c"), swarm.id, world), spec, node_id, drain_timeout=300)
     assert node_id not in swarm.nodes

@@ -24,7 +24,7 @@ def find_manager(world: World, names: str, cluster: str, seconds: float = 30, **
 
 def test_only_the_last_responding_manager_is_contacted(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
-    world["a"].on = False
+    world["a"].online = False
     found = find_manager(world, "abc", swarm.id)
     world.calls.clear()
     assert find_manager(world, "abc", swarm.id) == found
@@ -33,15 +33,15 @@ def test_only_the_last_responding_manager_is_contacted(world: World) -> None:
 
 def test_manager_discovery_waits_for_an_election(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
-    world["a"].on = world["b"].on = False
-    world.events.append((world.now + 40, lambda: setattr(world["b"], "on", True)))
+    world["a"].online = world["b"].online = False
+    world.events.append((world.now + 40, lambda: setattr(world["b"], "online", True)))
     assert find_manager(world, "c", swarm.id, seconds=90) == "c"
 
 
 def test_the_error_includes_the_response_of_every_manager(world: World) -> None:
     swarm = world.build(["a"], ["d"])
     other = world.build(["x"])
-    world["a"].on = False
+    world["a"].online = False
     with pytest.raises(NoManager) as caught:
         find_manager(world, "abdx", swarm.id)
     first = str(caught.value).splitlines()[0]
@@ -72,10 +72,10 @@ def test_unreachable_managers_are_listed_only_with_a_quorum(world: World) -> Non
     swarm = world.build(["a", "b", "c"], ["d"])
     known = world.targets(*"abc")
     assert unreachable_managers(Swarm(known, swarm.id, world)) == []
-    world["b"].on = False
+    world["b"].online = False
     world.pass_time(20)
     assert unreachable_managers(Swarm(world.targets(*"abcd"), swarm.id, world)) == ["b", "d"]
-    world["c"].on = False
+    world["c"].online = False
     assert unreachable_managers(Swarm(known, swarm.id, world)) == []
 
 

@@ -75,7 +75,7 @@ class EngineObjects:
                     "Spec": copy.deepcopy(body),
                 }
                 if kind == "secrets":
-                    self.world.told.append(stored[object_id]["Spec"].pop("Data"))  # the API never returns it
+                    self.world.secret_data.append(stored[object_id]["Spec"].pop("Data"))  # the API never returns it
             return str(object_id)
 
     def remove(self: Any, kind: str, name: str) -> None:

@@ -98,7 +98,7 @@ class EngineServices(Orchestrator, EngineObjects):
             if any(one["Spec"]["Name"] == body["Name"] for one in swarm.services.values()):
                 raise self._error(409, "rpc error: code = AlreadyExists desc = name conflicts with an existing object")
             self._check_ports(swarm, body)
-            service = {"ID": self.world.new_id("service"), "Version": {"Index": 20}, "Spec": self._kept_spec(body)}
+            service = {"ID": self.world.new_id("service"), "Version": {"Index": 20}, "Spec": self._stored_spec(body)}
             if any(mode in body["Mode"] for mode in ("ReplicatedJob", "GlobalJob")):
                 service["JobStatus"] = {"JobIteration": {}}
             swarm.services[service["ID"]] = service
@@ -177,7 +177,7 @@ class EngineServices(Orchestrator, EngineObjects):
                 raise self._error(500, SEQUENCE)
             service["Version"]["Index"] += 1
             self._store_login(swarm, service, auth)
-            former, service["Spec"] = service["Spec"], self._kept_spec(spec)
+            former, service["Spec"] = service["Spec"], self._stored_spec(spec)
             if "JobStatus" in service:
                 service["JobStatus"]["JobIteration"]["Index"] = service["Version"]["Index"]
             service.pop("UpdateStatus", None)

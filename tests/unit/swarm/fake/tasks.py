@@ -40,7 +40,7 @@ FAILURES = {
 class Orchestrator:
     """Runs tasks by image behavior: runs, ends, returns, missing, unmounted, crashes, unhealthy; ``crashes until 9``."""
 
-    def _kept_spec(self: Any, body: dict[str, Any]) -> dict[str, Any]:
+    def _stored_spec(self: Any, body: dict[str, Any]) -> dict[str, Any]:
         """Return a spec as the engine stores it: with defaults, and with network IDs instead of names."""
         spec = copy.deepcopy(body)
         template = spec["TaskTemplate"]

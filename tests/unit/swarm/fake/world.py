@@ -103,13 +103,13 @@ class Machine:
 
     target: Target
     engine_id: str
-    on: bool = True
+    online: bool = True
     state: str = "inactive"
     certificate: tuple[str, str, str] | None = None
     expired: bool = False
     engine_up: bool = True
     unit: str = "active"  # the state of dockerd's systemd unit
-    said: str = ""  # the last line of a dockerd that does not start
+    last_log_line: str = ""  # the last line of a dockerd that does not start
     error: str = "rpc error: code = Unavailable desc = connection error"  # reported in state "error"
     hostname: str = ""  # set if it was changed after the first boot
     restarted: bool = False  # dockerd restarted its swarm component, and now permanently reports "error"
@@ -120,7 +120,7 @@ class Machine:
     #: The number of upcoming unlocks that leave it without a network agent (moby, UnlockSwarm races with agentClose).
     lost_unlocks: int = 0
     network_agent: bool = True
-    last_on: float = 0.0
+    last_online: float = 0.0
     volumes: dict[str, dict[str, Any]] = field(default_factory=dict)
     folders: dict[str, bool] = field(default_factory=dict)  # the paths that exist, and whether each has content
     file_systems: dict[str, str] = field(default_factory=dict)  # types by mount point; "data" is the data disk
@@ -151,7 +151,7 @@ class World(WorldServices):
         self.lost_responses = 0  # the number of swarm updates that are applied but return an error
         self.ignores_updates = False  # whether engines accept swarm updates without applying them
         self.closed: list[str] = []
-        self.told: list[str] = []  # the data of every secret that was created
+        self.secret_data: list[str] = []  # the data of every secret that was created
         self.engine_version = "29.8.2"
         #: Called before each engine request, with the node name and the method name.
         self.on_call: Callable[[str, str], None] = lambda node, call: None
@@ -186,7 +186,7 @@ class World(WorldServices):
     def restart(self, name: str) -> None:
         """Restart dockerd. With autolock enabled, a manager is then locked."""
         machine = self[name]
-        machine.on = True
+        machine.online = True
         if machine.certificate is not None:
             machine.state = "locked" if machine.lock else "active"
             node = self.node_of(machine)
@@ -226,7 +226,7 @@ class World(WorldServices):
             self.now = end
             quorate = {name for name, swarm in self.swarms.items() if self.quorate(swarm)}
             for machine in self.machines.values():
-                machine.last_on = self.now if machine.on else machine.last_on
+                machine.last_online = self.now if machine.online else machine.last_online
                 node = self.node_of(machine)
                 if node is not None and machine.certificate[0] in quorate:
                     node.last_beat = self.now
@@ -265,7 +265,7 @@ class World(WorldServices):
 
     def node_of(self, machine: Machine) -> Node | None:
         """Return the node object that this machine sends heartbeats for."""
-        if not machine.on or machine.state != "active" or machine.certificate is None:
+        if not machine.online or machine.state != "active" or machine.certificate is None:
             return None
         return self.swarms[machine.certificate[0]].nodes.get(machine.certificate[1])
 
@@ -284,7 +284,7 @@ class World(WorldServices):
         machine = self.machines.get(node.address)
         return (
             machine is not None
-            and (machine.on or self.now - machine.last_on < self.detection_delay)
+            and (machine.online or self.now - machine.last_online < self.detection_delay)
             and machine.state == "active"
             and machine.certificate is not None
             and machine.certificate[0] == swarm.id
@@ -313,7 +313,7 @@ class World(WorldServices):
         pem = ""
         if machine.certificate is not None:
             pem = node_certificate(machine.certificate[0], self.now + machine.issued, self.now + machine.expires)
-        return HostFacts(self.now, machine.disks, pem, machine.unit, machine.said)
+        return HostFacts(self.now, machine.disks, pem, machine.unit, machine.last_log_line)
 
     def probe(self, target, probes):
         self.reach(target)
@@ -371,7 +371,7 @@ class World(WorldServices):
 
     def reach(self, target: Target) -> Machine:
         machine = self.machines.get(target.address)
-        if machine is None or not machine.on:
+        if machine is None or not machine.online:
             raise Unreachable("connecting by SSH", target=str(target), cause="no answer", hint="Check it.")
         return machine
 
@@ -495,7 +495,7 @@ class FakeEngine(EngineServices):
             if machine.state != "inactive":
                 raise self._error(503, "This node is already part of a swarm.")
             remote = self.world.machines.get(body["RemoteAddrs"][0].rpartition(":")[0])
-            if remote is None or not remote.on:
+            if remote is None or not remote.online:
                 machine.state = "pending"
                 self.world.pass_time(20)
                 raise self._error(503, TIMED_OUT)
@@ -672,7 +672,7 @@ class FakeEngine(EngineServices):
         machine = self.world.machine_of(swarm, node)
         if machine is None or node.spec["Role"] != role:
             return
-        if machine.on and machine.state == "active":
+        if machine.online and machine.state == "active":
             machine.certificate = (swarm.id, node.id, role)
         else:  # an offline engine requests the certificate when it returns
             self.world.events.append((self.world.now + 1, lambda: self._certify(swarm, node, role)))

@@ -8,7 +8,7 @@ from proxmox_swarm.swarm.membership.member import MemberSpec
 from tests.unit.swarm.fake.world import World
 
 #: The maximum ratio of calls in the large swarm to calls in the small one.
-ALLOWED = 1.2
+MAX_CALL_RATIO = 1.2
 
 
 def calls_to_add_a_worker(nodes: int) -> list[tuple[str, str]]:
@@ -28,4 +28,4 @@ def calls_to_add_a_worker(nodes: int) -> list[tuple[str, str]]:
 
 def test_the_calls_to_add_a_worker_do_not_grow_with_the_swarm() -> None:
     small, large = calls_to_add_a_worker(7), calls_to_add_a_worker(30)
-    assert len(large) <= ALLOWED * len(small), large
+    assert len(large) <= MAX_CALL_RATIO * len(small), large

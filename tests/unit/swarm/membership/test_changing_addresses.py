@@ -52,7 +52,7 @@ class Cluster:
         former = machine.target.address
         del self.world.machines[former]
         if other := self.world.machines.get(address):
-            other.on, other.target = False, other.target.declared
+            other.online, other.target = False, other.target.declared
             self.world.machines["off"] = other
         machine.target, machine.advertised_address = replace(machine.target, address=address), "" if reboot else former
         self.world.machines[address] = machine

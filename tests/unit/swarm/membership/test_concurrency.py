@@ -150,7 +150,7 @@ def test_an_operation_tolerates_a_manager_failure_at_any_call(operation: str) ->
             continue
         disturbed = new_scenario(operation)
         world = disturbed.world
-        at_call(world, number, lambda name, w=world: setattr(w[name], "on", False))
+        at_call(world, number, lambda name, w=world: setattr(w[name], "online", False))
         disturbed.run()
         assert disturbed.result() == expected, (number, node, call)
 

@@ -125,12 +125,12 @@ def test_an_unreachable_node_stays_in_the_upgrade_but_a_failed_check_is_an_error
 
 def test_an_offline_manager_is_not_among_the_managers_upgraded_last(managed: World) -> None:
     managed.leader = "a"
-    managed["b"].on = False
+    managed["b"].online = False
     managed.now += 60
     assert planned(managed, {"d": docker("29.8.2")}).managers_last == ["c", "a"]
 
 
 def test_the_upgrade_plan_has_no_order_if_no_manager_responds(managed: World) -> None:
     for name in "abc":
-        managed[name].on = False
+        managed[name].online = False
     assert planned(managed, {"d": docker("29.8.2")}) == Upgrade({"d": "29.8.2"}, (), [])

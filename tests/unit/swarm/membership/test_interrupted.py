@@ -66,7 +66,7 @@ class Stack:
             self._member(name)
         for name in [name for name in self.records if name not in self.declared]:
             self._remove(name)
-            self.world[name].on = False
+            self.world[name].online = False
 
     def _health(self, name: str) -> int:
         """Return the sort key that `up` uses: failed members first, then drifted ones."""
@@ -193,7 +193,7 @@ CHANGES: dict[str, Callable[[Stack], None]] = {
 }
 EVENTS: dict[str, Callable[[World, str], None]] = {
     "killed": lambda world, name: (_ for _ in ()).throw(Killed()),
-    "off": lambda world, name: setattr(world[name], "on", False),
+    "off": lambda world, name: setattr(world[name], "online", False),
     "restart": restart,
     "election": lambda world, name: setattr(world, "leaderless_until", world.now + 8),
     "conflicts": lambda world, name: setattr(world, "sequence_errors", 3),
@@ -250,7 +250,7 @@ def run_scenario(change: str, faults: list[tuple[int, str, str]]) -> None:
     note("; ".join(log))
     for machine in world.machines.values():
         if machine.target.node in stack.declared:
-            machine.on = True
+            machine.online = True
     world.lost = world.sequence_errors = 0  # type: ignore[attr-defined]
     world.pass_time(40)
     for attempt in range(RETRIES):

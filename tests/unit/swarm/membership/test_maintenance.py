@@ -127,7 +127,7 @@ def test_a_stopped_engine_is_restarted_if_the_cluster_lock_is_free(world: World)
 
 def test_manager_maintenance_is_refused_while_another_manager_is_down(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
-    world["c"].on = False
+    world["c"].online = False
     done: list[bool] = []
     with golden.raises(QuorumAtRisk, "b", "10.0.0.2"):
         maintenance.with_node_drained(
@@ -141,7 +141,7 @@ def test_manager_maintenance_is_refused_while_another_manager_is_down(world: Wor
 
 def test_refused_maintenance_names_the_offline_manager_and_the_command_to_run(world: World) -> None:
     swarm = world.build(["a", "b", "c"])
-    world["c"].on = False
+    world["c"].online = False
     with golden.raises(QuorumAtRisk, "b", "10.0.0.2") as refused:
         run_maintenance(world, swarm.id, "b", lambda: None)
     golden.check(refused.value.hint, "up", "c")
@@ -186,10 +186,10 @@ def test_an_engine_with_an_unknown_role_waits_for_manager_maintenance(world: Wor
     maintained: list[str] = []
 
     def meanwhile() -> None:
-        world["d"].on = False
+        world["d"].online = False
         with ThreadPoolExecutor(1) as thread, pytest.raises(LockBusy):
             thread.submit(run_maintenance, world, swarm.id, "d", lambda: maintained.append("d")).result()
-        world["d"].on = True
+        world["d"].online = True
 
     run_maintenance(world, swarm.id, "a", meanwhile)
     assert not maintained
@@ -222,7 +222,7 @@ def test_the_action_error_is_reported_even_if_the_node_does_not_return(world: Wo
     node = world.node_of(world["d"])
 
     def fails() -> None:
-        world["d"].on = False
+        world["d"].online = False
         raise RuntimeError("start failed: not enough memory")
 
     with pytest.raises(RuntimeError, match="not enough memory"):
@@ -239,7 +239,7 @@ def test_a_node_that_does_not_return_is_reported_and_stays_drained(world: World)
         maintenance.with_node_drained(
             Swarm(world.targets("a", "b", "c"), swarm.id, world),
             world.target("d"),
-            lambda: setattr(world["d"], "on", False),
+            lambda: setattr(world["d"], "online", False),
             **TIMEOUTS,
         )
     assert node.spec["Availability"] == "drain"
@@ -329,11 +329,11 @@ def test_manual_availability_changes_during_maintenance_are_kept(world: World) -
     """Node d is down, so maintenance does not drain it. Node e is drained manually during its maintenance."""
     swarm = world.build(["a", "b", "c"], ["d", "e"])
     down, out = world.node_of(world["d"]), world.node_of(world["e"])
-    world["d"].on = False
+    world["d"].online = False
     world.pass_time(20)
 
     def powered_on() -> None:
-        world["d"].on = True
+        world["d"].online = True
         down.spec["Availability"] = "pause"
 
     run_maintenance(world, swarm.id, "d", powered_on)

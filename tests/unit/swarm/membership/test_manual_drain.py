@@ -99,7 +99,7 @@ def test_drain_selects_the_ready_node_if_the_engine_is_unreachable(world: World)
 def test_an_offline_node_is_drained_if_its_address_is_unique(world: World) -> None:
     swarm = world.build(["a"], ["d"])
     node = world.node_of(world["d"])
-    world["d"].on = False
+    world["d"].online = False
     world.pass_time(20)
     drain(world, swarm)
     assert node.spec["Availability"] == "drain"
@@ -107,7 +107,7 @@ def test_an_offline_node_is_drained_if_its_address_is_unique(world: World) -> No
 
 def test_drain_is_refused_if_two_offline_nodes_share_the_address(world: World) -> None:
     swarm, _ = with_a_ghost(world)
-    world["d"].on = False
+    world["d"].online = False
     world.pass_time(20)
     with golden.raises(SwarmError, "a", "down"):
         drain(world, swarm)

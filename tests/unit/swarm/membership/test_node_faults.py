@@ -80,5 +80,5 @@ def test_a_worker_without_a_manager_is_distinguished_from_an_offline_worker(worl
         world[name].engine_up = False
     found = observe(world, swarm, spec)
     assert (found.verdict, found.leaderless) == ("unreachable", True)
-    world["d"].on = False
+    world["d"].online = False
     assert not observe(world, swarm, spec).leaderless

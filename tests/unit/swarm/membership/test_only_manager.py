@@ -24,7 +24,7 @@ def test_maintenance_does_not_wait_for_a_machine_that_failed_to_start(world: Wor
     swarm = world.build(["a"], ["d"])
 
     def power_cycle() -> None:
-        world["a"].on = False
+        world["a"].online = False
         raise MachineOff("starting its VM", cause="Cannot allocate memory")
 
     start_time = world.now

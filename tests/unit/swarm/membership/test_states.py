@@ -163,7 +163,7 @@ CASES = [
     Case("worker of another swarm", joins_another_swarm, "foreign", join=ForeignSwarm),
     Case("locked", locked, "locked"),
     Case("locked with an older key", locked_with_an_older_key, "locked", join=SwarmLocked),
-    Case("off", lambda world, name: setattr(world[name], "on", False), "unreachable", join=OperationError),
+    Case("off", lambda world, name: setattr(world[name], "online", False), "unreachable", join=OperationError),
 ]
 
 
@@ -384,7 +384,7 @@ def test_removal_does_not_wait_for_tasks_of_a_machine_that_just_failed(world: Wo
     swarm = world.build(["a"], ["d"])
     node = world.node_of(world["d"])
     node.tasks = [{"ID": "t1", "ServiceID": "web", "Status": {"State": "running"}, "ends": True}]
-    world["d"].on = False
+    world["d"].online = False
     start_time = world.now
     lifecycle.remove(
         Swarm(world.targets("a"), swarm.id, world), MemberSpec(world.target("d"), "worker"), node.id, drain_timeout=600
@@ -607,7 +607,7 @@ def test_a_manager_rejoins_if_another_engine_took_its_raft_identity(world: World
     world.pass_time(60)
     world["d"].certificate = own
     swarm.nodes[own[1]].address = "10.0.0.4"
-    world["d"].on = duplicate_runs
+    world["d"].online = duplicate_runs
     world.pass_time(20)
 
     observed = lifecycle.observe(Swarm(world.targets("a", "b"), swarm.id, world), spec, own[1], last=last)

@@ -59,7 +59,7 @@ def test_a_node_without_an_address_is_not_treated_as_undeclared(world: World) ->
 
 def test_removing_an_undeclared_manager_is_refused_if_it_risks_the_quorum(world: World) -> None:
     swarm = world.build(["a", "b", "stranger"], ["c"])
-    world["b"].on = False
+    world["b"].online = False
     world.pass_time(30)
     node_id = world["stranger"].certificate[1]
     with golden.raises(QuorumAtRisk, "1 of 2"):
@@ -70,5 +70,5 @@ def test_removing_an_undeclared_manager_is_refused_if_it_risks_the_quorum(world:
 def test_find_returns_none_if_no_manager_responds(world: World) -> None:
     swarm = build(world)
     for name in ("a", "b", "c"):
-        world[name].on = False
+        world[name].online = False
     assert undeclared.find(Swarm(world.targets("a", "b", "c"), swarm.id, world), DECLARED) is None

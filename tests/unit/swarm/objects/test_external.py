@@ -20,7 +20,7 @@ def test_a_local_network_or_an_object_id_does_not_match_an_external_name(world: 
         external.require(swarm, "shop", used)
     external.require(swarm, "shop", {"configs": {"motd": ["web"]}})
     for manager in "abc":
-        world[manager].on = False
+        world[manager].online = False
     assert external.missing(swarm, used) is None
     with pytest.raises(NoManager):
         external.require(swarm, "shop", used)

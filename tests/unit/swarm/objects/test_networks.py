@@ -117,7 +117,7 @@ def test_observe_detects_a_removed_or_manually_changed_network(cluster: NetworkC
     observed = networks.observe(cluster.handle, "web", declared)
     assert observed == (manual_id, {**declared, "mtu": 0}), "labels, which can only be given at the start, are no drift"
     for manager in "abc":
-        cluster.world[manager].on = False
+        cluster.world[manager].online = False
     assert networks.observe(cluster.handle, "web", declared) is None
 
 
@@ -193,7 +193,7 @@ def test_tasks_on_offline_nodes_do_not_block_network_removal(cluster: NetworkClu
     del cluster.swarm.services[service["ID"]]
     (task,) = cluster.world.node_of(cluster.world["d"]).tasks  # type: ignore[union-attr]
     task["DesiredState"] = "remove"
-    cluster.world["d"].on = False
+    cluster.world["d"].online = False
     cluster.world.pass_time(20)
     start_time = cluster.world.now
     cluster.remove(network_id)

@@ -58,12 +58,12 @@ def test_a_secret_is_created_once_with_its_labels(cluster: SecretCluster) -> Non
     (secret,) = cluster.swarm.objects["secrets"].values()
     assert secret["Spec"]["Labels"] == {"com.docker.stack.namespace": "lemp", NAME_LABEL: "password"}
     cluster.put(1)
-    assert cluster.world.told == [SECRET_DATA], "sent once"
+    assert cluster.world.secret_data == [SECRET_DATA], "sent once"
     name = version(1).engine_name
     assert secrets_configs.exists(cluster.handle, "secrets", name) is True
     assert secrets_configs.exists(cluster.handle, "secrets", version(2).engine_name) is False
     for manager in "abc":
-        cluster.world[manager].on = False
+        cluster.world[manager].online = False
     assert secrets_configs.exists(cluster.handle, "secrets", name) is None
     with pytest.raises(NoManager):
         cluster.put(1)

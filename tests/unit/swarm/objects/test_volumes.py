@@ -31,7 +31,7 @@ def test_check_refuses_changed_volume_options_and_returns_offline_nodes(world: W
     nodes = world.targets("a", "b", "c", "d")
     world["a"].volumes["db"] = {"Driver": "local", "Options": None}
     world["b"].volumes["db"] = {"Driver": "local", "Options": NFS}
-    world["d"].on = False
+    world["d"].online = False
     assert volumes.check({"db": Driver()}, world.targets("a", "c", "d"), access=world) == world.targets("d")
     assert volumes.check({}, nodes, access=world) == []
     with pytest.raises(SwarmError) as raised:
@@ -45,7 +45,7 @@ def test_volumes_are_removed_after_their_containers_stop(world: World) -> None:
     nodes = world.targets("a", "b", "c", "d")
     world["a"].volumes |= {"db": {"held_until": world.now + 20}, "other": {}}
     world["b"].volumes["cache"] = {}
-    world["d"].on = False
+    world["d"].online = False
     start_time = world.now
     assert volumes.remove(["db", "cache"], nodes, access=world) == world.targets("d")
     assert 20 <= world.now - start_time < 25

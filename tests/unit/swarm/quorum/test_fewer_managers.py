@@ -67,7 +67,7 @@ def test_concurrent_manager_removals_keep_the_quorum(world: World, step: object)
 @pytest.mark.parametrize(("first", "then"), [("b", "c"), ("c", "b")])
 def test_an_offline_and_an_online_manager_can_be_removed_in_either_order(world: World, first: str, then: str) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world["c"].on = False
+    world["c"].online = False
     world.pass_time(20)
     for name in (first, then):
         remove(world, swarm, name, "b", "c")
@@ -77,7 +77,7 @@ def test_an_offline_and_an_online_manager_can_be_removed_in_either_order(world: 
 
 def test_an_online_manager_is_demoted_after_a_retiring_offline_manager(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world["c"].on = False
+    world["c"].online = False
     assert demote(world, swarm, "b", "b", "c").role == "worker"
     assert raft(swarm) == {"a"}
     assert node(world, swarm, "c").spec["Role"] == "worker", "its own turn is still to come"
@@ -94,7 +94,7 @@ def restart(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> None:
 
 def test_an_online_manager_restarts_after_a_retiring_offline_manager_leaves_raft(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world["c"].on = False
+    world["c"].online = False
     restart(world, swarm, "b", "c")
     assert raft(swarm) == {"a", "b"}
     assert node(world, swarm, "b").spec["Availability"] == "active"
@@ -102,7 +102,7 @@ def test_an_online_manager_restarts_after_a_retiring_offline_manager_leaves_raft
 
 def test_a_declared_offline_manager_blocks_the_restart_of_another_manager(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world["c"].on = False
+    world["c"].online = False
     with golden.raises(QuorumAtRisk, "b", "10.0.0.2"):
         restart(world, swarm, "b")
     assert raft(swarm) == set(MANAGERS)
@@ -113,7 +113,7 @@ def test_a_declared_offline_manager_blocks_the_removal_or_demotion_of_another_ma
     world: World, step: object
 ) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world["c"].on = False
+    world["c"].online = False
     with golden.raises(QuorumAtRisk, "1 of 2", "2") as refused:
         step(world, swarm, "b", "b")  # type: ignore[operator]
     golden.check(refused.value.hint, "c")
@@ -125,7 +125,7 @@ def test_a_manager_that_just_failed_does_not_count_toward_the_quorum(world: Worl
     """The leader still lists it as reachable, and the engines would allow the loss of the quorum."""
     swarm = world.build(MANAGERS, ["d"])
     world.allows_quorum_loss, world.detection_delay = True, 4.0
-    world["c"].on = False
+    world["c"].online = False
     with golden.raises(QuorumAtRisk, "c"):
         step(world, swarm, "b")  # type: ignore[operator]
     assert raft(swarm) == set(MANAGERS)
@@ -138,7 +138,7 @@ def test_a_manager_that_fails_during_the_drain_does_not_count_toward_the_quorum(
     world.allows_quorum_loss, world.detection_delay = True, 4.0
 
     def die(_: str, call: str) -> None:
-        world["c"].on = world["c"].on and call != "node_update"
+        world["c"].online = world["c"].online and call != "node_update"
 
     world.on_call = die
     with golden.raises(QuorumAtRisk, "c"):
@@ -152,7 +152,7 @@ def test_a_retiring_offline_manager_leaves_first_even_if_the_leader_lists_it_as_
 ) -> None:
     swarm = world.build(MANAGERS, ["d"])
     world.allows_quorum_loss, world.detection_delay = True, 4.0
-    world["c"].on = False
+    world["c"].online = False
     step(world, swarm, "b", "b", "c")  # type: ignore[operator]
     assert world.quorate(swarm) and not node(world, swarm, "c").in_raft
 
@@ -188,18 +188,18 @@ def test_a_manager_unreachable_only_from_the_client_counts_after_the_detection_t
 
 def test_a_demoted_offline_manager_leaves_raft_and_returns_as_a_worker(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world["c"].on = False
+    world["c"].online = False
     with pytest.raises(Unreachable, match=r"c \(10.0.0.3\)"):
         demote(world, swarm, "c", "c")
     assert raft(swarm) == {"a", "b"}
-    world["c"].on = True
+    world["c"].online = True
     world["c"].certificate = (swarm.id, node(world, swarm, "c").id, "worker")  # the managers issue a new one
     assert demote(world, swarm, "c", "c").verdict == "ok"
 
 
 def test_an_offline_worker_is_not_updated(world: World) -> None:
     swarm = world.build(MANAGERS, ["d"])
-    world["d"].on = False
+    world["d"].online = False
     with pytest.raises(Unreachable):
         demote(world, swarm, "d")
     assert not [call for call in world.calls if call[1] == "node_update"]

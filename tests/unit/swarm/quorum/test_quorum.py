@@ -121,7 +121,7 @@ class QuorumMachine(RuleBasedStateMachine):
     @rule(name=st.sampled_from(NAMES))
     def power(self, name: str) -> None:
         """The product cannot prevent failures, so the invariant checks only its operations."""
-        self.world[name].on = not self.world[name].on
+        self.world[name].online = not self.world[name].online
         self.world.pass_time(5)
         self.had_quorum = self.world.quorate(self.swarm)
 
@@ -166,10 +166,10 @@ class QuorumMachine(RuleBasedStateMachine):
 
         def action() -> None:
             machine = self.world[name]
-            was_on, machine.on = machine.on, False
+            was_on, machine.online = machine.online, False
             if node is not None and node.in_raft and raft > 2:
                 during.append(self.world.quorate(self.swarm))
-            machine.on = was_on
+            machine.online = was_on
 
         self.guarded(
             maintenance.with_node_drained, self.spec(name).target, action,

@@ -25,7 +25,7 @@ from proxmox_swarm.swarm.recovery.backup_file import (
     write_backup,
 )
 from tests import golden
-from tests.unit.swarm.fake.lost import Disks
+from tests.unit.swarm.fake.quorum_loss import Disks
 from tests.unit.swarm.fake.world import World
 
 
@@ -54,7 +54,7 @@ def test_a_backup_is_copied_from_the_first_manager_without_stopping_it(
 
 def test_an_offline_manager_is_skipped_unless_it_is_requested(world: World, disks: Disks) -> None:
     world.build(["a", "b", "c"])
-    world["a"].on = False
+    world["a"].online = False
     assert [take(world, disks, node=node).manifest.node for node in ("", "c")] == ["b", "c"]
     with golden.raises(NoManager, "--node"):
         take(world, disks, node="a")

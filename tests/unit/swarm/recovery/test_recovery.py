@@ -13,7 +13,7 @@ from proxmox_swarm.swarm.recovery import force_new_cluster, locked_key
 from proxmox_swarm.swarm.recovery.state_files import Packed
 from proxmox_swarm.swarm.recovery.survey import Survey, survey
 from tests import golden
-from tests.unit.swarm.fake.lost import LOCKED, Disks
+from tests.unit.swarm.fake.quorum_loss import LOCKED, Disks
 from tests.unit.swarm.fake.world import FakeSwarm, World
 
 OFF = {"a": "stopped", "b": "absent"}
@@ -30,7 +30,7 @@ def run_survey(world: World, disks: Disks, names: str = "abc") -> Survey:
 
 def power_off(world: World, *names: str) -> None:
     for name in names:
-        world[name].on = False
+        world[name].online = False
 
 
 def recover(world: World, disks: Disks, kept: list[Packed] | None = None) -> force_new_cluster.Outcome:
@@ -221,7 +221,7 @@ def test_a_detached_node_rejoins_when_its_swarm_has_a_leader_again(world: World,
     swarm = world.build(["a", "b", "c"])
     power_off(world, "a", "b")
     disks.save(world.target("c"), "/var/lib/docker", detach=True)
-    world["a"].on = world["b"].on = True
+    world["a"].online = world["b"].online = True
     found = run_survey(world, disks)
     assert found.unfinished is not None and found.working is not None and found.working is not found.unfinished
     force_new_cluster.abort(found.unfinished, files=disks)

@@ -5,7 +5,7 @@ import pytest
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.recovery.stale_manager import set_aside_stale_log
-from tests.unit.swarm.fake.lost import Disks
+from tests.unit.swarm.fake.quorum_loss import Disks
 
 
 def repair(world, managers, stopped, node="a"):
@@ -14,7 +14,7 @@ def repair(world, managers, stopped, node="a"):
     disks.set_aside = lambda target, _: moved.append(target.node)
     for target in world.targets(*stopped):
         world.stop_engine(target)
-        world[target.node].on = target.node == node
+        world[target.node].online = target.node == node
         world[target.node].state = "error"
     set_aside_stale_log(swarm, world.target(node), disks)
     return moved

@@ -124,7 +124,7 @@ def test_an_unschedulable_update_fails_early_and_is_rolled_back(world, run):
 
 
 def test_a_task_waits_for_its_offline_node_until_the_timeout(world, run):
-    world["d"].on = False
+    world["d"].online = False
     world.pass_time(60)
     start_time = world.now
     with pytest.raises(ServiceNotConverged):

@@ -267,11 +267,11 @@ def test_tasks_without_a_node_are_an_error_at_the_deadline_unless_enough_others_
 
 
 def test_a_node_lost_during_the_deployment_is_not_a_failure(world: World, deployer: Deployer) -> None:
-    world.events.append((world.now + 0.3, lambda: setattr(world["a"], "on", False)))
+    world.events.append((world.now + 0.3, lambda: setattr(world["a"], "online", False)))
     assert deployer(
         declared(mode={"Replicated": {"Replicas": 1}}, Placement={"Constraints": ["node.hostname==d"]})
     ).healthy
-    assert not world["a"].on
+    assert not world["a"].online
 
 
 @pytest.mark.parametrize("refused", [False, True])
@@ -285,7 +285,7 @@ def test_an_update_does_not_wait_for_a_task_on_a_node_that_is_lost(
 
     def lose() -> None:
         preparing = [n for n in deployer.swarm.nodes.values() for t in n.tasks if t["Status"]["State"] == "preparing"]
-        world[preparing[0].hostname].on = False
+        world[preparing[0].hostname].online = False
         lost.append(preparing[0].hostname)
 
     before = deployer.live()["Spec"]
@@ -320,7 +320,7 @@ def test_a_deployment_tolerates_an_election_or_a_manager_failure(world: World, d
         if calls[0] == failing and event == "election":
             world.leaderless_until = world.now + 8
         elif calls[0] == failing:
-            world[node].on = False
+            world[node].online = False
 
     while calls[0] >= failing - 1:
         calls[0] = 0
@@ -329,7 +329,7 @@ def test_a_deployment_tolerates_an_election_or_a_manager_failure(world: World, d
         assert deployer(fields).healthy, f"{event} at call {failing}"
         world.on_call = lambda node, call: None
         for machine in world.machines.values():
-            machine.on = True
+            machine.online = True
         world.pass_time(20)
         failing += 1
     assert failing > 10
@@ -442,7 +442,7 @@ def test_removing_a_service_is_idempotent(world: World, deployer: Deployer) -> N
 def test_nothing_is_observed_when_no_manager_answers(world: World, deployer: Deployer) -> None:
     deployer(declared())
     for name in "abc":
-        world[name].on = False
+        world[name].online = False
     assert deploy.observe(Swarm(world.targets("a", "b"), deployer.swarm.id, world), deployer.fields, {}) is None
 
 

@@ -156,7 +156,7 @@ def test_the_home_outlives_the_service_even_while_its_node_is_offline(cluster, w
     cluster.deploy(fields("db", "data", on="c"))
     deploy.remove(cluster.swarm, "db")
     cluster_settings.apply(cluster.swarm, {"labels": {"site": "home"}})
-    world["c"].on = False
+    world["c"].online = False
     assert cluster.deploy(fields("renamed", "data")) == "c"
     assert cluster_settings.observe(cluster.swarm, {"labels": {}}) == {"labels": {"site": "home"}}
 
@@ -165,7 +165,7 @@ def test_the_home_outlives_the_service_even_while_its_node_is_offline(cluster, w
 def test_a_constraint_that_excludes_the_data_is_refused(cluster, world, offline):
     cluster.deploy(fields("db", "data", on="c"))
     cluster.fill("c", "data")
-    world["c"].on = not offline
+    world["c"].online = not offline
     with pytest.raises(SwarmError, match="volumes move data --to b"):
         cluster.deploy(fields("db", "data", on="b"))
     assert cluster.allowed("db") == "c"

@@ -17,7 +17,7 @@ def swarm(world: World) -> FakeSwarm:
 
 
 def test_the_overview_lists_running_tasks_and_the_last_failure_of_each_service(world: World, swarm: FakeSwarm) -> None:
-    world["a"].on = False
+    world["a"].online = False
     world.pass_time(60)
     web = world.add_service(swarm, "lemp_web", {"d": 2, "e": 1}, ContainerSpec={"Image": "web:1@sha256:d1"})
     web["Spec"]["Labels"] = {STACK: "lemp"}
@@ -46,6 +46,6 @@ def test_the_overview_lists_running_tasks_and_the_last_failure_of_each_service(w
 
 def test_the_overview_fails_without_a_manager(world: World, swarm: FakeSwarm) -> None:
     for name in "abc":
-        world[name].on = False
+        world[name].online = False
     with pytest.raises(NoManager):
         list_overviews(Swarm(world.targets("a", "b"), swarm.id, world))

@@ -32,7 +32,7 @@ def test_volumes_of_a_template_are_removed_and_no_others(world, deployer):  # no
         name: {"Driver": "local", "Options": None, "Labels": {STACK: stack} if stack else None}
         for name, stack in {**gone, **others, **used}.items()
     }
-    world["e"].on = False
+    world["e"].online = False
     owned, hosts = volume_names.owned_by([spec(own)]), world.targets("d", "e")
     assert own_volumes.remove(Swarm(world.targets("a"), deployer.swarm.id, world), owned, (), hosts) == hosts[1:]
     assert world["d"].volumes.keys() == {**others, **used}.keys()

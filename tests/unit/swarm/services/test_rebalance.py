@@ -152,9 +152,9 @@ def test_a_task_that_no_node_can_run_ends_the_wait_early(
 def test_rebalance_continues_through_another_manager_after_a_failure(world: World, swarm: FakeSwarm) -> None:
     world.add_service(swarm, "web", {"d": 3})
     plan = planned(world, swarm)["web"]
-    world.events.append((world.now + 2, lambda: setattr(world["a"], "on", False)))
+    world.events.append((world.now + 2, lambda: setattr(world["a"], "online", False)))
     assert rebalanced(world, swarm, plan).moved > 0
-    assert not world["a"].on
+    assert not world["a"].online
 
 
 def test_an_unknown_service_name_is_refused(world: World, swarm: FakeSwarm) -> None:

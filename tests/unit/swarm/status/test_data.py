@@ -21,7 +21,7 @@ from proxmox_swarm.swarm.services import local_data, rebalance, restart
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from proxmox_swarm.swarm.status import collect
 from proxmox_swarm.swarm.status.report import Status
-from tests.unit.swarm.fake.lost import Disks
+from tests.unit.swarm.fake.quorum_loss import Disks
 from tests.unit.swarm.fake.world import World
 from tests.unit.swarm.status.test_status import declared
 
@@ -78,12 +78,12 @@ class Cluster:
         )
 
     def power_off(self, node: str) -> None:
-        self.world[node].on = False
+        self.world[node].online = False
         self.world.pass_time(20)
 
     def status(self) -> Status:
         found = collect.look(declared(self.world, ("a", "d", "e")), self.fake.id, access=self.world)
-        return found.with_power({name: "stopped" for name in "de" if not self.world[name].on})
+        return found.with_power({name: "stopped" for name in "de" if not self.world[name].online})
 
     def advice(self) -> list[str]:
         """Return the cause of the service's problem, followed by the arguments of the advised commands."""

@@ -36,7 +36,7 @@ def test_enrolled_hosts_are_listed_counted_and_healthy(world, swarm):
 
 @pytest.mark.parametrize(("name", "expected"), [("d", []), ("c", [("enrolled", "c")])])
 def test_an_offline_enrolled_host_is_a_problem_only_if_it_is_a_manager(world, swarm, name, expected):
-    world[name].on = False
+    world[name].online = False
     world.pass_time(60)
     status = read_status(world, swarm)
     assert problems(status) == expected
@@ -58,7 +58,7 @@ def test_enrolled_hosts_are_found_but_not_removed(world, swarm):
 
 
 def test_a_lost_quorum_names_the_offline_enrolled_managers(world, swarm):
-    world["b"].on = world["c"].on = False
+    world["b"].online = world["c"].online = False
     world.pass_time(60)
     status = read_status(world, swarm)
     assert status.verdict == "no-quorum"

@@ -65,7 +65,7 @@ def test_a_healthy_swarm_has_no_problems(world: World, swarm: FakeSwarm) -> None
 
 
 def test_an_offline_manager_degrades_the_swarm(world: World, swarm: FakeSwarm) -> None:
-    world["b"].on = False
+    world["b"].online = False
     world.pass_time(20)
     status = read_status(world, swarm)
     assert status.verdict == "degraded"
@@ -89,7 +89,7 @@ def test_a_stopped_manager_vm_is_unreachable_even_if_the_leader_lists_it_as_reac
 
 
 def test_status_without_a_quorum_reports_the_state_of_each_engine(world: World, swarm: FakeSwarm) -> None:
-    world["b"].on = world["c"].on = False
+    world["b"].online = world["c"].online = False
     status = read_status(world, swarm)
     assert status.verdict == "no-quorum"
     golden.check(status.summary, "1 of 3", "2")
@@ -105,7 +105,7 @@ def test_status_without_a_quorum_reports_the_state_of_each_engine(world: World, 
 
 def test_status_reports_no_quorum_if_no_node_responds(world: World, swarm: FakeSwarm) -> None:
     for name in NAMES:
-        world[name].on = False
+        world[name].online = False
     status = read_status(world, swarm)
     assert status.verdict == "no-quorum"
     golden.check(status.summary, "0 of 3")
@@ -302,7 +302,7 @@ def test_a_nearly_full_or_unmounted_disk_is_reported(
 
 
 def test_status_without_host_checks_contacts_only_managers(world: World, swarm: FakeSwarm) -> None:
-    world["d"].on = False
+    world["d"].online = False
     world.pass_time(20)
     world.calls.clear()
     status = read_status(world, swarm, hosts=False)
@@ -330,7 +330,7 @@ def test_a_worker_that_may_be_offline_is_listed_and_is_not_a_problem(
     *others, robot = declared(world)
     robot = replace(robot, may_be_offline=True)
     new = replace(robot, name="f", address="192.0.2.99", target=None)
-    world["e"].on = False
+    world["e"].online = False
     world.pass_time(20)
     status = collect.look([*others, robot, new], swarm.id, access=world, hosts=hosts)
     assert (status.verdict, status.offline) == ("whole", ["e", "f"])

@@ -120,7 +120,7 @@ class Shop:
         }
 
     def running(self) -> dict[str, str]:
-        return {one["Labels"][SERVICE]: n for n in "mab" if self.world[n].on for one in self.world[n].containers}
+        return {one["Labels"][SERVICE]: n for n in "mab" if self.world[n].online for one in self.world[n].containers}
 
     def kept(self, node: str) -> list[str]:
         return [text for (on, key), text in self.data.items() if on == node and ".before-move-" in key]
@@ -178,7 +178,7 @@ class Shop:
             for mount in mounts.data_of(Service(service).spec):
                 self.put(node, mount.key, self.data.get((node, mount.key), "") + ".")
 
-        if node and self.world[node].on:
+        if node and self.world[node].online:
             self.world.events.append((self.world.now + self.stopping, exit_container))
 
     def _step(self, call: str) -> None:

@@ -88,7 +88,7 @@ def test_a_target_that_is_drained_down_or_without_the_image_is_refused(shop: Sho
     golden.check(shop.refused(), "manifest unknown")
     shop.nodes["b"].spec["Availability"] = "drain"
     golden.check(shop.refused(), "drain")
-    shop.world["b"].on = False
+    shop.world["b"].online = False
     shop.wait(30)
     golden.check(shop.refused(), "down")
 
@@ -211,7 +211,7 @@ def test_a_move_from_an_unavailable_home_needs_empty_or_existing(
 ) -> None:
     shop.add("db", "data")
     shop.put("b", "data", "old")
-    shop.world["a"].on = False
+    shop.world["a"].online = False
     shop.hosts = [host for host in shop.hosts if host.node != "a" or state == "down"]
     golden.check(shop.refused("data", "m", mode="existing"), "missing")
     golden.check(message := shop.refused(), "--empty", "--existing")
@@ -245,9 +245,9 @@ def test_a_return_to_an_old_copy_applies_to_all_data_that_belongs_together(shop:
 
 def test_other_data_that_the_home_has_lost_starts_empty_only_on_request(shop: Shop) -> None:
     shop.add("db", "data", "/srv/db")
-    shop.world["a"].on = False
+    shop.world["a"].online = False
     assert "volumes move data " in shop.refused()
-    shop.world["a"].on = True
+    shop.world["a"].online = True
     del shop.data["a", "/srv/db"], shop.world["a"].folders["/srv/db"]
     shop.follow(shop.refused(), "--empty")
     assert (shop.data["b", "data"], shop.data["b", "/srv/db"]) == ("x.", "")
@@ -289,9 +289,9 @@ def test_data_without_a_home_is_searched_on_all_nodes(shop: Shop) -> None:
     for name in ("shop_dat", "data"):
         golden.check(shop.refused(name, mode="empty"), "shop_data")
     golden.check(shop.refused("shop_data", "a"), "a")
-    shop.world["b"].on = False
+    shop.world["b"].online = False
     golden.check(shop.refused("shop_data", "m"), "b", "--from")
-    shop.world["b"].on = True
+    shop.world["b"].online = True
     shop.put("m", "shop_data", "y")
     golden.check(shop.refused("shop_data"), "m, a", "--from")
     shop.move("shop_data", source="m")

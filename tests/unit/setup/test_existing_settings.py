@@ -46,34 +46,34 @@ def test_hosts_add_refuses_an_edited_example_without_a_real_key(ssh_hosts, edit)
     assert "access.keys" in str(done.exception)
 
 
-def test_setup_refuses_an_edited_example_without_a_real_key(beside):
+def test_setup_refuses_an_edited_example_without_a_real_key(run_on_workstation):
     async def scenario(machine):
         FILE.write_text(EDITED["value"])
         done = await machine.setup()
         assert FILE.read_text() == EDITED["value"]
         assert "access.keys" in str(done.exception) and not machine.api.pve.access.users
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_setup_keeps_settings_that_quote_the_example(beside):
+def test_setup_keeps_settings_that_quote_the_example(run_on_workstation):
     async def scenario(machine):
         await machine.setup()
         FILE.write_text(text := f"{FILE.read_text()}# replace by yours\n")
         assert (await machine.setup()).exit_code == 0
         assert FILE.read_text() == text
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
-def test_setup_keeps_a_file_that_was_saved_during_the_dialog(beside, monkeypatch):
+def test_setup_keeps_a_file_that_was_saved_during_the_dialog(run_on_workstation, monkeypatch):
     monkeypatch.setattr(wizard, "_require_valid", lambda *_: FILE.write_text("# mine\n"))
 
     async def scenario(machine):
         assert isinstance((await machine.setup()).exception, CommandError)
         assert FILE.read_text() == "# mine\n"
 
-    beside(scenario)
+    run_on_workstation(scenario)
 
 
 def test_hosts_add_keeps_a_file_that_was_saved_during_the_dialog(ssh_hosts):
