@@ -203,7 +203,9 @@ def test_new_workers_are_created_in_parallel_after_the_managers() -> None:
     for vm in added:
         assert {f"Member {name}" for name in MANAGERS} <= graph.transitive(vm)
     for node in WORKERS:
-        assert not {key for key in graph.transitive(f"Member {node}") if "extra" in key}, "repairs wait for no newcomer"
+        assert not {key for key in graph.transitive(f"Member {node}") if "extra" in key}, (
+            "repairs do not wait for new nodes"
+        )
 
 
 def with_max_unavailable(unavailable: int) -> Settings:

@@ -271,9 +271,7 @@ def test_the_firewall_is_configured_before_the_join_and_lists_all_nodes() -> Non
     assert firewall.urn in member.request.dependencies
     assert firewall.inputs["nodes"]["docker-infra-1"] == ["192.168.4.40", "192.168.12.40"]
     assert firewall.inputs["open"]["80/tcp"] == ["0.0.0.0/0", "::/0"]
-    assert graph.key_of(firewall.request.deletedWith) == "VmLegacy docker-app-2", (
-        "nobody asks a machine that is deleted"
-    )
+    assert graph.key_of(firewall.request.deletedWith) == "VmLegacy docker-app-2", "a deleted machine is not queried"
     assert [manager["node"] for manager in firewall.inputs["managers"]] == [
         "docker-app-1",
         "docker-app-2",
@@ -385,7 +383,7 @@ def test_hooks_run_before_and_after_the_join() -> None:
     member = graph["Member docker-infra-1"]
     assert before.urn in member.request.dependencies and member.urn in after.request.dependencies
     assert (before.inputs["run"], after.inputs["undo"]) == ("mount -a", "umount -a")
-    assert (before.name, after.name) == ("docker-infra-1", "docker-infra-1"), "as what is left alone with the node"
+    assert (before.name, after.name) == ("docker-infra-1", "docker-infra-1"), "it is excluded together with the node"
     assert "secrets" not in before.inputs
     hooks["secrets"] = {"KEY": "vpn"}
     with_secret = prod(
@@ -452,7 +450,7 @@ def test_an_ha_rule_keeps_a_vm_and_its_data_disk_on_the_preferred_host() -> None
     assert (rule.inputs["rule"], rule.inputs["type"]) == ("swarm-swarm-prod-docker-infra-1", "node-affinity")
     assert (rule.inputs["nodes"], len(rule.inputs["resources"])) == ({"pve01": 1.0}, 2)
     assert {each.name for each in graph.of("Harule")} == {*prod().nodes}, (
-        "three hosts: a dead one's manager needs another"
+        "with three hosts, a failed host's manager needs another host"
     )
 
 

@@ -98,9 +98,7 @@ def test_a_rolling_update_starts_with_managers_and_preferred_nodes(preferred: li
     assert sorted(ordered) == sorted(node.name for node in NODES)
     if "docker-infra-1" in preferred:
         assert ordered[3] == "docker-infra-1"
-    assert all(before in dependencies[name] for before, name in pairwise(ordered)), (
-        "one after the other, unless said otherwise"
-    )
+    assert all(before in dependencies[name] for before, name in pairwise(ordered)), "sequential by default"
 
 
 def fleet(hosts: list[str], managers: int) -> list[Node]:

@@ -175,11 +175,11 @@ def test_manually_moved_disks_stay_until_another_datastore_is_declared(monkeypat
         return {vm.name for vm in graph.of("VmLegacy") if set(ignored) <= set(vm.request.ignoreChanges)}
 
     nodes = {*prod().nodes}
-    assert vms_ignoring(first, OWN_DISKS) == set(), "what is made now is made where it is declared"
+    assert vms_ignoring(first, OWN_DISKS) == set(), "a new resource is created at its declared location"
     assert vms_ignoring(run_main(config, last), OWN_DISKS) == nodes
     without_datastore = [{key: value for key, value in node.items() if key != "datastore"} for node in last["nodes"]]
     assert vms_ignoring(run_main(config, {**last, "nodes": without_datastore}), OWN_DISKS) == nodes, (
-        "a state from before it was noted"
+        "an older state does not record it"
     )
 
     declared = json.loads(config["swarm:nodes"])
@@ -228,7 +228,7 @@ def read_last_up(last: dict[str, Any], override: bool | None = None) -> tuple[La
         found.append(await last_up(override))
 
     graph = run(lambda: pulumi.run(main), last)
-    assert graph.urns() == [], "asking must not make a resource: a refresh would show its drift"
+    assert graph.urns() == [], "a lookup must not create a resource: a refresh would show its drift"
     return found[0], graph.calls
 
 

@@ -148,7 +148,7 @@ def test_external_objects_are_looked_up_before_the_stack_is_changed() -> None:
         "networks": {"lemp-overlay": ["storage_db", "storage_dump"]},
         "secrets": {"lemp_db_password": ["storage_db", "storage_dump"]},
     }
-    assert set(NODES) <= graph.direct("External storage"), "who has to make it by hand finds a whole swarm"
+    assert set(NODES) <= graph.direct("External storage"), "the swarm is complete before the manual step"
     assert "External storage" in graph.direct("Service storage_db")
     assert "External core" in graph.direct(next(str(r) for r in graph.of("Config") if r.name.startswith("core_")))
     used = graph["Service storage_db"].inputs

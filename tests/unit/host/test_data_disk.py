@@ -54,7 +54,9 @@ class Machine:
     def run(self, *argv: str, timeout: float | None = 300) -> subprocess.CompletedProcess[str]:
         """Simulate every command except ``cp`` and ``du``."""
         if argv[0] in ("cp", "du") and argv[0] != self.fails:
-            assert timeout is None and self.dockerd == "inactive", "it takes its time, and nobody writes meanwhile"
+            assert timeout is None and self.dockerd == "inactive", (
+                "the copy runs without a timeout, and with dockerd stopped"
+            )
             return subprocess.run(argv, check=False, capture_output=True, text=True)
         words = " ".join(argv[1:]) if argv[0] == "systemctl" else argv[0]
         self.log.append(words)
@@ -288,7 +290,7 @@ def test_the_volumes_of_a_swarm_node_are_copied_only_with_may_stop(machine: Mach
         and (current / "metadata.db").read_text() == "labels"
     )
     (before,) = machine.docker.glob(f"volumes-{data_disk.BEFORE}-*")
-    assert volume_contents(before) == volume_contents(current), "what was there stays until somebody removes it"
+    assert volume_contents(before) == volume_contents(current), "existing data remains until it is removed manually"
     assert machine.main() == NOT_FORMATTED and machine.stop_count() == 1
 
 
@@ -302,7 +304,7 @@ def test_a_failed_copy_leaves_the_volumes_in_place_and_can_be_retried(machine: M
         machine.main()
     guard = (machine.units / data_disk.GUARD).read_text()
     assert volume_contents(machine.docker / "volumes") == {"db": "rows"} and machine.dockerd == "active"
-    assert broken == "daemon-reload" or "volumes" not in guard, "a reboot mounts no half of them"
+    assert broken == "daemon-reload" or "volumes" not in guard, "a reboot must not mount a partial copy"
 
     machine.fails = ""
     create_volume(machine.docker / "volumes", "new", "written since")

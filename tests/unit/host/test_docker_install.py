@@ -62,7 +62,7 @@ class InstallHost(FakeHost):
     def apt_get(self, *words: str) -> Response:
         if "install" not in words:
             return ""
-        assert self.mark.exists(), "a kill during the installation must be seen"
+        assert self.mark.exists(), "a kill during the installation must be detectable"
         self.on_install()
         self.installed = True
         return self.start()
@@ -150,7 +150,7 @@ def test_a_failed_engine_start_reports_the_reason(host: InstallHost) -> None:
     last = str(raised.value).splitlines()[-1]
     assert "swarm:docker.daemon" in last
     golden.check(last, "failed to start daemon: unknown log driver")
-    assert host.mark.exists(), "the next run has to see that it is not done"
+    assert host.mark.exists(), "the next run must detect the unfinished installation"
 
 
 def test_an_interrupted_installation_is_repeated(host: InstallHost) -> None:
@@ -182,7 +182,7 @@ def test_packages_left_half_installed_are_finished_first(host: InstallHost) -> N
     assert finishing < next(i for i, line in enumerate(order) if "install" in line.split())
     host.commands = []
     host.install()
-    assert not host.calls("dpkg"), "and else the package manager is not asked for it"
+    assert not host.calls("dpkg"), "dpkg runs only after an interrupted installation"
 
 
 def test_an_apt_error_is_reported(host: InstallHost) -> None:
@@ -242,7 +242,7 @@ def test_the_repository_is_added_only_if_the_image_has_none(running: InstallHost
     assert running.commands.count("repository") == 1
     running.madison, running.commands = TRIXIE, []
     step(running, "look", "29.9.0")
-    assert "repository" not in running.commands, "its own may be written otherwise, and apt takes no two"
+    assert "repository" not in running.commands, "the image's entry may differ, and apt refuses conflicting entries"
 
 
 @pytest.mark.parametrize(("owner", "written"), [("docker-ce", 1), ("docker.io", 0)])
@@ -293,7 +293,7 @@ def test_fetched_packages_are_installed_without_network_access(running: InstallH
     step(running, "install", "29.8.20", fetched=True)
     assert "repository" not in running.commands
     (line,) = running.calls("apt-get")
-    assert "docker-ce=5:29.8.20-1" in line and "--force-confold" in line, "a question would end it half-way"
+    assert "docker-ce=5:29.8.20-1" in line and "--force-confold" in line, "a prompt would abort the installation"
     assert "systemctl restart docker.service" in running.calls("systemctl")
     assert running.calls("apt-mark") and not running.mark.exists()
 

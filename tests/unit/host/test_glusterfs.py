@@ -211,7 +211,7 @@ def test_a_volume_is_created_once_the_peers_are_connected(pool: Pool) -> None:
     pool.run_action("apply")
     assert pool.log == ["create", "create", "create", "set", "start", "start"]
     assert pool.run_action("check") == []
-    assert pool.options["auth.allow"] == "10.0.12.30,10.0.12.40,10.0.12.41,10.0.12.42", "the nodes, and nobody else"
+    assert pool.options["auth.allow"] == "10.0.12.30,10.0.12.40,10.0.12.41,10.0.12.42", "only the nodes"
     assert (pool.options["cluster.quorum-type"], pool.options["cluster.server-quorum-type"]) == ("auto", "server")
     pool.log.clear()
     pool.run_action("apply")
@@ -229,7 +229,7 @@ def test_a_volume_that_only_some_servers_run_is_started_on_all(pool: Pool, monke
     assert pool.run_action("apply") == 3
     monkeypatch.setattr(gluster_volume, "CONNECT_TIMEOUT", 0.1)
     pool.offline, pool.started = 1, 2
-    assert pool.run_action("apply") == 2, "one that is down hears of it when it is back"
+    assert pool.run_action("apply") == 2, "an offline node gets the change when it returns"
 
 
 def test_a_mounted_volume_is_not_stopped_and_a_stopped_volume_is_not_recreated(

@@ -154,7 +154,7 @@ def test_the_credential_cache_is_cleared_only_when_the_directory_changes(node: F
     cache.parent.mkdir(parents=True)
     cache.touch()
     remote.main(apply_args(SSSD.replace("admins, ops", "admins")))
-    assert cache.exists(), "the directory may be away when the next one logs in"
+    assert cache.exists(), "the directory may be offline at the next login"
     remote.main(apply_args(SSSD.replace("dc=example,dc=org", "dc=example,dc=com")))
     assert not cache.exists()
 

@@ -91,7 +91,7 @@ class MountHost(FakeHost):
             assert not any(link.is_symlink() for link in links), "dockerd would be stopped as well"
             self.mounts.clear()
         elif verb == "start" and names == ("media.automount",):
-            assert not self.mounts, "systemd refuses one on top of a mount"
+            assert not self.mounts, "systemd refuses an automount on top of a mount"
             Path(self.path).mkdir(exist_ok=True)
             self.mounts["autofs"] = "systemd-1"
         elif verb == "start" and self.mount_error:
@@ -177,12 +177,12 @@ def test_a_source_with_spaces_shows_no_drift(node: MountHost) -> None:
 def test_an_offline_server_is_tolerated_and_a_refused_mount_is_an_error(node: MountHost) -> None:
     node.mount_error = "timeout"
     assert "access denied" in node.apply()
-    assert node.is_applied(), "whoever looks into the folder tries again"
+    assert node.is_applied(), "accessing the folder retries the mount"
     node.remove()
     node.mount_error = "exit-code"
     with golden.raises(SystemExit, "mount.nfs: access denied by server", "os.mounts"):
         node.apply()
-    assert node.mounts == {} and [*node.units.glob("media.*")] == [], "nothing of it stays"
+    assert node.mounts == {} and [*node.units.glob("media.*")] == [], "it is removed completely"
 
 
 def test_a_glusterfs_or_ceph_mount_failure_is_an_error_only_if_a_server_is_reachable(
@@ -203,7 +203,7 @@ def test_a_glusterfs_or_ceph_mount_failure_is_an_error_only_if_a_server_is_reach
         node.apply(**volume)
     assert probed == [("g1", 24007), ("g2", 24007), ("g3", 24007)]
     online.clear()
-    assert "access denied" in node.apply(**volume), "a node without its servers joins all the same"
+    assert "access denied" in node.apply(**volume), "a node joins even if its servers are offline"
     online.add("10.0.0.2")
     probed.clear()
     with pytest.raises(SystemExit):
@@ -237,7 +237,7 @@ def test_a_key_is_in_a_file_that_only_root_reads(node: MountHost) -> None:
     node.mount_error = "exit-code"
     with pytest.raises(SystemExit):
         node.apply(**fs, key="wrong")
-    assert file.read_text() == "two==", "as it was"
+    assert file.read_text() == "two==", "unchanged"
     assert "two==" not in repr(Mount(MEDIA, "/mnt/a", "ceph", key="two=="))
     node.remove()
     assert not node.keys.exists()
@@ -268,7 +268,7 @@ def test_a_manual_mount_is_adopted_only_if_its_source_matches(node: MountHost) -
     node.mounts["nfs4"] = MEDIA
     node.write_mountinfo()
     node.apply()
-    assert node.is_applied() and "start media.automount" not in node.log, "it is on demand after the next boot"
+    assert node.is_applied() and "start media.automount" not in node.log, "the automount starts at the next boot"
     (node.units / "media.mount").write_text("[Mount]\n")
     with golden.raises(SystemExit, "media.mount"):
         node.apply("nas:/other")
@@ -294,7 +294,7 @@ def test_remove_deletes_the_units_and_the_mount_point(node: MountHost) -> None:
     node.apply()
     node.remove()
     assert node.mounts == {} and [file for file in node.units.rglob("*") if file.is_file()] == []
-    assert not Path(node.path).exists(), "a container that wants the folder does not start"
+    assert not Path(node.path).exists(), "a container that needs the folder does not start"
     node.remove()
 
 

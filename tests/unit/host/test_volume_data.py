@@ -155,7 +155,7 @@ def test_a_partial_copy_is_not_placed_and_the_next_copy_starts_from_scratch(host
     assert not hosts.destination.exists()
     (hosts.staging / remote.DATA).mkdir(parents=True, exist_ok=True)
     (hosts.staging / remote.DATA / "left over").touch()
-    assert not hosts.place(), "it is not what the other node has"
+    assert not hosts.place(), "it differs from that of the other node"
     assert not hosts.destination.exists()
     hosts.copy()
     assert hosts.place()

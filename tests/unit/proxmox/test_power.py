@@ -31,7 +31,7 @@ class Api:
         return tuple(self._guests)
 
     def status(self, guest: Guest) -> Mapping[str, Any]:
-        assert guest.host != self._offline, "a request there costs its patience"
+        assert guest.host != self._offline, "a request to it would wait for the timeout"
         found = self._guests[guest]
         if found is None:
             raise ProxmoxError("no answer")
@@ -55,10 +55,10 @@ def listed(vm_id: int, status: str, name: str = "", host: str = "pve01") -> Gues
     ],
     ids=[
         "just started",
-        "just made",
-        "another's",
+        "just created",
+        "foreign",
         "silent",
-        "on a dead host that is still listed as it was",
+        "on an offline host with a stale status",
         "gone",
         "backed up",
     ],

@@ -224,13 +224,13 @@ def test_an_unfinished_vm_without_a_listed_name_is_found_by_its_id(proxmox: Prox
     creating["resource"]["inputs"] = {"vmId": 4100.0}
     assert machines.remove_unfinished(State(state(creating)), settings) == ["docker-app-1"]
     assert [step for step, _, _ in proxmox.done] == ["unlocked", "destroy"]
-    assert len(proxmox.read) == 1, "and no other is asked about"
+    assert len(proxmox.read) == 1, "no other is queried"
 
 
 @pytest.mark.parametrize(
     "description",
     ["", "a VM of somebody else", marked("another-claim")],
-    ids=["no description", "a stranger's", "a claim that state does not hold"],
+    ids=["no description", "foreign description", "a claim that state does not hold"],
 )
 def test_a_machine_without_a_claim_in_state_is_not_touched(
     proxmox: Proxmox, settings: Settings, description: str

@@ -155,7 +155,7 @@ def test_a_default_provider_is_not_counted_as_a_change(watcher: Watcher) -> None
 def test_a_replacement_is_reported_when_the_new_resource_is_created(watcher: Watcher) -> None:
     watcher.feed(*(done("same", "HostState", node) for node in NODES if node != "docker-app-2"))
     deleted, replacing, created = replaced("HostState", "docker-app-2")
-    assert watcher.feed(deleted, replacing) == [], "it was told before the machine was there"
+    assert watcher.feed(deleted, replacing) == [], "the report predates the machine"
     golden.check(watcher.feed(created), "machines", "docker-app-2", "rebuilt")
     watcher.feed(done("same", "Member", "docker-app-1"), done("same", "Member", "docker-app-3"))
     deleted, replacing, created = replaced("Member", "docker-app-2")
@@ -278,7 +278,7 @@ def test_known_proxmox_errors_get_a_hint(watcher: Watcher, answer: str, names: l
     assert len(more) == (names is not None)
     if names is not None:
         golden.check(more, *names)
-    assert len(watcher.feed(diagnostic("error", f"{text}, once more", urn="urn:x::app-2"))) == 1, "it is said once"
+    assert len(watcher.feed(diagnostic("error", f"{text}, once more", urn="urn:x::app-2"))) == 1, "it is reported once"
 
 
 @pytest.mark.parametrize("text", ["| fatal", "warning: x"])

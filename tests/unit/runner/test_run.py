@@ -69,7 +69,7 @@ def test_a_concurrent_run_is_refused(pulumi: FakePulumi, monkeypatch: pytest.Mon
             holder.kill()
     began = time.monotonic()
     with run._local_lock(folder, pulumi.stack):
-        assert time.monotonic() - began < 5, "a dead one holds nobody up"
+        assert time.monotonic() - began < 5, "an offline node causes no delay"
     assert folder.stat().st_mode & 0o777 == 0o700
 
 

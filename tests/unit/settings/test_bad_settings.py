@@ -69,7 +69,7 @@ LDAP_ROWS = [
         "access.ldap.password",
     ),
     row(
-        "a password that is no name, in the place of one",
+        "a password instead of a secret name",
         ldap(bind="cn=reader", password="hidden-value $1!"),
         "access.ldap.password",
         "secrets",
@@ -141,7 +141,7 @@ MOUNTS = [
     row("a source without a server", mounts({"source": "/a"}), "os.mounts[0].source"),
     row("a source with a user", mounts({"source": "me@nas:/a"}), "os.mounts[0].source", "nas:/export/media"),
     row("a source of two lines", mounts({"source": "nas:/a\nType=tmpfs"}), "os.mounts[0].source"),
-    row("a source that goes on", mounts({"source": "nas:/a\\"}), "os.mounts[0].source"),
+    row("a source with trailing text", mounts({"source": "nas:/a\\"}), "os.mounts[0].source"),
     row(
         "another network's file system",
         mounts({"type": "cifs"}),
@@ -276,14 +276,14 @@ MANAGERS = [
 ]
 
 POLICY = [
-    row("a level that there is not", {"policy": {"limits": "warn"}}, "policy.limits", "advise"),
+    row("an unknown level", {"policy": {"limits": "warn"}}, "policy.limits", "advise"),
     row(
         "an exception without a reason",
         {"policy": {"exceptions": [{"rule": "limits", "service": "shop_web"}]}},
         "policy.exceptions[0].reason",
     ),
     row(
-        "an exception to no rule",
+        "an exception to an unknown rule",
         {"policy": {"exceptions": [{"rule": "hostNetworks", "service": "shop_web", "reason": "counters"}]}},
         "policy.exceptions[0].rule",
         "hostNetwork",
@@ -292,7 +292,7 @@ POLICY = [
 
 LANES = [
     row(
-        "more workers out than there are",
+        "more workers offline than exist",
         {"rolling": {"maxUnavailable": 5}},
         "rolling.maxUnavailable",
         "5",
@@ -590,19 +590,19 @@ SIZES = [
     row("no CPU", {f"{APP1}/cpu": 0}, "nodes.docker-app-1.cpu", "0", "1", "1", "512"),
     row("negative CPU", {"pools/app/cpu": -4}, "pools.app.cpu", "-4"),
     row(
-        "a node's address for all",
+        "a node's address as virtual IP",
         {"cluster/virtualIp": {"address": "192.168.4.30"}},
         "cluster.virtualIp.address",
         "docker-app-1",
     ),
     row(
-        "an address for all that no manager can have",
+        "a virtual IP that no manager can have",
         {"cluster/virtualIp": {"address": "192.168.12.20"}},
         "cluster.virtualIp.address",
         "192.168.4.0/24",
     ),
     row(
-        "a port that is none",
+        "an invalid port",
         {"os/firewall": {"allow": [{"ports": [80, 70000]}]}},
         "os.firewall.allow[0].ports[1]",
         "70000",
@@ -616,7 +616,7 @@ SIZES = [
         "udp",
     ),
     row(
-        "a subnet with bits behind it",
+        "a subnet with host bits",
         {"os/firewall": {"ssh": ["192.168.4.7/24"]}},
         "os.firewall.ssh[0]",
         "192.168.4.0/24",
@@ -629,8 +629,8 @@ SIZES = [
     row("memory that is no whole MiB", {"pools/mgmt/memory": 0.3}, "pools.mgmt.memory", "0.3", "MiB"),
     row("memory with a strange unit", {"pools/mgmt/memory": "6T"}, "pools.mgmt.memory", '"6T"'),
     row("negative data disk", {f"{INFRA1}/data": -1}, "nodes.docker-infra-1.data", "-1"),
-    row("image size nothing", {"proxmox/image/size": 0}, "proxmox.image.size", "0"),
-    row("parallel nothing", {"proxmox/parallel": 0}, "proxmox.parallel", "0", "1", "16"),
+    row("image size zero", {"proxmox/image/size": 0}, "proxmox.image.size", "0"),
+    row("parallel zero", {"proxmox/parallel": 0}, "proxmox.parallel", "0", "1", "16"),
     row("VM id below 100", {f"{APP1}/id": 99}, "nodes.docker-app-1.id", "99", "100", "999999999"),
     row("VM id too high", {f"{APP1}/id": 1_000_000_000}, "nodes.docker-app-1.id", "1000000000"),
     row("generation 0", {f"{APP1}/generation": 0}, "nodes.docker-app-1.generation", "1"),
@@ -699,12 +699,12 @@ YAML_TRAPS = [
     row("deadline without a unit", {"deadlines": {"boot": 300}}, "deadlines.boot", "300", '"300s"'),
     row("boolean in quotes", {"proxmox/protect": "true"}, "proxmox.protect", '"true"'),
     row(
-        "a key with nothing behind it",
+        "a key without a value",
         {"pools/app/boot": None},
         "pools.app.boot",
         "null",
     ),
-    row("a node with nothing behind it", {"nodes/extra": None}, "nodes.extra", "host, id, ip"),
+    row("a node without a value", {"nodes/extra": None}, "nodes.extra", "host, id, ip"),
 ]
 
 NAMES = [
@@ -771,7 +771,7 @@ NAMES = [
         "availability", {"pools/app/availability": "off"}, "pools.app.availability", '"off"', "active", "pause", "drain"
     ),
     row(
-        "what to do about others",
+        "policy for undeclared nodes",
         {"cluster/undeclared": "kill"},
         "cluster.undeclared",
         '"kill"',
@@ -810,9 +810,9 @@ KEYS_AND_SHAPES = [
         {"overlays": {"a": {"subnet": "10.9.0.0/24", "gateway": "10.8.0.1"}}},
         "overlays.a.gateway",
     ),
-    row("a secret that is no text", {"secrets": {"a": 12345}}, "secrets.a", "{generate: 1}"),
+    row("a secret that is not a string", {"secrets": {"a": 12345}}, "secrets.a", "{generate: 1}"),
     row("an empty secret", {"secrets": {"a": ""}}, "secrets.a"),
-    row("a secret made no times", {"secrets": {"a": {"generate": 0}}}, "secrets.a.generate", "1"),
+    row("a secret with generation 0", {"secrets": {"a": {"generate": 0}}}, "secrets.a.generate", "1"),
     row(
         "a login without its secret",
         {"secrets": {"ghcr_token": "x"}, "registries": {"ghcr.io": {"username": "me", "password": "ghcr_tokn"}}},
@@ -832,7 +832,7 @@ KEYS_AND_SHAPES = [
         "stacks.a.after",
     ),
     row("two ways to name files", {"stacks": {"a": {"file": "a", "files": ["b"]}}}, "stacks.a.files"),
-    row("an env file that is none", {"stacks": {"a": {"envFile": 5}}}, "stacks.a.envFile"),
+    row("an invalid env file", {"stacks": {"a": {"envFile": 5}}}, "stacks.a.envFile"),
     row("a variable's name", {"stacks": {"a": {"env": {"A-B": "x"}}}}, "stacks.a.env.A-B"),
     row(
         "rotation of nothing",
@@ -899,7 +899,7 @@ URLS_AND_KEYS = [
     *(
         row(name, {"proxmox/image/url": url, **more}, "proxmox.image.url", *names, ".qcow2", ".raw", ".vmdk")
         for name, url, more, *names in (
-            ("image of no kind", "https://a/debian", {}, '"https://a/debian"'),
+            ("image of unknown type", "https://a/debian", {}, '"https://a/debian"'),
             ("image behind a query", "https://a/get?f=x.qcow2", {}),
             (
                 "image that says .img",
@@ -911,10 +911,10 @@ URLS_AND_KEYS = [
             ),
             ("image in an archive", "https://a/x.qcow2.xz", {"proxmox/image/format": "qcow2"}),
             ("image that is a whole machine", "https://a/x.ova", {}),
-            ("image for burning", "https://a/x.iso", {"proxmox/image/format": "raw"}),
+            ("ISO image", "https://a/x.iso", {"proxmox/image/format": "raw"}),
         )
     ),
-    row("image format of no kind", {"proxmox/image/format": "vhd"}, "proxmox.image.format", '"vhd"', "qcow2"),
+    row("unknown image format", {"proxmox/image/format": "vhd"}, "proxmox.image.format", '"vhd"', "qcow2"),
     row(
         "image format against the name",
         {"proxmox/image/format": "raw"},

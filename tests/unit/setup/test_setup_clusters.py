@@ -324,14 +324,14 @@ PROBLEMS: dict[str, tuple[Topology, list[Fault], dict[str, Any], bool, ExpectedO
         False,
         [("pve1", "20 GiB", "local", "5 GiB"), ("node",)],
     ),
-    "no storage of files": (
+    "no file storage": (
         Topology(ONE, storages(ONE, tank=ZFS)),
         [],
         {},
         False,
         [("pve1", "1 GiB"), "pvesm set local --disable 0"],
     ),
-    "no bridge of one name": (
+    "no common bridge": (
         Topology({"pve1": host(11), "pve2": host(12, iface="vmbr1")}, storages(TWO, local=LOCAL, local_lvm=LVM)),
         [],
         {},
@@ -359,7 +359,7 @@ PROBLEMS: dict[str, tuple[Topology, list[Fault], dict[str, Any], bool, ExpectedO
         False,
         [("192.168.1.0/29", "6", "workers")],
     ),
-    "another bridge than there is": (
+    "an unknown bridge": (
         Topology(THREE, LVM_THREE),
         [],
         {"bridge": "vmbr1"},

@@ -130,7 +130,7 @@ def test_the_rollback_timer_starts_before_the_trial_rules_are_loaded(system: Fak
     remote.main(TRY)
     timer, trial = system.commands[-2:]
     assert "--on-active=60" in timer and timer.endswith("load kept") and trial == "load trial"
-    assert not remote.RULES.exists(), "nothing is kept yet"
+    assert not remote.RULES.exists(), "nothing is saved yet"
 
 
 def test_rules_that_the_kernel_rejects_are_rolled_back(system: FakeHost) -> None:

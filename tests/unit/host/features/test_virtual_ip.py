@@ -30,7 +30,9 @@ def test_keepalived_uses_the_interface_that_has_the_node_address(node: FakeHost)
     remote.main(APPLY)
     text = remote.CONFIG.read_text()
     assert "interface ens19\n" in text and "unicast_src_ip 10.0.4.31\n" in text
-    assert "10.0.4.31\n    }" not in text and "        10.0.4.30\n        10.0.4.32\n    }" in text, "no peer of itself"
+    assert "10.0.4.31\n    }" not in text and "        10.0.4.30\n        10.0.4.32\n    }" in text, (
+        "a node is not its own peer"
+    )
     assert remote.main({**APPLY, "action": "check"}) == []
 
 

@@ -286,7 +286,7 @@ def test_a_failed_save_leaves_dockerd_running_or_reports_its_log(
         save_state(host, monkeypatch)
     assert host.state == ("failed" if failing_step == "start" else "active")
     assert host.guarded is (failing_step == "start" or failing_step == "guard"), (
-        "systemd goes on trying where we could not"
+        "systemd keeps retrying after the failure"
     )
 
 

@@ -77,13 +77,13 @@ class DaemonHost(FakeHost):
         }
 
     def restart(self, _unit: str) -> Response:
-        assert self.pending.exists(), "a kill between the two steps must be seen"
+        assert self.pending.exists(), "a kill between the two steps must be detectable"
         good = self.daemon.exists() and self.daemon.read_text() in self.starts_with
         self.state = "active" if good else "failed"
         return int(not good), "", ""
 
     def reload(self, _unit: str) -> Response:
-        assert self.pending.exists(), "a kill between the two steps must be seen"
+        assert self.pending.exists(), "a kill between the two steps must be detectable"
         self.reload_event = self.reloads
         if self.reloads:  # an omitted key keeps its value (moby daemon/reload.go)
             self.engine |= json.loads(self.daemon.read_text())

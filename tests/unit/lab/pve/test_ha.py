@@ -103,7 +103,7 @@ def test_a_vm_fails_over_to_another_host_and_fails_back(cluster: Cluster) -> Non
         assert (await api.call("POST", RULES, rule="home", **home)).status == 200
         await _fail_host(api, "pve02")
         assert await _runs_on(api, 4100) == "pve01"
-        assert await _runs_on(api, 4101) is None, "nobody else sees its disk"
+        assert await _runs_on(api, 4101) is None, "no other host can access its disk"
         api.pve.faults.clear_host_faults("pve02")
         api.pve.ha.on_hosts_up({"pve02"})
         assert await _runs_on(api, 4100) == "pve02"

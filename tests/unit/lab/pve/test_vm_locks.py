@@ -83,7 +83,7 @@ def test_a_stopped_vm_is_reported_as_running_during_a_backup(cluster: Cluster) -
         assert (current["status"], current["qmpstatus"]) == ("running", "prelaunch")
         assert (await api.call("DELETE", VM_PATH)).reason == "VM 4100 is running - destroy failed"
         assert await api.task("POST", f"{VM_PATH}/status/stop") == LOCKED
-        assert await api.task("POST", f"{VM_PATH}/status/start") == "OK", "it goes on by itself after the backup"
+        assert await api.task("POST", f"{VM_PATH}/status/start") == "OK", "it resumes automatically after the backup"
         assert api.machines.running(4100)
         assert (await api.get(f"{VM_PATH}/status/current"))["qmpstatus"] == "running"
 

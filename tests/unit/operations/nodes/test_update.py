@@ -59,7 +59,7 @@ def test_nodes_are_updated_one_at_a_time_with_the_leader_last(actions: list[str]
     update.update("prod", Path(), [*MANAGERS, "infra-1"], print, security=False, dry_run=False)
     order = ("infra-1", "app-2", "app-3", "app-1")
     steps = [step for name in order for step in (f"update {name}", f"reboot {name}")]
-    assert actions == ["copies infra-1", steps[0], "copies infra-1", *steps[1:]], "one alone keeps files for others"
+    assert actions == ["copies infra-1", steps[0], "copies infra-1", *steps[1:]], "only one node serves files"
 
 
 def test_update_stops_at_a_node_that_is_unreachable_after_its_reboot(actions: list[str]) -> None:

@@ -195,7 +195,7 @@ def test_recover_checks_both_the_old_and_the_new_address_of_a_manager(lost: Lost
     with pytest.raises(RecoveryRefused) as refused:
         lost.recover(yes=True)
     assert f"{FIRST} (192.168.4.99)" in str(refused.value) and f"{FIRST} (192.168.4.30)" in str(refused.value)
-    assert f"{THIRD} (" not in str(refused.value), "it answers where it was brought up"
+    assert f"{THIRD} (" not in str(refused.value), "it responds at its original address"
     lost.world[FIRST].online = True
     with golden.raises(RecoveryRefused, "docker-app-1", "192.168.4.30"):
         lost.recover(yes=True)

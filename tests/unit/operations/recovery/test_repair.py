@@ -53,7 +53,7 @@ class Proxmox:
         pass
 
     def destroy(self, guest: Guest, *, timeout: float) -> None:
-        assert not self._pulumi.command_lines("refresh"), "then nobody knows of it any more"
+        assert not self._pulumi.command_lines("refresh"), "no record of it remains"
         self.removed.append(guest.name)
 
 

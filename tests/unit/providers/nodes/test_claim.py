@@ -127,7 +127,7 @@ def test_a_removed_stack_tag_is_restored_and_other_tags_are_kept(proxmox: Proxmo
     assert PROVIDER.read("app-2", outputs).outs == outputs
 
 
-@pytest.mark.parametrize("description", ["nothing of ours", str(Marker("swarm", "prod", "app-2", "another-claim"))])
+@pytest.mark.parametrize("description", ["no marker", str(Marker("swarm", "prod", "app-2", "another-claim"))])
 def test_a_vm_id_used_by_another_guest_shows_as_drift_and_fails_the_update(proxmox: Proxmox, description: str) -> None:
     outputs = create_claim(proxmox)
     proxmox.guests[4101] = ("web", description)

@@ -136,7 +136,7 @@ def test_dockerd_waits_for_a_data_disk_at_the_first_boot_only(
     document: dict[str, Any], tmp_path: Path, serials: str, held: bool, status: int
 ) -> None:
     ((_, frequency, _, *command),) = (command for command in document["bootcmd"] if command[0] == "cloud-init-per")
-    assert frequency == "once", "a change of the network makes a new instance of a running node"
+    assert frequency == "once", "a network change would give a running node a new instance id"
     log = tmp_path / "log"
     for name, text in {"lsblk": f"printf '{serials}'", "systemctl": f'echo "$*" >{log}; exit {status}'}.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")

@@ -98,7 +98,7 @@ def test_a_power_cycle_waits_for_healing_only_on_a_gluster_server(
     monkeypatch.setattr(glusterfs, "wait_for_healing", lambda target, limit, _: waited.append((target.node, limit)))
     props = member()
     power_cycle.wait_until_free(props)
-    assert waited == [], "nobody else is asked"
+    assert waited == [], "no other is queried"
     SERVER.check({}, {**SERVER_PROPS, "node": props["node"]})
     power_cycle.wait_until_free(props)
     assert waited == [(props["node"], float(props["deadlines"]["drain"]))]

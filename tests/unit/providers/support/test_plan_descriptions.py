@@ -31,7 +31,7 @@ CASES = [
     ("promotion", refreshed(role="worker"), member(), ["promote"]),
     ("demotion", refreshed(), member(role="worker"), ["demote"]),
     ("drain", refreshed(), member(availability="drain"), ["drain"]),
-    ("back to work", refreshed(availability="drain"), member(), ["activate"]),
+    ("reactivation", refreshed(availability="drain"), member(), ["activate"]),
     (
         "power cycle",
         refreshed(),
@@ -45,7 +45,7 @@ CASES = [
         ["drain", "CPU", "activate"],
     ),
     (
-        "power cycle of a worker, for all there is",
+        "power cycle of a worker, with every reason",
         refreshed(role="worker"),
         member(
             role="worker",
@@ -66,7 +66,7 @@ CASES = [
         ["drain", "demote", "leave", "manager", str(Quorum(3, 2))],
     ),
     (
-        "a worker's rebuilding",
+        "worker rebuild",
         refreshed(role="worker"),
         member(role="worker", machine="4999"),
         ["drain", "leave", "worker"],
@@ -78,7 +78,7 @@ CASES = [
         ["left", "its engine is in no swarm"],
     ),
     (
-        "drift is restored, not told twice",
+        "drift is restored and reported once",
         refreshed(verdict="drifted", detail="availability pause, declared active", availability="pause"),
         member(),
         ["drifted", "availability pause, declared active"],
@@ -107,7 +107,7 @@ FIVE_MANAGERS = [*MANAGERS, manager(4), manager(5)]
 
 
 @pytest.mark.parametrize(
-    ("change", "away", "margin"),
+    ("change", "offline", "margin"),
     [
         (POWER_CYCLE, ["app-3"], Quorum(3, 1)),
         (REBUILD, ["app-3"], Quorum(3, 1)),
@@ -121,10 +121,10 @@ FIVE_MANAGERS = [*MANAGERS, manager(4), manager(5)]
         ),
     ],
 )
-def test_the_quorum_margin_counts_offline_managers(change: dict[str, Any], away: list[str], margin: Quorum) -> None:
-    blocking = away if margin.reachable <= margin.managers // 2 else []
-    description = describe(refreshed(), member(**change), away)
-    golden.check(description, str(margin), *blocking, without=set(away) - set(blocking))
+def test_the_quorum_margin_counts_offline_managers(change: dict[str, Any], offline: list[str], margin: Quorum) -> None:
+    blocking = offline if margin.reachable <= margin.managers // 2 else []
+    description = describe(refreshed(), member(**change), offline)
+    golden.check(description, str(margin), *blocking, without=set(offline) - set(blocking))
 
 
 def test_a_preview_counts_a_manager_as_offline_until_its_own_repair(

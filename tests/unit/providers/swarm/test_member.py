@@ -360,7 +360,7 @@ def test_a_vm_that_the_node_does_not_own_is_not_power_cycled(
     with golden.raises(ProxmoxError, *words):
         PROVIDER.update("app-2", outputs, member(hardware={"cpu": 8.0, "memory": 8.0}))
     assert api.cycled == []
-    assert domain.calls == [], "and nothing else is done"
+    assert domain.calls == [], "nothing else changes"
 
 
 def test_a_node_is_not_drained_while_its_vm_is_being_backed_up(

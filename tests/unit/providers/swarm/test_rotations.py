@@ -237,7 +237,7 @@ def test_rotating_or_disabling_autolock_keeps_the_previous_key(
     outputs = after_update(outputs, lock(enabled=True, generation=2.0))
     assert keys(outputs) == ("SWMKEY-1-second", "SWMKEY-1-first")
     outputs = after_update(outputs, lock(enabled=False, generation=2.0))
-    assert keys(outputs) == ("", "SWMKEY-1-second"), "a manager that is off now is still locked with it"
+    assert keys(outputs) == ("", "SWMKEY-1-second"), "an offline manager is still locked with this key"
     outputs = after_update(outputs, lock(enabled=True, generation=3.0))
     assert keys(outputs)[1] == "SWMKEY-1-second"
     assert refreshed(outputs) == outputs

@@ -123,7 +123,7 @@ def test_a_manually_removed_object_shows_in_the_preview_while_a_service_uses_it(
     assert (EXTERNAL.update("shop", read.outs or {}, fewer).outs or {})["missing"] == []
     for name in ("app-1", "app-2", "app-3"):
         world[name].online = False
-    assert EXTERNAL.read("shop", outs).outs == outs, "no answer is no news"
+    assert EXTERNAL.read("shop", outs).outs == outs, "a missing response changes nothing"
 
 
 def test_a_service_is_updated_in_place_after_its_network_is_recreated_manually(swarm: FakeSwarm, world: World) -> None:

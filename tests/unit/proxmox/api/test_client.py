@@ -303,7 +303,7 @@ def test_under_ha_a_machine_is_started_only_once_it_is_off(api: Api, proxmox: Cl
     proxmox.power_cycle(VM, timeout=300)
     calls = [call for call, _ in api.requests_sent if call == CURRENT or call.startswith("POST")]
     assert calls[calls.index(f"POST {BASE}/status/shutdown") :][:5] == [f"POST {BASE}/status/shutdown", *[CURRENT] * 4]
-    assert calls[-5:] == [f"POST {BASE}/status/start", *[CURRENT] * 4], "and it is seen running in the end"
+    assert calls[-5:] == [f"POST {BASE}/status/start", *[CURRENT] * 4], "it is finally reported as running"
 
 
 def test_a_vm_whose_power_state_does_not_change_is_reported(api: Api, proxmox: Client) -> None:

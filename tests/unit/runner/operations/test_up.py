@@ -210,7 +210,7 @@ def test_state_is_refreshed_first_and_keys_are_pinned_and_nodes_printed_last(
     golden.check(messages[1])
     assert "192.168.4.30" in (tmp_path / ".ssh" / "known_hosts").read_text()
     assert capsys.readouterr().out == "the table\n"
-    assert not list(tmp_path.glob("**/session")), "nobody has to be ended by the next run"
+    assert not list(tmp_path.glob("**/session")), "the next run has no process to stop"
 
 
 def test_host_keys_of_booted_nodes_are_pinned_after_a_failure(pulumi: FakePulumi, tmp_path: Path) -> None:
@@ -261,7 +261,7 @@ def test_a_missing_stack_is_created_in_the_project_folder(pulumi: FakePulumi) ->
     pulumi._file.unlink()
     module.up(pulumi.stack, print)
     (init_call,) = [call for call in pulumi.calls if call["words"][:2] == ["stack", "init"]]
-    assert init_call["cwd"] == str(pulumi.project), "where its file is: the salt goes there"
+    assert init_call["cwd"] == str(pulumi.project), "the salt is written to the stack's file"
     assert [line.split()[0] for line in pulumi.command_lines()] == ["up"]
 
 

@@ -115,7 +115,7 @@ def test_pending_operations_on_the_host_are_forgotten(state: Json) -> None:
     assert resources_on(State(state), "pve02").nodes["infra-9"] == 4209
     forget(State(state), "pve02")
     assert state["pending_operations"] == [other]
-    assert "Claim" not in kinds(state, "infra-9"), "whoever has its id is asked anew"
+    assert "Claim" not in kinds(state, "infra-9"), "the holder of its id is queried again"
 
 
 def test_the_state_has_the_ids_role_and_ssh_target_of_each_member(state: Json) -> None:

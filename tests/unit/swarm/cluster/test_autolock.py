@@ -41,7 +41,7 @@ def test_enabling_and_disabling_autolock_keeps_the_rest_of_the_spec(world: World
     key = apply(world, swarm)
     assert key == swarm.unlock_key != ""
     assert swarm.spec == {**INITIAL_SPEC, "EncryptionConfig": {"AutoLockManagers": True}}
-    assert apply(world, swarm) == key, "again changes nothing"
+    assert apply(world, swarm) == key, "a second run changes nothing"
     assert apply(world, swarm, enabled=False) == ""
     assert swarm.spec == {**INITIAL_SPEC, "EncryptionConfig": {"AutoLockManagers": False}}
 
@@ -117,7 +117,7 @@ def test_all_managers_are_unlocked_after_a_cold_start(world: World, swarm: FakeS
     assert view.verdict == "locked"
     assert sorted(unlock(world, swarm, key)) == list(MANAGERS)
     assert states(world) == ["active"] * 3 and world.quorate(swarm)
-    assert unlock(world, swarm, key) == [], "again there is nothing to do"
+    assert unlock(world, swarm, key) == [], "a second run has nothing to do"
 
 
 def test_unlock_uses_stored_keys_or_the_key_from_other_managers(world: World, swarm: FakeSwarm) -> None:

@@ -265,7 +265,7 @@ def test_a_pending_join_is_cancelled_and_the_next_join_succeeds(world: World) ->
     original_engine = world.engine
     stays_pending(world, swarm)
     assert_fails_in_time(world, swarm, "join a worker")
-    assert world["new"].state == "inactive", "it does not go on trying with a token that may be rotated meanwhile"
+    assert world["new"].state == "inactive", "it stops retrying, because the token may be rotated"
     world.engine = original_engine
     OPERATIONS["join a worker"][0](world, swarm)
     assert [n.hostname for n in swarm.nodes.values()].count("new") == 1

@@ -107,7 +107,7 @@ def test_only_retryable_errors_are_retried(world: World) -> None:
         with pytest.raises(EngineError, match=text[:20]):
             retry_until(lambda s=status, t=text: fails(s, t), Deadline.after(600, world.clock))
         assert least <= len(tries) <= most
-    assert 85 < world.now - tries[0] < 95, "a leader is waited for a minute and a half"
+    assert 85 < world.now - tries[0] < 95, "the wait for a leader lasts 90 seconds"
 
 
 def test_the_cluster_lock_is_reentrant_and_excludes_other_threads() -> None:

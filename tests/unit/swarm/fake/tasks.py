@@ -26,7 +26,7 @@ MONITOR_PERIOD = 5.0
 FAILURES = {
     "missing": ("rejected", "No such image: {image}"),
     "unknown": ("rejected", "manifest for {image} not found: manifest unknown: manifest unknown"),
-    "out of reach": (
+    "unreachable": (
         "rejected",
         'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io: no such host',
     ),

@@ -54,7 +54,7 @@ def test_the_leader_stays_stopped_until_a_new_leader_is_elected(world: World) ->
     assert world.node_of(world["a"]).spec["Availability"] == "active"
 
 
-@pytest.mark.parametrize("reason", ["nobody is elected", "what is done there fails"])
+@pytest.mark.parametrize("reason", ["no leader is elected", "the operation fails"])
 def test_the_leader_is_started_again_after_a_failure(world: World, reason: str) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
     world.leader = "a"
@@ -62,11 +62,11 @@ def test_the_leader_is_started_again_after_a_failure(world: World, reason: str) 
     def action() -> None:
         raise SwarmError("restarting", target="a", cause="broken")
 
-    if reason == "nobody is elected":
+    if reason == "no leader is elected":
         world.on_call = lambda *_: setattr(world, "leader", "" if not world["a"].engine_up else "a")
     with pytest.raises(SwarmError) as failed:
         run_maintenance(world, swarm.id, "a", action)
-    assert (failed.value.cause == "broken") is (reason != "nobody is elected")
+    assert (failed.value.cause == "broken") is (reason != "no leader is elected")
     golden.check(failed.value, "a")
     assert world["a"].engine_up
     assert world.node_of(world["a"]).spec["Availability"] == "active"

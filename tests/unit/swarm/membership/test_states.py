@@ -224,7 +224,7 @@ def test_observe_gives_the_verdict_and_changes_nothing(scenario: Scenario, case:
     assert (scenario.others(), scenario.own()) == before
     assert {name for _, name, _ in scenario.world.calls} <= {"info", "nodes", "node", "swarm_inspect"}
     if case.verdict in ("unreachable", "left", "rebuilt", "removed", "foreign", "locked"):
-        assert state.role == scenario.last.role, "what was last known is kept"
+        assert state.role == scenario.last.role, "the last known value is kept"
 
 
 @pytest.mark.parametrize("operation", ["reconcile", "converge"])
@@ -260,13 +260,13 @@ def test_reconcile_produces_the_declared_member_or_changes_nothing(
     machine = scenario.world[scenario.name]
     assert (state.verdict, state.role, state.availability, state.labels) == ("ok", scenario.spec.role, "active", LABELS)
     assert [n.id for n in scenario.own()] == [state.node_id] == [machine.certificate[1]], (
-        "no ghost is left at its address"
+        "no stale node remains at its address"
     )
     node = scenario.swarm.nodes[state.node_id]
     assert (node.spec["Role"], node.spec["Availability"]) == (scenario.spec.role, "active")
     assert node.spec["Labels"] == {**LABELS, "proxmox-swarm.node": scenario.spec.target.node}
     assert node.in_raft is (scenario.spec.role == "manager")
-    assert sum(n.in_raft for n in scenario.swarm.nodes.values()) == 3, "raft holds no phantom"
+    assert sum(n.in_raft for n in scenario.swarm.nodes.values()) == 3, "Raft has no stale member"
     assert scenario.others() == others
     rejoins = case.rejoins or demoted
     assert (state.node_id != scenario.last.node_id) is rejoins
@@ -304,7 +304,7 @@ def test_remove_deletes_the_node_and_keeps_the_others(scenario: Scenario, case: 
     assert scenario.others() == others
     machine = scenario.world[scenario.name]
     if case.verdict == "foreign":
-        assert machine.state == "active", "its other membership is not ours to end"
+        assert machine.state == "active", "it must stay in the other swarm"
     elif case.verdict != "unreachable":
         assert machine.state == "inactive"
     assert {k: s.nodes for k, s in scenario.world.swarms.items() if k != scenario.swarm.id} == other_swarms
@@ -578,7 +578,7 @@ def test_a_duplicate_worker_identity_is_distinguished_from_a_manual_rejoin(world
     again = lifecycle.reconcile(
         Swarm(world.targets("a"), swarm.id, world), spec, observed, join_timeout=60, role_timeout=60
     )
-    assert again.node_id == rejoined_id, "adopted: it is a member, and nobody else's"
+    assert again.node_id == rejoined_id, "the adopted node is a member of this swarm"
 
 
 def test_a_manual_rejoin_within_the_heartbeat_timeout_is_drift_and_not_an_identity_conflict(world: World) -> None:

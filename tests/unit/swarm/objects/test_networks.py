@@ -86,7 +86,7 @@ def test_invalid_network_fields_are_refused() -> None:
 
 def test_a_created_network_matches_its_declaration(cluster: NetworkCluster) -> None:
     plain = cluster.make()
-    assert cluster.make() == plain, "it is there"
+    assert cluster.make() == plain, "it exists"
     full = cluster.make("full", **FULL)
     live = cluster.swarm.objects["networks"][full]
     assert live["Options"]["encrypted"] == ""
@@ -115,7 +115,7 @@ def test_observe_detects_a_removed_or_manually_changed_network(cluster: NetworkC
     assert networks.observe(cluster.handle, "web", declared) == ("", declared)
     manual_id = cluster.engine.make("networks", {"Name": "web", "Driver": "overlay", "Ingress": False})
     observed = networks.observe(cluster.handle, "web", declared)
-    assert observed == (manual_id, {**declared, "mtu": 0}), "labels, which can only be given at the start, are no drift"
+    assert observed == (manual_id, {**declared, "mtu": 0}), "labels can only be set at creation, so they are not drift"
     for manager in "abc":
         cluster.world[manager].online = False
     assert networks.observe(cluster.handle, "web", declared) is None
@@ -165,7 +165,7 @@ def test_removal_waits_for_stopping_tasks_and_names_attached_services(cluster: N
     start_time = cluster.world.now
     with golden.raises(SwarmError, "web", "a", "10.0.0.1", "shop"):
         cluster.remove(network_id)
-    assert cluster.world.now - start_time < 5, "a service does not go by itself"
+    assert cluster.world.now - start_time < 5, "a service is not removed automatically"
 
     del cluster.swarm.services[service["ID"]]
     (task,) = cluster.world.node_of(cluster.world["d"]).tasks  # type: ignore[union-attr]

@@ -80,7 +80,7 @@ def test_an_online_manager_is_demoted_after_a_retiring_offline_manager(world: Wo
     world["c"].online = False
     assert demote(world, swarm, "b", "b", "c").role == "worker"
     assert raft(swarm) == {"a"}
-    assert node(world, swarm, "c").spec["Role"] == "worker", "its own turn is still to come"
+    assert node(world, swarm, "c").spec["Role"] == "worker", "it is updated later"
 
 
 def restart(world: World, swarm: FakeSwarm, name: str, *leaving: str) -> None:

@@ -175,7 +175,7 @@ class QuorumMachine(RuleBasedStateMachine):
             maintenance.with_node_drained, self.spec(name).target, action,
             drain_timeout=5, back_timeout=20,
         )  # fmt: skip
-        assert all(during), "decisions go on while a manager is out"
+        assert all(during), "the swarm keeps its quorum while a manager is offline"
 
     @precondition(lambda self: hasattr(self, "swarm"))
     @invariant()

@@ -196,14 +196,14 @@ def test_a_missing_image_fails_early_with_the_registry_error(world: World, deplo
     assert "\n" not in error.cause, "no container ran, so there is no output"
 
 
-@pytest.mark.parametrize("why", ["unknown", "out of reach"])
+@pytest.mark.parametrize("why", ["unknown", "unreachable"])
 def test_the_registry_is_not_quoted_if_the_engine_explains_the_pull_failure(
     world: World, deployer: Deployer, why: str
 ) -> None:
     world.images = {"nowhere:1": why}
     with pytest.raises(ServiceNotConverged, match="rejected on") as raised:
         deployer(declared("nowhere:1"), timeout=300)
-    assert "errors: denied" not in raised.value.cause, "the engine has said it already"
+    assert "errors: denied" not in raised.value.cause, "the engine has already reported it"
     assert golden.mentions(raised.value.cause, "nowhere:1")
     golden.check(raised.value.hint)
 
@@ -307,7 +307,7 @@ def test_an_update_does_not_wait_for_a_task_on_a_node_that_is_lost(
     assert deployer(changed).healthy
     assert lost and world.now - start_time < 30
     assert deployer.observe().fields == changed
-    assert refused or deployer.live()["PreviousSpec"] == before, "what a rollback goes back to"
+    assert refused or deployer.live()["PreviousSpec"] == before, "a rollback needs this version"
 
 
 @pytest.mark.parametrize("event", ["election", "off"])

@@ -50,7 +50,7 @@ def test_every_task_gets_the_current_digest_of_the_tag(world: World, swarm: Fake
     golden.check(status.progress, "3 of 3")
     tasks = [task for node in swarm.nodes.values() for task in node.tasks if task["DesiredState"] == "running"]
     assert {task["Spec"]["ContainerSpec"]["Image"] for task in tasks} == {found.image}
-    assert service["PreviousSpec"] == before, "what a rollback goes back to"
+    assert service["PreviousSpec"] == before, "a rollback needs this version"
     assert ("distribution", (TAG, "login")) in [(name, detail) for _, name, detail in world.calls]
     assert swarm.objects["logins"] == {service["ID"]: "login"}
 
