@@ -11,7 +11,7 @@ import yaml
 from proxmox_swarm.settings import load, read_stack_file
 from tests.chaos import quorum, rounds
 from tests.chaos.__main__ import run
-from tests.chaos.declaration import BASE, Declaration
+from tests.chaos.declaration import BASE, ROOT
 from tests.chaos.rounds import Outcome, Round
 from tests.lab.lab import test_chaos
 from tests.lab.support import stack_file
@@ -73,7 +73,12 @@ def test_every_generated_declaration_loads_as_valid_settings(
 
 
 def test_the_base_is_the_stack_of_the_repository() -> None:
-    assert Declaration(BASE.nodes).settings()["nodes"].keys() == BASE.nodes.keys()
+    written = yaml.safe_load((ROOT / "Pulumi.lab.yaml").read_text())["config"]["swarm:nodes"]
+    generated = BASE.settings()["nodes"]
+    for key in ("host", "id", "ip"):
+        assert {name: node[key] for name, node in generated.items()} == {
+            name: node[key] for name, node in written.items()
+        }
     assert (len(BASE.managers), len(BASE.workers)) == (3, 4) and BASE.has_valid_managers()
 
 

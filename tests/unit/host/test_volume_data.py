@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -121,18 +122,20 @@ def test_any_change_of_content_or_metadata_changes_the_checksum(hosts: HostPair,
     file = hosts.data / "file"
     times = file.stat()
     if change == "content":
+        metadata = SSH_DATA.measure(hosts.source).sha256
         with file.open("r+b") as opened:
             opened.seek(2_500_000)
             opened.write(b"other")
         os.utime(file, ns=(times.st_atime_ns, times.st_mtime_ns))
-        assert SSH_DATA.measure(hosts.source).sha256 != before.sha256, "of names alone, not of contents"
+        assert SSH_DATA.measure(hosts.source).sha256 == metadata, "only the content differs"
     elif change == "mode":
         file.chmod(0o600)
     elif change == "link":
-        content = file.read_bytes()
+        # Replace a hard link with an identical copy, and change nothing else.
+        folder = hosts.data.stat()
         file.unlink()
-        file.write_bytes(content)
-        os.utime(file, ns=(times.st_atime_ns, times.st_mtime_ns))
+        shutil.copy2(hosts.data / "folder" / "same", file)
+        os.utime(hosts.data, ns=(folder.st_atime_ns, folder.st_mtime_ns))
     elif change == "time":
         os.utime(file)
     elif change == "attribute":

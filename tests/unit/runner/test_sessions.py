@@ -133,8 +133,12 @@ def test_an_incomplete_record_is_removed(record: Path, text: str) -> None:
     assert not record.exists()
 
 
-def test_end_session_accepts_a_missing_record(record: Path) -> None:
+def test_end_session_accepts_a_missing_record(start: Start, record: Path) -> None:
+    leader = start(TWO_CHILDREN)
+    wait_for(lambda: len(running_pids(leader.pid)) == 3)
     end_session(record)
+    assert len(running_pids(leader.pid)) == 3
+    assert not record.exists()
 
 
 def test_a_process_that_cannot_be_stopped_is_reported(

@@ -74,7 +74,7 @@ def test_import_writes_the_file_and_names_passwords_without_their_values(swarm: 
     golden.check(output, "shop", "1", "stacks/shop/compose.yaml", "swarm:stacks:\n    shop: {}")
     assert "secret set DB_PASSWORD --env shop --stack prod" in output
     assert "hunter2" not in output
-    assert "anew" not in output
+    assert output.count("shop_web") == 1, "the password is the only note about the service"
 
 
 def test_import_overwrites_a_file_only_on_request(swarm: Swarm) -> None:

@@ -47,11 +47,6 @@ class Domain:
         return call
 
 
-@pytest.fixture(autouse=True)
-def nothing_declared(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A run's declarations are stored per process, which here is the test process."""
-
-
 MARKER = str(Marker("swarm", "prod", "app-2", "c0ffee"))
 
 

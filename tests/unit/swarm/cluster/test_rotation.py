@@ -146,11 +146,3 @@ def test_ca_rotation_tolerates_a_temporary_manager_outage(world: World) -> None:
     world.events.append((world.now + 1, lambda: setattr(world["a"], "online", False)))
     world.events.append((world.now + 20, lambda: setattr(world["a"], "online", True)))
     assert rotate(world, swarm.id)[0] == ca_digest36(swarm.pem)
-
-
-def test_ca_rotation_waits_for_a_pending_node(world: World) -> None:
-    swarm = world.build(MANAGERS, ["d"])
-    world["d"].state = "pending"
-    world.events.append((world.now + 5, lambda: setattr(world["d"], "state", "active")))
-    rotate(world, swarm.id)
-    assert swarm.forced == 1

@@ -83,8 +83,10 @@ def test_ca_rotation_waits_for_the_first_heartbeat_after_a_leader_change(
 ) -> None:
     delay_heartbeat(100)
     managers = world.targets("a", "b", "c")
+    early: list[int] = []
+    world.events.append((world.now + 99, lambda: early.append(swarm.forced)))
     rotation.rotate_ca(Swarm(managers, swarm.id, world), timeout=300, report=lambda *_: None)
-    assert swarm.forced == 1
+    assert early == [0] and swarm.forced == 1
 
 
 def test_a_recovery_waits_for_the_workers(

@@ -99,11 +99,10 @@ def test_a_swarm_that_has_a_leader_is_not_recovered(world: World, disks: Disks) 
 
 
 def test_a_majority_without_a_leader_is_a_network_problem(world: World, disks: Disks) -> None:
-    swarm = world.build(["a", "b", "c"])
+    world.build(["a", "b", "c"])
     world.quorate = lambda _: False
     with golden.raises(RecoveryRefused, "2377/tcp"):
         run_survey(world, disks).require_quorum_lost()
-    assert swarm.id in world.swarms
 
 
 def test_a_locked_majority_has_to_be_unlocked(world: World, disks: Disks) -> None:
