@@ -334,7 +334,7 @@ def defaults(monkeypatch: pytest.MonkeyPatch) -> None:
             policy.setdefault("MaxAttempts", 0)
         return spec
 
-    monkeypatch.setattr(FakeEngine, "_kept_spec", completed)
+    monkeypatch.setattr(FakeEngine, "_stored_spec", completed)
 
 
 @pytest.mark.usefixtures("defaults")
