@@ -262,3 +262,37 @@ def test_setup_creates_a_backend_for_a_hosts_only_stack_without_proxmox(ssh_host
 def test_a_malformed_address_is_refused(text):
     with pytest.raises(CommandError):
         Address.parse(text)
+
+
+def test_an_ssh_alias_supplies_the_name_and_the_login(ssh_hosts):
+    ssh_hosts.host("a")
+    port = ssh_hosts.servers["a"].port
+    (Path.home() / ".ssh/config").write_text(f"Host pi1\n HostName a.test\n Port {port}\nHost *\n User pi\n")
+    assert ssh_hosts.add("pi1", "--accept-new").exit_code == 0
+    node = read_settings(Path.cwd(), "prod").hosts["pi1"]
+    assert (node.address, node.port, node.user) == ("a.test", port, "pi")
+    assert Address.parse("db=root@pi1:23") == Address("a.test", 23, "root", name="db")
+    assert Address.parse("b.test") == Address("b.test"), "a plain address keeps the user root"
+
+
+@pytest.mark.parametrize(("line", "named"), [("ProxyJump gate.test", "PROXMOX_SWARM_SSH_JUMP"), ("Typo 1", "typo")])
+def test_an_alias_with_a_proxy_or_an_invalid_config_is_refused(ssh_hosts, line, named):
+    (Path.home() / ".ssh/config").write_text(f"Host pi1\n HostName a.test\n {line}\n")
+    with pytest.raises(CommandError, match=named):
+        Address.parse("pi1")
+
+
+def test_the_advised_command_replaces_a_reinstalled_hosts_key_only_with_its_fingerprint(ssh_hosts):
+    address, _ = ssh_hosts.host("a"), ssh_hosts.host("b")
+    ssh_hosts.add(address, "--accept-new")
+    expected = FILE.read_text()
+    FILE.write_text(expected.replace(ssh_hosts.key("a"), ssh_hosts.key("b")))
+    advised = str(ssh_hosts.add(address, "--accept-new").exception).split("`")[1].partition("hosts add")[2].split()
+    assert isinstance(ssh_hosts.add(*advised, "--accept-new").exception, KeysNotConfirmed)
+    assert ssh_hosts.add(*advised, "--fingerprint", ssh_hosts.fingerprint("a")).exit_code == 0
+    assert yaml.safe_load(FILE.read_text()) == yaml.safe_load(expected)
+
+
+def test_only_the_second_host_with_a_host_name_is_asked_to_change_it(ssh_hosts):
+    output = ssh_hosts.add(ssh_hosts.host("a", "pi"), ssh_hosts.host("b", "pi"), "--accept-new").output
+    assert output.count("set-hostname") == output.count("set-hostname pi-2") == 1
