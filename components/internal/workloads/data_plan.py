@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -26,6 +25,7 @@ from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.drift import live_fields
 from proxmox_swarm.swarm.services.home_choice import Choice
 from proxmox_swarm.swarm.services.labels import has_external_replicas
+from proxmox_swarm.swarm.services.next_spec import rename_references
 from proxmox_swarm.swarm.services.placement import may_run
 
 #: The ``data`` input of each service, by name.
@@ -141,20 +141,20 @@ class DataPlan:
 
         A secret's version depends on a key that is not known yet, so the live version is assumed if there is one.
         """
-        raw, assumed = copy.deepcopy(spec.raw), False
-        container = raw.get("TaskTemplate", {}).get("ContainerSpec", {})
         configs = {name: content for stack in self.stacks for name, content in stack.configs.items()}
-        for used in container.get("Configs") or ():
-            if content := configs.get(used["ConfigName"]):
-                version = versioned_names.config_version(content.data, content.templating or "")
-                used["ConfigName"] = versioned_names.engine_name(used["ConfigName"], version)
         secrets = {*self.secrets, *(name for stack in self.stacks for name in stack.secrets)}
-        mounted = {one.name.rpartition("-")[0] + "-": one.name for one in live.template.references}
-        for used in container.get("Secrets") or ():
-            if used["SecretName"] in secrets:
-                prefix = versioned_names.engine_name(used["SecretName"], "")
-                used["SecretName"], assumed = mounted.get(prefix, prefix), True
-        return ServiceSpec(raw), assumed
+        mounted = {
+            one.name.rpartition("-")[0] + "-": one.name for one in live.template.references if one.kind == "secret"
+        }
+        names: dict[tuple[str, str], str] = {}
+        for kind, name, *_ in spec.template.references:
+            if kind == "config" and (content := configs.get(name)):
+                version = versioned_names.config_version(content.data, content.templating or "")
+                names[kind, name] = versioned_names.engine_name(name, version)
+            elif kind == "secret" and name in secrets:
+                prefix = versioned_names.engine_name(name, "")
+                names[kind, name] = mounted.get(prefix, prefix)
+        return rename_references(spec, names), any(kind == "secret" for kind, _ in names)
 
     def _from_state(self) -> Survey:
         """Return the homes and the services that they hold, as the state has them."""

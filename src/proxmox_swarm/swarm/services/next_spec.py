@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from collections.abc import Mapping
 
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
@@ -29,6 +30,16 @@ def resolve_references(engine: EngineApi, spec: ServiceSpec) -> ServiceSpec:
                     hint=f"Declare it, or create it on a manager from a file: `docker {key.lower()} create {name} FILE`.",
                 ) from error
     return ServiceSpec(resolved)
+
+
+def rename_references(spec: ServiceSpec, names: Mapping[tuple[str, str], str]) -> ServiceSpec:
+    """Return the spec with other names for some secrets and configs. ``names`` is keyed by kind and present name."""
+    renamed = copy.deepcopy(spec.raw)
+    for key in ("Secret", "Config"):
+        for reference in _container(renamed).get(f"{key}s") or ():
+            name = reference[f"{key}Name"]
+            reference[f"{key}Name"] = names.get((key.lower(), name), name)
+    return ServiceSpec(renamed)
 
 
 def merge_live(spec: ServiceSpec, live: ServiceSpec) -> ServiceSpec:
