@@ -699,7 +699,7 @@ YAML_TRAPS = [
     row("deadline without a unit", {"deadlines": {"boot": 300}}, "deadlines.boot", "300", '"300s"'),
     row("boolean in quotes", {"proxmox/protect": "true"}, "proxmox.protect", '"true"'),
     row(
-        "a key without a value",
+        "a key left blank",
         {"pools/app/boot": None},
         "pools.app.boot",
         "null",
@@ -810,7 +810,7 @@ KEYS_AND_SHAPES = [
         {"overlays": {"a": {"subnet": "10.9.0.0/24", "gateway": "10.8.0.1"}}},
         "overlays.a.gateway",
     ),
-    row("a secret that is not a string", {"secrets": {"a": 12345}}, "secrets.a", "{generate: 1}"),
+    row("a numeric secret", {"secrets": {"a": 12345}}, "secrets.a", "{generate: 1}"),
     row("an empty secret", {"secrets": {"a": ""}}, "secrets.a"),
     row("a secret with generation 0", {"secrets": {"a": {"generate": 0}}}, "secrets.a.generate", "1"),
     row(
