@@ -59,8 +59,10 @@ test: $(READY)
 	@$(SUDO) $(PYTEST) $(PARALLEL) $(LABS) --about "$(WHAT)" $(if $(findstring vms,$(WHAT)),,-m "not vms") tests/unit tests/contract tests/lab || \
 	  { status=$$?; [ $$status != 5 ] || echo "make test: no test has '$(WHAT)' in its path or name" >&2; exit $$status; }
 else
-test: test-quick ## Run lint, unit and contract tests, and two end-to-end tests in the lab (needs root; WHAT="rolling update": only the tests on that topic)
-	@$(SUDO) $(PYTEST) $(PARALLEL) 2 --verbose --fail-on-skip -m end_to_end tests/lab/journeys tests/contract
+test: lint ## Run lint, unit and contract tests, and two end-to-end tests in the lab (needs root; WHAT="rolling update": only the tests on that topic)
+	@$(SUDO) $(BIN)/proxmox-swarm prepare
+# The two labs start first, and the other tests run while the labs wait.
+	@$(SUDO) $(PYTEST) $(PARALLEL) $$(($$(nproc) + 2)) --fail-on-skip -m "not slow" tests/lab/journeys tests/contract tests/unit
 endif
 
 test-quick: lint ## Run lint, unit tests and the quick contract tests, without a lab
