@@ -71,6 +71,7 @@ def test_wire_values_plans_use_the_same_placeholder() -> None:
 
 def test_all_config_every_method_needs_a_key() -> None:
     methods = dict(inspect.getmembers(pulumi.Config, inspect.isfunction))
+    methods.pop("__annotate_func__", None)  # Python 3.14 adds it
     assert [name for name, method in methods.items() if "key" not in inspect.signature(method).parameters] == [
         "__init__"
     ]

@@ -74,6 +74,9 @@ def differences(old: Any, new: Any, path: str = "") -> Iterator[str]:
     """Yield each changed value with its path. A value that is unknown on either side is skipped."""
     if UNKNOWN in (old, new) or old == new:
         return
+    # The first characters are the pickle protocol, which is newer from Python 3.14 on. No provider compares this input.
+    if path.endswith("__provider") and old and new and old[4:] == new[4:]:
+        return
     if isinstance(old, Mapping) and isinstance(new, Mapping):
         for key in sorted({*old, *new}):
             yield from differences(old.get(key), new.get(key), f"{path}.{key}" if path else key)

@@ -93,9 +93,10 @@ def _defined_in(module):
 
 def _parameters(value):
     try:
-        return {"**" if p.kind is p.VAR_KEYWORD else p.name for p in inspect.signature(value).parameters.values()}
+        parameters = inspect.signature(value).parameters.values()
     except (TypeError, ValueError):
         return set()
+    return {"**" if p.kind is p.VAR_KEYWORD else p.name for p in parameters if p.kind is not p.VAR_POSITIONAL}
 
 
 def _members(value):
