@@ -9,7 +9,7 @@ from typing import Any
 from proxmox_swarm.common import manual
 
 #: Commands that delete or overwrite something. People run a suggestion without reading it.
-_DESTRUCTIVE = {"destroy", "down", "forget-host", "recover"}
+_DESTRUCTIVE = {"destroy", "down", "forget-host", "recover", "restore"}
 #: Our command, and the words that other tools use for it.
 EQUIVALENTS = {
     "stacks status": ("ps", "ls", "list", "service", "services", "details", "stacks ps", "stacks ls", "stacks list"),
@@ -20,6 +20,7 @@ EQUIVALENTS = {
     "deploy": ("build", "redeploy", "stacks deploy"),
     "logs": ("stacks logs",),
     "status": ("node", "nodes", "info", "hosts list", "hosts ls"),
+    "docs upgrade": ("upgrade",),
     "connect": ("ssh",),
     "new": ("init",),
     "up": ("apply",),
@@ -61,6 +62,9 @@ def advice(group: str, word: str, visible: Collection[str]) -> str:
     for (change, page), others in _EDITS.items():
         if typed in others:
             return f"{change}, then run `proxmox-swarm up`. See {manual.page(page)}."
+    closest = get_close_matches(word, [*visible, *(() if group else ("restart", "rollback"))], n=1)
+    if closest and closest[0] not in visible:
+        return advice(group, closest[0], visible)
     similar = get_close_matches(word, visible)
     if not similar or similar[0] in _DESTRUCTIVE:
         return ""

@@ -15,6 +15,8 @@ _PATH = re.compile(r"(?<![\w/])docs/([a-z-]+)\.md(#[\w-]+)?")
 INDEX = "index"
 #: Former names of pages and sections, with their present names. Files in users' projects contain the former names.
 _RENAMED = {
+    "commands#change-the-cluster": "commands#daily-work",
+    "commands#maintain-nodes": "commands#maintain-the-cluster",
     "changing-stacks": "stacks#rename-services-and-change-networks",
     "compose#restarts-after-an-upgrade": "upgrade#restarts-after-an-upgrade",
     "compose#syntax-of-envfile": "compose#syntax-of-env-files",

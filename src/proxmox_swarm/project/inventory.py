@@ -14,6 +14,7 @@ from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.state.deployed import Deployed
 from proxmox_swarm.state.inventory import Inventory
+from proxmox_swarm.state.version import NewerState
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 
 #: Seconds to wait for the state backend if a local copy exists as a fallback.
@@ -41,7 +42,7 @@ def last_known_inventory(stack: str, project: Path, warn: Callable[[str], None])
         deployed = _read_state_in_time(stack, project) if copy else _read_state(stack, project)
     except CommandError as error:
         if copy is None:
-            raise settings_error or error from None
+            raise error if isinstance(error, NewerState) else settings_error or error from None
         deployed, written = copy
         when = f"{datetime.fromtimestamp(written, UTC):%Y-%m-%d %H:%M} UTC"
         warn(f"cannot read the Pulumi state, so the local copy from {when} is used: {brief(error)}")

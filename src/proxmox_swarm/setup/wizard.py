@@ -54,7 +54,8 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
             f"the lab needs no setup: run `{hints.for_lab('up')}`. For your own Proxmox VE, run `proxmox-swarm setup "
             "--stack prod`"
         )
-    require_backend_of_existing(stack, Path.cwd())
+    if not print_only:
+        require_backend_of_existing(stack, Path.cwd())
     given = Answers(answers)
     if has_only_hosts(Path.cwd(), stack):
         _set_up_existing_hosts(stack, given)

@@ -131,3 +131,4 @@ def test_a_typo_suggests_no_destructive_or_hidden_command(typo):
 def test_a_typo_suggests_the_similar_command():
     assert "'deploy'" in CliRunner().invoke(main.app, ["depoy"]).stderr
     assert "'rollback'" in CliRunner().invoke(main.app, ["stacks", "rolback"]).stderr
+    assert "stacks restart" in CliRunner().invoke(main.app, ["restrat"]).stderr

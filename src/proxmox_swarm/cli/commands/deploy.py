@@ -8,10 +8,11 @@ from typing import Annotated
 
 import typer
 
-from proxmox_swarm.cli.options import DEFAULT_STACK, ChangedStackOption, YesOption, confirmation, pairs, say
+from proxmox_swarm.cli.options import DEFAULT_STACK, ChangedStackOption, YesOption, confirmation, pairs, say, say_stderr
 from proxmox_swarm.cli.output.display import showing
 from proxmox_swarm.cli.output.json_output import JsonOption, print_json, text_to_stderr
 from proxmox_swarm.common import hints
+from proxmox_swarm.common.errors import ReportedError
 
 app = typer.Typer()
 
@@ -44,9 +45,17 @@ def deploy_command(
 
         plan = deploy(stack, name, variables, say, confirm, dry_run=dry_run)
     if as_json:
-        from proxmox_swarm.cli.output.services_table import service_as_data
-        from proxmox_swarm.operations.stacks.status import stacks_status
         from proxmox_swarm.plan.render import as_data
 
-        found = () if dry_run else stacks_status(stack, Path.cwd(), [name]).services
-        print_json(0, {"plan": plan and as_data(plan), "services": [service_as_data(one, stack) for one in found]})
+        print_json(0, {"plan": plan and as_data(plan), "services": [] if dry_run else _services(stack, name)})
+
+
+def _services(stack: str, name: str) -> list[dict[str, object]] | None:
+    from proxmox_swarm.cli.output.services_table import service_as_data
+    from proxmox_swarm.operations.stacks.status import stacks_status
+
+    try:
+        return [service_as_data(one, stack) for one in stacks_status(stack, Path.cwd(), [name]).services]
+    except ReportedError as error:
+        say_stderr(f"warning: {name} is deployed, but its status cannot be read: {error}")
+        return None

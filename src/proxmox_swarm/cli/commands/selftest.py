@@ -70,7 +70,8 @@ def selftest(
             use_tools(os.environ, _say, to_run=stack)
             result = test.run(Options(nodes, host or (), ip), None if yes else _confirm, keep=keep, file=report)
     if as_json:
-        print_json(EXIT_STATUS[result], {"result": result, "steps": [asdict(step) for step in test.outcomes]})
+        steps = [{**asdict(step), "result": step.result.lower()} for step in test.outcomes]
+        print_json(EXIT_STATUS[result], {"result": result.lower(), "steps": steps})
     raise typer.Exit(EXIT_STATUS[result])
 
 

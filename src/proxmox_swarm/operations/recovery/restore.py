@@ -21,6 +21,7 @@ from proxmox_swarm.runner.environment import environment_file, pulumi_home, use_
 from proxmox_swarm.runner.run import Say, lock_stack, state_home
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.virtualenv import require_virtualenv
+from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.recovery import restore as restoring
 from proxmox_swarm.swarm.recovery.backup_file import Contents, read_backup, read_manifest
@@ -52,6 +53,8 @@ def restore(
 ) -> None:
     """Restore a backup of any format. It is safe to run this again. Raises CommandError, OperationError."""
     saved = _open(file, stack, ask_secret)
+    if STATE in saved.files:
+        State.from_export(saved.files[STATE].data)  # refuses a newer format before any file is written
     manifest = saved.manifest
     node = node or manifest.node
     restoring.check(manifest, manifest.cluster_id, node)
