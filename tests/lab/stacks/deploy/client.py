@@ -6,6 +6,7 @@ Arguments: the URL, and the Host header. Requests do not wait for each other, an
 import base64
 import itertools
 import json
+import os
 import signal
 import ssl
 import sys
@@ -14,6 +15,8 @@ import time
 import urllib.request
 
 url, host, *login = sys.argv[1:]
+#: Seconds between requests. Emulated nodes run at a tenth of the speed, and TLS alone would saturate them.
+INTERVAL = 0.5 if os.environ.get("KERNEL") else 0.05
 HEADERS = {"Host": host, "Authorization": "Basic " + base64.b64encode("".join(login).encode()).decode()}
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
@@ -35,7 +38,7 @@ print("started", flush=True)
 for number in itertools.count():
     threads.append(threading.Thread(target=request, args=(number,)))
     threads[-1].start()
-    if stop.wait(0.05):
+    if stop.wait(INTERVAL):
         break
 for thread in threads:
     thread.join()
