@@ -6,6 +6,7 @@ import os
 import shlex
 import shutil
 import socket
+import zlib
 from pathlib import Path
 from typing import cast
 
@@ -19,8 +20,11 @@ TARGETS = range(1, 256)
 UNPLUG_TIMEOUT = 20.0
 # Flushes are ignored, because the lab's data must survive its processes but not a power cut.
 CACHE = {"no-flush": True, "direct": False}
-
-
+# Without nokmem, the first node's cgroup makes the kernel patch its allocator while other CPUs run it. Before 8.1, QEMU
+# then executes stale code, and the kernel panics with "Oops: int3" (Ubuntu bug 2051965).
+KERNEL_OPTIONS = (
+    "console=ttyS0 quiet panic=-1 mitigations=off cgroup.memory=nokmem root=/dev/sda ro init=/usr/local/sbin/run-nodes"
+)
 PROGRAM = "qemu-system-x86_64"
 
 
@@ -46,10 +50,7 @@ class Qemu:
             *("-machine", "pc", "-accel", self._accelerator, "-cpu", "max"),
             *("-smp", str(os.cpu_count() or 2), "-m", f"{_memory()}M"),
             *("-kernel", str(self._image.kernel), "-initrd", str(self._image.initrd)),
-            *(
-                "-append",
-                "console=ttyS0 quiet panic=-1 mitigations=off root=/dev/sda ro init=/usr/local/sbin/run-nodes",
-            ),
+            *("-append", KERNEL_OPTIONS),
             *("-chardev", f"file,id=console,path={_escaped(self._console)}", "-serial", "chardev:console"),
             *("-chardev", f"socket,id=monitor,fd={qemu_monitor.fileno()}", "-mon", "chardev=monitor,mode=control"),
             *("-device", "virtio-rng-pci"),
@@ -165,10 +166,10 @@ class Qemu:
 
 
 def saved_state(image: VmImage) -> Path:
-    """Return the path of the saved VM state. The state is valid only for the same QEMU, CPU count and memory size."""
+    """Return the path of the saved VM state. It is valid only for the same QEMU, CPUs, memory and kernel options."""
     program = Path(shutil.which(PROGRAM) or PROGRAM)
     modified = program.stat().st_mtime_ns if program.exists() else 0
-    return image.directory / f"state-{modified:x}-{os.cpu_count()}-{_memory()}"
+    return image.directory / f"state-{modified:x}-{os.cpu_count()}-{_memory()}-{zlib.crc32(KERNEL_OPTIONS.encode()):x}"
 
 
 def _memory() -> int:
