@@ -1,4 +1,4 @@
-"""Report the duration, created clusters and CPU time of each test module, with the slowest module last."""
+"""Report the duration, created clusters and CPU time of the slowest test modules."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from proxmox_swarm.lab.machines.cgroups import Cgroups, hierarchies
 
 #: The cost of one test phase, by metric. It is attached to pytest's reports, so it also arrives from workers.
 Cost = dict[str, float]
+ROWS = 15
 TICKS = 100  # per second, in /proc/PID/stat
 
 
@@ -60,7 +61,7 @@ class Costs:
         terminalreporter.write_line(f"{'seconds':>7}  {'CPU s':>5}  {'clusters':>8}  module")
         ranked = sorted(self._modules.items(), key=lambda entry: entry[1]["seconds"])
         total: Cost = {key: sum(cost[key] for _, cost in ranked) for key in ("seconds", "cpu", "clusters")}
-        for name, cost in [*ranked, ("all", total)]:
+        for name, cost in [*ranked[-ROWS:], ("all", total)]:
             terminalreporter.write_line(f"{cost['seconds']:7.0f}  {cost['cpu']:5.0f}  {cost['clusters']:8.0f}  {name}")
 
 
