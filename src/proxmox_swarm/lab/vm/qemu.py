@@ -23,8 +23,11 @@ CACHE = {"no-flush": True, "direct": False}
 # Without nokmem, the first node's cgroup makes the kernel patch its allocator while other CPUs run it. Before 8.1, QEMU
 # then executes stale code, and the kernel panics with "Oops: int3" (Ubuntu bug 2051965).
 KERNEL_OPTIONS = (
-    "console=ttyS0 quiet panic=-1 mitigations=off cgroup.memory=nokmem root=/dev/sda ro init=/usr/local/sbin/run-nodes"
+    "console=ttyS0 quiet panic=-1 mitigations=off init_on_alloc=0 cgroup.memory=nokmem "
+    "root=/dev/sda ro init=/usr/local/sbin/run-nodes"
 )
+# With ERMS, programs copy memory with an instruction that QEMU emulates byte by byte. LA57 adds a page table level.
+CPU = "max,erms=off,la57=off"
 PROGRAM = "qemu-system-x86_64"
 
 
@@ -47,7 +50,7 @@ class Qemu:
         self.port, port = socket.socketpair()
         arguments = [
             *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
-            *("-machine", "pc", "-accel", self._accelerator, "-cpu", "max"),
+            *("-machine", "pc", "-accel", self._accelerator, "-cpu", CPU),
             *("-smp", str(os.cpu_count() or 2), "-m", f"{_memory()}M"),
             *("-kernel", str(self._image.kernel), "-initrd", str(self._image.initrd)),
             *("-append", KERNEL_OPTIONS),
@@ -169,7 +172,8 @@ def saved_state(image: VmImage) -> Path:
     """Return the path of the saved VM state. It is valid only for the same QEMU, CPUs, memory and kernel options."""
     program = Path(shutil.which(PROGRAM) or PROGRAM)
     modified = program.stat().st_mtime_ns if program.exists() else 0
-    return image.directory / f"state-{modified:x}-{os.cpu_count()}-{_memory()}-{zlib.crc32(KERNEL_OPTIONS.encode()):x}"
+    options = zlib.crc32(f"{CPU} {KERNEL_OPTIONS}".encode())
+    return image.directory / f"state-{modified:x}-{os.cpu_count()}-{_memory()}-{options:x}"
 
 
 def _memory() -> int:

@@ -18,7 +18,7 @@ KERNEL = os.environ.get("KERNEL", "")
 
 @pytest.fixture(scope="module")
 def app(swarm):
-    app = App(swarm, "vip" if KERNEL else "dnsrr")
+    app = App(swarm, emulated=bool(KERNEL))
     app.start()
     return app
 
@@ -32,7 +32,9 @@ def test_every_request_is_answered_and_every_post_arrives_once(app, operation):
     tasks, earlier = app.swarm.tasks("hello_app", ADDRESS[MANAGER]), len(app.delivered())
     with requests(app.swarm) as result:
         getattr(app, operation)()
-    assert result.failures == []
+        if KERNEL:  # The old task lingers, and its exit must not fail a request either.
+            until(lambda: len(app.swarm.tasks("hello_app", ADDRESS[MANAGER])) == 1, 180, "the old task has exited")
+    assert result.failures == [], "\n".join(result.failures)
     assert result.answers[-1] == str(app.version)
     assert sorted(app.delivered()[earlier:]) == sorted(result.posts) != []
     assert tasks.keys().isdisjoint(app.swarm.tasks("hello_app", ADDRESS[MANAGER]))

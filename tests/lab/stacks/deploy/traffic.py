@@ -32,7 +32,9 @@ class Hello(BaseHTTPRequestHandler):
     def log_message(self, *_):
         pass
 
-signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+linger = int(os.environ["LINGER"])
+signal.signal(signal.SIGALRM, lambda *_: sys.exit())
+signal.signal(signal.SIGTERM, lambda *_: signal.alarm(linger) if linger else sys.exit())
 time.sleep(4)
 ThreadingHTTPServer.daemon_threads, ThreadingHTTPServer.request_queue_size = False, 128
 with ThreadingHTTPServer(("", 8000), Hello) as server:
@@ -50,10 +52,11 @@ services:
   app:
     image: python:3.14.7-alpine
     command: [python3, /app.py]
-    environment: {{VERSION: "${{VERSION}}", LEDGER: {ADDRESS[MANAGER]}}}
+    environment: {{VERSION: "${{VERSION}}", LINGER: "${{LINGER:-0}}", LEDGER: {ADDRESS[MANAGER]}}}
     configs: [app.py]
     networks: [traefik]
-    healthcheck: {{test: [CMD, wget, -qO-, "http://127.0.0.1:8000"], interval: 3s, start_period: 2m}}
+    healthcheck: {{test: [CMD, wget, -qO-, "http://127.0.0.1:8000"], interval: "${{CHECK:-3s}}", start_period: 2m}}
+    stop_grace_period: ${{GRACE:-10s}}
     deploy:
       endpoint_mode: ${{ENDPOINT:-dnsrr}}
       placement: {{constraints: [node.role == worker]}}
@@ -64,6 +67,8 @@ services:
 configs: {{app.py: {{file: app.py}}}}
 networks: {{traefik: {{external: true}}}}
 """
+#: Emulated nodes run at a tenth of the speed. Docker's 2 s for a replaced task are fixed, so the app makes them 20 s.
+EMULATED = {"ENDPOINT": "vip", "CHECK": "30s", "GRACE": "100s", "LINGER": "18"}
 
 
 @contextmanager
@@ -87,12 +92,14 @@ class App:
 
     OPERATIONS = ("deploy", "drain", "rollback", "restart", "rebuild")
 
-    def __init__(self, swarm, endpoint="dnsrr"):
-        self.swarm, self.version, self.endpoint, self.workers = swarm, 1, endpoint, {"generation": 1, "memory": 2}
+    def __init__(self, swarm, emulated=False):
+        self.swarm, self.version, self.emulated, self.workers = swarm, 1, emulated, {"generation": 1, "memory": 1}
 
     def start(self):
         traefik = yaml.safe_load((self.swarm.project / "stacks/traefik/compose.yaml").read_text())
         traefik["services"].pop("issuer", None)  # Traefik then uses a certificate of its own
+        for service in traefik["services"].values() if self.emulated else ():
+            del service["healthcheck"], service["deploy"]["resources"]  # Both assume a real CPU.
         write(self.swarm, "traefik", {"compose.yaml": yaml.safe_dump(traefik)})
         write(self.swarm, "hello", {"compose.yaml": COMPOSE, "app.py": APP})
         self.declare()
@@ -104,7 +111,7 @@ class App:
         until(lambda: self.swarm.exec("curl", "-fskm9", f"-HHost:{host}", URL, check=False).stdout, 300, "it responds")
 
     def declare(self):
-        hello = {"readAs": "compose", "env": {"VERSION": str(self.version), "ENDPOINT": self.endpoint}}
+        hello = {"readAs": "compose", "env": {"VERSION": str(self.version), **(EMULATED if self.emulated else {})}}
         nodes = {name: dict(self.workers) for name in WORKERS}
         self.swarm.declare(stacks={"traefik": {}, "hello": hello}, overlays={"traefik": {}}, nodes=nodes)
 
@@ -123,7 +130,7 @@ class App:
         self.declare()
 
     def restart(self):
-        self.workers["memory"] = 5 - self.workers["memory"]
+        self.workers["memory"] = 3 - self.workers["memory"]
         self.declare()
         cli(self.swarm, "up")
 
