@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -14,6 +16,8 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.recovery import restore as module
 from proxmox_swarm.operations.recovery.recover import Choices
 from proxmox_swarm.runner.environment import open_stack
+from proxmox_swarm.state import Kind
+from proxmox_swarm.state.version import NewerState
 from proxmox_swarm.swarm.engine.errors import BackupUnusable
 from proxmox_swarm.swarm.recovery.backup_file import Contents, Manifest, SavedFile, write_backup
 
@@ -67,6 +71,10 @@ def test_restore_fills_an_empty_backend_and_overwrites_newer_data_only_on_reques
         restore()
     with pytest.raises(BackupUnusable):
         restore(typed="wrong")
+    newer = {"urn": "a", "type": Kind.STACK, "outputs": {"writtenBy": {"version": "9.1.0", "format": 99}}}
+    state = {"state.json": SavedFile(json.dumps({"deployment": {"resources": [newer]}}).encode())}
+    with mock.patch.dict(os.environ), pytest.raises(NewerState):
+        restore(write_backup(tmp_path / "b.backup", Contents(manifest, b"", files | state), "right"), typed="right")
     assert list(new.iterdir()) == [] and not (tmp_path / "empty").exists()
     restore(typed="right")
     stack, settings = open_stack("prod", new), new / "Pulumi.prod.yaml"
