@@ -35,14 +35,20 @@ def named(parts, words):
 
 
 def in_order(parts, timings):
-    """Sort parts longest first, so that no lab runs alone at the end. A part without a timing may be the longest."""
+    """Sort parts longest first, so that no lab runs alone at the end. A part without a timing may be the longest.
+
+    Parts that run alone are at the ends of the queue. In its middle, they would wait for every running lab to finish.
+    """
 
     def length(part):
         return timings.get(part, float("inf")), part in TARGETS or _has_mark(part, "long")
 
-    emulated = of_tier("vms")
-    by_length = sorted(sorted(parts), key=length, reverse=True)
-    return sorted(by_length, key=lambda part: (part != "quick", part not in WITHOUT_LAB, part in emulated))
+    emulated, alone = of_tier("vms"), exclusive()
+
+    def phase(part):
+        return part != "quick", part not in WITHOUT_LAB, part in emulated, part not in alone
+
+    return sorted(sorted(sorted(parts), key=length, reverse=True), key=phase)
 
 
 def exclusive():

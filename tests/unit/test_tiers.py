@@ -1,5 +1,6 @@
 """The table of `make test-changed` is complete, and a record of passed tests holds for one state of the source."""
 
+import itertools
 import re
 from pathlib import PurePath
 
@@ -110,6 +111,12 @@ def test_the_longest_lab_starts_first():
     timings = {"quick": 1, hooks: 30, "upgrade-7ecccf1": 20, emulated: 99}
     order = parts.in_order({*timings, "upgrade-eb5a9b3"}, timings)
     assert order == ["quick", "upgrade-eb5a9b3", hooks, "upgrade-7ecccf1", emulated]
+
+
+def test_no_part_that_runs_alone_interrupts_the_parallel_labs():
+    alone = parts.exclusive()
+    runs = [key for key, _ in itertools.groupby(parts.in_order(parts.of_tier("all"), {}), alone.__contains__)]
+    assert runs == [True, False, True]
 
 
 def test_the_queue_continues_after_a_failure_and_records_only_passes(tmp_path):
