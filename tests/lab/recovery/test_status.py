@@ -222,7 +222,7 @@ def test_a_service_that_cannot_start_is_reported_with_the_reason(services: Proje
         assert problems(found) == {("service", "absent"), ("service", "nowhere")}
         texts = {problem["subject"]: problem["text"] for problem in found["problems"]}
         assert re.match(
-            r'0 of 2 running: rejected on \S+ at .* UTC: "(Get .*registry.*|No such image: nowhere:1)"$',
+            r'0 of 2 running: rejected on \S+ at .* UTC: (pulling nowhere:1 failed: "Get .*|"No such image: nowhere:1)"$',
             texts["absent"],
         )
         assert "scheduling constraints not satisfied on 7 nodes" in texts["nowhere"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterable
 from typing import TypeVar
 
@@ -10,6 +11,15 @@ from proxmox_swarm.swarm.engine.template_view import TaskTemplate
 from proxmox_swarm.swarm.engine.view import SwarmObject, View
 
 Key = TypeVar("Key")
+
+#: A task's error if its image could not be pulled. Engines before 29 give the reason only in the node's dockerd log.
+NO_IMAGE = "No such image"
+#: A pattern for all pull errors. Newer engines pass on the registry's or the network's error (moby 29.8.1,
+#: daemon/cluster/executor/container/controller.go).
+NOT_PULLED = (
+    rf'{NO_IMAGE}|(Get|Head) "?https?://|(?<!/)manifest\b|pull access denied|failed to resolve reference|unauthorized|'
+    "authentication required|no basic auth credentials|toomanyrequests"
+)
 
 
 class Task(SwarmObject):
@@ -141,6 +151,11 @@ class Task(SwarmObject):
     def has_failed(self) -> bool:
         """Whether the task exited with an error, or its node could not start it."""
         return self.state in ("failed", "rejected")
+
+    @property
+    def lacks_image(self) -> bool:
+        """Whether the task failed because its node could not pull the image."""
+        return NO_IMAGE in self.error or (self.state == "rejected" and bool(re.search(NOT_PULLED, self.error)))
 
     @property
     def has_ended(self) -> bool:

@@ -285,6 +285,21 @@ def test_a_task_that_stays_new_is_explained():
     golden.check(status_of(service(ONE), at(task("new", slot=1), "01:00:00")).reason, "subnet")
 
 
+@pytest.mark.parametrize(
+    ("state", "error", "prefix"),
+    [
+        # Docker 29.8.1 in the lab
+        ("rejected", 'Get "https://registry-1.docker.io/v2/": dial tcp: no such host', "pulling shop:1 failed: "),
+        ("rejected", "No such image: shop:1", ""),
+        ("rejected", "invalid mount config for type bind: bind source path does not exist: /srv/manifests", ""),
+        ("failed", "starting container failed: exec: /manifest: no such file or directory", ""),
+    ],
+)
+def test_a_pull_error_names_the_image(state, error, prefix):
+    template = {"ContainerSpec": {"Image": f"shop:1@sha256:{'0' * 64}"}}
+    assert error_of(Task(task({"State": state, "Err": error}, Spec=template))) == f'{prefix}"{error}"'
+
+
 def test_a_task_error_cannot_control_the_terminal() -> None:
     reason = error_of(Task({"Status": {"Err": "unable to find user \x1b]0;title\x07\x9b2Jweb"}}))
     assert reason.isprintable() and "web" in reason

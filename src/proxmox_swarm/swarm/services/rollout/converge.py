@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -19,7 +18,7 @@ from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.services.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS
 from proxmox_swarm.swarm.services.placement import is_schedulable, may_run
 from proxmox_swarm.swarm.services.rollout import blocked, failure, health, lifetime, rollback, stuck_update
-from proxmox_swarm.swarm.services.rollout.failure import NO_IMAGE, NOT_PULLED, Ending, Failure, ServiceNotConverged
+from proxmox_swarm.swarm.services.rollout.failure import Ending, Failure, ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.rollout.watch import watch_of
 
@@ -288,10 +287,7 @@ class Convergence:
         """Return whether the service's tasks have failed so often that waiting longer is pointless."""
         for task in snapshot.tasks_of(service):
             if task.id not in self._ignored and health.has_failed(service, task):
-                no_image = NO_IMAGE in task.error or (
-                    task.state == "rejected" and bool(re.search(NOT_PULLED, task.error))
-                )
-                self._failed.setdefault(task.id, (task.place, no_image))
+                self._failed.setdefault(task.id, (task.place, task.lacks_image))
         if not self._failed:
             return False
         if _max_count(slot for slot, no_image in self._failed.values() if no_image) >= FAILED_PULLS:

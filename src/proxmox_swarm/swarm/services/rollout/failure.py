@@ -14,20 +14,13 @@ from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.service_view import Service
-from proxmox_swarm.swarm.engine.task_view import Task
+from proxmox_swarm.swarm.engine.task_view import NO_IMAGE, NOT_PULLED, Task
 from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.services.placement import BUILT_FOR, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import blocked, data_health, health
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 
-#: A task's error if its image could not be pulled. Engines before 29 give the reason only in the node's dockerd log.
-NO_IMAGE = "No such image"
-#: A pattern for all pull errors. Newer engines pass on the registry's or the network's error (moby, daemon/containerd).
-NOT_PULLED = (
-    rf'{NO_IMAGE}|Get "?https?://|manifest|pull access denied|failed to resolve reference|unauthorized|'
-    "authentication required|no basic auth credentials|toomanyrequests"
-)
 #: The number of lines of a task's output that an error quotes.
 LINES = 10
 #: The same for a job. A failed migration is halted, which removes its task and its log.

@@ -313,6 +313,9 @@ def _where_and_when(task: Task, by_id: Mapping[str, Node]) -> str:
 
 def error_of(task: Task) -> str:
     """Return why a task failed or is pending, quoted and on one line, or "" if the task has no error."""
+    image = task.template.image.partition("@")[0]
+    if task.lacks_image and image not in task.error:  # A network error names only the registry's URL.
+        return f"pulling {printable(image)} failed: {_quoted(task.error)}"
     if task.error:
         return _quoted(task.error)
     return (task.message or "no reason given") if task.has_failed else ""
