@@ -10,9 +10,10 @@ IMAGE = "busybox:1.37.0"
 #: The overlay and the generated secret that the settings declare for all stacks.
 SHARED = "shared"
 #: Logs its start and its end to the volume, if it has one. It stops slowly, so that a second writer shows in the log.
+#: It listens on port 80, because `status` reports a published port without a listener.
 SCRIPT = (
     "log() { if [ -d /data ]; then echo $$1 $$(hostname) >>/data/log; fi; }; "
-    "trap 'sleep 1; log stop; exit 0' TERM; log start; sleep 100000 & wait"
+    "trap 'sleep 1; log stop; exit 0' TERM; log start; httpd -f -p 80 -h /tmp & wait"
 )
 
 
