@@ -10,6 +10,7 @@ import shutil
 import uuid
 from pathlib import Path
 
+from proxmox_swarm.common import atomic
 from proxmox_swarm.lab.machines.spec import MachineSpec
 
 MODEL = "0QEMU_QEMU_HARDDISK"
@@ -66,7 +67,7 @@ class Udev:
         for index, device in enumerate(self._devices):
             current, previous = file_system(device), self._file_systems.get(device)
             if current and current != previous:
-                if previous:
+                if previous and previous[1] != current[1]:
                     (self._links / "by-uuid" / previous[1]).unlink(missing_ok=True)
                 self._file_systems[device] = current
                 self._publish(index, device)
@@ -85,8 +86,10 @@ class Udev:
         lines = [*(f"S:disk/{link}" for link in links), "I:1", *(f"E:{k}={v}" for k, v in properties.items()), "V:1"]
         number = device.stat().st_rdev
         entry = self._data / f"b{os.major(number)}:{os.minor(number)}"
-        entry.write_text("\n".join(lines) + "\n")
-        entry.chmod(0o644)
-        for link in links:
-            (self._links / link).unlink(missing_ok=True)
-            (self._links / link).symlink_to(f"../../{device.name}")
+        atomic.write(entry, "\n".join(lines) + "\n", mode=0o644, durable=False)
+        target = Path(f"../../{device.name}")
+        for path in (self._links / link for link in links):
+            # A link that is correct stays, because the machine may be mounting the disk right now.
+            if not (path.is_symlink() and path.readlink() == target):
+                path.unlink(missing_ok=True)
+                path.symlink_to(target)

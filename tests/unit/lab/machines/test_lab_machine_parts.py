@@ -1,8 +1,10 @@
 """The small parts of a machine: command line, seed, disk names, cgroup layout."""
 
+import os
 import stat
 import subprocess
 from pathlib import Path
+from uuid import UUID
 
 import pytest
 
@@ -99,6 +101,22 @@ def test_a_disk_is_named_as_udev_names_it(tmp_path: Path, version: str, serial: 
     assert (links / "by-uuid" / uuid).readlink() == Path("../../loop3")
     (entry,) = data.iterdir()
     assert ("E:ID_SCSI_SERIAL=data-1\n" in entry.read_text()) is bool(serial)
+
+
+def test_a_disk_that_is_reformatted_with_its_uuid_never_lacks_its_links(tmp_path: Path) -> None:
+    disk, uuid = tmp_path / "loop3", "0b6f3c1e-5d0a-4c57-9a55-0e2f6a7d8c91"
+    disk.write_bytes(bytes(1 << 20))
+    subprocess.run(["/sbin/mkfs.ext4", "-q", "-U", uuid, disk], check=True)
+    spec = MachineSpec(1, "a", tmp_path, tmp_path, (), (DiskSpec(disk, None, 1 << 20),))
+    udev = Udev(tmp_path / "udev", spec, [disk])
+    (links, _), (data, _) = udev.binds
+    for link in links.glob("*/*"):
+        os.link(link, tmp_path / link.name, follow_symlinks=False)
+    disk.write_bytes(b"XFSB".ljust(32) + UUID(uuid).bytes)
+    udev.scan()
+    assert [link.lstat().st_nlink for link in links.glob("*/*")] == [2, 2]
+    (entry,) = data.iterdir()
+    assert "E:ID_FS_TYPE=xfs\n" in entry.read_text()
 
 
 def test_the_seed_is_replaced_and_private(tmp_path: Path) -> None:
