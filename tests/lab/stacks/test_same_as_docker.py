@@ -40,6 +40,8 @@ DIFFERENCES = {
     "Mounts of the project's files": "they are on one machine only: each becomes a config, which reaches every node",
 }
 VERSION = re.compile(r"-[0-9a-f]{12}$")
+#: `docker stack deploy` refuses the conditions of `depends_on`. They set the order of a deployment, and no spec has them.
+CONDITIONS = re.compile(r"^ +depends_on: \{.*\n", re.MULTILINE)
 
 
 class Comparison:
@@ -48,6 +50,11 @@ class Comparison:
     def __init__(self, swarm: Project) -> None:
         self.swarm = swarm
         self.names = sorted(FILES)
+        self.paths = dict(FILES)
+        for name, path in FILES.items():
+            if CONDITIONS.search(text := path.read_text()):
+                self.paths[name] = swarm.project / "stacks" / name / path.name  # the project has a copy of this folder
+                self.paths[name].write_text(CONDITIONS.sub("", text))
         #: the mount targets of project files by service, and the configs that proxmox-swarm creates for them
         self.files: dict[str, set[str]] = {}
         self.copies: set[str] = set()
@@ -86,10 +93,13 @@ class Comparison:
     def _deploy(self, name: str, version: str) -> None:
         assignments = [f"{key}={value}" for key, value in self.variables(name).items()]
         assignments.append(f"DOCKER_API_VERSION={version}")
-        self.swarm.exec("env", *assignments, "docker", "stack", "deploy", "--detach=true", "-c", str(FILES[name]), name)
+        file = str(self.paths[name])
+        self.swarm.exec("env", *assignments, "docker", "stack", "deploy", "--detach=true", "-c", file, name)
 
     def deploy_with_pulumi(self) -> str:
-        stacks = {name: {"file": str(FILES[name]), "env": self.variables(name), "timeout": "1s"} for name in self.names}
+        stacks = {
+            name: {"file": str(self.paths[name]), "env": self.variables(name), "timeout": "1s"} for name in self.names
+        }
         self.swarm.declare(nodes=MACHINE, stacks=stacks)
         # Every service fails because no task starts, but its spec is still written.
         return self.swarm.up("--continue-on-error", check=False).stdout
@@ -128,8 +138,9 @@ class Comparison:
                 used[f"{kind}Name"] = VERSION.sub("", used[f"{kind}Name"])
                 del used[f"{kind}ID"]  # compared by name instead
         mounts = container.pop("Mounts", [])
+        folders = str(ROOT), str(self.swarm.project)
         files = self.files.setdefault(
-            spec["Name"], {m["Target"] for m in mounts if m.get("Source", "").startswith(str(ROOT))}
+            spec["Name"], {m["Target"] for m in mounts if m.get("Source", "").startswith(folders)}
         )
         container["Mounts"] = [mount for mount in mounts if mount["Target"] not in files]
         configs = container.pop("Configs", [])
