@@ -54,7 +54,8 @@ def in_order(parts, timings):
 def exclusive():
     """Return the parts that need all processors."""
     # Traefik has 2 s to notice a replaced task, which it misses if other labs keep the processors busy.
-    return {*WITHOUT_LAB, *of_tier("vms"), "tests/lab/stacks/deploy/test_requests.py"}
+    count_requests = {"tests/lab/stacks/deploy/test_requests.py", "tests/lab/tutorial/test_tutorial.py"}
+    return {*WITHOUT_LAB, *of_tier("vms"), *count_requests}
 
 
 def command(part):
