@@ -61,6 +61,7 @@ services:
       - --experimental.localplugins.certificates.modulename=certificates
       - --certificatesresolvers.acme.acme.storage=/acme/acme.json
       - --certificatesresolvers.acme.acme.email=${ACME_EMAIL:-}
+      - --certificatesresolvers.acme.acme.keytype=${ACME_KEY_TYPE:-EC256} # handshakes with the default, RSA4096, can overload a busy node
       - --certificatesresolvers.acme.acme.caserver=${ACME_SERVER:-https://acme-v02.api.letsencrypt.org/directory}
       - --certificatesresolvers.acme.acme.dnschallenge.provider=${DNS_PROVIDER:?the name of your DNS provider, such as cloudflare}
       - --certificatesresolvers.acme.acme.dnschallenge.resolvers=${DNS_RESOLVERS:-1.1.1.1:53,9.9.9.9:53}

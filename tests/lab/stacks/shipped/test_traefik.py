@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import shutil
 import time
 from collections.abc import Iterator
@@ -13,20 +14,16 @@ import pytest
 from tests.lab.factory import ClusterFactory
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
 from tests.lab.stacks.shipped.authority import write_certificate
-from tests.lab.support import ALL_NODES, until
+from tests.lab.support import ALL_NODES, ROOT, until
 
 ACME = ADDRESS["docker-infra-1"]
 VIRTUAL_IP = "192.168.4.20"
 SITE = "site.swarm.example"
 
 
-@pytest.fixture(scope="module")
-def swarm(clusters: ClusterFactory) -> Iterator[Project]:
-    """Three managers with Traefik on each, and a worker with an ACME server."""
-    project = clusters.project()
-    acme = project.project / "acme"
-    shutil.copytree(Path(__file__).parent / "acme", acme)
-    authority = write_certificate(acme, ACME).strip().replace("\n", "\\n")
+def declare(project: Project, **variables: str) -> None:
+    """Declare three managers with Traefik on each, and a worker with an ACME server."""
+    authority = (project.project / "acme" / "certificate.pem").read_text().strip().replace("\n", "\\n")
     project.declare(
         nodes=dict.fromkeys(set(ALL_NODES) - {*MANAGERS, "docker-infra-1"}),
         cluster={"virtualIp": {"address": VIRTUAL_IP, "port": 443}},
@@ -43,10 +40,19 @@ def swarm(clusters: ClusterFactory) -> Iterator[Project]:
                     "DNS_PROVIDER": "httpreq",
                     "DNS_RESOLVERS": "192.168.4.5:53",
                     "DNS_UNCHECKED": "true",
+                    **variables,
                 },
             },
         },
     )
+
+
+@pytest.fixture(scope="module")
+def swarm(clusters: ClusterFactory) -> Iterator[Project]:
+    project = clusters.project()
+    shutil.copytree(Path(__file__).parent / "acme", project.project / "acme")
+    write_certificate(project.project / "acme", ACME)
+    declare(project)
     project.make("up")
     yield project
 
@@ -71,8 +77,19 @@ def common_serial(swarm: Project, *excluded: str) -> str:
     return serials.pop() if len(found) == 1 and len(serials) == 1 else ""
 
 
+def key_types(swarm: Project) -> set[str]:
+    """Return the key algorithm of the certificate that each instance serves the site with, or its error."""
+    responses = [fetch_site(swarm, ADDRESS[node])[1] for node in MANAGERS]
+    return {found[1] if (found := re.search(r"Public Key Algorithm:\s*(\S+)", one)) else one for one in responses}
+
+
 def test_every_traefik_instance_serves_the_same_certificate(swarm: Project) -> None:
     assert until(lambda: common_serial(swarm), 60, "the same certificate on all managers")
+
+
+def test_the_certificate_has_an_ecdsa_key(swarm: Project) -> None:
+    """With Traefik's default, RSA-4096, handshakes queue up on a busy node until the health check fails."""
+    assert key_types(swarm) == {"id-ecPublicKey"}
 
 
 def test_http_redirects_to_https(swarm: Project) -> None:
@@ -83,6 +100,17 @@ def test_http_redirects_to_https(swarm: Project) -> None:
 
 
 def test_a_second_up_changes_nothing(swarm: Project) -> None:
+    assert swarm.steps() == {}
+
+
+def test_the_manuals_commands_change_the_key_type(swarm: Project) -> None:
+    section = (ROOT / "docs" / "shipped-stacks.md").read_text().partition("### Change the certificate's key")[2]
+    commands = section.split("```")[1].replace("manager-1", MANAGERS[0]).splitlines()[1:]
+    declare(swarm, ACME_KEY_TYPE="RSA2048")
+    for command in commands:
+        swarm.exec("env", "PROXMOX_SWARM_STACK=lab", *shlex.split(command))
+        assert key_types(swarm) <= {"id-ecPublicKey", "rsaEncryption"}
+    until(lambda: key_types(swarm) == {"rsaEncryption"}, 120, "an RSA certificate on all managers")
     assert swarm.steps() == {}
 
 
