@@ -207,9 +207,16 @@ class _Planner:
             n for file in (declared.env_file if declared else ()) for n in env_files.names_in(self._project / file)
         }
         values = {**self._env, **present}
-        for variable, text in needs.env.items():
-            if variable not in in_files:
-                self._fill(values, Question(variable, text))
+
+        def ask(questions: Mapping[str, str]) -> None:
+            for variable, text in questions.items():
+                if variable not in in_files:
+                    self._fill(values, Question(variable, text))
+
+        ask(needs.env)
+        for more in needs.dependent:
+            if values.get(more.variable, "").startswith(more.prefix):
+                ask(more.env)
         self._choose_nodes(needs.nodes, values)
         env = {key: value for key, value in values.items() if key in variables and key not in present}
 

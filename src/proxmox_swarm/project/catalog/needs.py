@@ -37,6 +37,14 @@ class Node(_Keys):
     data_path: str = ""
 
 
+class Dependent(_Keys):
+    """The questions for variables that are needed only if the value of ``variable`` starts with ``prefix``."""
+
+    variable: str
+    prefix: str
+    env: dict[str, str]
+
+
 class Fault(_Keys):
     """A fault of earlier copies. A Compose file has it if it ``contains`` one text and ``lacks`` the other."""
 
@@ -58,6 +66,7 @@ class Needs(_Keys):
     overlays: dict[str, dict[str, Any]] = {}
     #: The question for each variable that the user must provide.
     env: dict[str, str] = {}
+    dependent: list[Dependent] = []
     nodes: dict[str, Node] = {}
     secrets: dict[str, Secret] = {}
     faults: list[Fault] = []

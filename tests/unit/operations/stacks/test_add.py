@@ -256,6 +256,25 @@ def test_the_command_reads_options_a_file_and_standard_input(project):
     assert read_settings(project.folder, "lab").stacks["backup"].env == {"BACKUP_REPOSITORY": "s3:https://a/b?c=d"}
 
 
+@pytest.mark.parametrize(
+    ("repository", "needed"),
+    [
+        ("s3:https://a/b", []),
+        ("sftp:nas:/swarm", ["BACKUP_SFTP_HOST_KEY"]),
+        ("/repository", ["BACKUP_MOUNT_TYPE", "BACKUP_MOUNT_DEVICE", "BACKUP_MOUNT_OPTIONS"]),
+    ],
+)
+def test_backup_asks_for_the_variables_of_its_target(project, repository, needed):
+    """Without the mount's variables, the repository would be on the same disk as the data."""
+    secrets = {"backup_password": "private", "backup_s3": "[default]"}
+    if needed:
+        error = project.refused(Incomplete, "backup", env={"BACKUP_REPOSITORY": repository}, secrets=secrets)
+        assert error.missing == needed
+    answers = {"BACKUP_REPOSITORY": repository, **dict.fromkeys(needed, "answer")}
+    settings = project.add("backup", secrets=secrets, ask=lambda question: answers[question.name])
+    assert settings.stacks["backup"].env == answers
+
+
 def test_a_docker_compose_folder_is_added_unedited(project):
     service = "{image: 'a:${TAG}', container_name: mine-db, volumes: ['./data:/data']}"
     project.write("stacks/mine/docker-compose.yml", f"services: {{db: {service}}}")
