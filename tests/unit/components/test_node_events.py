@@ -188,6 +188,34 @@ def test_a_deleted_holder_vm_needs_no_permission(cluster):
     assert not cluster.refusal({WITH_DISK: REBUILD}, guards=STRICT) and cluster.lost == {"files": "starts"}
 
 
+def test_data_that_was_restored_on_another_node_is_not_reported_as_lost(cluster):
+    """The advice to restore it would replace the live data with its last backup."""
+    cluster.service("files", MANAGER)
+    cluster.homes += [Home("files", WITH_DISK).arrived(MANAGER), Home("unused", WITH_DISK)]
+    cluster.world[WITH_DISK].online = False
+    data = NodeData(WITH_DISK, cluster.survey()).read(None)
+    assert [effect.name for effect in data.effects(Event(missing=ALL_DISKS))] == ["unused"]
+
+
+@pytest.mark.parametrize(
+    ("repository", "empty", "reachable", "is_data"),
+    [
+        ("sftp:nas:/swarm", True, True, False),
+        ("s3:https://nas/swarm", True, False, False),
+        ("s3:https://nas/swarm", False, True, True),
+        ("/repository", False, False, True),
+        ("local:/repository", False, False, True),
+    ],
+)
+def test_the_backup_stacks_volume_blocks_a_rebuild_only_if_it_has_a_repository(
+    cluster, repository, empty, reachable, is_data
+):
+    spec = cluster.service("backup_repository_none", empty=empty)
+    spec["TaskTemplate"]["ContainerSpec"]["Env"] = [f"RESTIC_REPOSITORY={repository}"]
+    cluster.world[WITHOUT_DISK].online = reachable
+    assert bool(cluster.refusal({WITHOUT_DISK: REBUILD}, guards=STRICT)) == bool(cluster.lost) == is_data
+
+
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_empty_volumes_of_an_added_host_are_not_reported_as_lost(cluster, replicas):
     cluster.service("files", empty=True, replicas=replicas)

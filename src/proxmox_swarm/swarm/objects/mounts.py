@@ -32,6 +32,9 @@ _SYSTEM_PATHS = {
 _SYSTEM_TREES = ("/run", "/var/run", "/dev", "/proc", "/sys", "/lib/modules", "/var/lib/docker/containers")
 #: udisks mounts disks here.
 _MEDIA = "/run/media"
+#: The Docker stack `backup` mounts this volume in place of an NFS export, because a Compose file has no optional mounts.
+_BACKUP_VOLUME = "backup_repository_none"
+_REMOTE_REPOSITORY = re.compile(r"RESTIC_REPOSITORY=(?!local:)\w+:")
 _NETWORK_FILE_SYSTEMS = {
     *("nfs", "nfs4", "cifs", "smb3", "ceph", "ceph-fuse", "glusterfs", "gfs2", "ocfs2", "lustre", "beegfs", "davfs"),
     *("sshfs", "rclone", "s3fs", "juicefs", "seaweedfs", "mfs", "moosefs"),
@@ -226,6 +229,13 @@ def data_of(spec: ServiceSpec, shared: Iterable[str] = ()) -> list[Mount]:
     """Return a service's writable mounts whose data may be stored on one node. For ``shared``, see ``Mount.place``."""
     folders = list(shared)
     return [mount for mount in of_service(spec) if not mount.read_only and mount.place(folders).may_be_local]
+
+
+def placeholders(specs: Iterable[ServiceSpec]) -> set[str]:
+    """Return the keys of the volumes that these services mount, but never write to."""
+    users = [spec for spec in specs if any(mount.key == _BACKUP_VOLUME for mount in of_service(spec))]
+    is_unused = users and all(any(map(_REMOTE_REPOSITORY.match, spec.template.env)) for spec in users)
+    return {_BACKUP_VOLUME} if is_unused else set()
 
 
 def of_volume(volume: Volume) -> Mount:

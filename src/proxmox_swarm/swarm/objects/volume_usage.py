@@ -84,6 +84,8 @@ def collect(
         for node, answer in answers.items()
         if not isinstance(answer, list)
     }
+    unused = mounts.placeholders(service.spec for service in services or ())
+    found = [volume for volume in found if not (volume.key in unused and volume.location.empty)]
     classified = [_classify(_with_home(volume, found, known), found, services, down, known) for volume in found]
     return sorted(classified, key=lambda volume: (volume.name, volume.node)), offline
 

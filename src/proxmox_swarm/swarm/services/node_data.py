@@ -115,6 +115,9 @@ class NodeData:
                     self._add(replace(copy, target=mount.target), location, spec)
                 elif self.responded and not location.empty and self._has_run(spec, mount):
                     self._add(copy, location)
+        for key in mounts.placeholders(survey.services.values()) & self.items.keys():
+            if self.items[key].location.empty or not self.responded:
+                del self.items[key]
         return self
 
     def effects(self, event: Event) -> list[Effect]:
@@ -206,6 +209,9 @@ class NodeData:
     def _outcome(self, item: Item, event: Event) -> tuple[Impact, str] | None:
         location, node, reason = item.location, self.node, event.reason
         if location.place in event.missing:
+            home_nodes = {home.node for home in self.survey.homes if home.key == item.mount.key}
+            if home_nodes and node not in home_nodes and not item.users:
+                return None  # This was an old copy. A restore would replace the live data on its new home.
             # A host that is new in the settings may have its own empty volumes, and may already be a member.
             is_absent = not location.exists or (location.empty and bool(item.users))
             is_lost = not self.responded or (is_absent and not self._runs_tasks)

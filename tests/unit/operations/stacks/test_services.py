@@ -150,6 +150,15 @@ def test_a_volume_that_binds_a_local_folder_is_local(site):
     assert [(one.name, one.local) for one in list_volumes(site.declared).volumes] == [("db", True), ("media", False)]
 
 
+def test_the_backup_stacks_unused_volume_is_listed_only_if_it_has_files(site):
+    name = "backup_repository_none"
+    mount = {"Type": "volume", "Source": name, "Target": "/repository"}
+    site.add("backup_volumes", {"d": 1, "e": 1}, ContainerSpec={"Mounts": [mount], "Env": ["RESTIC_REPOSITORY=s3:a/b"]})
+    for node in "de":
+        site.world[node].volumes[name] = volume("backup", empty=node == "d")
+    assert [(one.name, one.node) for one in list_volumes(site.declared).volumes] == [(name, "e")]
+
+
 def test_paths_are_listed_with_their_storage_home_and_copies(site):
     known = [Home("/srv/db", "e"), Home("far", "c"), Home("lost", "e"), Home("old", "z"), Home("unused", "e")]
     world, service = site.world, site.add("shop_files", {"e": 1})
