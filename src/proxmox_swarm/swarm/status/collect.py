@@ -131,6 +131,7 @@ def look(
         for node in declared
     ]
     if view is not None:
+        view = replace(view, services=_without_lost_tasks(view, found))
         stale = {entry.id for entry in view.members.nodes if any(_belongs_to(entry, node) for node in declared)}
         members = {node.entry.id for node in found if node.entry is not None}
         members |= {identity.node_id for identity in taken.values()}
@@ -151,6 +152,26 @@ def look(
         first = Round(view.snapshot, [target for target in targets if target.node in working], access)
         status = _with_probes(status, view, first, thorough=thorough)
     return replace(status, took=access.clock.now() - started)
+
+
+def _without_lost_tasks(view: _Lists, found: Sequence[NodeStatus]) -> tuple[health.ServiceStatus, ...]:
+    """Stop counting the replicas on nodes that respond neither to this computer nor to the managers.
+
+    After the loss of its leader, the swarm takes longer to list a node as down, and lists its tasks as running until then.
+    """
+    lost = {n.entry.id: n.name for n in found if n.verdict == "unreachable" and n.entry and not n.entry.is_ready}
+
+    def corrected(status: health.ServiceStatus) -> health.ServiceStatus:
+        service = view.snapshot.service(status.service_id)
+        tasks = view.snapshot.serving(service) if service and status.mode == "replicated" else []
+        missing = {task.slot for task in tasks} - {task.slot for task in tasks if task.node_id not in lost}
+        if not missing:
+            return status
+        names = ", ".join(sorted({lost[task.node_id] for task in tasks if task.slot in missing}))
+        reason = "; ".join(filter(None, (status.reason, f"no response from {names}")))
+        return replace(status, running=status.running - len(missing), healthy=False, reason=reason)
+
+    return tuple(map(corrected, view.services)) if lost else view.services
 
 
 def _with_probes(status: Status, view: _Lists, first: Round, *, thorough: bool) -> Status:

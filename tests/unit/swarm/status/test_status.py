@@ -75,6 +75,19 @@ def test_an_offline_manager_degrades_the_swarm(world: World, swarm: FakeSwarm) -
     assert status.nodes[1].state == "down unreachable"
 
 
+@pytest.mark.parametrize("online", [True, False])
+def test_a_task_on_an_unreachable_node_does_not_count_after_an_election(
+    world: World, swarm: FakeSwarm, monkeypatch: pytest.MonkeyPatch, online: bool
+) -> None:
+    """A new leader lists nodes as unknown, and their tasks as running (swarmkit manager/dispatcher, markNodesUnknown)."""
+    world.add_service(swarm, "db", {"d": 1})
+    world.add_service(swarm, "web", {"e": 1})
+    monkeypatch.setattr(type(world.engine(world.target("a"))), "_state", lambda *_: "unknown")
+    world["d"].online = online
+    db, web = read_status(world, swarm).services
+    assert (db.healthy, db.running, web.healthy) == (online, int(online), True)
+
+
 def test_a_stopped_manager_vm_is_unreachable_even_if_the_leader_lists_it_as_reachable(
     world: World, swarm: FakeSwarm
 ) -> None:
