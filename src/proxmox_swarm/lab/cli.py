@@ -157,6 +157,9 @@ def images(
         raise _fail(error) from error
     if unknown:
         raise _fail(LabError(f"the lab has no image for {', '.join(unknown)}. Run `lab images` to list its images"))
+    for name in names:
+        if ":" not in name:
+            print(f"added {name}:latest. If your Compose file has another tag, run `lab images {name}:TAG`")
 
 
 @app.command()

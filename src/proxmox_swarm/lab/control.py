@@ -117,7 +117,9 @@ class Server:
             else:
                 try:
                     response = {"result": await handler(request)}
-                except (KeyError, TypeError, ValueError, RuntimeError) as error:
+                except (ValueError, RuntimeError) as error:
+                    response = {"error": str(error)}
+                except (KeyError, TypeError) as error:  # Their texts alone do not say what is wrong.
                     response = {"error": f"{type(error).__name__}: {error}"}
             writer.write(json.dumps(response).encode())
             await writer.drain()

@@ -134,6 +134,11 @@ class RecordedService(Resource):
         return any(isinstance(entry, dict) and entry.get("publish_mode") != "host" for entry in entries)
 
     @property
+    def has_virtual_ip(self) -> bool:
+        """Whether the service's name resolves to a virtual IP, and not to its tasks."""
+        return self._declared.get("endpoint_mode") != "dnsrr"
+
+    @property
     def runs_tasks(self) -> bool:
         """Whether the service keeps any task running, unlike a job or a service without replicas."""
         values = self.inputs | self.outputs

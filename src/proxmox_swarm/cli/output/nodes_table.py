@@ -15,9 +15,9 @@ from proxmox_swarm.common.deadline import SYSTEM_CLOCK, Clock
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.common.text import printable
-from proxmox_swarm.operations.routing_mesh import mesh_warning
 from proxmox_swarm.operations.status import settled_status
 from proxmox_swarm.project import local_copy
+from proxmox_swarm.runner.lab_kernel import mesh_warning
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state.deployed import Deployed

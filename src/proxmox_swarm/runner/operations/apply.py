@@ -13,6 +13,7 @@ from proxmox_swarm.common.steps import BOARD, progress_line
 from proxmox_swarm.runner import engine
 from proxmox_swarm.runner.inline_refresh import InlineRefresh
 from proxmox_swarm.runner.known_hosts import pin
+from proxmox_swarm.runner.lab_kernel import virtual_ip_warning
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.run import Run
 from proxmox_swarm.runner.scope import (
@@ -39,6 +40,8 @@ def apply(
             after = run.stack.state()
             down = failed_workloads.down_services(run.state, after, progress.steps, progress.failed_urns)
             pin(after.known_hosts)  # the operator will log in to the nodes next
+            if warning := virtual_ip_warning(run.stack.name, after, progress.failed_urns):
+                run.say(warning)
         if down:
             raise CommandError(f"{error}\nDown now: {', '.join(down)}") from error
         raise
