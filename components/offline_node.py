@@ -1,7 +1,7 @@
 """``OfflineNode``: declare the resources of an offline worker from the Pulumi state.
 
 Pulumi deletes resources that a program does not declare, and creates those that it adds. An offline worker is therefore
-not declared from the settings at all. The providers' part is in ``providers/support/offline.py``.
+not declared from the settings at all. The providers' part is in ``providers/base/offline.py``.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from proxmox_swarm.components.features import FEATURES
 from proxmox_swarm.components.internal.offline import Records
 from proxmox_swarm.components.machines.base import Machine, Resources
 from proxmox_swarm.components.node import SwarmNode
-from proxmox_swarm.providers.support.offline import MAY_BE_OFFLINE, OFFLINE
+from proxmox_swarm.providers.base.offline import MAY_BE_OFFLINE, OFFLINE
 from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.workarounds.wire_values import PROVIDER_KEY
 from proxmox_swarm.state.urn import dynamic_type

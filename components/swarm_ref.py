@@ -11,7 +11,7 @@ import pulumi
 from proxmox_swarm.components.former_names import former_field
 from proxmox_swarm.components.node_ref import NodeRef
 from proxmox_swarm.compose.capacity import DeclaredNode
-from proxmox_swarm.providers.support.base import Addresses
+from proxmox_swarm.providers.base.inputs import Addresses
 
 
 @dataclass(frozen=True)

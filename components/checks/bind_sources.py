@@ -12,7 +12,7 @@ from proxmox_swarm.components.internal.logins import Logins
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.compose.capacity.constraints import matching_nodes
-from proxmox_swarm.providers.support.base import targets
+from proxmox_swarm.providers.base.inputs import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import Kind, State

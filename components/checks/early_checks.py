@@ -17,7 +17,7 @@ from proxmox_swarm.components.internal.logins import Logins
 from proxmox_swarm.components.internal.workloads.handover import Handover
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.compose.compose import StackSpec
-from proxmox_swarm.providers.support.base import targets
+from proxmox_swarm.providers.base.inputs import targets
 from proxmox_swarm.providers.workloads.config import ConfigProvider
 from proxmox_swarm.providers.workloads.secret import SecretProvider
 from proxmox_swarm.settings.model import Settings

@@ -16,9 +16,11 @@ from proxmox_swarm.components.internal.logins import Logins
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.components.machines.proxmox import rebuild_reasons
-from proxmox_swarm.providers.support import live_swarm, member_facts, node_data
-from proxmox_swarm.providers.support.node_data import REINSTALLED, VM_DELETED
-from proxmox_swarm.providers.support.power_cycle import is_deleted
+from proxmox_swarm.providers.base import live_swarm
+from proxmox_swarm.providers.nodes import node_data
+from proxmox_swarm.providers.nodes.node_data import REINSTALLED, VM_DELETED
+from proxmox_swarm.providers.nodes.power_cycle import is_deleted
+from proxmox_swarm.providers.swarm import member_facts
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings

@@ -18,7 +18,7 @@ from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.compose.capacity import start_first, subnets
 from proxmox_swarm.compose.capacity.subnets import INGRESS, Range, Use
 from proxmox_swarm.compose.compose import StackSpec, services_of
-from proxmox_swarm.providers.support.base import Props, targets
+from proxmox_swarm.providers.base.inputs import Props, targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.daemon import address_pools
 from proxmox_swarm.settings.model import Settings

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pulumi
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support.base import target
+from proxmox_swarm.providers.base.inputs import target
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
 

@@ -13,7 +13,7 @@ import pulumi.runtime
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.host import label_facts
-from proxmox_swarm.providers.support.base import target
+from proxmox_swarm.providers.base.inputs import target
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.role_labels import CAN_BECOME_LEADER, may_lead
 from proxmox_swarm.state import State

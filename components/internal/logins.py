@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
 
-from proxmox_swarm.providers.support.base import Props
+from proxmox_swarm.providers.base.inputs import Props
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
 

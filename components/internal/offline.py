@@ -15,7 +15,7 @@ from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.host import presence
 from proxmox_swarm.host.locate import locate_all
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support.base import Props
+from proxmox_swarm.providers.base.inputs import Props
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.leads import leads_from

@@ -8,7 +8,7 @@ import pulumi
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.public_keys import describe_keys, fingerprint, fingerprints
-from proxmox_swarm.providers.support import node_keys
+from proxmox_swarm.providers.nodes import node_keys
 from proxmox_swarm.settings.derive import keys_file_name
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 import pulumi
 
-from proxmox_swarm.providers.support.base import Address
+from proxmox_swarm.providers.base.inputs import Address
 from proxmox_swarm.settings.model import AnyNode, Settings
 
 Resources = Sequence[pulumi.Resource]

@@ -8,8 +8,8 @@ import pulumi
 
 from proxmox_swarm.components.machines.base import Context, Machine, Resources
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.providers.base.inputs import Address
 from proxmox_swarm.providers.nodes.host_claim import HostClaim
-from proxmox_swarm.providers.support.base import Address
 from proxmox_swarm.providers.swarm.departure import Departure
 from proxmox_swarm.settings.model import HostNode, Settings
 

@@ -13,10 +13,10 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.effects import Effect, Impact
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import announce, say
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import announce, say
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 if TYPE_CHECKING:

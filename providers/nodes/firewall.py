@@ -10,9 +10,9 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, Resource
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.providers.base.inputs import Address, Addresses, OnNode, Props, log_in, say
+from proxmox_swarm.providers.nodes.host_feature import HostFeatureProvider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import Address, Addresses, OnNode, Props, log_in, say
-from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.ssh.connection import Connection

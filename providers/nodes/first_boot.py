@@ -9,10 +9,10 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import Unreachable
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import CONNECT_TIMEOUT, target
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, target
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, Updat
 
 from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
 from proxmox_swarm.common.plural import counted
+from proxmox_swarm.providers.base.inputs import Addresses, Props, log_in, say
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import Addresses, Props, log_in, say
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:

@@ -10,10 +10,10 @@ from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, OperationError
 from proxmox_swarm.common.text import printable
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Address, OnNode, say, target
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Address, OnNode, say, target
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 #: The number of lines that are shown from the end of a hook's output.

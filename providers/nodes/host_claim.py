@@ -9,10 +9,10 @@ from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import OperationError, Unreachable
+from proxmox_swarm.providers.base import logins
+from proxmox_swarm.providers.base.inputs import Address, OnNode, log_in, say, target
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import logins
-from proxmox_swarm.providers.support.base import Address, OnNode, log_in, say, target
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 

@@ -12,9 +12,8 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import CommandFailed, HostError, OperationError, Unreachable
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import drained, node_data, node_keys, provider_run
-from proxmox_swarm.providers.support.base import (
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import (
     CONNECT_TIMEOUT,
     OnNode,
     Props,
@@ -25,8 +24,10 @@ from proxmox_swarm.providers.support.base import (
     say,
     target,
 )
-from proxmox_swarm.providers.support.power_cycle import is_booting, is_deleted
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base.provider import Provider
+from proxmox_swarm.providers.nodes import drained, node_data, node_keys
+from proxmox_swarm.providers.nodes.power_cycle import is_booting, is_deleted
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.workarounds import changed_keys
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 

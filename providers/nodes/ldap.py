@@ -9,9 +9,9 @@ from pulumi import Output, ResourceOptions
 from pulumi.dynamic import Resource
 
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.base.inputs import Address, OnNode, Props, say
+from proxmox_swarm.providers.nodes.host_feature import HostFeatureProvider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import Address, OnNode, Props, say
-from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common.errors import CommandFailed, HostError
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support.base import say
+from proxmox_swarm.providers.base.inputs import say
 
 CONNECT_TIMEOUT = 5.0
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, Unpack
 from pulumi import Output, ResourceOptions
 from pulumi.dynamic import Resource
 
+from proxmox_swarm.providers.base.inputs import Address, OnNode, say
+from proxmox_swarm.providers.nodes.host_feature import HostFeatureProvider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import Address, OnNode, say
-from proxmox_swarm.providers.support.host_feature import HostFeatureProvider
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.features import mount

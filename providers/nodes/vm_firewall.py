@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Generic, TypedDict, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.base.inputs import S, say
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import S, say
-from proxmox_swarm.providers.support.provider import Provider
 
 if TYPE_CHECKING:
     from proxmox_swarm.proxmox import firewall, firewall_rules

@@ -7,9 +7,9 @@ from typing import Any, Generic, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.base.inputs import InSwarm, Props, S, inputs_of, say, swarm_of
+from proxmox_swarm.providers.base.rotating import Numbered, Rotating, has_increased
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import InSwarm, Props, S, inputs_of, say, swarm_of
-from proxmox_swarm.providers.support.rotating import Numbered, Rotating, has_increased
 
 #: The secret outputs. They are "" if there is no key, because Pulumi cannot mark a missing output as secret in the state.
 SECRET = ("key", "previous_key")

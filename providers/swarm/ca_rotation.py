@@ -8,9 +8,9 @@ import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.base.inputs import InSwarm, S, say, swarm_of
+from proxmox_swarm.providers.base.rotating import Numbered, Rotating, has_increased
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import InSwarm, S, say, swarm_of
-from proxmox_swarm.providers.support.rotating import Numbered, Rotating, has_increased
 
 #: The seconds that a refresh waits for a leader election before it keeps the recorded digest.
 READ_TIMEOUT = 5.0

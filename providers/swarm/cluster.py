@@ -9,11 +9,11 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
+from proxmox_swarm.providers.base import logins, provider_run, takeover
+from proxmox_swarm.providers.base.inputs import Address, InSwarm, announce, say, swarm_of, targets
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.nodes import lost_mount
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import logins, provider_run, takeover
-from proxmox_swarm.providers.support.base import Address, InSwarm, announce, say, swarm_of, targets
-from proxmox_swarm.providers.support.provider import Provider
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.cluster import bootstrap

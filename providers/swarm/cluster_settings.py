@@ -14,10 +14,10 @@ from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, ReadResult, 
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
+from proxmox_swarm.providers.base import provider_run, takeover
+from proxmox_swarm.providers.base.inputs import InSwarm, Props, S, announce, swarm_of
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import provider_run, takeover
-from proxmox_swarm.providers.support.base import InSwarm, Props, S, announce, swarm_of
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 if TYPE_CHECKING:

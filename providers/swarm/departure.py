@@ -11,10 +11,10 @@ from collections.abc import Sequence
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Address, InSwarm, OnNode, say, swarm_of, target
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Address, InSwarm, OnNode, say, swarm_of, target
-from proxmox_swarm.providers.support.provider import Provider
 
 
 class State(OnNode[str], InSwarm[str]):

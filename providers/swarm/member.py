@@ -13,9 +13,8 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
 from proxmox_swarm.common.steps import LEAVING
-from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import member_facts, node_data, only_manager, plan_words, provider_run, takeover
-from proxmox_swarm.providers.support.base import (
+from proxmox_swarm.providers.base import provider_run, takeover
+from proxmox_swarm.providers.base.inputs import (
     InSwarm,
     OnNode,
     Props,
@@ -27,15 +26,18 @@ from proxmox_swarm.providers.support.base import (
     swarm_of,
     target,
 )
-from proxmox_swarm.providers.support.machine_control import has_vm_credentials
-from proxmox_swarm.providers.support.power_cycle import (
+from proxmox_swarm.providers.base.provider import Provider
+from proxmox_swarm.providers.nodes import node_data
+from proxmox_swarm.providers.nodes.machine_control import has_vm_credentials
+from proxmox_swarm.providers.nodes.power_cycle import (
     is_pending,
     power_cycle,
     require_removable,
     wait_for_boot,
     wait_until_free,
 )
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.state_paths import state_name
+from proxmox_swarm.providers.swarm import member_effects, member_facts, only_manager
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.membership.member import Availability, MemberSpec, MemberState, Role, Verdict
@@ -134,7 +136,7 @@ class MemberProvider(Provider[State]):
         provider_run.current.declared.members.add(news["node"])
         if takeover.is_new("node", news["node"], olds) and not is_unknown([news.get("host_key"), news.get("labels")]):
             takeover.look_up(news, partial(_announce_takeover, news))
-        if plan_words.is_rekeyed(olds, news) or olds.get("verdict") not in ("ok", "drifted"):
+        if member_effects.is_rekeyed(olds, news) or olds.get("verdict") not in ("ok", "drifted"):
             provider_run.current.changing.node_id.add(news["node"])
         return CheckResult({**news}, [])
 
@@ -153,9 +155,9 @@ class MemberProvider(Provider[State]):
             announce(Effect("node", news["node"], Impact.DOWN, only_manager.require_saved(olds)))
             return found
         if found.changes:
-            same_node = member_facts.is_node(news, olds["node_id"]) if plan_words.is_rekeyed(olds, news) else None
+            same_node = member_facts.is_node(news, olds["node_id"]) if member_effects.is_rekeyed(olds, news) else None
             offline = provider_run.current.offline_managers.copy()
-            for effect in plan_words.member_effects(olds, news, offline, same_node=same_node):
+            for effect in member_effects.member_effects(olds, news, offline, same_node=same_node):
                 announce(effect)
             node_data.announce_member_change(olds, news)
             provider_run.current.offline_managers.discard(news["node"])

@@ -8,11 +8,12 @@ import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Address, OnNode, S, say, target
+from proxmox_swarm.providers.base.provider import Provider
+from proxmox_swarm.providers.nodes.power_cycle import is_booting, wait_for_boot
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import only_manager, provider_run
-from proxmox_swarm.providers.support.base import Address, OnNode, S, say, target
-from proxmox_swarm.providers.support.power_cycle import is_booting, wait_for_boot
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.swarm import only_manager
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 

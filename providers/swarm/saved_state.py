@@ -12,11 +12,12 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 
 from proxmox_swarm.common.errors import HostError, HostKeyMismatch, OperationError
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Address, OnNode, Props, say, target
+from proxmox_swarm.providers.base.provider import Provider
+from proxmox_swarm.providers.nodes.power_cycle import is_deleted, power_of
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import only_manager, provider_run
-from proxmox_swarm.providers.support.base import Address, OnNode, Props, say, target
-from proxmox_swarm.providers.support.power_cycle import is_deleted, power_of
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.swarm import only_manager
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:

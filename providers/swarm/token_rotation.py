@@ -7,9 +7,9 @@ from typing import Generic, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.base.inputs import InSwarm, S, say, swarm_of
+from proxmox_swarm.providers.base.rotating import Numbered, Rotating, has_increased
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import InSwarm, S, say, swarm_of
-from proxmox_swarm.providers.support.rotating import Numbered, Rotating, has_increased
 
 
 class Inputs(InSwarm[S], Generic[S]):

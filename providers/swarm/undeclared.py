@@ -8,9 +8,9 @@ from typing import ClassVar, Generic, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.base.inputs import InSwarm, Props, S, inputs_of, say, swarm_of
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.base import InSwarm, Props, S, inputs_of, say, swarm_of
-from proxmox_swarm.providers.support.provider import Provider
 
 REMOVE = "remove"
 

@@ -32,7 +32,7 @@ class Declarations:
     without_purge: set[str] = field(default_factory=set)
     #: The devices of each node, such as ``usb/zigbee``.
     devices: dict[str, list[str]] = field(default_factory=dict)
-    #: How each VM's data is guarded in a rebuild; see ``support.node_data.guard_input``.
+    #: How each VM's data is guarded in a rebuild; see ``nodes.node_data.guard_input``.
     data_guards: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     networks: set[str] = field(default_factory=set)
     external_networks: set[str] = field(default_factory=set)

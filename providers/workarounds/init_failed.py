@@ -16,7 +16,7 @@ from google.protobuf.any_pb2 import Any as Packed
 from pulumi.runtime import rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
-from proxmox_swarm.providers.support.base import Props, say
+from proxmox_swarm.providers.base.inputs import Props, say
 
 _METHODS = ("Create", "Update", "Read")
 #: The gRPC metadata key for a status with details.

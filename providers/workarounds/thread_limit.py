@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import inspect
 
-from proxmox_swarm.providers.support.base import say
+from proxmox_swarm.providers.base.inputs import say
 
 #: The size of the thread pool that Pulumi's SDK creates.
 SDK_THREADS = 4

@@ -8,7 +8,7 @@ import pulumi
 from pulumi.dynamic import Resource
 
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.secret_or_config import Inputs, SecretOrConfigProvider
+from proxmox_swarm.providers.workloads.secret_or_config import Inputs, SecretOrConfigProvider
 
 
 class ConfigProvider(SecretOrConfigProvider):

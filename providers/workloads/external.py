@@ -9,10 +9,10 @@ import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Props, S, Workload, inputs_of, say, swarm_of
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Props, S, Workload, inputs_of, say, swarm_of
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.swarm.objects import external_use
 
 

@@ -9,8 +9,8 @@ from typing import Any
 import pulumi
 from pulumi.dynamic import CreateResult, Resource, UpdateResult
 
+from proxmox_swarm.providers.base.rotating import Numbered, Rotating
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support.rotating import Numbered, Rotating
 
 #: Letters and digits only, because they need no escaping in a shell, a URL or a configuration file.
 ALPHABET = string.ascii_letters + string.digits

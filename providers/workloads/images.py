@@ -13,10 +13,10 @@ from pulumi.dynamic import CheckResult, CreateResult, ReadResult, Resource, Upda
 
 from proxmox_swarm.common.errors import CommandFailed, OperationError
 from proxmox_swarm.common.steps import BUILD, OUTPUT
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Addresses, Props, S, Workload, inputs_of, say, swarm_of, targets
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Addresses, Props, S, Workload, inputs_of, say, swarm_of, targets
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec

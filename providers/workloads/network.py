@@ -11,11 +11,12 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
+from proxmox_swarm.providers.base import provider_run, takeover
+from proxmox_swarm.providers.base.inputs import Props, S, Workload, announce, say, swarm_of
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import predecessors, provider_run, takeover
-from proxmox_swarm.providers.support.base import Props, S, Workload, announce, say, swarm_of
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
+from proxmox_swarm.providers.workloads import predecessors
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, network_fields
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
 from proxmox_swarm.swarm.services.labels import STACK

@@ -15,13 +15,13 @@ from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, 
 from proxmox_swarm.common import run_id
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Addresses, Props, S, Workload, say, swarm_of, targets
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import predecessors, provider_run
-from proxmox_swarm.providers.support.base import Addresses, Props, S, Workload, say, swarm_of, targets
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workarounds import init_failed
 from proxmox_swarm.providers.workarounds.wire_values import PROVIDER_KEY, is_unknown, plain
-from proxmox_swarm.providers.workloads import service_data
+from proxmox_swarm.providers.workloads import predecessors, service_data
 from proxmox_swarm.providers.workloads.service_data import HOMES, PROPOSED
 from proxmox_swarm.swarm.engine import service_view
 from proxmox_swarm.swarm.services import labels, service_spec

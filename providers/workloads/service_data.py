@@ -10,8 +10,8 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.fields import Field
-from proxmox_swarm.providers.support import takeover
-from proxmox_swarm.providers.support.base import Props, announce, say, swarm_of, targets
+from proxmox_swarm.providers.base import takeover
+from proxmox_swarm.providers.base.inputs import Props, announce, say, swarm_of, targets
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services import service_spec

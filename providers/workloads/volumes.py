@@ -11,9 +11,8 @@ from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
 
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.state_paths import state_name
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import (
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import (
     CONNECT_TIMEOUT,
     Addresses,
     Props,
@@ -24,7 +23,8 @@ from proxmox_swarm.providers.support.base import (
     swarm_of,
     targets,
 )
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base.provider import Provider
+from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from pulumi.dynamic import CreateResult, ReadResult, UpdateResult
 
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.workarounds import init_failed
 
 

@@ -23,10 +23,10 @@ from pulumi.dynamic.dynamic import serialize_provider
 from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc
 from pulumi.runtime.rpc import UNKNOWN
 
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.nodes.claim import ClaimProvider
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.swarm.member import MemberProvider

@@ -7,7 +7,7 @@ from typing import Any
 
 from pulumi.dynamic import CreateResult
 
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base.provider import Provider
 
 CALLS = 16
 _all_started = threading.Barrier(CALLS, timeout=30)

@@ -192,7 +192,7 @@ AREAS = {
     "host/remote/features/virtual_ip": VIRTUAL_IP,
     "host/remote/volume_data": ["lab/stacks/test_volume_*"],
     **dict.fromkeys(
-        ["host/presence", "components/internal/offline", "components/offline_node", "providers/support/offline"], HOSTS
+        ["host/presence", "components/internal/offline", "components/offline_node", "providers/base/offline"], HOSTS
     ),
     "host/ssh/": ["lab/nodes/test_node_unreachable", "lab/up/test_first_up"],
     "host/system_update": PACKAGES,
@@ -209,10 +209,10 @@ AREAS = {
             "host/remote/leave_swarm",
             "host/remote/features/route_wait",
             "components/features/route_wait",
-            "providers/support/logins",
+            "providers/base/logins",
             "host/remote/label_facts",
             "components/internal/fact_labels",
-            "providers/support/member_facts",
+            "providers/swarm/member_facts",
         ],
         HOSTS,
     ),
@@ -231,7 +231,7 @@ AREAS = {
     "providers/nodes/mount": MOUNTS,
     "providers/nodes/virtual_ip": VIRTUAL_IP,
     "providers/nodes/vm_firewall": FIREWALL,
-    "providers/support/": [
+    "providers/base/": [
         *RUNS,
         "lab/quorum/test_rolling_update",
         "lab/nodes/test_disks_in_files",
@@ -311,7 +311,7 @@ AREAS = {
     },
     **{
         path: [DATA_LOSS, TRANSITIONS]
-        for path in ("swarm/services/node_data", "providers/support/node_data", "components/checks/node_events")
+        for path in ("swarm/services/node_data", "providers/nodes/node_data", "components/checks/node_events")
     },
     **{path: [WAITING] for path in ("swarm/services/local_data", "swarm/services/rollout/data_health")},
     "swarm/status/": [WAITING, "lab/recovery/test_status*", "lab/up/test_first_up"],

@@ -19,7 +19,7 @@ from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose import succession
 from proxmox_swarm.compose.compose import services_of
-from proxmox_swarm.providers.support.base import targets
+from proxmox_swarm.providers.base.inputs import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.network import Network, NetworkProvider
 from proxmox_swarm.settings.model import Settings

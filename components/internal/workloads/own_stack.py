@@ -20,7 +20,7 @@ from proxmox_swarm.compose.capacity.risks import of_data
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.host.ssh.own_keys import has_key
-from proxmox_swarm.providers.support import live_swarm
+from proxmox_swarm.providers.base import live_swarm
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.engine.constraint import Constraint

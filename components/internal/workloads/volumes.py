@@ -20,7 +20,7 @@ from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.compose.capacity.constraints import allowed_nodes, likely_nodes
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, removed_stacks
-from proxmox_swarm.providers.support import live_swarm
+from proxmox_swarm.providers.base import live_swarm
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.settings.model import Settings

@@ -13,7 +13,7 @@ from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.components.machines.proxmox.platform import ProxmoxPlatform, vm_address
 from proxmox_swarm.components.machines.proxmox.virtual_machine import VirtualMachine, VirtualMachineArgs
 from proxmox_swarm.providers.nodes.first_boot import FirstBoot
-from proxmox_swarm.providers.support.node_data import guard_input
+from proxmox_swarm.providers.nodes.node_data import guard_input
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.model import Node
 

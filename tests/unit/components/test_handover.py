@@ -10,7 +10,7 @@ from proxmox_swarm.plan.handover import with_handovers
 from proxmox_swarm.plan.model import Impact
 from proxmox_swarm.plan.nodes import Step
 from proxmox_swarm.plan.services import of_services
-from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.providers.workloads.service import ServiceProvider
 from proxmox_swarm.state import State

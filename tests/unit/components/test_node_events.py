@@ -13,8 +13,9 @@ from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.components.checks import node_events
 from proxmox_swarm.components.internal.workloads.planned import Planned
 from proxmox_swarm.components.machines.proxmox.rebuild_reasons import reasons
+from proxmox_swarm.providers.base import live_swarm, provider_run
+from proxmox_swarm.providers.nodes import node_data
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
-from proxmox_swarm.providers.support import live_swarm, node_data, provider_run
 from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS, RunOptions
 from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.services.data_survey import Survey

@@ -15,8 +15,8 @@ import yaml
 from proxmox_swarm.components.internal import ssh_keys
 from proxmox_swarm.host import first_boot
 from proxmox_swarm.host.public_keys import KeyChange, fingerprint
+from proxmox_swarm.providers.nodes import node_keys
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support import node_keys
 from proxmox_swarm.state import State
 from tests.unit.components.graph import DYNAMIC, prod
 from tests.unit.providers.props import host

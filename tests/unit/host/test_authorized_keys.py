@@ -15,8 +15,8 @@ from proxmox_swarm.host import authorized_keys, public_keys
 from proxmox_swarm.host.remote import authorized_keys as remote
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.providers.nodes import node_keys
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support import node_keys
 
 SSH = Connection(Target("app-2", "10.0.4.2", "ops", "ssh-ed25519 AAAA"))
 

@@ -6,7 +6,7 @@ from proxmox_swarm.plan import render
 from proxmox_swarm.plan.model import Field, Impact
 from proxmox_swarm.plan.nodes import of_node
 from proxmox_swarm.plan.read import read
-from proxmox_swarm.providers.support.plan_words import member_effects
+from proxmox_swarm.providers.swarm.member_effects import member_effects
 from proxmox_swarm.state import Kind, State
 from tests import golden
 from tests.unit.plan.support import preview_of

@@ -2,7 +2,8 @@
 
 import pytest
 
-from proxmox_swarm.providers.support import live_swarm, node_data, provider_run
+from proxmox_swarm.providers.base import live_swarm, provider_run
+from proxmox_swarm.providers.nodes import node_data
 
 
 @pytest.fixture(autouse=True)

@@ -29,7 +29,7 @@ def test_the_provider_process_tunes_the_garbage_collector_and_an_import_does_not
         "before = gc.get_threshold()\n"
         "atexit.register(lambda: print(gc.get_threshold() != before, gc.get_freeze_count() > 10_000))\n"  # runs last
         "import proxmox_swarm.cli.main, proxmox_swarm.components.program\n"
-        "from proxmox_swarm.providers.support.provider import Provider\n"
+        "from proxmox_swarm.providers.base.provider import Provider\n"
         f"if {configured}: Provider().configure(None)"
     )
     printed = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout

@@ -17,7 +17,7 @@ from pulumi.dynamic.dynamic import serialize_provider
 
 import proxmox_swarm.providers
 from proxmox_swarm.providers import state_paths
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base.provider import Provider
 from tests.unit.components.graph import DYNAMIC, bring_up, rolling
 
 PINNED = {

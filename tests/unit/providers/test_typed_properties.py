@@ -2,7 +2,7 @@
 
 from pulumi.dynamic import ResourceProvider, UpdateResult
 
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base.provider import Provider
 
 
 class Example(Provider):

@@ -11,8 +11,7 @@ from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host.features import glusterfs
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.nodes import gluster_server, gluster_volume
-from proxmox_swarm.providers.support import power_cycle
+from proxmox_swarm.providers.nodes import gluster_server, gluster_volume, power_cycle
 from proxmox_swarm.proxmox import power
 from tests import golden
 from tests.unit.providers.props import manager, member

@@ -7,8 +7,16 @@ from contextlib import nullcontext
 import pytest
 
 from proxmox_swarm.common.errors import CommandFailed, HostError, Unreachable
-from proxmox_swarm.providers.nodes import firewall, gluster_server, ldap, mount, remote_feature, virtual_ip
-from proxmox_swarm.providers.support import host_feature, provider_run
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.nodes import (
+    firewall,
+    gluster_server,
+    host_feature,
+    ldap,
+    mount,
+    remote_feature,
+    virtual_ip,
+)
 from tests.unit.providers.props import manager
 
 PROVIDERS = [firewall.FirewallProvider, gluster_server.GlusterServerProvider, ldap.LdapProvider, mount.MountProvider]

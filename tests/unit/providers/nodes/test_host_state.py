@@ -22,8 +22,9 @@ from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.state import HostSpec
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.nodes import node_data
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support import node_data, provider_run
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.proxmox import power
 from proxmox_swarm.swarm.membership import maintenance

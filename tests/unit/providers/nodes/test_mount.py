@@ -10,8 +10,8 @@ from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.host import features
 from proxmox_swarm.host.features.mount import Mount
 from proxmox_swarm.host.ssh import connection
+from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.nodes import mount
-from proxmox_swarm.providers.support import provider_run
 from tests import golden
 from tests.unit.providers.props import manager
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from proxmox_swarm.providers.nodes import power_cycle
 from proxmox_swarm.providers.nodes.claim import ClaimProvider
-from proxmox_swarm.providers.support import power_cycle
 from proxmox_swarm.proxmox import removal
 from proxmox_swarm.proxmox.api.client import Guest
 from tests.unit.components.graph import build, prod

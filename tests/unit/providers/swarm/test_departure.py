@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from proxmox_swarm.common.errors import Unreachable
+from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.nodes import host_claim
-from proxmox_swarm.providers.support import only_manager, provider_run
+from proxmox_swarm.providers.swarm import only_manager
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.departure import DepartureProvider
 from proxmox_swarm.swarm.cluster import bootstrap

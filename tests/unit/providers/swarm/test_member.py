@@ -9,7 +9,8 @@ import pytest
 from proxmox_swarm.common.errors import Unreachable
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import offline, vm_control
+from proxmox_swarm.providers.base import offline
+from proxmox_swarm.providers.nodes import vm_control
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.swarm.member import Inputs, Member, MemberProvider
 from proxmox_swarm.proxmox import power, removal

@@ -11,7 +11,7 @@ import pytest
 from pulumi.output import Unknown
 
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.swarm import member as member_module
 from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.providers.swarm.restored_state import RestoredStateProvider

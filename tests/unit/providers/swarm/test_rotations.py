@@ -10,7 +10,7 @@ from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.swarm.autolock import SECRET, AutolockProvider
 from proxmox_swarm.providers.swarm.ca_rotation import CaRotationProvider
 from proxmox_swarm.providers.swarm.token_rotation import TokenRotationProvider

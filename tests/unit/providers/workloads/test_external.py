@@ -10,7 +10,7 @@ from pulumi.runtime.rpc import UNKNOWN
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.plan.read import read as read_plan
-from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.workloads.external import ExternalProvider
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.state import State

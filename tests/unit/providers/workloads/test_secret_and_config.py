@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from pulumi.runtime.rpc import UNKNOWN
 
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.secret_or_config import SecretOrConfigProvider
+from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.workloads.config import ConfigProvider
 from proxmox_swarm.providers.workloads.generated import GeneratedProvider
 from proxmox_swarm.providers.workloads.secret import SecretProvider
+from proxmox_swarm.providers.workloads.secret_or_config import SecretOrConfigProvider
 from proxmox_swarm.swarm.objects import secret_text, secrets_configs
 from proxmox_swarm.swarm.objects.versioned_names import config_version, engine_name, secret_version
 from tests import golden

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import say, target
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import say, target
 
 Props = Mapping[str, Any]
 R = TypeVar("R")

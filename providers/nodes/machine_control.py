@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from proxmox_swarm.providers.support.base import Props
+from proxmox_swarm.providers.base.inputs import Props
 
 
 class MachineControl(Protocol):
@@ -38,13 +38,13 @@ def control_of(props: Props) -> MachineControl | None:
     if not props.get("proxmox"):
         return None
     # A preview without changes does not need the API client.
-    from proxmox_swarm.providers.support.vm_control import VmControl
+    from proxmox_swarm.providers.nodes.vm_control import VmControl
 
     return VmControl(props)
 
 
 def has_vm_credentials() -> bool:
     """Return whether this run has credentials for Proxmox VE. A preview without them contacts no VM."""
-    from proxmox_swarm.providers.support.vm_control import has_credentials
+    from proxmox_swarm.providers.nodes.vm_control import has_credentials
 
     return has_credentials()

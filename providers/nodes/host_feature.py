@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, ClassVar, TypeVar
 from pulumi.dynamic import CheckResult, CreateResult, ReadResult, UpdateResult
 
 from proxmox_swarm.common.errors import HostKeyMismatch, OperationError, Unreachable
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import OnNode, Props, log_in, say
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import OnNode, Props, log_in, say
+from proxmox_swarm.providers.base.provider import Provider
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.ssh.connection import Connection

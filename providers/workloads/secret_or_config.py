@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, cast
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, ReadResult, UpdateResult
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.providers.support import provider_run, takeover
-from proxmox_swarm.providers.support.base import Props, S, Workload, announce, say, swarm_of
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base import provider_run, takeover
+from proxmox_swarm.providers.base.inputs import Props, S, Workload, announce, say, swarm_of
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 from proxmox_swarm.swarm.objects.versioned_names import engine_name
 

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import live_swarm, provider_run
-from proxmox_swarm.providers.support.base import Props, announce, target
+from proxmox_swarm.providers.base import live_swarm, provider_run
+from proxmox_swarm.providers.base.inputs import Props, announce, target
 from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.common.errors import DiskAbsent
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support.base import Props, say, target, targets
-from proxmox_swarm.providers.support.power_cycle import power_cycle, wait_until_free
+from proxmox_swarm.providers.base.inputs import Props, say, target, targets
+from proxmox_swarm.providers.nodes.power_cycle import power_cycle, wait_until_free
 
 if TYPE_CHECKING:
     from proxmox_swarm.host import state as host_state

@@ -6,8 +6,8 @@ from typing import ClassVar, TypedDict, TypeVar
 
 from pulumi.dynamic import CheckFailure, CheckResult, DiffResult
 
-from proxmox_swarm.providers.support.base import say
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base.inputs import say
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 

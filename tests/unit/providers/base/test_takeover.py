@@ -8,7 +8,7 @@ from proxmox_swarm.common.effects import Impact
 from proxmox_swarm.common.fields import Field
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.plan import pinned
-from proxmox_swarm.providers.support import live_swarm
+from proxmox_swarm.providers.base import live_swarm
 from proxmox_swarm.providers.swarm import member as member_module
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider
 from proxmox_swarm.providers.swarm.member import MemberProvider

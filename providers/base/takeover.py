@@ -11,9 +11,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support import live_swarm, logins, provider_run
-from proxmox_swarm.providers.support.base import Props, say
-from proxmox_swarm.providers.support.machine_control import has_vm_credentials
+from proxmox_swarm.providers.base import live_swarm, logins, provider_run
+from proxmox_swarm.providers.base.inputs import Props, say
+from proxmox_swarm.providers.nodes.machine_control import has_vm_credentials
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:

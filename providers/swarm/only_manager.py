@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import HostError, OperationError
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Props, target
-from proxmox_swarm.providers.support.power_cycle import is_deleted
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Props, target
+from proxmox_swarm.providers.nodes.power_cycle import is_deleted
 from proxmox_swarm.swarm.engine.errors import RebuildRefused
 
 KEPT = (

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.host.ssh.own_keys import has_key
-from proxmox_swarm.providers.support.base import Props, targets
+from proxmox_swarm.providers.base.inputs import Props, targets
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.engine.managers import Swarm

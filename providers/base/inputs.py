@@ -15,7 +15,7 @@ from pulumi import Input
 from proxmox_swarm.common.effects import Effect, Impact, record
 from proxmox_swarm.host.locate import Leads, locate, locate_all
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:

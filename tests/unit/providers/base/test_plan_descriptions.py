@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from pulumi.output import Unknown
 
-from proxmox_swarm.providers.support import plan_words
+from proxmox_swarm.providers.swarm import member_effects
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider
 from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.swarm.cluster import cluster_settings
@@ -22,7 +22,7 @@ def refreshed(**changes: Any) -> dict[str, Any]:
 
 
 def describe(*args: Any) -> str:
-    return "; ".join(effect.text for effect in plan_words.member_effects(*args))
+    return "; ".join(effect.text for effect in member_effects.member_effects(*args))
 
 
 CASES = [
@@ -153,7 +153,7 @@ def test_each_verdict_has_a_description() -> None:
 
     from proxmox_swarm.swarm.membership.member import Verdict
 
-    assert set(plan_words.VERDICTS) == set(get_args(Verdict)) - {"ok"}
+    assert set(member_effects.VERDICTS) == set(get_args(Verdict)) - {"ok"}
 
 
 def test_a_preview_message_names_the_node(capsys: pytest.CaptureFixture[str]) -> None:

@@ -6,9 +6,9 @@ import pytest
 from pulumi.dynamic import DiffResult, UpdateResult
 from pulumi.runtime.rpc import UNKNOWN
 
+from proxmox_swarm.providers.base.inputs import target
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.nodes.host_claim import HostClaimProvider
-from proxmox_swarm.providers.support.base import target
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.workloads.network import NetworkProvider
 from proxmox_swarm.providers.workloads.service import ServiceProvider
 

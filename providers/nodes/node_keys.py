@@ -13,8 +13,8 @@ from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host import public_keys
 from proxmox_swarm.host.public_keys import PREFIX, KeyChange, fingerprints
-from proxmox_swarm.providers.support import base
-from proxmox_swarm.providers.support.base import Props, say
+from proxmox_swarm.providers.base import inputs
+from proxmox_swarm.providers.base.inputs import Props, say
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ def apply(ssh: Connection, props: Props) -> dict[str, Any]:
 
 def _report(node: str, change: KeyChange) -> None:
     for line in change.lines(done=True):
-        base.announce(Effect("node", node, Impact.CHANGE, line, Topic.NOTABLE))
+        inputs.announce(Effect("node", node, Impact.CHANGE, line, Topic.NOTABLE))
 
 
 def _first_keys(props: Props) -> list[str]:

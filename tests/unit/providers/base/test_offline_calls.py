@@ -7,8 +7,8 @@ from pulumi.dynamic import CreateResult, ReadResult, UpdateResult
 
 from proxmox_swarm.common.errors import CommandFailed, Unreachable
 from proxmox_swarm.host import presence
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.provider import Provider
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.provider import Provider
 
 OFFLINE_ERROR = Unreachable("connecting by SSH", cause="no answer", hint="")
 LOGIN = {"node": "ida", "address": "192.0.2.9", "user": "pi", "host_key": "key", "ssh_port": "22"}

@@ -7,8 +7,8 @@ from typing import Any
 
 from proxmox_swarm.common.errors import HostError, OperationError
 from proxmox_swarm.host import label_facts
-from proxmox_swarm.providers.support.base import CONNECT_TIMEOUT, Props, say, swarm_of, target
-from proxmox_swarm.providers.support.machine_control import control_of
+from proxmox_swarm.providers.base.inputs import CONNECT_TIMEOUT, Props, say, swarm_of, target
+from proxmox_swarm.providers.nodes.machine_control import control_of
 
 
 def labels(props: Props, *, must_answer: bool) -> dict[str, str]:

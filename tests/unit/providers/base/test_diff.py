@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
+from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.nodes.claim import ClaimProvider
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
 from proxmox_swarm.providers.nodes.host_state import HostStateProvider
-from proxmox_swarm.providers.support.provider import Provider
 from proxmox_swarm.providers.swarm.autolock import AutolockProvider
 from proxmox_swarm.providers.swarm.ca_rotation import CaRotationProvider
 from proxmox_swarm.providers.swarm.cluster import ClusterProvider

@@ -11,7 +11,7 @@ import hashlib
 from collections.abc import Mapping
 from typing import Any
 
-from proxmox_swarm.providers.support import provider_run
+from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 
 Props = Mapping[str, Any]

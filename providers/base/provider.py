@@ -21,9 +21,9 @@ from pulumi.dynamic import (
 )
 
 from proxmox_swarm.common.gc_tuning import tune_gc
-from proxmox_swarm.providers.support import logins, offline, provider_run
-from proxmox_swarm.providers.support.base import Props
-from proxmox_swarm.providers.support.offline import DEFERRED, MAY_BE_OFFLINE, OFFLINE
+from proxmox_swarm.providers.base import logins, offline, provider_run
+from proxmox_swarm.providers.base.inputs import Props
+from proxmox_swarm.providers.base.offline import DEFERRED, MAY_BE_OFFLINE, OFFLINE
 from proxmox_swarm.providers.workarounds import changed_keys, thread_limit
 from proxmox_swarm.providers.workarounds.wire_values import Properties, is_unknown, plain
 from proxmox_swarm.state.version import require_supported

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.support import power_cycle as steps
-from proxmox_swarm.providers.support.power_cycle import power_cycle
+from proxmox_swarm.providers.nodes import power_cycle as steps
+from proxmox_swarm.providers.nodes.power_cycle import power_cycle
 from proxmox_swarm.proxmox import power, removal
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.swarm.engine.errors import MachineOff

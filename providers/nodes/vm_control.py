@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Props, say, target
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Props, say, target
 from proxmox_swarm.proxmox import power, removal
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError
 from proxmox_swarm.proxmox.endpoint import has_credentials as has_credentials

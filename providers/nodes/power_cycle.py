@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from proxmox_swarm.common.errors import OperationError, Unreachable
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Props, log_in, say, target
-from proxmox_swarm.providers.support.machine_control import control_of
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Props, log_in, say, target
+from proxmox_swarm.providers.nodes.machine_control import control_of
 
 
 def is_booting(props: Props) -> bool:

@@ -11,8 +11,8 @@ from typing import Any
 
 from pulumi.dynamic import CheckFailure
 
-from proxmox_swarm.providers.support import provider_run
-from proxmox_swarm.providers.support.base import Props, say
+from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base.inputs import Props, say
 
 KEY = "predecessors"
 

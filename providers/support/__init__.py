@@ -1,1 +1,0 @@
-"""Base classes and helpers that the providers share."""
